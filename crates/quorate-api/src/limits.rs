@@ -20,6 +20,10 @@ pub const KEY: usize = KEY_BYTES - 5;
 /// Bytes of a transaction's JSON: a largest command in base64, and the fields of its operations.
 pub const TXN_BODY: usize = 2 << 20;
 
+/// Stored bytes of a value in the routes of collections. A command has room for such a value with
+/// the longest name, key and priority.
+pub const JSON_VALUE: usize = 1_000_000;
+
 /// Bytes of a small JSON body, such as that of a membership change.
 pub const SMALL_BODY: usize = 4 << 10;
 

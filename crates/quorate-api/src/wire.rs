@@ -3,6 +3,7 @@
 //! The doc comments of these types are the text of the OpenAPI description.
 
 mod backup;
+mod collections;
 mod error;
 mod keys;
 mod leases;
@@ -14,6 +15,10 @@ mod txn;
 mod watch;
 
 pub use backup::BackupBody;
+pub use collections::{
+    CollectionBody, CollectionExchange, CollectionItem, CollectionPage, CollectionsBody,
+    OperationResult, TransactionResult,
+};
 pub use error::ErrorBody;
 pub use keys::{CasBody, ClientBody, DeletedBody, Exchanged, ItemBody, PageBody, Written};
 pub use leases::{LeaseBody, LeasesBody, RevokedBody};

@@ -7,11 +7,12 @@ use axum::{
     response::Response,
 };
 use quorate::{Group, Map, Position};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
     blob::Blob,
-    limits::{EXPORTS, LOCK_WAITS, WATCHERS},
+    error::ApiError,
+    limits::{EXPORTS, LONG_POLLS, WATCHERS},
 };
 
 use super::{event_cache::SharedEvents, local_peer::LocalPeer, writer::Writer};
@@ -19,7 +20,7 @@ use super::{event_cache::SharedEvents, local_peer::LocalPeer, writer::Writer};
 /// The header that carries a response's position in the group's log.
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("quorate-cursor");
 
-/// The state of the routes for keys, leases and locks.
+/// The state of the routes for collections, keys, leases and locks.
 #[derive(Debug)]
 pub(crate) struct App {
     peer: Arc<LocalPeer>,
@@ -35,8 +36,8 @@ pub(crate) struct App {
     pub(super) events: SharedEvents,
     /// Limits the number of running exports.
     pub(super) exports: Arc<Semaphore>,
-    /// Limits the number of requests that wait for a lock.
-    pub(super) lock_waits: Semaphore,
+    /// Limits the number of requests that wait for a lock or a job.
+    long_polls: Semaphore,
 }
 
 impl App {
@@ -49,8 +50,15 @@ impl App {
             watchers: Arc::new(Semaphore::new(WATCHERS)),
             events: SharedEvents::default(),
             exports: Arc::new(Semaphore::new(EXPORTS)),
-            lock_waits: Semaphore::new(LOCK_WAITS),
+            long_polls: Semaphore::new(LONG_POLLS),
         }
+    }
+
+    /// Takes a slot for a request that waits. Without a limit, waiters could take all connections,
+    /// and holders could not renew their leases.
+    pub(crate) fn long_poll(&self) -> Result<SemaphorePermit<'_>, ApiError> {
+        let full = |_| ApiError::at_limit(LONG_POLLS, "requests that wait for a lock or a job");
+        self.long_polls.try_acquire().map_err(full)
     }
 }
 

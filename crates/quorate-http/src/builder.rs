@@ -10,13 +10,15 @@ use std::{
     sync::Arc,
 };
 
-use quorate::{Group, Network, NetworkBuilder, backup::Backup};
+use quorate::{Group, Named, Network, NetworkBuilder, backup::Backup};
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
 use crate::{
+    collections::expose::{self, Expose},
+    cors,
     guard::Guard,
     limits::SHUTDOWN_TIME,
-    local_peer::LocalPeer,
+    local_peer::{Exposed, LocalPeer},
     notes::{self, GROUP_NOTE},
     notice, routes, server,
     tls::{PemFile, Tls},
@@ -29,6 +31,8 @@ pub struct Builder {
     token: Option<String>,
     tls: Option<(PemFile, PemFile)>,
     has_data_routes: bool,
+    exposed: Exposed,
+    origins: Vec<String>,
 }
 
 /// A bound port that serves no group yet. Connections wait until [`Self::serve`] is called.
@@ -39,6 +43,7 @@ pub struct Listener {
     guard: Guard,
     tls: Option<Tls>,
     has_data_routes: bool,
+    exposed: Exposed,
     backup: Option<Arc<Backup>>,
 }
 
@@ -74,6 +79,15 @@ pub enum Error {
     /// The token is empty, or has a character that is not visible ASCII.
     #[error("the token must be one or more visible ASCII characters, without white space")]
     InvalidToken,
+    /// An origin from [`Builder::allow_origin`] is invalid.
+    #[error("the origin {origin:?} is invalid: {reason}")]
+    #[non_exhaustive]
+    InvalidOrigin {
+        /// The origin.
+        origin: String,
+        /// The expected form.
+        reason: String,
+    },
     /// The certificate or the key is unusable.
     #[error("{reason}")]
     #[non_exhaustive]
@@ -117,6 +131,32 @@ impl Builder {
         self
     }
 
+    /// Serves the collection `named` with its keys and values as JSON, in the form that
+    /// `serde_json` gives its types. A write that does not fit them is refused with the path of the
+    /// field. The bounds or the capacity of `named` apply too.
+    ///
+    /// A collection that is not exposed is read-only bytes, unless it holds JSON. A later call for
+    /// the same name replaces an earlier one.
+    ///
+    /// ```no_run
+    /// use quorate::{Map, Named};
+    ///
+    /// const STOCK: Named<Map<String, u64>> = Named::new("stock");
+    /// let builder = quorate_http::Server::builder().expose(STOCK);
+    /// ```
+    pub fn expose<C: Expose>(mut self, named: Named<C>) -> Self {
+        self.exposed
+            .insert(named.name(), (C::KIND, expose::codec(named)));
+        self
+    }
+
+    /// Lets the web pages of `origin`, such as `https://shop.example`, call the API. By default no
+    /// foreign origin may. Without a [token](Self::token), those pages are administrators.
+    pub fn allow_origin(mut self, origin: impl Into<String>) -> Self {
+        self.origins.push(origin.into());
+        self
+    }
+
     /// Reads the TLS files and binds the address. Cancel-safe.
     ///
     /// # Errors
@@ -131,6 +171,10 @@ impl Builder {
             }
             _ => {}
         }
+        let origins = self.origins.into_iter().map(|origin| {
+            cors::origin(&origin).map_err(|reason| Error::InvalidOrigin { origin, reason })
+        });
+        let origins = origins.collect::<Result<_, _>>()?;
         let tls = self.tls.map(|(cert, key)| Tls::load(cert, key));
         let tls = tls.transpose().map_err(|failure| Error::Tls {
             reason: format!("{}: {}", failure.message, failure.hint),
@@ -140,7 +184,11 @@ impl Builder {
         Ok(Listener {
             address: socket.local_addr().map_err(failed)?,
             socket,
-            guard: Guard { token: self.token },
+            guard: Guard {
+                token: self.token,
+                origins,
+            },
+            exposed: self.exposed,
             tls,
             has_data_routes: self.has_data_routes,
             backup: None,
@@ -182,7 +230,7 @@ impl Listener {
     pub fn serve<M: Send + Sync + 'static>(self, network: &Network, group: &Group<M>) -> Server {
         let (stop, stopping) = watch::channel(false);
         let mut peer = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
-        peer.backup = self.backup;
+        (peer.backup, peer.exposed) = (self.backup, self.exposed);
         let peer = Arc::new(peer);
         let collections = (group as &dyn Any).downcast_ref::<Group>();
         let data = collections.filter(|_| self.has_data_routes).cloned();
@@ -207,6 +255,8 @@ impl Server {
             token: None,
             tls: None,
             has_data_routes: true,
+            exposed: Exposed::new(),
+            origins: Vec::new(),
         }
     }
 

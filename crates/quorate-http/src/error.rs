@@ -67,6 +67,12 @@ impl ApiError {
         self
     }
 
+    /// Puts the place in the input before the message.
+    pub(crate) fn at(mut self, place: &str) -> Self {
+        self.body.message = format!("{place}: {}", self.body.message);
+        self
+    }
+
     /// The lease of a request does not exist.
     pub(super) fn lease_not_found() -> Self {
         Self::new(
@@ -275,7 +281,7 @@ impl ApiError {
         )
     }
 
-    fn of_refusal(refusal: WriteRefusal) -> Self {
+    pub(crate) fn of_refusal(refusal: WriteRefusal) -> Self {
         let message = format!("the write was refused, and nothing was changed: {refusal}");
         match refusal {
             WriteRefusal::Key => Self::malformed(
@@ -293,7 +299,7 @@ impl ApiError {
         }
     }
 
-    fn unexpected(error: &impl std::fmt::Display) -> Self {
+    pub(crate) fn unexpected(error: &impl std::fmt::Display) -> Self {
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "unexpected",

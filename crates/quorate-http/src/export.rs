@@ -78,7 +78,7 @@ pub(crate) async fn export(
 
 /// Iterates over the keys in `range`. A lease does not exist in another group, so its keys get the
 /// time that remains of it.
-fn entries(
+pub(crate) fn entries(
     app: &App,
     snapshot: &Snapshot,
     range: &KeyRange<Vec<u8>>,

@@ -4,7 +4,7 @@
 //! send requests to 127.0.0.1. With DNS rebinding, the page can also read the responses. The guard
 //! refuses both attacks. A cross-origin request has an `Origin` that differs from `Host`, and DNS
 //! rebinding leaves the attacker's name in `Host`. Only `localhost` and IP addresses count as names
-//! of this machine.
+//! of this machine. The operator can list foreign origins that are admitted.
 //!
 //! A server that other machines can reach needs a token, which is compared in constant time. A page
 //! cannot know the token, so a peer that has one accepts any `Host`, such as a service name or a
@@ -22,14 +22,16 @@ use axum::{
 };
 use subtle::ConstantTimeEq as _;
 
-use super::{app::CURSOR, error::ApiError, health, ui};
+use super::{app::CURSOR, cors, error::ApiError, health, ui};
 
 /// The credentials that a request needs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "unstable")]
 pub struct Guard {
     /// The token, if one is needed.
     pub token: Option<String>,
+    /// The foreign origins whose pages may call the API, as browsers send them.
+    pub origins: Vec<String>,
 }
 
 /// How much of its response an admitted request may see.
@@ -85,10 +87,10 @@ impl Guard {
     }
 
     fn admit(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
-        if !self.is_same_origin(headers) {
+        if !self.is_same_origin(headers) && cors::allowed(&self.origins, headers).is_none() {
             return Err(forbidden(
                 "requests from web pages of another origin are refused",
-                "use the dashboard at /ui, or send the request without an Origin header",
+                "start the peer with --http-allow-origin ORIGIN, or use the dashboard at /ui",
             ));
         }
         let check_host = |host: &str| match self.token {
@@ -205,6 +207,7 @@ mod tests {
     fn a_token_must_be_shown_whole() {
         let guard = Guard {
             token: Some("s3cret".to_owned()),
+            ..Guard::default()
         };
         let admit = |shown: Option<&str>| {
             let mut headers = HeaderMap::new();

@@ -17,9 +17,10 @@
 //! ```
 //!
 //! Every group has the routes for status, members, checkpoints, health and metrics, and the
-//! dashboard. A group with the built-in collections also has the *data routes*: keys, transactions,
-//! watches, leases, locks and elections. Their keys are in the map `kv`, whose Rust type is
-//! `Map<Vec<u8>, Vec<u8>>`.
+//! dashboard. A group with the built-in collections also has the *data routes*: collections, keys,
+//! transactions, watches, leases, locks and elections. The keys are in the map `kv`, whose Rust
+//! type is `Map<Vec<u8>, Vec<u8>>`. The program's own collections are read-only bytes unless it
+//! [exposes](Builder::expose) them.
 //!
 //! Every admitted caller is an administrator, who can remove members and write keys. See
 //! [`Builder::token`].
@@ -36,6 +37,8 @@ mod cas;
 mod catch_up;
 mod checkpoint;
 mod clients;
+mod collections;
+mod cors;
 mod digest;
 mod error;
 mod event_cache;
@@ -79,3 +82,4 @@ mod writer;
 pub mod unstable;
 
 pub use builder::{Builder, Error, Listener, Server};
+pub use collections::expose::Expose;

@@ -19,9 +19,9 @@ pub(crate) const SPARE_LAG: u64 = 8_192;
 /// Bytes of a compare-and-swap body: the largest command in base64, plus the JSON around it.
 pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
 
-/// Requests that wait for a lock at a time. The other half of the connections stays free for
-/// renewals.
-pub(crate) const LOCK_WAITS: usize = CONNECTIONS / 2;
+/// Requests that wait for a lock or a job at a time. The other half of the connections stays free
+/// for renewals.
+pub(crate) const LONG_POLLS: usize = CONNECTIONS / 2;
 
 /// Waiters that are listed per lock, which keeps a response below a client's limit.
 pub(crate) const LISTED_WAITERS: usize = 100;

@@ -1,11 +1,11 @@
 //! The state that every route shares: the peer, and its group with any state machine.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::{http::StatusCode, response::Response};
 use quorate::{
-    Cursor, Group, GroupStatus, Network, Position, Read, ReadError, Snapshot, StallReason,
-    WriteError, backup::Backup, discovery::DiscoveryStatus,
+    CollectionKind, Cursor, Group, GroupStatus, Network, Position, Read, ReadError, Snapshot,
+    StallReason, WriteError, backup::Backup, discovery::DiscoveryStatus,
 };
 use serde::Serialize;
 use tokio::sync::{Notify, watch};
@@ -13,6 +13,7 @@ use tokio::sync::{Notify, watch};
 use crate::{
     any_group::AnyGroup,
     app::mark,
+    collections::codec::Codec,
     error::{ApiError, json},
 };
 
@@ -35,7 +36,11 @@ pub struct LocalPeer {
     pub backup: Option<Arc<Backup>>,
     /// Set if this peer has had a backup and was started without one.
     pub backup_warning: Option<String>,
+    /// The collections whose types the program has exposed.
+    pub(crate) exposed: Exposed,
 }
+
+pub(crate) type Exposed = BTreeMap<&'static str, (CollectionKind, Codec)>;
 
 impl LocalPeer {
     /// Returns the state for `group` of `net`, without a backup.
@@ -53,6 +58,7 @@ impl LocalPeer {
             join_reason: None,
             backup: None,
             backup_warning: None,
+            exposed: Exposed::new(),
         }
     }
 

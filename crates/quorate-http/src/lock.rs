@@ -15,11 +15,7 @@ use quorate::{
 use quorate_api::wire::{AcquiredBody, ElectionsBody, LocksBody, ReleasedBody};
 use tokio::{sync::SemaphorePermit, time::sleep};
 
-use crate::{
-    blob::Blob,
-    limits::{LOCK_WAITS, PAGE_BYTES},
-    parse,
-};
+use crate::{blob::Blob, limits::PAGE_BYTES, parse};
 
 use body::{held, holder_body, lock_body, not_held};
 
@@ -102,12 +98,9 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Takes a slot for a request that may wait. Without a limit, waiters could take all
-    /// connections, and holders could not renew their leases.
+    /// Takes a slot if the request may wait.
     fn permit(&self, wait: Duration) -> Result<Option<SemaphorePermit<'a>>, ApiError> {
-        let permit = (!wait.is_zero()).then(|| self.app.lock_waits.try_acquire());
-        let full = |_| ApiError::at_limit(LOCK_WAITS, "requests that wait for a lock");
-        permit.transpose().map_err(full)
+        (!wait.is_zero()).then(|| self.app.long_poll()).transpose()
     }
 }
 

@@ -15,7 +15,10 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
-use quorate_api::wire::{ChangeEvent, ErrorBody, PositionEvent, RangeEvent};
+use quorate_api::wire::{
+    ChangeEvent, CollectionExchange, CollectionItem, CollectionPage, ErrorBody, PositionEvent,
+    RangeEvent,
+};
 use utoipa::{
     OpenApi, PartialSchema, ToSchema,
     openapi::{
@@ -26,7 +29,7 @@ use utoipa::{
     },
 };
 
-use super::{error::ApiError, params::Params};
+use super::{collections, error::ApiError, params::Params};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -34,7 +37,15 @@ use super::{error::ApiError, params::Params};
         title = "Quorate",
         description = "The HTTP API of a peer started by `quorate up`."
     ),
-    components(schemas(ErrorBody, ChangeEvent, RangeEvent, PositionEvent)),
+    components(schemas(
+        ErrorBody,
+        ChangeEvent,
+        RangeEvent,
+        PositionEvent,
+        CollectionItem,
+        CollectionExchange,
+        CollectionPage
+    )),
     paths(
         super::kv::get,
         super::kv::put,
@@ -47,6 +58,10 @@ use super::{error::ApiError, params::Params};
         super::import::import,
         super::clients::clients,
         super::watch::watch,
+        super::collections::list,
+        super::collections::transaction::transact,
+        super::collections::export::export,
+        super::collections::export::import,
         super::lease::grant,
         super::lease::keep_alive,
         super::lease::revoke,
@@ -101,9 +116,24 @@ impl ToSchema for RawValue {}
 )]
 pub(crate) async fn openapi(request: Request) -> Result<Response, ApiError> {
     static JSON: LazyLock<String> =
-        LazyLock::new(|| describe().to_json().expect("all keys are strings") + "\n");
+        LazyLock::new(|| quorate_api::text::line(&with_collections(&describe())));
     Params::of(request.uri(), &[])?;
     Ok(([(header::CONTENT_TYPE, "application/json")], JSON.as_str()).into_response())
+}
+
+/// Adds the routes and the conditions of the table of operations.
+fn with_collections(api: &openapi::OpenApi) -> serde_json::Value {
+    let mut api = serde_json::json!(api);
+    let paths = &mut api["paths"];
+    let mut common = paths["/v1/collections"]["get"].clone();
+    common["responses"]["200"]["description"] = "The result.".into();
+    for (path, item) in collections::describe::paths(&common) {
+        paths[path] = item;
+    }
+    let text = &mut paths["/v1/collections/transaction"]["post"]["description"];
+    let conditions = collections::describe::conditions();
+    *text = format!("{}\n\n{conditions}", text.as_str().unwrap_or_default()).into();
+    api
 }
 
 fn describe() -> openapi::OpenApi {

@@ -57,15 +57,14 @@ impl Params {
 
     /// Returns a boolean parameter. Its bare name means true.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, ApiError> {
-        let text = self.text(name).map(|text| text.to_ascii_lowercase());
-        match text.as_deref() {
-            None | Some("false" | "0") => Ok(false),
-            Some("" | "true" | "1") => Ok(true),
-            Some(text) => Err(ApiError::malformed(
-                format!("{name}={text:?} is neither true nor false"),
-                format!("use {name}=true, or leave it out"),
-            )),
-        }
+        self.text(name).map_or(Ok(false), |text| {
+            parse::flag(&text).map_err(|_| {
+                ApiError::malformed(
+                    format!("{name}={text:?} is neither true nor false"),
+                    format!("use {name}=true, or leave it out"),
+                )
+            })
+        })
     }
 
     fn text(&self, name: &str) -> Option<String> {

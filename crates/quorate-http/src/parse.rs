@@ -13,6 +13,15 @@ pub fn lease(text: &str) -> Result<LeaseId, String> {
     parsed.map_err(|_| "expected the 16 hex digits that `quorate lease grant` prints".to_owned())
 }
 
+/// Parses a boolean. An empty text is a parameter's bare name, which means true.
+pub(crate) fn flag(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "false" | "0" => Ok(false),
+        "" | "true" | "1" => Ok(true),
+        _ => Err("expected true or false".to_owned()),
+    }
+}
+
 /// Checks the name of a lock or an election. White space is part of the name, as it is of a key.
 pub fn lock_name(text: &str) -> Result<String, String> {
     match text.len() {

@@ -13,14 +13,16 @@ use axum::{
 use quorate::Group;
 
 use crate::{
-    app::App, cas, catch_up, checkpoint, clients, digest, error::ApiError, export, guard::Guard,
-    health, import, kv, lease, leave, list, local_peer::LocalPeer, lock, member, member_list,
-    metrics, openapi, peers, service::Service, status, transfer_leader, txn, ui, watch,
+    app::App, cas, catch_up, checkpoint, clients, collections, digest, error::ApiError, export,
+    guard::Guard, health, import, kv, lease, leave, list, local_peer::LocalPeer, lock, member,
+    member_list, metrics, openapi, peers, service::Service, status, transfer_leader, txn, ui,
+    watch,
 };
 
 /// The first segments after `/v1/` of the routes that need the built-in collections.
-const DATA_ROUTES: [&str; 9] = [
+const DATA_ROUTES: [&str; 10] = [
     "clients",
+    "collections",
     "elections",
     "export",
     "import",
@@ -73,6 +75,32 @@ fn data_routes() -> Router<Arc<App>> {
         )
         .route("/v1/watch", get(watch::watch).fallback(method("GET")))
         .merge(coordination_routes())
+        .merge(collection_routes())
+}
+
+fn collection_routes() -> Router<Arc<App>> {
+    use collections::{export, route, transaction};
+    Router::new()
+        .route(
+            "/v1/collections",
+            get(collections::list).fallback(method("GET")),
+        )
+        .route(
+            "/v1/collections/export",
+            get(export::export).fallback(method("GET")),
+        )
+        .route(
+            "/v1/collections/import",
+            post(export::import).fallback(method("POST")),
+        )
+        .route(
+            "/v1/collections/transaction",
+            post(transaction::transact).fallback(method("POST")),
+        )
+        .route(
+            "/v1/collections/{kind}/{name}/{operation}",
+            any(route::operate),
+        )
 }
 
 /// Returns the routes that a group has with any state machine.
@@ -188,7 +216,7 @@ async fn no_data_route(uri: Uri) -> ApiError {
     ApiError::new(
         StatusCode::NOT_FOUND,
         "not_served",
-        "this program does not serve keys, leases or locks over HTTP",
+        "this program does not serve collections, keys, leases or locks over HTTP",
         "use the program's own interface for its data; `quorate status` shows its group",
     )
 }

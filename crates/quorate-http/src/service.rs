@@ -16,6 +16,7 @@ use hyper_util::service::TowerToHyperService;
 
 use super::{
     app::{App, CURSOR, mark},
+    cors,
     guard::Guard,
     kv,
     local_peer::LocalPeer,
@@ -61,10 +62,16 @@ impl Service {
 
     /// Returns the response to a request.
     pub async fn respond(&self, request: Request) -> Response {
-        let mut response = match self.guard.check(&request) {
-            Ok(access) => access.restrict(self.route(request).await),
-            Err(refused) => Guard::refusal(refused),
+        let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
+        let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));
+        let mut response = match (preflight, self.guard.check(&request)) {
+            (Some(response), _) => response,
+            (None, Ok(access)) => access.restrict(self.route(request).await),
+            (None, Err(refused)) => Guard::refusal(refused),
         };
+        if let Some(origin) = origin {
+            cors::share(&mut response, origin);
+        }
         add_common_headers(&mut response);
         response
     }

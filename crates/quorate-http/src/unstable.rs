@@ -22,9 +22,12 @@ pub use crate::{
     tls::{PemFile, Tls},
 };
 
-/// Parsers for leases, names and cursors.
+/// Parsers for leases, names, cursors and origins.
 pub mod parse {
-    pub use crate::parse::{cursor, lease, lock_name};
+    pub use crate::{
+        cors::origin,
+        parse::{cursor, lease, lock_name},
+    };
 }
 
 /// The dashboard.

@@ -19,7 +19,8 @@
 //! change to carry it. It has data because some clients drop events without any.
 //!
 //! If this peer installs a snapshot, a `reset` event gives its cursor, and the difference follows
-//! as ordinary events without ids. A client that is cut off there resumes from before the reset.
+//! as ordinary events without ids, and a `position` event ends it. A client that is cut off there
+//! resumes from before the reset.
 //!
 //! The deletion of a large range is one `delete_range` event. Clients ignore unknown events and
 //! would miss it, so the stream ends there unless the client has announced that it knows the event.
@@ -29,6 +30,7 @@
 //! stream but gives up for good after an error status.
 
 mod event;
+pub(crate) mod source;
 
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
@@ -39,9 +41,9 @@ use axum::{
     response::Response,
 };
 use bytes::{Bytes, BytesMut};
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, stream};
 use quorate::{
-    Batch, ChangesError, Cursor, Position, Since, Watch,
+    ChangesError, Cursor, Position, Since,
     limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
 };
 use quorate_api::{
@@ -65,7 +67,8 @@ use super::{
     socket::Socket,
 };
 
-use event::Change;
+pub(crate) use event::format;
+use source::{Changes, Source};
 
 /// How often an idle watch checks that the peer has a quorum.
 const CHECK: Duration = Duration::from_secs(1);
@@ -73,7 +76,7 @@ const CHECK: Duration = Duration::from_secs(1);
 const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
 
 /// The unsent changes of one log entry, or what the subscription reports in their place.
-type Item = Result<(Cursor, VecDeque<Change>), ChangesError>;
+type Item = Result<Changes, ChangesError>;
 
 /// Streams changes as server-sent events.
 ///
@@ -96,6 +99,18 @@ pub(crate) async fn watch(
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["prefix", "from", "timeout_ms"])?;
+    let (kv, prefix) = (app.kv.clone(), params.bytes("prefix").unwrap_or_default());
+    let subscribe = |since| Source::Keys(kv.watch_under(prefix, since).in_slices());
+    serve(app, &params, request, subscribe).await
+}
+
+/// Streams the changes of the source that `subscribe` returns for the request's start.
+pub(crate) async fn serve(
+    app: Arc<App>,
+    params: &Params,
+    request: Request,
+    subscribe: impl FnOnce(Since) -> Source,
+) -> Result<Response, ApiError> {
     let here = app.joined()?;
     app.check_participating()?;
     let from = match last_event_id(request.headers()) {
@@ -113,21 +128,17 @@ pub(crate) async fn watch(
     }
     let permit = Arc::clone(&app.watchers).try_acquire_owned();
     let permit = permit.map_err(|_| ApiError::at_limit(WATCHERS, "open watches"))?;
-    let prefix = params.bytes("prefix").unwrap_or_default();
-    let mut changes = app
-        .kv
-        .watch_under(prefix, Since::Position(start))
-        .in_slices();
+    let mut changes = subscribe(Since::Position(start));
     // The driver answers in order, so after this call it has also answered the subscription.
     app.group.events().await.map_err(|_| ApiError::stopping())?;
     let takes_ranges = takes_ranges(request.headers());
     let held = match changes.next().now_or_never() {
         Some(Some(Err(error))) if refuses(&error) => return Err(interrupted(&error)),
-        Some(Some(Ok(first))) if !takes_ranges && first.events.iter().any(event::is_range) => {
+        Some(Some(Ok(first))) if !takes_ranges && first.has_key_range() => {
             return Err(range_not_taken());
         }
         Some(None) => return Err(ApiError::stopping()),
-        first => first.flatten().map(item),
+        first => first.flatten(),
     };
     let socket = request.extensions().get::<Socket>();
     let mut watcher = Watcher {
@@ -189,17 +200,9 @@ fn refuses(error: &ChangesError) -> bool {
     )
 }
 
-fn item(batch: Result<Batch<Change>, ChangesError>) -> Item {
-    let batch = batch?;
-    Ok((
-        batch.cursor,
-        batch.events.into_iter().filter(event::is_sent).collect(),
-    ))
-}
-
 /// The sending side of one watch.
 struct Watcher {
-    changes: Watch<Batch<Change>>,
+    changes: Source,
     /// Whether the client knows the event `delete_range`.
     takes_ranges: bool,
     cache: Arc<EventCache>,
@@ -246,7 +249,10 @@ impl Watcher {
                 return None;
             }
             match self.wait().await {
-                Wake::Item(Ok((cursor, changes))) => self.send_changes(cursor, changes),
+                Wake::Item(Ok(changes)) => {
+                    self.changes.prepare(&self.app).await;
+                    self.send_changes(changes);
+                }
                 Wake::Item(Err(ChangesError::Lagged(anchor))) => self.send_reset(anchor).await?,
                 Wake::Item(Err(error)) => self.end(&interrupted(&error)),
                 Wake::Idle => self.idle(),
@@ -268,7 +274,7 @@ impl Watcher {
         }
         tokio::select! {
             change = self.changes.next() => match change {
-                Some(change) => Wake::Item(item(change)),
+                Some(change) => Wake::Item(change),
                 None => Wake::Stopping,
             },
             _ = self.stopping.wait_for(|stopping| *stopping) => Wake::Stopping,
@@ -279,34 +285,39 @@ impl Watcher {
     }
 
     fn next_without_waiting(&mut self) -> Option<Item> {
-        self.changes.next().now_or_never().flatten().map(item)
+        self.changes.next().now_or_never().flatten()
     }
 
     /// Sends the changes of one entry and of those that are ready after it, up to about one chunk.
-    fn send_changes(&mut self, mut cursor: Cursor, mut changes: VecDeque<Change>) {
+    fn send_changes(&mut self, mut changes: Changes) {
         self.stalled_since = None;
         let mut bytes = 0;
         loop {
-            if !self.takes_ranges && changes.iter().any(event::is_range) {
+            if !self.takes_ranges && changes.has_key_range() {
                 return self.end(&range_not_taken());
             }
+            let cursor = changes.cursor;
             while bytes < CHUNK_BYTES
-                && let Some(change) = changes.pop_front()
+                && let Some(change) = changes.unsent.pop_front()
             {
-                if self.reset != Some(cursor) && changes.is_empty() {
+                if self.reset != Some(cursor) && changes.unsent.is_empty() {
                     self.reset = None;
                     self.seen.cursor = cursor;
                     self.send_id();
                 }
-                let event = event::encode(&self.cache, cursor, change);
+                let event = self.changes.encode(&self.cache, cursor, change);
                 bytes += event.len();
                 self.output.push(event);
             }
-            if !changes.is_empty() {
-                return self.held = Some(Ok((cursor, changes)));
+            if !changes.unsent.is_empty() {
+                return self.held = Some(Ok(changes));
+            }
+            if !changes.partial && self.reset.take_if(|anchor| *anchor == cursor).is_some() {
+                self.seen.cursor = cursor;
+                self.send_position();
             }
             match self.next_without_waiting() {
-                Some(Ok(next)) => (cursor, changes) = next,
+                Some(Ok(next)) if !self.changes.is_stale() => changes = next,
                 next => return self.held = next,
             }
         }
@@ -374,8 +385,7 @@ impl Watcher {
 
     fn send_cursor(&mut self, kind: &str, cursor: Position) {
         let cursor = cursor.to_string();
-        self.output
-            .push(event::format(kind, &PositionEvent { cursor }));
+        self.output.push(format(kind, &PositionEvent { cursor }));
     }
 
     fn end(&mut self, why: &ApiError) {

@@ -9,8 +9,9 @@
 //! ```
 //!
 //! Machine version 1 has only maps, with insert, remove and compare-and-exchange. Version 2 adds
-//! everything else, and keeps its bookkeeping in hidden keys (see `layout.rs`). Version 3 has the
-//! same commands and outcomes, and stores a map key in one item instead of two (see `map.rs`).
+//! everything else, and keeps its bookkeeping in hidden keys (see `layout.rs`). Version 3 stores
+//! a map key in one item instead of two (see `map.rs`), delays jobs, and records which collections
+//! hold JSON.
 
 mod cell;
 mod command;
@@ -48,12 +49,12 @@ pub use key::{Key, KeyReader, KeyWriter, Lookup, decode_key, encode_key, encode_
 pub use list::ListView;
 pub use map::MapView;
 pub use op::{
-    CellOp, CounterOp, End, Job, ListOp, MapOp, MapOutcome, Metadata, OnceOp, Op, OpOutcome,
-    Prioritized, PriorityQueueOp, QueueOp, RawRange, SetOp,
+    CellOp, CounterOp, Declaration, End, Job, ListOp, MapOp, MapOutcome, Metadata, OnceOp, Op,
+    OpOutcome, Prioritized, PriorityQueueOp, QueueOp, RawRange, SetOp,
 };
 pub use priority_queue::PriorityQueueView;
 pub use queue::QueueView;
-pub use registry::{CollectionInfo, check_kind, kind_of, len, list, modified};
+pub use registry::{CollectionInfo, check_kind, holds_json, kind_of, len, list, modified};
 pub use set::SetView;
 
 pub use crate::value::{ValueError, decode_value, encode_value};
@@ -152,7 +153,7 @@ impl Collections {
     pub fn apply_as(&self, cx: &mut ApplyContext<'_>, version: u32, command: &[u8]) -> Bytes {
         let result = match version {
             ..2 => version_1::apply(cx, command),
-            2.. => Command::decode(command).and_then(|command| execute::command(cx, &command)),
+            2.. => Command::decode_as(command, version).and_then(|it| execute::command(cx, &it)),
         };
         result.unwrap_or_else(|refusal| Outcome::Refused(refusal).encode())
     }

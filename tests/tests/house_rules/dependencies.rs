@@ -40,7 +40,7 @@ const LAYERS: [(&str, &[&str]); 15] = [
     ),
     ("quorate-api", &[]),
     ("quorate-client", &["quorate-api"]),
-    ("quorate-http", &["quorate", "quorate-api"]),
+    ("quorate-http", &["quorate", "quorate-api", "quorate-state"]),
     (
         "quorate-cli",
         &[

@@ -104,7 +104,12 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     app.backup_warning = backup::check_omitted(&args, &network)?;
     app.backup = backup;
     let app = Arc::new(app);
-    let service = http::service(Arc::clone(&app), Some(group.clone()), Guard { token });
+    let origins = args.http_allow_origin.clone();
+    let service = http::service(
+        Arc::clone(&app),
+        Some(group.clone()),
+        Guard { token, origins },
+    );
     let grace = STOP_TIME / 2;
     let server = http::serve(listener, tls, service, stopping, grace, tls::log_notice);
     let server = tokio::spawn(server);

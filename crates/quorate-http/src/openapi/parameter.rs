@@ -65,6 +65,8 @@ parameters! {
     Key: Path "key", String;
     /// The name of the lock or the election, percent-encoded.
     Name: Path "name", String;
+    /// The name of the collection, percent-encoded.
+    Collection: Path "name", String;
     /// The id of the lease.
     Lease: Path "lease", String;
 
@@ -111,6 +113,10 @@ parameters! {
     Identifier: Query "identifier", String;
     /// Also requires that the group would keep its quorum without any one voter.
     Spare: Query "spare", bool;
+    /// With `empty`, an unknown collection counts as empty, and is no error.
+    Missing: Query "missing", String;
+    /// Deletes the items that an imported collection already has.
+    Replace: Query "replace", bool;
 
     /// An idempotency key, `CLIENT/SEQ` or `CLIENT/SEQ/OPEN`. A retry with the same key gets the
     /// original response.

@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::{blob::Blob, event_cache::EventCache};
 
 /// One change of the served map.
-pub(super) type Change = MapEvent<Vec<u8>, Blob>;
+pub(crate) type Change = MapEvent<Vec<u8>, Blob>;
 
 /// Returns true for the changes that become events. The others only summarize those.
 pub(super) fn is_sent(change: &Change) -> bool {
@@ -60,6 +60,6 @@ pub(super) fn encode(cache: &EventCache, cursor: Cursor, change: Change) -> Byte
     }
 }
 
-pub(super) fn format(kind: &str, data: &impl Serialize) -> Bytes {
+pub(crate) fn format(kind: &str, data: &impl Serialize) -> Bytes {
     format!("event: {kind}\ndata: {}\n", quorate_api::text::line(data)).into()
 }

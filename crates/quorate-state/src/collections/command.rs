@@ -149,6 +149,9 @@ pub enum Refusal {
     /// A lease, a TTL or a lock was refused.
     #[error("{0}")]
     Lease(LeaseRefusal),
+    /// The collection exists, and is not recorded to hold JSON.
+    #[error("the collection does not hold JSON")]
+    NotJson,
 }
 
 /// The bytes are not an outcome that this version knows.
@@ -169,7 +172,16 @@ impl<'a> Command<'a> {
     ///
     /// Refuses unknown versions, malformed bytes, and too many operations, conditions or items.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Refusal> {
+        Self::decode_as(bytes, u32::MAX)
+    }
+
+    /// Decodes a command as machine `version` does, which is at least 2.
+    pub(super) fn decode_as(bytes: &'a [u8], version: u32) -> Result<Self, Refusal> {
         let command: Self = decode(bytes)?;
+        // A release that has only `version` cannot decode later operations.
+        if command.version() > version {
+            return Err(Refusal::Malformed);
+        }
         let conditions = match &command {
             Self::Transaction { conditions, .. } => conditions.len(),
             _ => 0,
@@ -203,10 +215,11 @@ impl<'a> Command<'a> {
     /// Returns the lowest machine version that has the command. Earlier versions refuse it as
     /// [`Refusal::Malformed`].
     pub fn version(&self) -> u32 {
-        match self {
-            Self::One(_) | Self::All(_) => self.ops().map(Op::version).max().unwrap_or(1),
-            _ => 2,
-        }
+        let least = match self {
+            Self::One(_) | Self::All(_) => 1,
+            Self::Transaction { .. } => 2,
+        };
+        self.ops().map(Op::version).fold(least, u32::max)
     }
 }
 

@@ -53,6 +53,9 @@ pub(super) enum Note<'a> {
     JobReleased {
         id: u64,
     },
+    JobDelayed {
+        id: u64,
+    },
 }
 
 /// One change of one collection. Keys and values are encodings.
@@ -127,13 +130,18 @@ pub enum Event<'a> {
         /// The job's id.
         id: u64,
     },
-    /// A job was given back, or its lease ended. It can be claimed again.
+    /// A job was given back, or its lease or its delay ended. It can be claimed.
     JobReleased {
         /// The job's id.
         id: u64,
     },
     /// A job was acknowledged.
     JobRemoved {
+        /// The job's id.
+        id: u64,
+    },
+    /// A job was pushed or given back with a delay. It cannot be claimed until it is released.
+    JobDelayed {
         /// The job's id.
         id: u64,
     },
@@ -229,5 +237,6 @@ fn note_event<'a>(note: &Note<'a>) -> Option<Event<'a>> {
         Note::ListTruncated { len } => Event::ListTruncated { len },
         Note::JobClaimed { id } => Event::JobClaimed { id },
         Note::JobReleased { id } => Event::JobReleased { id },
+        Note::JobDelayed { id } => Event::JobDelayed { id },
     })
 }

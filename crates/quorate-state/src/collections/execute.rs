@@ -105,6 +105,14 @@ fn apply(cx: &mut ApplyContext<'_>, op: &Op<'_>, out: &mut Outcomes) -> Result<(
             out.push(&OpOutcome::Count(open.collection.len(cx.view())))
         }),
         Op::Lease(op) => out.push(&OpOutcome::Lease(lease::apply(cx, op)?)),
+        Op::Declare {
+            kind,
+            name,
+            declaration,
+        } => {
+            let existed = registry::declare(cx, *kind, name, *declaration)?;
+            out.push(&OpOutcome::Flag(existed))
+        }
         Op::Drop { name } => {
             let mut collection = Collection::new(Kind::Map, name)?;
             let kind = registry::kind_of(cx.view(), name);

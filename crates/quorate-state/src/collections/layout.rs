@@ -7,6 +7,8 @@
 //! 2 2 length name order     a priority queue's keys, by priority and arrival
 //! 2 3 length name id        a claimed job's lease and deliveries
 //! 2 4 length name id        the deliveries of a job that was given back
+//! 2 5 length name id        the deliveries of a job that waits for its delay (version 3)
+//! 2 6 length name           present if the collection holds JSON (version 3)
 //! 2 16.. ...                leases (see `lease/records.rs`)
 //! ```
 //!
@@ -37,6 +39,8 @@ pub(super) enum Index {
     Order = 2,
     Claimed = 3,
     Released = 4,
+    Delayed = 5,
+    Json = 6,
 }
 
 /// The kind and the valid name of a collection, from which its keys follow.
@@ -156,7 +160,7 @@ impl<'a> Collection<'a> {
         let indexes: &[Index] = match self.kind {
             Kind::Map => &[Index::Metadata],
             Kind::PriorityQueue => &[Index::Order],
-            Kind::Queue => &[Index::Claimed, Index::Released],
+            Kind::Queue => &[Index::Claimed, Index::Released, Index::Delayed],
             Kind::Set | Kind::List | Kind::Cell | Kind::Once | Kind::Counter => &[],
         };
         for index in indexes {

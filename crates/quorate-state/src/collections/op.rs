@@ -1,7 +1,9 @@
 //! The operations on each kind of collection, and what they return.
 //!
 //! Variants are encoded by position, so new ones are appended. Everything after the first three
-//! map operations needs machine version 2.
+//! map operations needs machine version 2, or 3 where that is stated.
+
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -94,6 +96,33 @@ pub enum Op<'a> {
     },
     /// On a lease or a lock. Returns [`OpOutcome::Lease`].
     Lease(LeaseOp<'a>),
+    /// Checks or records what a collection holds. Returns [`OpOutcome::Flag`]: whether the
+    /// collection existed. Needs machine version 3.
+    Declare {
+        /// The collection's kind.
+        kind: Kind,
+        /// The collection's name.
+        name: &'a str,
+        /// What to check or record.
+        declaration: Declaration,
+    },
+}
+
+/// The effect of an [`Op::Declare`].
+///
+/// A collection that holds JSON has `String` keys, `i64` priorities and `Cbor` values. The group
+/// only records that statement, and checks no item against it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Declaration {
+    /// Refuses a collection that exists and does not hold JSON. Changes nothing.
+    RequireJson,
+    /// As [`Self::RequireJson`], and creates a missing collection as one that holds JSON.
+    CreateJson,
+    /// Records that the collection holds JSON, whatever it has held, and creates it if necessary.
+    MarkJson,
+    /// Creates a missing collection as one that does not hold JSON.
+    Create,
 }
 
 impl<'a> Op<'a> {
@@ -110,6 +139,7 @@ impl<'a> Op<'a> {
             | Self::Queue { name, .. }
             | Self::Clear { name, .. }
             | Self::Len { name, .. }
+            | Self::Declare { name, .. }
             | Self::Drop { name } => Some(name),
             Self::Lease(_) => None,
         }
@@ -122,6 +152,11 @@ impl<'a> Op<'a> {
                 op: MapOp::Insert { .. } | MapOp::Remove { .. } | MapOp::CompareExchange { .. },
                 ..
             } => 1,
+            Self::Declare { .. }
+            | Self::Queue {
+                op: QueueOp::PushAfter(..) | QueueOp::ReleaseAfter(..) | QueueOp::SkipTo(_),
+                ..
+            } => 3,
             _ => 2,
         }
     }
@@ -345,6 +380,14 @@ pub enum QueueOp<'a> {
     Ack(u64, LeaseId),
     /// Gives back a job that this lease has claimed. Returns [`OpOutcome::Done`].
     Release(u64, LeaseId),
+    /// As [`Self::Push`], for a job that can be claimed only after a delay, which has the limits of
+    /// a TTL. Needs machine version 3.
+    PushAfter(Raw<'a>, Duration),
+    /// As [`Self::Release`], with such a delay. Needs machine version 3.
+    ReleaseAfter(u64, LeaseId, Duration),
+    /// Raises the id of the next job, so that an import keeps the ids of its jobs. Returns
+    /// [`OpOutcome::Done`]. Needs machine version 3.
+    SkipTo(u64),
 }
 
 /// One end of an ordered collection.

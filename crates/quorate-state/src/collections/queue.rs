@@ -3,6 +3,11 @@
 //! A job's key is its id, and the job stays in place until it is acknowledged. Jobs are claimed in
 //! the order of their ids, so the registry's record tells which have never been claimed. An older
 //! job is in one of two indexes: claimed, or released and waiting for its next delivery.
+//!
+//! A third index has the jobs that wait for a delay, which is a TTL on the lease clock whose expiry
+//! releases the job. A job that was pushed with a delay is in that index before its first claim.
+
+use std::time::Duration;
 
 use super::{
     Collection, End, Job, Kind, OpOutcome, QueueOp, Raw, RawRange, Refusal,
@@ -25,34 +30,96 @@ pub(super) fn apply(
     op: &QueueOp<'_>,
     out: &mut Outcomes,
 ) -> Result<(), Refusal> {
-    let queue = open.collection;
     match *op {
-        QueueOp::Push(value) if value.0.len() > limits::JOB => Err(Refusal::Value),
-        QueueOp::Push(value) => {
-            // The id must not depend on the cursor: an optimistic transaction predicts it.
-            let id = open.record.next_id.max(1);
-            cx.put_own(&queue.own(&id.to_be_bytes()), value.0)?;
-            open.record.next_id = id + 1;
-            open.changed = true;
-            out.push(&OpOutcome::Count(id))
+        QueueOp::Push(value) => out.push(&OpOutcome::Count(push(cx, open, value, None)?)),
+        QueueOp::PushAfter(value, delay) => {
+            out.push(&OpOutcome::Count(push(cx, open, value, Some(delay))?))
         }
         QueueOp::Claim(lease) => claim(cx, open, lease, out),
-        QueueOp::Ack(id, lease) | QueueOp::Release(id, lease) => {
-            let key = id.to_be_bytes();
+        QueueOp::Ack(id, lease)
+        | QueueOp::Release(id, lease)
+        | QueueOp::ReleaseAfter(id, lease, _) => {
+            let (queue, key) = (open.collection, id.to_be_bytes());
             lease::check_alive(cx.view(), lease)?;
             let claim = claim_of(cx.view(), queue, id).filter(|(holder, _)| *holder == lease);
             let (_, deliveries) = claim.ok_or(Refusal::NotClaimed { id })?;
-            lease::detach(cx, lease, &queue.item_key(&key));
-            if matches!(op, QueueOp::Ack(..)) {
-                cx.remove_hidden(&queue.index_key(Index::Claimed, &key));
-                cx.remove_own(&queue.own(&key));
-                open.changed = true;
-            } else {
-                release(cx, open, id, deliveries)?;
+            match *op {
+                QueueOp::ReleaseAfter(.., delay) => {
+                    lease::attach(cx, Expiry::Ttl(delay), &queue.item_key(&key))?;
+                    set_delayed(cx, queue, id, deliveries)?;
+                }
+                QueueOp::Release(..) => release(cx, open, id, deliveries)?,
+                _ => drop(cx.remove_own(&queue.own(&key))),
             }
+            lease::detach(cx, lease, &queue.item_key(&key));
+            cx.remove_hidden(&queue.index_key(Index::Claimed, &key));
+            open.changed = true;
+            out.push(&OpOutcome::Done)
+        }
+        // Half of the ids stay free, so that a push cannot overflow.
+        QueueOp::SkipTo(id) if id > u64::MAX / 2 => Err(Refusal::Key),
+        QueueOp::SkipTo(id) => {
+            open.record.next_id = open.record.next_id.max(id);
+            open.changed = true;
             out.push(&OpOutcome::Done)
         }
     }
+}
+
+/// Appends a job, and returns its id.
+fn push(
+    cx: &mut ApplyContext<'_>,
+    open: &mut Open<'_>,
+    value: Raw<'_>,
+    delay: Option<Duration>,
+) -> Result<u64, Refusal> {
+    if value.0.len() > limits::JOB {
+        return Err(Refusal::Value);
+    }
+    // The id must not depend on the cursor: an optimistic transaction predicts it.
+    let (queue, id) = (open.collection, open.record.next_id.max(1));
+    // Only the delay can still be refused, so it comes before the first write.
+    if let Some(delay) = delay {
+        lease::attach(cx, Expiry::Ttl(delay), &queue.item_key(&id.to_be_bytes()))?;
+    }
+    cx.put_own(&queue.own(&id.to_be_bytes()), value.0)?;
+    if delay.is_some() {
+        set_delayed(cx, queue, id, 0)?;
+    }
+    open.record.next_id = id + 1;
+    open.changed = true;
+    Ok(id)
+}
+
+fn set_delayed(
+    cx: &mut ApplyContext<'_>,
+    queue: Collection<'_>,
+    id: u64,
+    deliveries: u32,
+) -> Result<(), Refusal> {
+    let key = queue.index_key(Index::Delayed, &id.to_be_bytes());
+    cx.put_hidden(&key, &to_vec(&deliveries))?;
+    queue.note(cx, &Note::JobDelayed { id });
+    Ok(())
+}
+
+/// Returns the lowest id from `from` on whose job is not delayed; O(log² n).
+fn first_undelayed(view: View<'_>, queue: Collection<'_>, from: u64) -> Option<u64> {
+    let from = from.to_be_bytes();
+    let range = RawRange::new(&from, None);
+    let jobs = queue.ranks(view, range);
+    let delayed = queue.index_ranks(view, Index::Delayed, range);
+    let id_at = |rank: u64| job_id(queue.items(view, rank..rank + 1).next()?.0);
+    // The delayed ids are a subset of all ids, so the two lists agree up to the wanted job only.
+    let (mut low, mut high) = (0, count(&delayed));
+    while low < high {
+        let middle = low.midpoint(high);
+        match id_at(jobs.start + middle) == id_at(delayed.start + middle) {
+            true => low = middle + 1,
+            false => high = middle,
+        }
+    }
+    (low < count(&jobs)).then(|| id_at(jobs.start + low))?
 }
 
 fn claim(
@@ -62,13 +129,14 @@ fn claim(
     out: &mut Outcomes,
 ) -> Result<(), Refusal> {
     let (view, queue) = (cx.view(), open.collection);
-    let unclaimed = open.record.unclaimed_from.to_be_bytes();
     let released = queue.index_ranks(view, Index::Released, RawRange::default());
-    let oldest = queue.items(view, released).next().or_else(|| {
-        let ranks = queue.ranks(view, RawRange::new(&unclaimed, None));
-        queue.items(view, ranks).next()
-    });
-    let id = oldest.and_then(|(key, _)| job_id(key));
+    let released = queue.items(view, released).next();
+    let from = open.record.unclaimed_from;
+    // A job whose first delay has ended can be newer than one that has never been claimed.
+    let id = released
+        .and_then(|(key, _)| job_id(key))
+        .filter(|id| *id < from);
+    let id = id.or_else(|| first_undelayed(view, queue, from));
     lease::check_alive(view, lease)?;
     let Some(job) = id.and_then(|id| get(view, queue, id)) else {
         return out.push(&OpOutcome::Job(None));
@@ -102,15 +170,16 @@ fn release(
         &to_vec(&deliveries),
     )?;
     cx.remove_hidden(&queue.index_key(Index::Claimed, &key));
+    cx.remove_hidden(&queue.index_key(Index::Delayed, &key));
     queue.note(cx, &Note::JobReleased { id });
     open.changed = true;
     Ok(())
 }
 
-/// Releases a job whose lease has ended, unless it is not claimed.
+/// Releases a job whose lease or delay has ended, unless it is neither claimed nor delayed.
 pub(super) fn expire(cx: &mut ApplyContext<'_>, queue: Collection<'_>, key: &[u8]) {
     if let Some(id) = job_id(key)
-        && let Some((_, deliveries)) = claim_of(cx.view(), queue, id)
+        && let Some((_, deliveries)) = hold_of(cx.view(), queue, id)
     {
         let released = registry::with(cx, Kind::Queue, queue.name, |cx, open| {
             release(cx, open, id, deliveries)
@@ -119,9 +188,9 @@ pub(super) fn expire(cx: &mut ApplyContext<'_>, queue: Collection<'_>, key: &[u8
     }
 }
 
-/// Returns the lease that has claimed the job with this key.
+/// Returns the lease that has claimed the job with this key, or [`LeaseId::TTL`] for a delayed job.
 pub(super) fn holder(view: View<'_>, queue: Collection<'_>, key: &[u8]) -> Option<LeaseId> {
-    Some(claim_of(view, queue, job_id(key)?)?.0)
+    Some(hold_of(view, queue, job_id(key)?)?.0)
 }
 
 pub(super) fn job_id(key: &[u8]) -> Option<u64> {
@@ -133,11 +202,27 @@ fn claim_of(view: View<'_>, queue: Collection<'_>, id: u64) -> Option<(LeaseId, 
     record(view.get_own(&queue.index_key(Index::Claimed, &id.to_be_bytes()))?)
 }
 
+/// As [`claim_of`], and with [`LeaseId::TTL`] for a delayed job.
+fn hold_of(view: View<'_>, queue: Collection<'_>, id: u64) -> Option<(LeaseId, u32)> {
+    let delayed = || {
+        Some((
+            LeaseId::TTL,
+            deliveries_in(view, queue, Index::Delayed, id)?,
+        ))
+    };
+    claim_of(view, queue, id).or_else(delayed)
+}
+
+fn deliveries_in(view: View<'_>, queue: Collection<'_>, index: Index, id: u64) -> Option<u32> {
+    record(view.get_own(&queue.index_key(index, &id.to_be_bytes()))?)
+}
+
 fn get<'v>(view: View<'v>, queue: Collection<'_>, id: u64) -> Option<Job<ValueRef<'v>>> {
     let key = id.to_be_bytes();
     let (value, claim) = (queue.get(view, &key)?, claim_of(view, queue, id));
-    let released = || record(view.get_own(&queue.index_key(Index::Released, &key))?);
-    let deliveries = claim.map(|(_, deliveries)| deliveries).or_else(released);
+    let mut indexes = [Index::Released, Index::Delayed].into_iter();
+    let waiting = || indexes.find_map(|index| deliveries_in(view, queue, index, id));
+    let deliveries = claim.map(|(_, deliveries)| deliveries).or_else(waiting);
     Some(Job {
         id,
         value,
@@ -174,7 +259,15 @@ impl<'a> QueueView<'a> {
 
     /// Returns the number of jobs that can be claimed; O(log n).
     pub fn available(&self) -> u64 {
-        self.len() - self.claimed()
+        let queue = self.0.collection();
+        let delayed = queue.index_ranks(self.0.state, Index::Delayed, RawRange::default());
+        self.len() - self.claimed() - count(&delayed)
+    }
+
+    /// Returns the id that the next job will get; O(log n).
+    pub fn next_id(&self) -> u64 {
+        let record = registry::get(self.0.state, self.0.collection().name);
+        record.map_or(1, |record| record.next_id.max(1))
     }
 
     /// Returns the job with this id; O(log n).

@@ -1,7 +1,8 @@
 //! The operations that a group accepts whatever the size of its state.
 
 use super::{
-    CellOp, ListOp, MapOp, Op, PriorityQueueOp, QueueOp, SetOp, lease::LeaseOp, lock::LockOp,
+    CellOp, Declaration, ListOp, MapOp, Op, PriorityQueueOp, QueueOp, SetOp, lease::LeaseOp,
+    lock::LockOp,
 };
 
 /// Returns true if `op` removes data, keeps a lease alive or is needed to drain a work queue. Such
@@ -26,7 +27,11 @@ pub(super) fn is_exempt(op: &Op<'_>) -> bool {
         Op::PriorityQueue { op, .. } => {
             matches!(op, PriorityQueueOp::Remove(_) | PriorityQueueOp::Pop(_))
         }
-        Op::Queue { op, .. } => !matches!(op, QueueOp::Push(_)),
+        Op::Queue { op, .. } => !matches!(
+            op,
+            QueueOp::Push(_) | QueueOp::PushAfter(..) | QueueOp::SkipTo(_)
+        ),
+        Op::Declare { declaration, .. } => *declaration == Declaration::RequireJson,
         Op::Once { .. } | Op::Counter { .. } => false,
         Op::Clear { .. } | Op::Len { .. } | Op::Drop { .. } => true,
         Op::Lease(LeaseOp::Lock(command)) => matches!(command.op, LockOp::Release),

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Collection, Kind, Refusal, Revision,
+    Collection, Declaration, Kind, Refusal, Revision,
     command::to_vec,
-    layout::{REGISTRY, record},
+    layout::{Index, REGISTRY, record},
     split_key,
 };
 use crate::{
@@ -29,6 +29,8 @@ pub struct CollectionInfo {
     pub kind: Kind,
     /// The number of items. A cell or a counter has one item once it is set.
     pub len: u64,
+    /// Whether the collection is recorded to hold JSON, so that HTTP clients may write it.
+    pub holds_json: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -101,7 +103,37 @@ pub(super) fn with(
     Ok(())
 }
 
+/// Applies a declaration, and returns whether the collection existed.
+pub(super) fn declare(
+    cx: &mut ApplyContext<'_>,
+    kind: Kind,
+    name: &str,
+    declaration: Declaration,
+) -> Result<bool, Refusal> {
+    let mut existed = true;
+    with(cx, kind, name, |cx, open| {
+        if holds_json(cx.view(), name) {
+            return Ok(());
+        }
+        existed = kind_of(cx.view(), name).is_some();
+        match (declaration, existed) {
+            (Declaration::RequireJson | Declaration::CreateJson, true) => {
+                return Err(Refusal::NotJson);
+            }
+            (Declaration::RequireJson, false) | (Declaration::Create, true) => return Ok(()),
+            (Declaration::Create, false) => {}
+            (Declaration::CreateJson | Declaration::MarkJson, _) => {
+                cx.put_hidden(&open.collection.index_key(Index::Json, &[]), &[])?;
+            }
+        }
+        open.changed = true;
+        Ok(())
+    })?;
+    Ok(existed)
+}
+
 pub(super) fn remove(cx: &mut ApplyContext<'_>, collection: Collection<'_>) {
+    cx.remove_hidden(&collection.index_key(Index::Json, &[]));
     with_key(collection.name, |key| cx.remove_hidden(key));
     if let Some(known) = cx.known_map() {
         known.clear();
@@ -118,7 +150,7 @@ fn with_key<T>(name: &str, work: impl FnOnce(&[u8]) -> T) -> T {
     work(key)
 }
 
-fn get(view: View<'_>, name: &str) -> Option<Record> {
+pub(super) fn get(view: View<'_>, name: &str) -> Option<Record> {
     Collection::new(Kind::Map, name).ok()?;
     record(with_key(name, |key| view.get_own(key))?)
 }
@@ -154,6 +186,12 @@ pub fn kind_of(view: View<'_>, name: &str) -> Option<Kind> {
     registered.or_else(|| has_map_items(view, name).then_some(Kind::Map))
 }
 
+/// Returns true if the collection with this name is recorded to hold JSON; O(log n).
+pub fn holds_json(view: View<'_>, name: &str) -> bool {
+    let is_marked = |it: Collection<'_>| view.get_own(&it.index_key(Index::Json, &[])).is_some();
+    Collection::new(Kind::Map, name).is_ok_and(is_marked)
+}
+
 /// Returns the last write to a collection; O(log n). Returns `None` if the collection does not
 /// exist or is a map, whose keys have their own revisions.
 pub fn modified(view: View<'_>, name: &str) -> Option<Revision> {
@@ -185,6 +223,7 @@ pub fn list(view: View<'_>) -> Vec<CollectionInfo> {
         name: name.to_owned(),
         kind,
         len: Collection { kind, name }.len(view),
+        holds_json: holds_json(view, name),
     };
     kinds.into_iter().map(info).collect()
 }

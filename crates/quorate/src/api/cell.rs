@@ -26,7 +26,7 @@ use crate::model::query::ReadError;
 ///
 /// Writes fail with a [`crate::WriteError`], and reads with a [`ReadError`].
 pub struct Cell<V, A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: PhantomData<fn(A) -> V>,
 }
 

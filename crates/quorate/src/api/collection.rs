@@ -6,11 +6,14 @@
 
 pub(crate) mod codec;
 pub(crate) mod handle;
+#[cfg(feature = "cbor")]
+mod json;
 pub(crate) mod source;
 
 use std::{fmt, marker::PhantomData};
 
-use quorate_state::collections::{self, CollectionInfo, Event, Kind, Op};
+use bytes::Bytes;
+use quorate_state::collections::{self, CollectionInfo, Command, End, Event, Kind, Op};
 
 use self::{
     codec::Mistyped,
@@ -111,6 +114,13 @@ impl<C> Named<C> {
     pub const fn name(&self) -> &'static str {
         self.name
     }
+
+    /// Returns a counter's bounds, and a priority queue's capacity and the end at which it evicts,
+    /// for `quorate-http`.
+    #[doc(hidden)]
+    pub const fn limits(&self) -> ((i64, i64), Option<u64>, Option<End>) {
+        (self.limits.bounds, self.limits.capacity, self.limits.evict)
+    }
 }
 
 impl<C> Clone for Named<C> {
@@ -153,6 +163,13 @@ impl Group {
     /// See [`crate::WriteError`].
     pub fn drop_collection(&self, name: &str) -> Write<(), bool> {
         Handle::new(self, name).submit(Op::Drop { name }, (), codec::flag)
+    }
+
+    /// Prepares any command, for `quorate-http`. The outcome stays encoded, even a refusal.
+    #[doc(hidden)]
+    pub fn submit_command(&self, command: &Command<'_>) -> Write<(), Bytes> {
+        let (version, encoded) = (command.version(), Ok(command.encode()));
+        Handle::new(self, "").write_under(version, encoded, (), |outcome| Ok(outcome.clone()))
     }
 }
 

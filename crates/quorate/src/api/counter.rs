@@ -17,7 +17,7 @@ use super::{
 /// Writes fail with a [`crate::WriteError`], and reads with a [`crate::ReadError`]. Send an
 /// addition through a [`crate::Client`] if a retry must not count twice.
 pub struct Counter<A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: PhantomData<fn(A)>,
 }
 

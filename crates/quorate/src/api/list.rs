@@ -30,7 +30,7 @@ use crate::model::query::ReadError;
 /// or [`Read`]. Writes fail with a [`crate::WriteError`], and reads with a [`ReadError`]. A write
 /// to an index out of range is refused with [`crate::WriteRefusal::OutOfRange`].
 pub struct List<V, A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: PhantomData<fn(A) -> V>,
 }
 

@@ -48,7 +48,7 @@ use crate::{
 /// [`crate::WriteError::Encoding`] unless the value comes back unchanged. Wrap `V` in `Cbor` for
 /// JSON values, for serde attributes that need field names, and for structs that will gain fields.
 pub struct Map<K, V, A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: PhantomData<fn(A) -> (K, V)>,
 }
 

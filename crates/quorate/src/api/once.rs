@@ -21,7 +21,7 @@ use crate::model::query::ReadError;
 /// Only [`Group::drop_collection`] removes the value. Writes fail with a [`crate::WriteError`], and
 /// reads with a [`ReadError`].
 pub struct Once<V, A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: PhantomData<fn(A) -> V>,
 }
 

@@ -31,7 +31,7 @@ use crate::model::query::ReadError;
 /// first. An operation costs O(log n) in addition to the cost of its [`Write`] or [`Read`]. Writes
 /// fail with a [`crate::WriteError`], and reads with a [`ReadError`].
 pub struct PriorityQueue<K, P, V, A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: Types<(K, P, V), A>,
 }
 

@@ -46,7 +46,7 @@ use crate::model::query::ReadError;
 /// # }
 /// ```
 pub struct Queue<T, A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: PhantomData<fn(A) -> T>,
 }
 
@@ -85,7 +85,7 @@ pub enum QueueEvent<T> {
     },
     /// The job with this id was claimed.
     Claimed(u64),
-    /// The job with this id is available again, after a nack or the end of its lease.
+    /// The job with this id is available, after a nack or the end of its lease or its delay.
     Released(u64),
     /// The job with this id was acknowledged.
     Removed(u64),
@@ -93,6 +93,8 @@ pub enum QueueEvent<T> {
     Cleared,
     /// The queue was dropped with all its jobs.
     Dropped,
+    /// The job with this id was pushed or given back with a delay. [`Self::Released`] follows.
+    Delayed(u64),
 }
 
 impl Group {
@@ -112,6 +114,20 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
         let command = codec::encode(&value)
             .map(|value| Command::One(self.op(QueueOp::Push(Raw(&value)))).encode());
         self.handle.write(command, value, codec::count)
+    }
+
+    /// Like [`Self::push`], for a job that can be claimed only after `delay`. The job then comes
+    /// before all newer ones.
+    ///
+    /// A delay runs on the clock of leases, so it can end late but never early, and it is at most
+    /// [`crate::limits::MAX_TTL`]. Any delay but zero needs machine version 3.
+    pub fn push_after(&self, value: T, delay: Duration) -> Write<T, u64> {
+        if delay.is_zero() {
+            return self.push(value);
+        }
+        let command = codec::encode(&value)
+            .map(|value| Command::One(self.op(QueueOp::PushAfter(Raw(&value), delay))).encode());
+        self.handle.write_under(3, command, value, codec::count)
     }
 
     /// Waits for a job, and claims it under a new lease that the [`Claim`] keeps alive. If this
@@ -156,6 +172,15 @@ impl<T> Queue<T> {
     /// and has claimed the job.
     pub fn nack(&self, id: u64, lease: impl Into<LeaseId>) -> Write<(), ()> {
         let op = self.op(QueueOp::Release(id, lease.into()));
+        self.handle.submit(op, (), codec::done)
+    }
+
+    /// Like [`Self::nack`], with a delay as in [`Self::push_after`].
+    pub fn nack_after(&self, id: u64, lease: impl Into<LeaseId>, delay: Duration) -> Write<(), ()> {
+        if delay.is_zero() {
+            return self.nack(id, lease);
+        }
+        let op = self.op(QueueOp::ReleaseAfter(id, lease.into(), delay));
         self.handle.submit(op, (), codec::done)
     }
 
@@ -227,6 +252,7 @@ impl<T: DeserializeOwned> QueueEvent<T> {
             },
             Event::JobClaimed { id } => Self::Claimed(id),
             Event::JobReleased { id } => Self::Released(id),
+            Event::JobDelayed { id } => Self::Delayed(id),
             Event::JobRemoved { id } => Self::Removed(id),
             Event::Cleared => Self::Cleared,
             Event::Dropped => Self::Dropped,

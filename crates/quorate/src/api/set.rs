@@ -28,7 +28,7 @@ use crate::model::{query::ReadError, range::KeyRange};
 /// An operation on one key costs O(log n) in addition to the cost of its [`Write`] or [`Read`].
 /// Writes fail with a [`crate::WriteError`], and reads with a [`ReadError`].
 pub struct Set<K, A = ReadWrite> {
-    handle: Handle,
+    pub(super) handle: Handle,
     types: PhantomData<fn(A) -> K>,
 }
 

@@ -138,8 +138,11 @@ impl<T: Operations, E: Operations> Transaction<T, E> {
         let (mut then, mut otherwise) = (Commands::new(group), Commands::new(group));
         let decode_then = self.then.collect(&mut then);
         let decode_otherwise = self.otherwise.collect(&mut otherwise);
-        let command = encode(&self.conditions, &then, &otherwise);
-        let write = self.handle.write(command, (), |_| Ok(()));
+        let write = prepare(
+            &self.handle,
+            encode(&self.conditions, &then, &otherwise),
+            |_| Ok(()),
+        );
         write.decoding(|_| {
             Decoder::Closure(Box::new(|outcome| match decode(outcome)? {
                 (None, outcomes) => decode_then.all(outcomes).map(Branch::Then),
@@ -157,11 +160,22 @@ impl<T, E> fmt::Debug for Transaction<T, E> {
     }
 }
 
+/// Returns the write of an [`encode`]d transaction.
+fn prepare<O>(
+    handle: &Handle,
+    encoded: Result<(Bytes, u32), Rejected>,
+    decode: fn(&Bytes) -> Result<O, Undecoded>,
+) -> Write<(), O> {
+    let version = encoded.as_ref().map_or(0, |(_, version)| *version);
+    handle.write_under(version, encoded.map(|(command, _)| command), (), decode)
+}
+
+/// Returns the command, and the machine version that it needs.
 fn encode(
     conditions: &[Condition],
     then: &Commands,
     otherwise: &Commands,
-) -> Result<Bytes, Rejected> {
+) -> Result<(Bytes, u32), Rejected> {
     let conditions = conditions.iter().map(|it| it.decode(then.group));
     let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
     let (then, otherwise) = (then.ops()?, otherwise.ops()?);
@@ -173,7 +187,7 @@ fn encode(
         then,
         otherwise,
     };
-    Ok(command.encode())
+    Ok((command.encode(), command.version()))
 }
 
 /// Returns the position of the first condition that did not hold, and the branch's outcomes.

@@ -1,7 +1,7 @@
 //! The wait of a write for the state machine version that its command needs.
 //!
 //! Every history begins at version 1, and the leader upgrades it within a heartbeat once all
-//! members support version 2. A write therefore waits, and fails early only if a member is known
+//! members support a later one. A write therefore waits, and fails early only if a member is known
 //! to be too old. In a new group, a version 1 command waits too, briefly, so that
 //! the first keys get revisions.
 //!
@@ -9,7 +9,7 @@
 //! polls only the oldest, and would otherwise send one write per round trip from then on.
 //!
 //! Waiting writes pass through a fair queue, which keeps pipelined writes in order. A command that
-//! version 1 would refuse is never proposed, so it does not use up its idempotency key.
+//! the group's version would refuse is never proposed, so it does not use up its idempotency key.
 
 #[cfg(test)]
 mod tests;
@@ -39,7 +39,7 @@ use crate::{
     model::status::GroupStatus,
 };
 
-/// The machine version of all operations that release 0.1.0 lacks.
+/// The machine version of the operations that release 0.1.1 added.
 pub(crate) const VERSION: u32 = 2;
 
 /// The pause between two questions to the leader about the members.
@@ -52,15 +52,15 @@ const TURN: Duration = Duration::from_secs(1);
 /// A group with fewer applied entries counts as new: it has only formed and registered clients.
 const NEW_GROUP: u64 = 256;
 
-/// How much a command depends on [`VERSION`].
+/// The machine version on which a command depends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Need {
-    Required,
-    /// Version 1 applies the command too, but records no revisions.
+    Required(u32),
+    /// Version 1 applies the command too, but only [`VERSION`] records revisions.
     Preferred,
 }
 
-/// A write's wait for [`VERSION`].
+/// A write's wait for the version that it needs.
 pub(crate) struct UpgradeWait {
     handle: Handle,
     need: Need,
@@ -89,7 +89,10 @@ impl Need {
     fn is_met(self, status: &GroupStatus) -> bool {
         let is_new = status.applied.index.0 < NEW_GROUP && status.session.is_none();
         let takes_part = !status.left && status.poisoned.is_none();
-        status.version >= VERSION || (self == Self::Preferred && !(is_new && takes_part))
+        match self {
+            Self::Required(version) => status.version >= version,
+            Self::Preferred => status.version >= VERSION || !(is_new && takes_part),
+        }
     }
 }
 
@@ -150,10 +153,10 @@ impl UpgradeWait {
 
 /// Waits until the group runs [`VERSION`], or fails as a write would.
 pub(crate) async fn require(handle: &Handle, limit: Duration) -> Result<(), WriteError<()>> {
-    if UpgradeWait::new(handle, Need::Required).is_none() {
+    if UpgradeWait::new(handle, Need::Required(VERSION)).is_none() {
         return Ok(());
     }
-    match wait(handle, Need::Required, limit, |_| None).await {
+    match wait(handle, Need::Required(VERSION), limit, |_| None).await {
         Upgrade::Done(_) => Ok(()),
         Upgrade::Unanswered(Reply::Closed) => Err(WriteError::Closed { value: () }),
         Upgrade::Unanswered(_) => Err(WriteError::Unavailable { value: () }),
@@ -177,7 +180,7 @@ async fn wait(
     let mut blockers = None;
     let giving_up = async {
         match need {
-            Need::Required => find_blockers(handle, &mut blockers).await,
+            Need::Required(version) => find_blockers(handle, version, &mut blockers).await,
             Need::Preferred => {
                 let mut status = handle.group_shared.status.clone();
                 drop(status.wait_for(|status| status.leader.is_some()).await);
@@ -194,7 +197,7 @@ async fn wait(
         }
     };
     // A write that can do without the upgrade keeps half of its time for the commit.
-    let most = limit / if need == Need::Required { 1 } else { 2 };
+    let most = limit / if need == Need::Preferred { 2 } else { 1 };
     // The status tells how the wait has ended.
     timeout(most, waiting).await.unwrap_or_default();
     if need == Need::Preferred || need.is_met(&status.borrow()) {
@@ -212,7 +215,7 @@ async fn wait(
 }
 
 /// Keeps `found` up to date, and completes once it names a member that is too old or has a hold.
-async fn find_blockers(handle: &Handle, found: &mut Option<Blockers>) {
+async fn find_blockers(handle: &Handle, needed: u32, found: &mut Option<Blockers>) {
     let mut status = handle.group_shared.status.clone();
     loop {
         // A peer that has not caught up may only lack the entry of the upgrade.
@@ -222,7 +225,7 @@ async fn find_blockers(handle: &Handle, found: &mut Option<Blockers>) {
         }
         let membership = members::list(&handle.shared, handle.group_shared.group).await;
         let holds = status.borrow().upgrade_holds.clone();
-        *found = membership.ok().and_then(|it| blockers(&it, &holds));
+        *found = membership.ok().and_then(|it| blockers(&it, needed, &holds));
         let is_final = |it: &Blockers| !it.too_old.is_empty() || !it.held.is_empty();
         if found.as_ref().is_some_and(is_final) {
             return;
@@ -231,8 +234,8 @@ async fn find_blockers(handle: &Handle, found: &mut Option<Blockers>) {
     }
 }
 
-fn blockers(membership: &Membership, holds: &[(PeerId, u32)]) -> Option<Blockers> {
-    let held = Vec::from_iter(holds.iter().filter(|it| it.1 < VERSION).map(|it| it.0));
+fn blockers(membership: &Membership, needed: u32, holds: &[(PeerId, u32)]) -> Option<Blockers> {
+    let held = Vec::from_iter(holds.iter().filter(|it| it.1 < needed).map(|it| it.0));
     let peers = |select: fn(&MemberStatus) -> bool| {
         let selected = membership.members.iter().filter(|status| select(status));
         let selected = selected.map(|status| status.member.peer);
@@ -241,7 +244,7 @@ fn blockers(membership: &Membership, holds: &[(PeerId, u32)]) -> Option<Blockers
     let too_old = peers(|status| status.outdated);
     let unreachable = peers(|status| !status.outdated && status.reachable == Some(false));
     (too_old.len() + unreachable.len() + held.len() > 0).then_some(Blockers {
-        needed: VERSION,
+        needed,
         too_old,
         unreachable,
         held,

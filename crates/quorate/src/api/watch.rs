@@ -85,8 +85,14 @@ impl Group {
 
     /// Like [`Self::watch_collections`], for all present and future collections of the group.
     pub fn watch_all(&self, since: Since) -> Watch<GroupBatch> {
+        self.watch_encoded(Bytes::new(), since)
+    }
+
+    /// Watches the items whose machine keys begin with `prefix`, for `quorate-http`.
+    #[doc(hidden)]
+    pub fn watch_encoded(&self, prefix: Bytes, since: Since) -> Watch<GroupBatch> {
         Watch {
-            batches: Handle::new(self, "").subscribe(Bytes::new(), since),
+            batches: Handle::new(self, "").subscribe(prefix, since),
             names: None,
             unfinished: false,
             decode: |batch| {
@@ -182,7 +188,9 @@ impl GroupBatch {
         names.into_iter().collect()
     }
 
-    fn raw_events(&self) -> impl Iterator<Item = (Kind, &str, Event<'_>)> {
+    /// Returns the changes with their encoded keys and values, for `quorate-http`.
+    #[doc(hidden)]
+    pub fn raw_events(&self) -> impl Iterator<Item = (Kind, &str, Event<'_>)> {
         let events = (0..self.changes.len()).filter_map(|at| event(&self.changes, at));
         events.filter(|(.., event)| match event {
             Event::RangeRemoved { range, .. } => overlaps(range, &self.prefix),

@@ -110,6 +110,10 @@ pub(crate) struct UpArgs {
     /// a loopback address.
     #[arg(long, value_name = "FILE")]
     pub(crate) http_token_file: Option<PathBuf>,
+    /// Let the web pages of this origin call the HTTP API, such as `http://localhost:5173`. Can be
+    /// repeated. Without --http-token-file, those pages are administrators.
+    #[arg(long, value_name = "ORIGIN", value_parser = quorate_http::unstable::parse::origin)]
+    pub(crate) http_allow_origin: Vec<String>,
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
     /// Read options from a TOML file. Its keys are the flags without their leading dashes.

@@ -14,7 +14,7 @@ use crate::{
         group::Group,
         read::{Read, Reading},
         transaction::condition::Condition,
-        upgrade::{Need, UpgradeWait},
+        upgrade::{Need, UpgradeWait, VERSION},
         write::{Rejected, Undecoded, Write},
     },
     mailbox::{group_shared::GroupShared, request::Request, shared::Shared},
@@ -86,9 +86,23 @@ impl Handle {
         input: I,
         decode: fn(&Bytes) -> Result<O, Undecoded>,
     ) -> Write<I, O> {
-        let group = self.group_shared.group;
+        self.write_under(VERSION, command, input, decode)
+    }
+
+    /// Prepares a command that needs machine `version`, or version 2 if that is higher.
+    pub(crate) fn write_under<I, O>(
+        &self,
+        version: u32,
+        command: Result<Bytes, Rejected>,
+        input: I,
+        decode: fn(&Bytes) -> Result<O, Undecoded>,
+    ) -> Write<I, O> {
+        let (group, need) = (
+            self.group_shared.group,
+            Need::Required(version.max(VERSION)),
+        );
         Write::new(&self.shared, group, command, input, decode)
-            .after_upgrade(UpgradeWait::new(self, Need::Required))
+            .after_upgrade(UpgradeWait::new(self, need))
     }
 
     /// Like [`Self::write`], for one operation that is encoded already.
@@ -98,7 +112,7 @@ impl Handle {
         input: I,
         decode: fn(&Bytes) -> Result<O, Undecoded>,
     ) -> Write<I, O> {
-        self.write(Ok(Command::One(op).encode()), input, decode)
+        self.write_under(op.version(), Ok(Command::One(op).encode()), input, decode)
     }
 
     /// Runs `look` on a snapshot with the consistency of `read`, in the caller's task.

@@ -144,6 +144,14 @@ impl<T> Claim<T> {
     pub async fn nack(self) -> Result<Committed<()>, WriteError<()>> {
         self.lease.revoke().await
     }
+
+    /// Makes the job available again after `delay`; see [`Queue::push_after`].
+    ///
+    /// # Errors
+    /// See [`WriteError`]. After an error or a cancellation, the job may be available at once.
+    pub async fn nack_after(self, delay: Duration) -> Result<Committed<()>, WriteError<()>> {
+        self.queue.nack_after(self.job.id, &self.lease, delay).await
+    }
 }
 
 impl<T: fmt::Debug> fmt::Debug for Claim<T> {

@@ -28,7 +28,6 @@ use crate::{
             source::{Part, ReadSet, Source},
         },
         group::Group,
-        upgrade::VERSION,
         write::{Rejected, Undecoded, Write},
     },
     model::{query::ReadError, snapshot::Snapshot},
@@ -125,17 +124,17 @@ impl Attempt {
         let mut commands = Commands::new(self.writes.group);
         let decoder = operations.collect(&mut commands);
         for op in commands.ops()? {
-            let reason = "use `defer` for `drop_collection` and for operations on leases";
+            let reason = "use `defer` for `drop_collection`, `mark_json` and operations on leases";
             let (name, parts) = parts_of(&op).ok_or(Rejected::Invalid(reason))?;
             let name = Arc::from(name);
             for part in parts {
                 self.reads.record(&name, part);
             }
         }
-        let command = encode(&[], &commands, &Commands::new(commands.group))?;
+        let (command, version) = encode(&[], &commands, &Commands::new(commands.group))?;
         let (mut tree, cursor) = (self.current.tree().clone(), self.base.cursor());
         let next = Cursor::new(cursor.term, Index(cursor.index.0 + 1));
-        let mut cx = ApplyContext::new(&mut tree, next, VERSION, None);
+        let mut cx = ApplyContext::new(&mut tree, next, version, None);
         let outcome = Collections.apply(&mut cx, &command);
         let outcome = decode(&outcome).and_then(|(_, outcomes)| decoder.all(outcomes));
         let outcome = outcome.map_err(|undecoded| match undecoded {
@@ -174,7 +173,7 @@ impl Attempt {
         let reads = conditions.len();
         conditions.extend(self.required);
         let command = encode(&conditions, &self.writes, &none);
-        let write = self.handle.write(command, (), |it| Ok(decode(it)?.0));
+        let write = super::prepare(&self.handle, command, |it| Ok(decode(it)?.0));
         Some(write.map_outcome(move |failed| match failed {
             None => Verdict::Applied,
             Some(at) if (at as usize) < reads => Verdict::Conflict,
@@ -249,7 +248,7 @@ fn parts_of<'a>(op: &Op<'a>) -> Option<(&'a str, Vec<Part>)> {
         Op::Clear { kind, .. } | Op::Len { kind, .. } if matches!(kind, Kind::Map | Kind::Set) => {
             vec![Part::Len(*kind)]
         }
-        Op::Drop { .. } => return None,
+        Op::Drop { .. } | Op::Declare { .. } => return None,
         _ => vec![Part::Whole],
     };
     Some((op.name()?, parts))

@@ -89,11 +89,7 @@ impl Peer {
             peer.group.clone(),
             stopping,
         ));
-        let service = http::service(
-            Arc::clone(&app),
-            Some(peer.group.clone()),
-            Guard { token: None },
-        );
+        let service = http::service(Arc::clone(&app), Some(peer.group.clone()), Guard::default());
         Self {
             name: name(number),
             id: peer.net.peer(),

@@ -72,7 +72,7 @@ pub(super) fn service(peers: Arc<Peers>, counters: Arc<Counters>) -> Arc<Service
         .merge(ui::routes(ui::Mode::Playground))
         .fallback(forward)
         .with_state(Playground { peers, counters });
-    Service::new(routes, Guard { token: None })
+    Service::new(routes, Guard::default())
 }
 
 impl Playground {

@@ -1,0 +1,285 @@
+//! Conversions between JSON and a collection's stored bytes, and the choice of the conversion.
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use data_encoding::BASE64;
+use quorate::{Cbor, CollectionInfo, CollectionKind as Kind, Key};
+use quorate_state::{
+    View,
+    collections::{self, End, decode_key, decode_value, encode_key, encode_value},
+    value::encode_checked,
+};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::kind_name;
+use crate::{
+    app::App,
+    blob::{Blob, KV},
+    error::ApiError,
+};
+
+/// How a collection's keys and values appear in requests and responses.
+#[derive(Clone, Copy, Debug)]
+pub struct Codec {
+    pub(super) format: Format,
+    pub(super) key: Field,
+    pub(super) priority: Field,
+    pub(super) value: Field,
+    /// The bounds of a counter.
+    pub(super) bounds: (i64, i64),
+    /// The capacity of a priority queue, and the end at which it evicts.
+    pub(super) capacity: (Option<u64>, Option<End>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Format {
+    /// Any JSON, in a collection that the group records as holding JSON.
+    Json,
+    /// The JSON of the types that the program has exposed.
+    Typed,
+    /// The byte strings of the map `kv`, as text.
+    Text,
+    /// Stored bytes of unknown types, which only an import writes.
+    Bytes,
+}
+
+/// The conversions of keys, of priorities or of values.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Field {
+    /// Converts JSON text into stored bytes. An error names the place of the mismatch.
+    pub(super) encode: fn(&str) -> Result<Vec<u8>, String>,
+    pub(super) decode: fn(&[u8]) -> Option<Box<RawValue>>,
+    /// Converts the content of a `_base64` field into stored bytes.
+    pub(super) wrap: fn(Vec<u8>) -> Vec<u8>,
+    /// The reverse of `wrap`.
+    unwrap: fn(&[u8]) -> Option<Vec<u8>>,
+}
+
+impl Format {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Typed => "typed",
+            Self::Text => "text",
+            Self::Bytes => "bytes",
+        }
+    }
+}
+
+impl Field {
+    pub(super) const BYTES: Self = Self {
+        // Only a lookup gets here, and most keys are strings.
+        encode: |json| Ok(encode_key(&parse::<String>(json)?)),
+        decode: |_| None,
+        wrap: |bytes| bytes,
+        unwrap: |_| None,
+    };
+
+    pub(super) const fn key<K: Key + Serialize + DeserializeOwned>() -> Self {
+        Self {
+            encode: |json| {
+                // A query and a command line can only pass text, so text may hold the key's JSON.
+                let key = parse::<K>(json).or_else(|why| {
+                    let text = parse::<String>(json).map_err(|_| why.clone())?;
+                    parse(&text).map_err(|_| why)
+                });
+                Ok(encode_key(&key?))
+            },
+            decode: |bytes| to_raw_value(&decode_key::<K>(bytes)?).ok(),
+            ..Self::BYTES
+        }
+    }
+
+    pub(super) const fn value<V: Serialize + DeserializeOwned>() -> Self {
+        Self {
+            encode: |json| encode_checked(&parse::<V>(json)?).map_err(|error| error.to_string()),
+            decode: |bytes| to_raw_value(&decode_value::<V>(bytes).ok()?).ok(),
+            ..Self::BYTES
+        }
+    }
+
+    /// Returns stored bytes for their JSON field, or else for their `_base64` field.
+    pub(super) fn show(&self, bytes: &[u8]) -> (Option<Box<RawValue>>, Option<String>) {
+        match (self.decode)(bytes) {
+            Some(json) => (Some(json), None),
+            None => (None, Some(self.base64(bytes))),
+        }
+    }
+
+    pub(super) fn base64(&self, bytes: &[u8]) -> String {
+        BASE64.encode((self.unwrap)(bytes).as_deref().unwrap_or(bytes))
+    }
+}
+
+impl Codec {
+    pub(super) const BYTES: Self = Self {
+        format: Format::Bytes,
+        key: Field::BYTES,
+        priority: Field::BYTES,
+        value: Field::BYTES,
+        bounds: (i64::MIN, i64::MAX),
+        capacity: (None, None),
+    };
+
+    pub(super) const JSON: Self = Self {
+        format: Format::Json,
+        key: Field::key::<String>(),
+        priority: Field::key::<i64>(),
+        value: Field {
+            encode: |json| {
+                let value = Cbor(parse::<serde_json::Value>(json)?);
+                check_integers(json)?;
+                encode_value(&value).map_err(|error| error.to_string())
+            },
+            ..Field::value::<Cbor<serde_json::Value>>()
+        },
+        ..Self::BYTES
+    };
+
+    /// A `String` has the encoding of its bytes, as a key and as a value.
+    const TEXT: Self = Self {
+        format: Format::Text,
+        key: Field {
+            wrap: |bytes| encode_key(&bytes),
+            unwrap: decode_key,
+            ..Field::key::<String>()
+        },
+        value: Field {
+            wrap: |bytes| encode_value(&Blob(Bytes::from(bytes))).expect("bytes always encode"),
+            unwrap: |bytes| Some(decode_value::<Blob>(bytes).ok()?.0.into()),
+            ..Field::value::<String>()
+        },
+        ..Self::BYTES
+    };
+}
+
+impl App {
+    /// Returns the codec that this program fixes for a name, whatever the group records.
+    pub(super) fn fixed_codec(&self, kind: Kind, name: &str) -> Result<Option<Codec>, ApiError> {
+        let kv = (name == KV).then_some((Kind::Map, Codec::TEXT));
+        match self.exposed.get(name).copied().or(kv) {
+            Some((found, _)) if found != kind => Err(wrong_kind(Some(name), found)),
+            fixed => Ok(fixed.map(|(_, codec)| codec)),
+        }
+    }
+
+    /// Returns the codec of a collection in `state`, or `None` if the collection is unknown.
+    pub(super) fn codec_in(
+        &self,
+        state: View<'_>,
+        kind: Kind,
+        name: &str,
+    ) -> Result<Option<Codec>, ApiError> {
+        let found = collections::kind_of(state, name);
+        if let Some(found) = found.filter(|found| *found != kind) {
+            return Err(wrong_kind(Some(name), found));
+        }
+        let recorded = || found.map(|_| recorded(collections::holds_json(state, name)));
+        Ok(self.fixed_codec(kind, name)?.or_else(recorded))
+    }
+
+    pub(super) fn codec_of(&self, info: &CollectionInfo) -> Codec {
+        let fixed = self.fixed_codec(info.kind, &info.name).ok().flatten();
+        fixed.unwrap_or(recorded(info.holds_json))
+    }
+}
+
+pub(super) fn recorded(holds_json: bool) -> Codec {
+    if holds_json {
+        Codec::JSON
+    } else {
+        Codec::BYTES
+    }
+}
+
+pub(super) fn wrong_kind(name: Option<&str>, found: Kind) -> ApiError {
+    let name = name.map_or_else(|| "a name".to_owned(), |name| format!("the name {name:?}"));
+    ApiError::new(
+        StatusCode::CONFLICT,
+        "wrong_kind",
+        format!(
+            "{name} belongs to a {}: nothing was changed",
+            kind_name(found)
+        ),
+        "use that kind, or another name; `quorate collections` lists both",
+    )
+}
+
+/// Parses JSON text, and refuses a field that `T` would drop.
+fn parse<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+    let (mut parser, mut unknown) = (serde_json::Deserializer::from_str(json), None);
+    let mut note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string());
+    let parsed =
+        serde_path_to_error::deserialize(serde_ignored::Deserializer::new(&mut parser, &mut note));
+    let value = parsed.map_err(|error| error.to_string())?;
+    parser.end().map_err(|error| error.to_string())?;
+    unknown.map_or(Ok(value), |path| Err(format!("{path}: unknown field")))
+}
+
+/// Refuses an integer beyond 64 bits in valid JSON text, because the parser would round it.
+fn check_integers(json: &str) -> Result<(), String> {
+    let (mut in_string, mut escaped) = (false, false);
+    let outside_numbers = |c: char| {
+        in_string ^= c == '"' && !escaped;
+        escaped = in_string && !escaped && c == '\\';
+        in_string || !matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')
+    };
+    let mut numbers = json.split(outside_numbers);
+    let is_rounded = |it: &&str| {
+        let is_integer = !it.is_empty() && !it.contains(['.', 'e', 'E']);
+        is_integer && it.parse::<i64>().is_err() && it.parse::<u64>().is_err()
+    };
+    numbers.find(is_rounded).map_or(Ok(()), |it| {
+        Err(format!(
+            "the integer {it:.40} has more than 64 bits: send it as a string"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[test]
+    fn json_has_one_encoding_and_keeps_every_number() {
+        let Field { encode, decode, .. } = Codec::JSON.value;
+        assert_eq!(encode(r#"{"b":1, "a":[]}"#), encode(r#"{"a":[],"b":1}"#));
+        for json in [
+            "18446744073709551615",
+            "-9223372036854775808",
+            "[0.21291890726713458,1.0,true,null]",
+            r#"["\"","99999999999999999999999","\\"]"#,
+        ] {
+            assert_eq!(decode(&encode(json).unwrap()).unwrap().get(), json);
+        }
+        for json in ["18446744073709551616", r#"["\\",-9223372036854775809]"#] {
+            assert!(encode(json).unwrap_err().contains("64 bits"), "{json}");
+        }
+    }
+
+    #[test]
+    fn a_type_names_the_field_that_does_not_fit() {
+        #[derive(Serialize, Deserialize)]
+        struct Line {
+            count: u8,
+        }
+        let encode = Field::value::<Vec<Line>>().encode;
+        assert_eq!(encode(r#"[{"count":7}]"#), Ok(vec![1, 7]));
+        let refusal = |json| encode(json).unwrap_err();
+        assert!(refusal(r#"[{"count":256}]"#).starts_with("[0].count: invalid value"));
+        assert_eq!(
+            refusal(r#"[{"count":1,"cont":2}]"#),
+            "0.cont: unknown field"
+        );
+    }
+
+    #[test]
+    fn text_holds_the_json_of_a_key_only_if_the_key_is_no_text() {
+        assert_eq!((Field::key::<u8>().encode)(r#""7""#), Ok(vec![7]));
+        assert_eq!((Codec::JSON.key.encode)(r#""7""#), Ok(b"7".to_vec()));
+        assert!((Codec::JSON.key.encode)("7").is_err());
+    }
+}

@@ -1,0 +1,180 @@
+//! The translation of operations into one command, and its commit.
+//!
+//! A peer's copy of the registry may be stale, so the command itself checks that each collection
+//! holds JSON. That check precedes the operation in the same log entry.
+
+use std::collections::BTreeSet;
+
+use quorate::{CollectionKind as Kind, Cursor, LeaseId};
+use quorate_state::collections::{
+    Command, Condition, Declaration, Op, OpOutcome, Outcome, lease::LeaseOp,
+};
+use serde_json::value::RawValue;
+
+use super::{
+    arguments::{Fields, Input},
+    codec::Format,
+    outcome,
+    table::{Access, Operation, Run},
+};
+use crate::{app::App, error::ApiError, writer::WriteOptions};
+
+/// An operation with its arguments.
+#[derive(Debug)]
+pub(super) struct Step {
+    pub(super) operation: &'static Operation,
+    pub(super) input: Input,
+}
+
+impl Step {
+    pub(super) fn new(
+        operation: &'static Operation,
+        input: Input,
+        fields: Fields,
+    ) -> Result<Self, ApiError> {
+        let input = input.with(&operation.signature, fields)?;
+        let mut step = Self { operation, input };
+        if step.is_claim() && step.input.lease.is_none() {
+            let hint = "add \"ttl\":\"30s\" for a new lease, or the id of a lease as \"lease\"";
+            step.input
+                .ttl
+                .ok_or_else(|| ApiError::malformed("a claim needs a lease", hint))?;
+            step.input.lease = Some(LeaseId(rand::random_range(1..=u64::MAX)));
+        }
+        Ok(step)
+    }
+
+    pub(super) fn is_claim(&self) -> bool {
+        self.operation.signature.name == "claim"
+    }
+}
+
+/// The operations of one branch of a command.
+#[derive(Debug, Default)]
+pub(super) struct Branch<'a> {
+    ops: Vec<Op<'a>>,
+    /// Each step, with the position of its operation in `ops`.
+    steps: Vec<(usize, &'a Step)>,
+    declared: BTreeSet<(Kind, &'a str, Declaration)>,
+}
+
+impl<'a> Branch<'a> {
+    /// Refuses the command unless the collection has the format of `input`, or is missing.
+    pub(super) fn check(&mut self, input: &'a Input, creates: bool) {
+        let declaration = match (input.codec.format, creates) {
+            (Format::Json, true) => Declaration::CreateJson,
+            (Format::Json, false) => Declaration::RequireJson,
+            _ => return,
+        };
+        self.declare(input, declaration);
+    }
+
+    fn declare(&mut self, input: &'a Input, declaration: Declaration) {
+        let (kind, name) = (input.kind, input.name.as_str());
+        if self.declared.insert((kind, name, declaration)) {
+            self.ops.push(Op::Declare {
+                kind,
+                name,
+                declaration,
+            });
+        }
+    }
+
+    /// Adds a step whose operation is a [`Run::Apply`].
+    pub(super) fn push(&mut self, step: &'a Step) {
+        let (Step { operation, input }, Run::Apply(op)) = (step, step.operation.run) else {
+            return;
+        };
+        let (kind, name) = (input.kind, input.name.as_str());
+        let is_restore = operation.signature.name == "restore";
+        if is_restore {
+            self.add(Op::Drop { name });
+        }
+        self.check(
+            input,
+            matches!(operation.access, Access::Store | Access::Import),
+        );
+        if is_restore || operation.signature.name == "create" {
+            self.declare(input, Declaration::Create);
+        }
+        if let Some(ttl) = input.ttl.filter(|_| step.is_claim()) {
+            self.ops.push(Op::Lease(LeaseOp::Grant {
+                lease: input.holder(),
+                ttl,
+            }));
+        }
+        let op = op(input);
+        if matches!(op, Op::Drop { .. }) {
+            // A drop alone would remove a collection of any kind.
+            self.ops.push(Op::Len { kind, name });
+        }
+        self.steps.push((self.ops.len(), step));
+        self.add(op);
+    }
+
+    fn add(&mut self, op: Op<'a>) {
+        if let Op::Drop { name } = op {
+            self.declared.retain(|(_, declared, _)| *declared != name);
+        }
+        self.ops.push(op);
+    }
+}
+
+/// A command that was applied and not refused.
+#[derive(Debug)]
+pub(super) struct Applied {
+    pub(super) cursor: Cursor,
+    /// The first condition that did not hold.
+    pub(super) failed: Option<u32>,
+    pub(super) results: Vec<Box<RawValue>>,
+    /// Whether the first operation was a check that found no collection.
+    pub(super) was_missing: bool,
+}
+
+impl App {
+    /// Writes a transaction, and converts the outcomes of the branch that ran.
+    pub(super) async fn apply(
+        &self,
+        conditions: Vec<Condition<'_>>,
+        branches: [Branch<'_>; 2],
+        options: WriteOptions,
+    ) -> Result<Applied, ApiError> {
+        let starts_with_check = matches!(branches[0].ops.first(), Some(Op::Declare { .. }));
+        let [(then, then_steps), (otherwise, else_steps)] = branches.map(|it| (it.ops, it.steps));
+        let command = Command::Transaction {
+            conditions,
+            then,
+            otherwise,
+        };
+        let done = self
+            .write(self.group.submit_command(&command), options)
+            .await?;
+        let key_in_use =
+            || ApiError::name_in_use(&options.key.map(|it| it.to_string()).unwrap_or_default());
+        let (failed, outcomes) = match Outcome::decode(&done.outcome) {
+            Ok(Outcome::Transaction { failed, outcomes }) => (failed, outcomes),
+            Ok(Outcome::Refused(refusal)) => {
+                let mut names = BTreeSet::from_iter(command.ops().filter_map(Op::name));
+                return Err(outcome::refused(
+                    refusal,
+                    names.pop_first().filter(|_| names.is_empty()),
+                ));
+            }
+            _ => return Err(key_in_use()),
+        };
+        let steps = if failed.is_none() {
+            then_steps
+        } else {
+            else_steps
+        };
+        let results = steps.into_iter().map(|(at, step)| {
+            outcome::result(step.operation.returns, &step.input, outcomes.get(at)?)
+        });
+        Ok(Applied {
+            cursor: done.cursor,
+            failed,
+            results: results.collect::<Option<_>>().ok_or_else(key_in_use)?,
+            was_missing: starts_with_check && outcomes.first() == Some(&OpOutcome::Flag(false)),
+        })
+    }
+}

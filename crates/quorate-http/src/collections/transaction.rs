@@ -1,0 +1,178 @@
+//! `POST /v1/collections/transaction`: conditions and operations across collections.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    extract::{Request, State},
+    response::Response,
+};
+use quorate::{CollectionKind as Kind, FencingToken, LockKind};
+use quorate_api::wire::TransactionResult;
+use quorate_state::collections::{self as state, Test, lease::Fence};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::{
+    arguments::{Fields, Input, check_name, take_text, text},
+    codec::Codec,
+    parse_kind,
+    plan::{Branch, Step},
+    route::read_json,
+    table::{self, Run},
+};
+use crate::{
+    app::App, error::ApiError, openapi::parameter, params::Params, parse, writer::WriteOptions,
+};
+
+/// A transaction. Every element has `kind`, `name` and its own arguments.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct TransactionBody {
+    /// The conditions, each with `test` and optionally `not`.
+    #[serde(rename = "if")]
+    #[schema(value_type = Vec<Object>)]
+    conditions: Vec<Fields>,
+    /// The operations to run if all conditions hold, each with `op`.
+    #[schema(value_type = Vec<Object>)]
+    then: Vec<Fields>,
+    /// The operations to run otherwise.
+    #[serde(rename = "else")]
+    #[schema(value_type = Vec<Object>)]
+    otherwise: Vec<Fields>,
+}
+
+/// A parsed condition.
+enum Subject {
+    Collection(&'static table::Condition, Box<Input>),
+    Holder(LockKind, String, FencingToken),
+}
+
+/// Runs a transaction across collections.
+///
+/// If all conditions hold, `then` runs, and otherwise `else`. A refused operation undoes the
+/// others. An unknown collection counts as empty.
+#[utoipa::path(
+    post, path = "/v1/collections/transaction", operation_id = "transact_collections",
+    tag = "collections",
+    params(parameter::Timeout, parameter::IdempotencyKey),
+    request_body = TransactionBody,
+    responses((status = 200, description = "See `succeeded`.", body = TransactionResult)),
+)]
+pub(crate) async fn transact(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["timeout_ms"])?;
+    let options = WriteOptions::of(&params, request.headers())?;
+    let body: TransactionBody = read_json(request).await?;
+    if body.conditions.len() + body.then.len() + body.otherwise.len() == 0 {
+        return Err(invalid(
+            "the transaction has no conditions and no operations",
+        ));
+    }
+    let subjects = each("if", body.conditions, |it| condition(&app, it))?;
+    let then = each("then", body.then, |it| step(&app, it))?;
+    let otherwise = each("else", body.otherwise, |it| step(&app, it))?;
+    let branches = [&then, &otherwise].map(|steps| {
+        let mut branch = Branch::default();
+        for (subject, _) in &subjects {
+            if let Subject::Collection(_, input) = subject {
+                branch.check(input, false);
+            }
+        }
+        steps.iter().for_each(|step| branch.push(step));
+        branch
+    });
+    let conditions = subjects.iter().map(|(subject, negated)| {
+        let condition = state::Condition::from(match subject {
+            Subject::Collection(condition, input) => (condition.test)(input),
+            Subject::Holder(kind, name, token) => Test::Fence(Fence {
+                kind: *kind,
+                name,
+                token: *token,
+            }),
+        });
+        if *negated { !condition } else { condition }
+    });
+    let applied = app.apply(conditions.collect(), branches, options).await?;
+    Ok(app.respond(applied.cursor, |cursor| TransactionResult {
+        succeeded: applied.failed.is_none(),
+        results: applied.results,
+        cursor,
+    }))
+}
+
+fn each<T>(
+    list: &str,
+    elements: Vec<Fields>,
+    parse: impl Fn(Fields) -> Result<T, ApiError>,
+) -> Result<Vec<T>, ApiError> {
+    let one = |(at, fields)| parse(fields).map_err(|error| error.at(&format!("{list}[{at}]")));
+    elements.into_iter().enumerate().map(one).collect()
+}
+
+pub(super) fn invalid(why: impl Into<String>) -> ApiError {
+    ApiError::malformed(why, "correct the input; nothing was changed")
+}
+
+/// Removes the fields that name a collection.
+pub(super) fn take_collection(fields: &mut Fields) -> Result<(Kind, String), String> {
+    Ok((
+        parse_kind(&take_text(fields, "kind")?)?,
+        take_text(fields, "name")?,
+    ))
+}
+
+fn input(app: &App, fields: &mut Fields) -> Result<Input, ApiError> {
+    let (kind, name) = take_collection(fields).map_err(invalid)?;
+    check_name(&name).map_err(invalid)?;
+    let codec = app.fixed_codec(kind, &name)?.unwrap_or(Codec::JSON);
+    Ok(Input::new(kind, name, codec))
+}
+
+fn step(app: &App, mut fields: Fields) -> Result<Step, ApiError> {
+    let input = input(app, &mut fields)?;
+    let name = take_text(&mut fields, "op").map_err(invalid)?;
+    let operation = table::operation(input.kind, &name, false).map_err(invalid)?;
+    let step = Step::new(operation, input, fields)?;
+    match (operation.run, step.input.wait) {
+        (Run::Apply(_), Duration::ZERO) => Ok(step),
+        _ => Err(invalid("a transaction cannot list, watch or wait")),
+    }
+}
+
+/// Returns a condition, and whether it is negated.
+fn condition(app: &App, mut fields: Fields) -> Result<(Subject, bool), ApiError> {
+    let negated = fields
+        .remove("not")
+        .map(|it| parse::flag(&text(&it)))
+        .transpose();
+    let negated = negated.map_err(|why| invalid(format!("invalid not: {why}")))?;
+    let test = take_text(&mut fields, "test").map_err(invalid)?;
+    let subject = match fields.get("kind").map(|it| text(it)).as_deref() {
+        Some("lock") => holder(LockKind::Lock, &test, fields).map_err(invalid)?,
+        Some("election") => holder(LockKind::Election, &test, fields).map_err(invalid)?,
+        _ => {
+            let mut input = input(app, &mut fields)?;
+            // A comparison may name any number.
+            input.bounds = Codec::JSON.bounds;
+            let condition = table::condition(input.kind, &test).map_err(invalid)?;
+            Subject::Collection(
+                condition,
+                Box::new(input.with(&condition.signature, fields)?),
+            )
+        }
+    };
+    Ok((subject, negated.unwrap_or_default()))
+}
+
+fn holder(kind: LockKind, test: &str, mut fields: Fields) -> Result<Subject, String> {
+    let name = parse::lock_name(&take_text(&mut fields, "name")?)?;
+    let token = fields
+        .remove("token")
+        .and_then(|it| text(&it).trim().parse().ok());
+    match token.filter(|_| test == "held" && fields.len() == 1) {
+        Some(token) => Ok(Subject::Holder(kind, name, token)),
+        None => Err("a lock or an election has only the test held, with a token".to_owned()),
+    }
+}

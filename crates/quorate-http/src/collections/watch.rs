@@ -1,0 +1,148 @@
+//! The operation `watch`: a collection's changes, as the events of [`crate::watch`].
+
+use std::sync::Arc;
+
+use axum::{extract::Request, response::Response};
+use bytes::Bytes;
+use quorate::{CollectionKind as Kind, GroupBatch, Read, Since, View};
+use quorate_api::limits::TIMEOUT;
+use quorate_state::collections::{self, Cause, Event};
+
+use super::{
+    arguments::Input,
+    codec::Format,
+    items::{self, Item, copy},
+};
+use crate::{
+    app::App,
+    error::ApiError,
+    params::Params,
+    watch::{self, source::Source},
+};
+
+/// Converts the changes of one collection, which may be created or replaced during the watch.
+#[derive(Debug)]
+pub(crate) struct Encoder {
+    input: Input,
+    /// Whether the codec was found for the collection that now has the name.
+    pub(crate) is_current: bool,
+}
+
+pub(super) async fn open(
+    app: Arc<App>,
+    input: Input,
+    params: &Params,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let mut prefix = collections::prefix(input.kind, &input.name).unwrap_or_default();
+    prefix.extend_from_slice(&input.key);
+    let is_current = input.codec.format != Format::Json;
+    let mut encoder = Encoder { input, is_current };
+    encoder.refresh(&app).await?;
+    let group = app.group.clone();
+    let subscribe = move |since: Since| {
+        let changes = group.watch_encoded(prefix.into(), since).in_slices();
+        Source::Collection(changes, Box::new(encoder))
+    };
+    watch::serve(app, params, request, subscribe).await
+}
+
+impl Encoder {
+    /// Looks the codec up, unless it is current. Fails if the name belongs to another kind.
+    pub(crate) async fn refresh(&mut self, app: &App) -> Result<(), ApiError> {
+        // A peer that cannot read yet tries again at the next change.
+        if !self.is_current
+            && let Ok(snapshot) = app.read(Read::Local, TIMEOUT).await
+        {
+            let Input {
+                kind, name, codec, ..
+            } = &mut self.input;
+            let found = app.codec_in(View::new(&items::tree(snapshot)), *kind, name)?;
+            (*codec, self.is_current) = (found.unwrap_or(*codec), found.is_some());
+        }
+        Ok(())
+    }
+
+    /// Returns the event for a change, without an `id` line.
+    pub(crate) fn encode(&mut self, change: Item) -> Bytes {
+        self.is_current &= change.plain.change.as_deref() != Some("drop");
+        watch::format("change", &change.show(&self.input.codec))
+    }
+}
+
+pub(crate) fn changes(batch: &GroupBatch) -> Vec<Item> {
+    let mut events = Vec::from_iter(batch.raw_events());
+    // Every differing page of a list produces the same event.
+    events.dedup_by(|a, b| a.2 == Event::ListChanged && b.2 == Event::ListChanged);
+    events
+        .into_iter()
+        .filter_map(|(kind, _, event)| change(kind, event))
+        .collect()
+}
+
+fn change(kind: Kind, event: Event<'_>) -> Option<Item> {
+    let has_keys = matches!(kind, Kind::Map | Kind::Set | Kind::PriorityQueue);
+    let mut item = Item::default();
+    let (key, plain) = (&mut item.key, &mut item.plain);
+    let name = match event {
+        Event::Put {
+            key: written,
+            value,
+        } => {
+            *key = copy(written).filter(|_| has_keys);
+            item.value = copy(value).filter(|_| kind != Kind::Set);
+            "put"
+        }
+        Event::Removed {
+            key: removed,
+            cause,
+        } => {
+            *key = copy(removed).filter(|_| has_keys);
+            plain.expired = (cause == Cause::Expired).then_some(true);
+            "remove"
+        }
+        Event::RangeRemoved { range, count } => {
+            *key = copy(range.start.0).filter(|start| !start.is_empty());
+            (item.end, plain.size) = (range.end.and_then(|end| copy(end.0)), Some(count));
+            "remove_range"
+        }
+        Event::Counter(number) => return Some(named("put", Item::of_counter(number))),
+        Event::Prioritized(it) => return Some(named("put", Item::of_prioritized(&it, |it| it))),
+        Event::ListInserted { index, value } | Event::ListSet { index, value } => {
+            (plain.index, item.value) = (Some(index), copy(value));
+            if matches!(event, Event::ListSet { .. }) {
+                "put"
+            } else {
+                "insert"
+            }
+        }
+        Event::ListRemoved { index } => {
+            plain.index = Some(index);
+            "remove"
+        }
+        Event::ListTruncated { len } => {
+            plain.size = Some(len);
+            "truncate"
+        }
+        Event::JobPushed { id, value } => return Some(job("push", id, Item::of_value(value))),
+        Event::JobClaimed { id } => return Some(job("claim", id, item)),
+        Event::JobDelayed { id } => return Some(job("delay", id, item)),
+        Event::JobReleased { id } => return Some(job("release", id, item)),
+        Event::JobRemoved { id } => return Some(job("remove", id, item)),
+        Event::ListChanged => "reload",
+        Event::Cleared => "clear",
+        Event::Dropped => "drop",
+        _ => return None,
+    };
+    Some(named(name, item))
+}
+
+fn job(name: &str, id: u64, mut item: Item) -> Item {
+    item.plain.id = Some(id);
+    named(name, item)
+}
+
+fn named(name: &str, mut item: Item) -> Item {
+    item.plain.change = Some(name.to_owned());
+    item
+}
