@@ -59,13 +59,24 @@ impl KeepAlive {
     /// Takes over the lease in the response to a grant or a renewal that was sent at `sent`.
     pub fn new(session: &Arc<Session>, answer: &Answer, sent: Instant) -> Result<Self, Failure> {
         let LeaseBody { lease, ttl_ms, .. } = answer.json()?;
+        Self::adopt(session, lease, Duration::from_millis(ttl_ms), sent)
+    }
+
+    /// Takes over a lease that another request has granted, such as a claim. `sent` is when the
+    /// first attempt of that request was sent, because a retry returns the first attempt's lease.
+    pub fn adopt(
+        session: &Arc<Session>,
+        lease: String,
+        ttl: Duration,
+        sent: Instant,
+    ) -> Result<Self, Failure> {
         if lease.len() != 16 || !lease.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(foreign("the lease id is invalid"));
         }
         Ok(Self {
             session: Arc::clone(session),
             lease,
-            ttl: Duration::from_millis(ttl_ms),
+            ttl,
             renewed: Arc::new(Mutex::new(sent)),
         })
     }

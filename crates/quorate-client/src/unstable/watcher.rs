@@ -30,13 +30,16 @@ use super::{
     sse::{Event, Events},
 };
 
+/// The route that watches the map `kv`.
+pub(crate) const KV_ROUTE: &str = "/v1/watch";
+
 /// The pause between two attempts to resume.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The silence after which the connection counts as lost. A live peer sends keep-alives sooner.
 const SILENCE: Duration = WATCH_ALIVE.saturating_mul(3);
 
-/// A watch of one prefix.
+/// A watch of one prefix of `kv`, or of one collection.
 #[derive(Debug)]
 pub struct Watcher {
     query: Query,
@@ -47,6 +50,7 @@ pub struct Watcher {
 #[derive(Debug)]
 struct Query {
     selector: Selector,
+    route: String,
     prefix: Option<Vec<u8>>,
     /// The cursor up to which every change has been returned.
     from: Option<String>,
@@ -83,14 +87,25 @@ enum Item {
 }
 
 impl Watcher {
-    /// Starts to watch after the cursor `from`, or else at the peer's current cursor.
+    /// Starts to watch `kv` after the cursor `from`, or else at the peer's current cursor.
     pub async fn open(
         selector: Selector,
         prefix: Option<Vec<u8>>,
         from: Option<String>,
     ) -> Result<Self, Failure> {
+        Self::open_route(selector, KV_ROUTE, prefix, from).await
+    }
+
+    /// Like [`Self::open`], for an encoded path such as `/v1/collections/map/stock/watch`.
+    pub async fn open_route(
+        selector: Selector,
+        route: &str,
+        prefix: Option<Vec<u8>>,
+        from: Option<String>,
+    ) -> Result<Self, Failure> {
         let mut query = Query {
             selector,
+            route: route.to_owned(),
             prefix,
             from,
         };
@@ -268,7 +283,7 @@ impl Query {
 
     async fn ask(&self, peer: &Peer) -> Result<Response<Incoming>, Failure> {
         let time_limit = self.selector.timeout;
-        let mut path = format!("/v1/watch?timeout_ms={}", time_limit.as_millis());
+        let mut path = format!("{}?timeout_ms={}", self.route, time_limit.as_millis());
         if let Some(prefix) = &self.prefix {
             path += &parameter("prefix", prefix);
         }
