@@ -1,0 +1,138 @@
+"""The renewal of one lease in the background.
+
+The group never expires a lease earlier than its TTL after a renewal was sent. The keeper therefore
+counts from the sending of the last renewal that succeeded, on its own clock.
+"""
+
+import contextlib
+import os
+from collections.abc import Callable
+from time import monotonic
+
+from ._encoding import duration
+from ._errors import LostError, OutcomeUnknownError, QuorateError, UnavailableError
+from ._session import Request, Session
+
+# The most time that a holder gets to stop before its lease can expire.
+_GRACE = 5.0
+# How often the keeper checks that its handle still exists. A finalizer would be prompter, but it
+# can run in any thread, while that thread holds any lock.
+_HANDLE_CHECK = 1.0
+
+
+class Keeper:
+    def __init__(self, session: Session, lease: str, ttl: float, sent: float) -> None:
+        self.session, self.lease, self.ttl = session, lease, ttl
+        # A peer that hangs must leave time for another.
+        self.attempt_time = min(ttl / 4, session.timeout / 3)
+        self.handle: Callable[[], object] = lambda: True
+        self.is_released = False
+        self.revoked = session.runtime.event()
+        self._ended = session.runtime.event()
+        self._cause: str | None = None
+        self._renewed = sent
+        self._process = os.getpid()
+
+    @classmethod
+    async def grant(cls, session: Session, ttl: float) -> "Keeper":
+        async def grant() -> Keeper:
+            # A lease whose grant is repeated has nothing attached, and expires.
+            request = Request("POST", "/v1/leases", {"ttl": duration("the TTL", ttl)})
+            reply = await session.send(request)
+            return await cls(session, reply.json()["lease"], ttl, request.sent).start()
+
+        return await session.runtime.shield(grant(), cls.abandon)
+
+    async def start(self) -> "Keeper":
+        # After a slow grant, a renewal proves that the lease still exists.
+        if monotonic() >= self._renewed + self.ttl / 4:
+            self._renewed = await self._renew(None)
+        self.session.keepers.add(self)
+        self.session.runtime.spawn(self._run())
+        return self
+
+    def _limit(self) -> float:
+        return self._renewed + self.ttl - min(self.ttl / 5, _GRACE)
+
+    def loss(self) -> LostError | None:
+        """Reads the clock, so the result is right directly after this process was paused."""
+        if self._process != os.getpid():
+            return LostError(f"the lease {self.lease} belongs to the parent process")
+        with self.session.mutex:
+            if monotonic() >= self._limit():
+                self.end(f"no renewal succeeded within its TTL of {self.ttl} s")
+        if self._cause is None:
+            return None
+        return LostError(f"the lease {self.lease} is lost: {self._cause}")
+
+    def end(self, cause: str) -> None:
+        with self.session.mutex:
+            self._cause = self._cause or cause
+        self._ended.set()
+
+    async def wait(self, until: float) -> LostError | None:
+        while not (loss := self.loss()) and monotonic() < until:
+            await self.session.runtime.wait(self._ended, min(until, self._limit()) - monotonic())
+        return loss
+
+    async def _renew(self, deadline: float | None) -> float:
+        path = f"/v1/leases/{self.lease}/keep-alive"
+        request = Request("POST", path, attempt_time=self.attempt_time)
+        await self.session.send(request, deadline)
+        return request.sent
+
+    async def _run(self) -> None:
+        while self.handle() is not None and not self.session.is_closed:
+            due = self._renewed + self.ttl / 4
+            if self.loss():
+                # A lost lease stays until it is released, because its holder needs time to stop.
+                if await self.session.runtime.wait(self.revoked, _HANDLE_CHECK):
+                    return
+            elif monotonic() < due:
+                await self.wait(min(due, monotonic() + _HANDLE_CHECK))
+            else:
+                try:
+                    sent = await self._renew(self._limit())
+                except QuorateError as error:
+                    self.end(str(error))
+                    continue
+                with self.session.mutex:
+                    if not self.loss():
+                        self._renewed = sent
+        self.abandon("its handle was dropped")
+
+    def _begin_release(self, cause: str) -> bool:
+        if self._process != os.getpid():
+            return False
+        with self.session.mutex:
+            was_released, self.is_released = self.is_released, True
+        self.end(cause)
+        return not was_released
+
+    def abandon(self, cause: str = "it was released") -> None:
+        """Stops the renewals, and revokes the lease in the background."""
+
+        async def revoke() -> None:
+            # The lease then ends after its TTL.
+            with contextlib.suppress(QuorateError):
+                await self._revoke()
+
+        if self._begin_release(cause):
+            self.session.runtime.spawn(revoke())
+
+    async def release(self) -> None:
+        if self._begin_release("it was released"):
+            await self.session.runtime.shield(self._revoke(), lambda _: None)
+
+    async def _revoke(self) -> None:
+        request = Request("DELETE", f"/v1/leases/{self.lease}", attempt_time=self.attempt_time)
+        try:
+            await self.session.send(request)
+        except LostError:
+            pass
+        except UnavailableError as error:
+            message = f"the lease {self.lease} may last until its TTL has passed: {error}"
+            raise OutcomeUnknownError(message, error.code) from None
+        finally:
+            self.session.keepers.discard(self)
+            self.revoked.set()

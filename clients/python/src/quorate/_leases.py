@@ -1,0 +1,212 @@
+"""Leases, locks and claims: handles that renew themselves and report their loss."""
+
+import contextlib
+import math
+import weakref
+from time import monotonic
+from typing import Any
+
+from ._calls import Condition, M, Resource, Step, method, operation, request_of
+from ._encoding import Item, duration, name_segment, record, seconds
+from ._errors import LostError, QuorateError, UnavailableError
+from ._keeper import Keeper
+from ._session import Request, Session
+
+# How long one long poll lasts. A peer that hangs is noticed after this time.
+_LOCK_POLL = 5.0
+_CLAIM_POLL = 10.0
+
+
+class Held(Resource[M]):
+    def __init__(self, keeper: Keeper) -> None:
+        super().__init__(keeper.session)
+        self._keeper = keeper
+        keeper.handle = weakref.ref(self)
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether this handle is lost or released. Sends no request."""
+        return self._keeper.loss() is not None
+
+    @method
+    async def lost(self, timeout: float | None = None) -> LostError | None:
+        """Waits for the loss or the release and returns its cause, or None after `timeout`.
+
+        If renewals fail, this returns before the group can expire the lease: earlier by a fifth of
+        the TTL, and by at most 5 s.
+        """
+        return await self._keeper.wait(_until("the timeout", timeout))
+
+    @method
+    async def release(self) -> None:
+        """Revokes the lease, unless it has ended. A cancelled revocation continues.
+
+        Raises `OutcomeUnknownError` if no peer confirms it. The lease then ends after its TTL.
+        """
+        await self._keeper.release()
+
+    async def _exit(self, has_failed: bool) -> None:
+        loss = None if self._keeper.is_released else self._keeper.loss()
+        try:
+            await self._keeper.release()
+        except QuorateError:
+            if not (has_failed or loss):
+                raise
+        if loss and not has_failed:
+            raise loss
+
+
+class Lease(Held[M]):
+    """A lease. Leaving its `with` block revokes it, and raises `LostError` if it was lost."""
+
+    @property
+    def id(self) -> str:
+        """The id that `quorate lease list` shows."""
+        return self._keeper.lease
+
+
+class Lock(Held[M]):
+    """A held lock. Leaving its `with` block releases it, and raises `LostError` if it was lost.
+
+    A paused holder can lose its lock unawares. Guard writes to the group with `held()`, and writes
+    to other systems with the fencing token `token`.
+    """
+
+    def __init__(self, keeper: Keeper, name: str, token: int) -> None:
+        super().__init__(keeper)
+        self.name, self.token = name, token
+
+    def held(self) -> Condition:
+        """The condition that this holder still has the lock when a transaction is applied."""
+        # A group that has started again empty can issue this token again. No holder has token 0.
+        token = 0 if self.is_lost else self.token
+        return Condition({"kind": "lock", "name": self.name, "test": "held", "token": str(token)})
+
+
+class Claim(Held[M]):
+    """A claimed job. Leaving its `with` block without `ack` or `nack` gives the job back."""
+
+    def __init__(self, keeper: Keeper, queue: str, job: Item) -> None:
+        super().__init__(keeper)
+        self._queue = queue
+        self.id: int = job.id or 0
+        self.value: Any = job.value
+        self.deliveries: int = job.deliveries or 0
+
+    @operation
+    def ack(self) -> Step[None]:
+        """Removes the job. Raises `LostError` if the claim's lease has ended."""
+        return self._finish("ack")
+
+    @operation
+    def nack(self, delay: float | None = None) -> Step[None]:
+        """Gives the job back, to be claimed after `delay`. Raises `LostError` as `ack` does."""
+        return self._finish("nack", delay=duration("the delay", delay))
+
+    def _finish(self, op: str, **more: Any) -> Step[None]:
+        arguments = {"id": self.id, "lease": self._keeper.lease, **more}
+        return Step("queue", self._queue, op, arguments, lambda _: self._keeper.abandon())
+
+    async def _exit(self, has_failed: bool) -> None:
+        # Whether the lease is revoked, lost or left to expire, the job is delivered again.
+        with contextlib.suppress(QuorateError):
+            await self._keeper.release()
+
+
+def _until(what: str, time: float | None) -> float:
+    return math.inf if time is None else monotonic() + seconds(what, time)
+
+
+def _poll_time(until: float, most: float) -> float:
+    return max(0, min(most, until - monotonic()))
+
+
+def checked_ttl(ttl: float) -> float:
+    # A renewal must fit into the TTL several times.
+    return seconds("the TTL", ttl, least=1)
+
+
+async def acquire(session: Session, name: str, ttl: float, wait: float | None) -> Lock[Any]:
+    path, until = f"/v1/locks/{name_segment(name)}", _until("wait", wait)
+    keeper = await Keeper.grant(session, checked_ttl(ttl))
+    try:
+        while True:
+            try:
+                if keeper.loss():
+                    # The old lease may have outlasted an outage, and would be ahead in the queue.
+                    old, keeper = keeper, await Keeper.grant(session, ttl)
+                    old.abandon()
+                poll = _poll_time(until, _LOCK_POLL)
+                parameters = {"lease": keeper.lease, "wait": duration("wait", poll or None)}
+                request = Request("POST", path, parameters, wait=poll)
+                request.attempt_time = keeper.attempt_time
+                token = (await session.send(request)).json().get("token")
+                if token and not keeper.loss():
+                    session.runtime.spawn(_observe(keeper, path, token))
+                    return Lock(keeper, name, int(token))
+            except LostError as error:
+                keeper.end(str(error))
+            except UnavailableError:
+                if monotonic() >= until:
+                    raise
+            if monotonic() >= until:
+                await keeper.release()
+                raise TimeoutError(f"the lock {name!r} was not free within {wait} s")
+    except BaseException:
+        keeper.abandon()
+        raise
+
+
+async def _observe(keeper: Keeper, path: str, token: str) -> None:
+    """Reports a revocation at once, which the renewals would notice only later."""
+    version = None
+    while not keeper.loss():
+        parameters = {"wait": duration("wait", _LOCK_POLL), "version": version}
+        request = Request("GET", path, parameters, wait=_LOCK_POLL)
+        request.attempt_time = keeper.attempt_time
+        try:
+            state = (await keeper.session.send(request)).json()
+        except QuorateError:
+            # The renewals find out whether the failure is final.
+            await keeper.wait(monotonic() + _LOCK_POLL)
+            continue
+        if (state["holder"] or {}).get("token") != token:
+            keeper.end("its lock was released, or it was revoked or has expired")
+        version = state["version"]
+
+
+async def claim(session: Session, queue: str, ttl: float, wait: float | None) -> Claim[Any]:
+    until, arguments = _until("wait", wait), {"ttl": duration("the TTL", checked_ttl(ttl))}
+
+    async def take() -> Claim[Any] | None:
+        # A retry gets the result of an earlier attempt, so the lease counts from the first.
+        began = monotonic()
+        reply = await session.call(request_of(Step("queue", queue, "claim", arguments, bool)))
+        if (found := reply.json()["result"]) is None:
+            return None
+        try:
+            keeper = await Keeper(session, found["lease"], ttl, began).start()
+        except LostError:
+            return None
+        return Claim(keeper, queue, record(Item, found))
+
+    def give_back(job: Claim[Any] | None) -> None:
+        if job:
+            job._keeper.abandon()
+
+    while True:
+        poll = _poll_time(until, _CLAIM_POLL)
+        waiting = {"wait": duration("wait", poll)}
+        request = request_of(Step("queue", queue, "available", waiting, bool))
+        request.wait = poll
+        is_available = (await session.send(request)).json()["result"]
+        if is_available and (job := await session.runtime.shield(take(), give_back)):
+            return job
+        if monotonic() >= until:
+            raise TimeoutError(f"the queue {queue!r} had no job within {wait} s")
+
+
+def expiry(ttl: float | None, lease: Lease[Any] | str | None) -> dict[str, Any]:
+    """Returns the arguments that make a key expire."""
+    given = {"ttl": duration("the TTL", ttl), "lease": getattr(lease, "id", lease)}
+    return {name: value for name, value in given.items() if value is not None}
