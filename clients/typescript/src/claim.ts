@@ -1,0 +1,94 @@
+// The claim on a job of a work queue.
+
+import { is } from "./error.js";
+import { json } from "./http.js";
+import type { Job } from "./items.js";
+import type { Integer } from "./json.js";
+import { KeepAlive, Renewed } from "./lease.js";
+import { CLAIM_POLL } from "./limits.js";
+import type { CallOptions } from "./options.js";
+import type { Target } from "./target.js";
+import { abortable, Stopwatch } from "./time.js";
+import type { Step } from "./transaction.js";
+
+/** A job that this client works on. After a loss or a `release`, the job is delivered again. */
+export class Claim<V> extends Renewed {
+  readonly id: Integer;
+  readonly value: V;
+  /** How often the job has been claimed, including this time. */
+  readonly deliveries: number;
+  /** `ack` as a step of a transaction, whose other steps then take effect once per job. */
+  readonly step: { ack(): Step };
+  readonly #queue: Target;
+  readonly #alive: KeepAlive;
+
+  /** @internal */
+  constructor(queue: Target, alive: KeepAlive, job: Job<V>) {
+    super(alive);
+    [this.#queue, this.#alive] = [queue, alive];
+    [this.id, this.value, this.deliveries] = [job.id, job.value, job.deliveries];
+    const ack = { op: "ack", fields: { id: job.id, lease: alive.id } };
+    this.step = { ack: () => queue.step({ ...ack, convert: () => alive.abandon() }) };
+  }
+
+  /** Removes the job. Fails as `lost` if the claim has ended. Any outcome ends the claim. */
+  ack(options?: CallOptions): Promise<void> {
+    return this.#finish("ack", options, []);
+  }
+
+  /** Gives the job back, for after `delayMs`. Otherwise like `ack`. */
+  nack(options?: CallOptions & { delayMs?: number }): Promise<void> {
+    return this.#finish("nack", options, ["delayMs"]);
+  }
+
+  async #finish(op: string, options: CallOptions | undefined, known: string[]): Promise<void> {
+    const fields = { id: this.id, lease: this.#alive.id };
+    try {
+      await this.#queue.call({ op, fields, options, known });
+    } finally {
+      this.#alive.abandon();
+    }
+  }
+}
+
+/** Waits for a job and claims it. Once a peer has answered, the wait outlasts any outage. */
+export async function claim<V>(queue: Target, ttlMs: number, signal?: AbortSignal) {
+  const free = queue.session.reserveConnection();
+  try {
+    // The first request does not wait, so that a wrong address or kind is reported at once.
+    let available = await queue.call({ op: "available", isRead: true, options: { signal } });
+    for (;;) {
+      try {
+        const claimed = available ? await tryClaim<V>(queue, ttlMs, signal) : undefined;
+        if (claimed) return claimed;
+        const path = `${queue.path("available")}?missing=empty&wait=${CLAIM_POLL}ms`;
+        const reply = await queue.session.send({ method: "GET", path, waitMs: CLAIM_POLL, signal });
+        available = json<{ result: number }>(reply, "result").result;
+      } catch (error) {
+        signal?.throwIfAborted();
+        // A job that was claimed without a response comes back when its lease expires.
+        if (!is(error, "unavailable", "outcome_unknown", "lost")) throw error;
+        available = 0;
+      }
+    }
+  } finally {
+    free();
+  }
+}
+
+async function tryClaim<V>(queue: Target, ttlMs: number, signal?: AbortSignal) {
+  const take = async () => {
+    // A retry returns the lease of the first attempt, so its age counts from here.
+    const sent = new Stopwatch();
+    const claimed = await queue.call({ op: "claim", fields: { ttl: `${ttlMs}ms` } });
+    const job = claimed as Required<Job<V>> | undefined;
+    if (!job) return undefined;
+    return new Claim(queue, await new KeepAlive(queue.session, job.lease, ttlMs, sent).start(), job);
+  };
+  // The write continues after an abort, so that its job is given back at once.
+  const taking = take();
+  return abortable(taking, signal).catch((error: unknown) => {
+    taking.then((late) => late?.release()).catch(() => {});
+    throw error;
+  });
+}

@@ -1,0 +1,143 @@
+// The client and its options.
+
+import {
+  CellHandle,
+  CounterHandle,
+  ListHandle,
+  MapHandle,
+  OnceHandle,
+  PriorityQueueHandle,
+  QueueHandle,
+  SetHandle,
+} from "./collections.js";
+import { invalid } from "./error.js";
+import { parseAddress } from "./http.js";
+import { type Fields, listAll } from "./items.js";
+import type { Integer, Json } from "./json.js";
+import { Kv } from "./kv.js";
+import { KeepAlive, Lease } from "./lease.js";
+import { ADDRESSES, CALL_TIME, TTL } from "./limits.js";
+import { acquire, type Lock } from "./lock.js";
+import { type CallOptions, check, milliseconds } from "./options.js";
+import { Session } from "./session.js";
+import { Target } from "./target.js";
+import { commit, type Transaction, type TransactionResult } from "./transaction.js";
+
+export interface ClientOptions {
+  /** The bearer token. */
+  token?: string;
+  /**
+   * How long a call is retried: from 300 to 600,000, and 10,000 by default. The client waits for
+   * its last attempt, to learn the outcome, so a call can take up to twice as long.
+   */
+  timeoutMs?: number;
+}
+
+export interface LockOptions extends CallOptions {
+  /** How long the lease outlives this process: at least 1,000, and 15,000 by default. */
+  ttlMs?: number;
+}
+
+export interface CollectionInfo {
+  name: string;
+  kind: string;
+  size: number;
+  /** `json`, `typed`, `text` or `bytes`. Keys and values without JSON are read as `Uint8Array`. */
+  format: string;
+}
+
+/**
+ * A client of one group. Reads are linearizable, and each write is applied at most once. Calls
+ * reject with a `QuorateError`. The type parameters of handles are not checked at run time.
+ */
+export class Client {
+  /** The map that `quorate put` writes. */
+  readonly kv: Kv;
+  readonly #session: Session;
+
+  /** Takes 1 to 64 addresses of peers, and fails over among them. The first call connects. */
+  constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
+    check(options, "token", "timeoutMs");
+    const { token, timeoutMs = CALL_TIME } = options;
+    const peers = [...new Set([addresses].flat().map(parseAddress))];
+    if (peers.length < 1 || peers.length > ADDRESSES) {
+      throw invalid(`the client has ${peers.length} addresses, but needs 1 to ${ADDRESSES}`);
+    }
+    if (token !== undefined && !(typeof token === "string" && /^[!-~]+$/.test(token))) {
+      throw invalid("the token must be one or more visible ASCII characters, without white space");
+    }
+    this.#session = new Session(peers, milliseconds("timeoutMs", timeoutMs, 300, 600_000), token);
+    this.kv = new Kv(this.#session);
+  }
+
+  map<V = Json, K = string>(name: string): MapHandle<V, K> {
+    return new MapHandle(new Target(this.#session, "map", name));
+  }
+
+  set<K = string>(name: string): SetHandle<K> {
+    return new SetHandle(new Target(this.#session, "set", name));
+  }
+
+  list<V = Json>(name: string): ListHandle<V> {
+    return new ListHandle(new Target(this.#session, "list", name));
+  }
+
+  cell<V = Json>(name: string): CellHandle<V> {
+    return new CellHandle(new Target(this.#session, "cell", name));
+  }
+
+  once<V = Json>(name: string): OnceHandle<V> {
+    return new OnceHandle(new Target(this.#session, "once", name));
+  }
+
+  counter(name: string): CounterHandle {
+    return new CounterHandle(new Target(this.#session, "counter", name));
+  }
+
+  priorityQueue<V = Json, K = string, P = Integer>(name: string): PriorityQueueHandle<V, K, P> {
+    return new PriorityQueueHandle(new Target(this.#session, "priority_queue", name));
+  }
+
+  queue<V = Json>(name: string): QueueHandle<V> {
+    return new QueueHandle(new Target(this.#session, "queue", name));
+  }
+
+  /** Lists all collections by name. */
+  async collections(options: CallOptions = {}): Promise<CollectionInfo[]> {
+    check(options, "signal");
+    const open = (page: Fields): [unknown, unknown] => [page.collections, page.next];
+    const { items } = await listAll(this.#session, "/v1/collections", open, options.signal);
+    return items as unknown as CollectionInfo[];
+  }
+
+  /** Applies a transaction atomically. A claim whose `ack` it applies is finished. */
+  async transaction(steps: Transaction, options: CallOptions = {}): Promise<TransactionResult> {
+    check(options, "signal");
+    return commit(this.#session, steps, options.signal);
+  }
+
+  /** Creates a lease that renews itself until it is released. */
+  async lease(options: LockOptions = {}): Promise<Lease> {
+    check(options, "signal", "ttlMs");
+    return new Lease(await KeepAlive.grant(this.#session, options.ttlMs ?? TTL, options.signal));
+  }
+
+  /**
+   * Waits for a lock, in the order of arrival. Once a peer has answered, the wait outlasts any
+   * outage. An abort leaves the queue, and has no effect once the lock is held.
+   */
+  async lock(name: string, options: LockOptions = {}): Promise<Lock> {
+    return (await this.#acquire(name, options, true)) as Lock;
+  }
+
+  /** Like `lock`, but returns `undefined` if another client holds the lock. */
+  tryLock(name: string, options: LockOptions = {}): Promise<Lock | undefined> {
+    return this.#acquire(name, options, false);
+  }
+
+  async #acquire(name: string, options: LockOptions, waits: boolean) {
+    check(options, "signal", "ttlMs");
+    const { ttlMs = TTL, signal } = options;
+    return acquire(this.#session, { name, ttlMs, waits, signal });
+  }
+}

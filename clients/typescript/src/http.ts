@@ -1,0 +1,132 @@
+// One HTTP exchange with one peer.
+
+import { type Bytes, percentEncode, toText } from "./bytes.js";
+import { foreign, invalid, QuorateError, refusal } from "./error.js";
+import { isPlain, parse } from "./json.js";
+import { RESPONSE_BYTES } from "./limits.js";
+import { onAbort, Stopwatch } from "./time.js";
+
+export interface Request {
+  method: "GET" | "POST" | "PUT" | "DELETE";
+  /** The path and the query. */
+  path: string;
+  headers?: Record<string, string>;
+  /** A string is JSON. */
+  body?: string | Uint8Array<ArrayBuffer>;
+  signal?: AbortSignal;
+  /** Whether the caller reads the body of a successful response from `stream`. */
+  isStream?: boolean;
+}
+
+export interface Reply {
+  peer: string;
+  /** The time since the request was sent. */
+  sent: Stopwatch;
+  cursor?: string;
+  body: Uint8Array;
+  stream?: ReadableStreamDefaultReader<Uint8Array>;
+}
+
+export interface Failure {
+  error: QuorateError;
+  cursor?: string;
+  mayBeApplied: boolean;
+  timedOut?: boolean;
+}
+
+/** Returns the base URL for `HOST:PORT` or a URL. An error omits the text, which may be secret. */
+export function parseAddress(address: string, at: number): string {
+  try {
+    const url = new URL(address.includes("://") ? address : `http://${address}`);
+    const hasExtras = url.username || url.password || url.search || url.hash;
+    if (/^https?:$/.test(url.protocol) && !hasExtras && !address.startsWith("/")) {
+      return url.origin + url.pathname.replace(/\/+$/, "");
+    }
+  } catch {
+    // The error below covers every cause.
+  }
+  throw invalid(`address ${at + 1} is invalid: use http[s]://HOST[:PORT], without a user or query`);
+}
+
+/** Appends the parameters that are defined. */
+export function withQuery(path: string, query: Record<string, unknown>): string {
+  for (const [name, value] of Object.entries(query) as [string, Bytes | undefined][]) {
+    if (value === undefined) continue;
+    path += `${path.includes("?") ? "&" : "?"}${name}=${percentEncode(value, name)}`;
+  }
+  return path;
+}
+
+/** Parses a response, which must be an object with the field `required`. */
+export function json<T>(reply: Reply, required: keyof T & string): T {
+  const body = parse<T>(toText(reply.body));
+  if (!isPlain(body) || !(required in body)) throw foreign(`it has no field ${required}`);
+  return body;
+}
+
+/** Sends a request once. Rejects only if the request's signal is aborted. */
+export async function exchange(
+  peer: string,
+  request: Request,
+  timeoutMs: number,
+): Promise<Reply | Failure> {
+  const { method, body, headers, signal } = request;
+  const [attempt, sent] = [new AbortController(), new Stopwatch()];
+  const timer = setTimeout(() => attempt.abort(), timeoutMs);
+  const unsubscribe = onAbort(signal, () => attempt.abort());
+  try {
+    // A redirect would take the request to a host that the program has not named.
+    const options = { method, body, headers, redirect: "manual", signal: attempt.signal } as const;
+    const response = await fetch(peer + request.path, options);
+    const { status } = response;
+    const cursor = response.headers.get("quorate-cursor") ?? undefined;
+    const stream = response.body?.getReader();
+    if (status === 200 && request.isStream) {
+      return { peer, sent, cursor, body: new Uint8Array(), stream };
+    }
+    const bytes = await readAll(stream);
+    if (status === 200) return { peer, sent, cursor, body: bytes };
+    const error = refusal(status, toText(bytes));
+    // A proxy may answer with a server error after it has forwarded the request.
+    const isDeclined = (status >= 400 && status < 500) || (status !== 504 && !!error.code);
+    return { error, cursor, mayBeApplied: !isDeclined };
+  } catch (error) {
+    signal?.throwIfAborted();
+    if (error instanceof QuorateError) return { error, mayBeApplied: true };
+    if (!attempt.signal.aborted) return unreachable(peer, error as Error);
+    const message = `${peer} did not respond within ${Math.round(timeoutMs)} ms`;
+    return { error: new QuorateError("unavailable", message), mayBeApplied: true, timedOut: true };
+  } finally {
+    clearTimeout(timer);
+    unsubscribe();
+  }
+}
+
+async function readAll(stream: Reply["stream"]): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for (let read = await stream?.read(); read?.value; read = await stream?.read()) {
+    chunks.push(read.value);
+    size += read.value.length;
+    if (size > RESPONSE_BYTES) {
+      await stream?.cancel();
+      throw foreign(`it is longer than ${RESPONSE_BYTES} bytes`);
+    }
+  }
+  const all = new Uint8Array(size);
+  chunks.reduce((at, chunk) => (all.set(chunk, at), at + chunk.length), 0);
+  return all;
+}
+
+/** Node names the cause of a failed `fetch`. A browser does not, and may have sent the request. */
+function unreachable(peer: string, error: Error): Failure {
+  const cause = error.cause as { code?: string; syscall?: string; message?: string } | undefined;
+  const wasNotSent =
+    ["connect", "getaddrinfo"].includes(cause?.syscall ?? "") ||
+    ["ECONNREFUSED", "UND_ERR_CONNECT_TIMEOUT"].includes(cause?.code ?? "");
+  const why = cause
+    ? cause.message || cause.code
+    : `${error.message} (a page of another origin needs \`quorate up --http-allow-origin\`)`;
+  const message = `${peer} is unreachable: ${why}`;
+  return { error: new QuorateError("unavailable", message), mayBeApplied: !wasNotSent };
+}

@@ -1,0 +1,168 @@
+// Leases that renew themselves, and report their loss before the group can expire them.
+//
+// The group never expires a lease earlier than its TTL after a renewal was sent. The client
+// therefore counts from the sending of the last renewal that succeeded, on its own clocks.
+
+import { hasCode, is, type QuorateError, reportAs } from "./error.js";
+import { json } from "./http.js";
+import { LEASE_GRACE, TTL_LEAST } from "./limits.js";
+import { type CallOptions, check, milliseconds } from "./options.js";
+import type { Session } from "./session.js";
+import { abortable, sleep, type Stopwatch } from "./time.js";
+
+/** The renewals of one lease. */
+export class KeepAlive {
+  readonly loss = new AbortController();
+  /** Aborted by a loss or a revocation. */
+  readonly ended = new AbortController();
+  /** The timeout of one attempt, which leaves time to try another peer. */
+  readonly attemptMs: number;
+  /** Runs after each renewal, and throws if the lease no longer has what it was taken for. */
+  verify?: () => Promise<void>;
+  #renewed: Stopwatch;
+
+  constructor(
+    readonly session: Session,
+    readonly id: string,
+    readonly ttlMs: number,
+    sent: Stopwatch,
+  ) {
+    this.#renewed = sent;
+    this.attemptMs = Math.min(ttlMs / 4, session.timeoutMs / 3);
+  }
+
+  /** Grants a lease and starts its renewals. */
+  static async grant(session: Session, ttl: number, signal?: AbortSignal): Promise<KeepAlive> {
+    const ttlMs = milliseconds("ttlMs", ttl, TTL_LEAST);
+    // With an idempotency key, a retry would return a lease of unknown age.
+    const reply = await session.send({ method: "POST", path: `/v1/leases?ttl=${ttlMs}ms`, signal });
+    const { lease } = json<{ lease: string }>(reply, "lease");
+    return new KeepAlive(session, lease, ttlMs, reply.sent).start(signal);
+  }
+
+  /** Starts the renewals. A lease whose grant was slow is first renewed once. */
+  async start(signal?: AbortSignal): Promise<this> {
+    if (this.#untilRenewal() <= 0) await this.#renew(signal);
+    const lose = (error: unknown) => this.lose(error);
+    this.#renewForever().catch(lose);
+    this.#watchClock().catch(lose);
+    return this;
+  }
+
+  /** Reads the clocks, so the result is right directly after a suspend. */
+  isLost(): boolean {
+    if (this.#untilLoss() <= 0) {
+      const why = this.session.problem ?? "no peer responded, or this process was suspended";
+      this.lose(`it was not renewed within its TTL of ${this.ttlMs} ms: ${why}`);
+    }
+    return this.loss.signal.aborted;
+  }
+
+  async revoke(signal?: AbortSignal): Promise<void> {
+    this.ended.abort();
+    const call = { method: "DELETE", path: this.#path(), attemptMs: this.attemptMs } as const;
+    const revoked = this.session.send(call).catch((error: unknown) => {
+      if (hasCode(error, "lease_not_found")) return;
+      if (!is(error, "unavailable")) throw error;
+      throw reportAs("outcome_unknown", "the lease may last until its TTL has passed", error);
+    });
+    await abortable(revoked, signal);
+  }
+
+  /** Revokes the lease in the background. If that fails, the lease expires. */
+  abandon(): void {
+    this.revoke().catch(() => {});
+  }
+
+  #path(): string {
+    return `/v1/leases/${encodeURIComponent(this.id)}`;
+  }
+
+  #untilRenewal(): number {
+    return this.ttlMs / 4 - this.#renewed.elapsed;
+  }
+
+  #untilLoss(): number {
+    return this.ttlMs - Math.min(this.ttlMs / 5, LEASE_GRACE) - this.#renewed.elapsed;
+  }
+
+  lose(cause: unknown): void {
+    if (this.ended.signal.aborted) return;
+    const error = reportAs("lost", `lost the lease ${this.id}`, cause);
+    this.ended.abort(error);
+    this.loss.abort(error);
+  }
+
+  async #renew(signal?: AbortSignal, deadline?: number): Promise<void> {
+    const call = { path: `${this.#path()}/keep-alive`, attemptMs: this.attemptMs, signal };
+    const reply = await this.session.send({ method: "POST", ...call }, deadline);
+    json<{ lease: string }>(reply, "lease");
+    this.#renewed = reply.sent;
+  }
+
+  async #renewForever(): Promise<void> {
+    const { signal } = this.ended;
+    for (;;) {
+      // Timers stand still during a suspend, so the wait has steps. It has only four, because
+      // Chromium delays a longer chain of timers in a hidden tab by up to a minute.
+      while (this.#untilRenewal() > 0) {
+        await sleep(Math.min(this.#untilRenewal(), this.ttlMs / 16) + 1, signal);
+      }
+      if (this.isLost()) return;
+      await this.#renew(signal, Infinity);
+      await this.verify?.();
+    }
+  }
+
+  async #watchClock(): Promise<void> {
+    while (!this.isLost()) await sleep(Math.min(this.#untilLoss(), 1000), this.ended.signal);
+  }
+}
+
+/** The part that a lease, a lock and a claim share. Until it ends, it keeps Node running. */
+export class Renewed {
+  readonly #alive: KeepAlive;
+
+  /** @internal */
+  constructor(alive: KeepAlive) {
+    this.#alive = alive;
+  }
+
+  /**
+   * Aborted on a loss, with an error of the kind `lost`, and not by a release. If renewals fail,
+   * that is a fifth of the TTL, and at most 5 s, before the group can expire the lease. A
+   * revocation by another client is noticed at the next renewal.
+   */
+  get signal(): AbortSignal {
+    this.#alive.isLost();
+    return this.#alive.loss.signal;
+  }
+
+  /** Waits for a loss, and returns its cause. Never settles after a release. */
+  lost(): Promise<QuorateError> {
+    return abortable(new Promise<never>(() => {}), this.signal).catch((it: QuorateError) => it);
+  }
+
+  /** Revokes the lease. Succeeds if it has already ended. An abort ends only the wait. */
+  async release(options: CallOptions = {}): Promise<void> {
+    check(options, "signal");
+    await this.#alive.revoke(options.signal);
+  }
+
+  /** Like `release`, but never fails: a lease that cannot be revoked expires. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release().catch(() => {});
+  }
+}
+
+/** A lease that renews itself four times per TTL. When it ends, the group removes its keys. */
+export class Lease extends Renewed {
+  /** The id that `quorate lease list` shows. */
+  readonly id: string;
+
+  /** @internal */
+  constructor(alive: KeepAlive) {
+    super(alive);
+    this.id = alive.id;
+  }
+}

@@ -1,0 +1,52 @@
+// Every limit of the client, with the reason for its number. Times are in milliseconds.
+
+/** The default timeout of a call: an attempt on a peer that hangs, an election, and a retry. */
+export const CALL_TIME = 10_000;
+
+/** The least time between the starts of two attempts. */
+export const PAUSE = 100;
+
+/** Addresses of one client. The client asks all of them at once. */
+export const ADDRESSES = 64;
+
+/** How long other peers are awaited once one has sent its status. A hanging peer costs this. */
+export const SURVEY_GRACE = 500;
+
+/** Reads and writes in progress. Each needs a connection, and a peer accepts 1,024. */
+export const CALLS = 64;
+
+/** Calls, and also waits, of a page. A browser opens six connections; one is left to renewals. */
+export const BROWSER_CONNECTIONS = 5;
+
+/** Bytes of a response: the largest value with every byte escaped, plus a margin. */
+export const RESPONSE_BYTES = 16 << 20;
+
+/** Nesting of a value. A peer accepts no more, and a cyclic value ends here. */
+export const DEPTH = 128;
+
+/** The default TTL of a lock or a claim. */
+export const TTL = 15_000;
+
+/** The shortest TTL of a lease that renews itself: a renewal must fit several times. */
+export const TTL_LEAST = 1000;
+
+/** The longest TTL or delay that a peer accepts: 3,650 days. */
+export const TTL_MOST = 3650 * 86_400_000;
+
+/** The most time that a holder gets to stop before its lease can expire. */
+export const LEASE_GRACE = 5000;
+
+/** How long one long poll for a lock lasts. A hanging peer is noticed after this time. */
+export const LOCK_POLL = 5000;
+
+/** How long one long poll for a job lasts. */
+export const CLAIM_POLL = 10_000;
+
+/** Characters that a watch holds back: more than the largest transaction reports. */
+export const WATCH_BATCH = 64 << 20;
+
+/** The silence after which a watch resumes elsewhere. A live peer sends a comment every 10 s. */
+export const WATCH_SILENCE = 15_000;
+
+/** How long a watch that lost its peer looks for another. */
+export const WATCH_RETRY = 30_000;
