@@ -129,7 +129,7 @@ impl Names {
             .skip_while(|word| word.contains('=') && !word.starts_with('-'))
             .collect();
         match words[..] {
-            [".ci/run", "quick"] | ["just"] | ["quorate", ..] => Ok(()),
+            [".ci/run", "quick"] | [".ci/clients", "bench"] | ["just"] | ["quorate", ..] => Ok(()),
             [script] if script.starts_with(".ci/") && root().join(script).is_file() => Ok(()),
             ["just", "--list"] | ["@just", "--list"] => Ok(()),
             ["just", recipe, ..] if self.recipes.contains(recipe) => Ok(()),

@@ -113,11 +113,12 @@ fn is_unwritten(name: &str, path: &str) -> bool {
     let unwritten = [
         ".git",
         "book/build",
+        "clients/typescript/build",
+        "clients/typescript/dist",
         "fuzz/artifacts",
         "fuzz/corpus",
         "fuzz/coverage",
-        "ui/node_modules",
         "ui/screenshots",
     ];
-    name == "target" || unwritten.contains(&path)
+    matches!(name, "target" | "node_modules") || unwritten.contains(&path)
 }

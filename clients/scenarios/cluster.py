@@ -1,0 +1,111 @@
+"""Real peers in a private directory, and the faults that scenarios apply to them."""
+
+import http.client
+import json
+import random
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+# The deadline of every wait, in seconds. A busy machine may need much of it.
+PATIENCE = 90
+
+
+def wait_until(what, find):
+    deadline = time.monotonic() + PATIENCE
+    while not (found := find()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out waiting for {what}")
+        time.sleep(0.02)
+    return found
+
+
+def free_port():
+    # No outgoing connection takes a port of this range while its peer is down.
+    while True:
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", random.randrange(20000, 32000)))
+            except OSError:
+                continue
+            return probe.getsockname()[1]
+
+
+class Peer:
+    def __init__(self, binary, home, name, options):
+        self.port, self.home = free_port(), home
+        self.url, self.log = f"http://127.0.0.1:{self.port}", home / f"{name}.log"
+        self.command = [binary, "up", "--data-dir", name, "--http", f"127.0.0.1:{self.port}"]
+        self.command += options
+        self.start()
+
+    def start(self):
+        environment = dict.fromkeys(["HOME", "XDG_RUNTIME_DIR", "TMPDIR"], str(self.home))
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(
+                self.command,
+                cwd=self.home,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def pause(self):
+        self.process.send_signal(signal.SIGSTOP)
+
+    def restore(self):
+        if self.process.poll() is None:
+            self.process.send_signal(signal.SIGCONT)
+        else:
+            self.start()
+
+    def ask(self, path, method="GET"):
+        """Returns the body of a successful response, or None."""
+        assert self.process.poll() is None, f"a peer has exited:\n{self.log.read_text()}"
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE)
+        try:
+            connection.request(method, path)
+            response = connection.getresponse()
+            return json.load(response) if response.status == 200 else None
+        except ConnectionError:
+            return None
+        finally:
+            connection.close()
+
+
+class Cluster:
+    def __init__(self, binary, size=3, options=()):
+        self._home = tempfile.TemporaryDirectory(prefix="quorate-clients-")
+        binary, home = Path(binary).resolve(), Path(self._home.name)
+        options = [*(["--expect", str(size)] if size > 1 else ["--bootstrap", "alone"]), *options]
+        self.peers = [Peer(binary, home, f"peer-{it}", options) for it in range(size)]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for peer in self.peers:
+            peer.kill()
+        self._home.cleanup()
+
+    def ready(self):
+        """Waits until all peers vote and take JSON writes. Returns them, the leader first."""
+
+        def leader_first():
+            if not all(peer.ask("/readyz") for peer in self.peers):
+                return None
+            statuses = {peer: peer.ask("/v1/status") for peer in self.peers}
+            peers = sorted(self.peers, key=lambda peer: statuses[peer]["role"] != "leader")
+            first = statuses[peers[0]]
+            is_complete = len(first["voters"]) == len(peers) and first["version"] >= 3
+            return peers if first["role"] == "leader" and is_complete else None
+
+        return wait_until("a leader", leader_first)

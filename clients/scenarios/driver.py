@@ -1,0 +1,151 @@
+"""The scenario driver of the Python client. README.md describes the protocol."""
+
+import asyncio
+import inspect
+import json
+import sys
+import time
+
+import httpx
+import quorate
+from quorate import ABSENT
+
+ERRORS = {
+    quorate.InvalidInputError: "invalid_input",
+    quorate.UnauthorizedError: "unauthorized",
+    quorate.UnavailableError: "unavailable",
+    quorate.OutcomeUnknownError: "outcome_unknown",
+    quorate.LostError: "lost",
+    quorate.CursorExpiredError: "cursor_expired",
+    quorate.SplitBrainError: "split_brain",
+}
+
+
+async def done(result):
+    """Lets the same lines drive both clients."""
+    return await result if inspect.isawaitable(result) else result
+
+
+def text(value):
+    return value.decode() if isinstance(value, bytes) else value
+
+
+class Driver:
+    def __init__(self, urls, is_async):
+        self.url, self.is_async, self.handles = urls[0], is_async, {}
+        self.group = (quorate.AsyncClient if is_async else quorate.Client)(urls, timeout=5)
+
+    async def call(self, kind, op, name=None, **arguments):
+        if kind == "kv":
+            result = await done(getattr(self.group.kv, op)(**arguments))
+            if op == "items":
+                return [[text(key), text(value)] for key, value in result]
+            return [] if result is None else [text(result)]
+        is_optional = op in ("get", "pop") and kind in ("map", "list", "cell", "once")
+        if is_optional:
+            arguments["default"] = ABSENT
+        if op == "compare_exchange":
+            arguments = {"expect": ABSENT, "value": ABSENT} | arguments
+        if "lease" in arguments:
+            arguments["lease"] = self.handles[arguments["lease"]]
+        result = await done(getattr(getattr(self.group, kind)(name), op)(**arguments))
+        if is_optional:
+            return [] if result is ABSENT else [result]
+        if op == "compare_exchange":
+            return result.swapped
+        if op == "items" and kind in ("queue", "priority_queue"):
+            return [it.value for it in result]
+        if kind == "priority_queue" and op in ("get", "insert", "remove", "peek", "pop"):
+            return [vars(result)] if result else []
+        return result
+
+    async def collections(self):
+        return [[it.name, it.kind, it.size] for it in await done(self.group.collections())]
+
+    def condition(self, test, name=None, key=None, value=None, lock=None):
+        if test == "held":
+            return self.handles[lock].held()
+        found = self.group.map(name)
+        return found.equals(key, value) if test == "equals" else ~found.exists(key)
+
+    def step(self, op, name=None, claim=None, **arguments):
+        if op == "ack":
+            return self.handles[claim].ack.step()
+        kind = {"insert": "map", "add": "counter", "push": "queue"}[op]
+        return getattr(getattr(self.group, kind)(name), op).step(**arguments)
+
+    async def transaction(self, **lists):
+        result = self.group.transaction(
+            when=[self.condition(**it) for it in lists["if"]],
+            then=[self.step(**it) for it in lists["then"]],
+            otherwise=[self.step(**it) for it in lists["else"]],
+        )
+        return (await done(result)).succeeded
+
+    async def keep(self, handle, request):
+        self.handles[request["as"]] = handle = await done(handle)
+        return handle
+
+    async def watch(self, kind, name, **request):
+        if kind == "kv":
+            await self.keep(self.group.kv.watch(name), request)
+        else:
+            await self.keep(getattr(self.group, kind)(name).watch(), request)
+
+    async def next(self, watch):
+        change = await done((anext if self.is_async else next)(self.handles[watch]))
+        return {"type": change.type, "key": text(change.key), "value": text(change.value)}
+
+    async def lease(self, ttl, **request):
+        await self.keep(self.group.lease(ttl), request)
+
+    async def lock(self, name, ttl, **request):
+        return str((await self.keep(self.group.lock(name, ttl), request)).token)
+
+    async def claim(self, name, ttl, **request):
+        job = await self.keep(self.group.queue(name).claim(ttl), request)
+        return {"id": job.id, "value": job.value, "deliveries": job.deliveries}
+
+    async def ack(self, claim):
+        await done(self.handles[claim].ack())
+
+    async def nack(self, claim, delay):
+        await done(self.handles[claim].nack(delay))
+
+    async def release(self, handle):
+        await done(self.handles[handle].release())
+
+    async def lost(self, handle):
+        await done(self.handles[handle].lost())
+
+    async def bench(self, name, count, plain):
+        found, url = self.group.map(name), f"{self.url}/v1/collections/map/{name}/insert"
+        http = (httpx.AsyncClient if self.is_async else httpx.Client)(trust_env=False)
+        began = time.perf_counter()
+        for i in range(count):
+            if plain:
+                response = await done(http.post(url, json={"key": f"k{i}", "value": i}))
+                response.raise_for_status().json()
+            else:
+                await done(found.insert(f"k{i}", i))
+        elapsed = time.perf_counter() - began
+        await done(http.aclose() if self.is_async else http.close())
+        return elapsed
+
+
+async def main(arguments):
+    is_async = arguments[0] == "--asyncio"
+    driver = Driver(arguments[is_async:], is_async)
+    # Renewals must go on while the driver waits for a request.
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        request = json.loads(line)
+        try:
+            answer = {"ok": await getattr(driver, request.pop("do"))(**request)}
+        except quorate.QuorateError as error:
+            kind = ERRORS.get(type(error), "other")
+            answer = {"error": kind, "code": error.code, "message": str(error)}
+        print(json.dumps(answer), flush=True)
+    await done(driver.group.close())
+
+
+asyncio.run(main(sys.argv[1:]))

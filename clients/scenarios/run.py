@@ -1,0 +1,164 @@
+"""Runs the scenarios, or the benchmark, against the drivers of all clients at once."""
+
+import argparse
+import asyncio
+import json
+import shlex
+import statistics
+import time
+
+import scenarios
+from cluster import PATIENCE, Cluster
+
+BENCH_ROUNDS = 9
+BENCH_WRITES = 1000
+
+
+class Driver:
+    """One driver process. Concurrent scenarios can share it, and take turns."""
+
+    def __init__(self, client, process):
+        self.client, self.process, self.turn = client, process, asyncio.Lock()
+
+    def name(self, name):
+        """Returns a name that no other client and no other phase uses."""
+        return f"{self.client.prefix}-{name}"
+
+    async def send(self, do, **arguments):
+        line = json.dumps({"do": do} | {name.rstrip("_"): it for name, it in arguments.items()})
+        async with self.turn:
+            self.process.stdin.write(f"{line}\n".encode())
+            try:
+                answer = await asyncio.wait_for(self.process.stdout.readline(), PATIENCE)
+            except asyncio.TimeoutError:
+                raise AssertionError(f"no answer to {line:.300}") from None
+        assert answer, f"the driver has exited at {line:.300}"
+        answer = json.loads(answer)
+        if "error" in answer:
+            raise scenarios.Refused(answer, line)
+        return answer.get("ok")
+
+    def collection(self, kind, name):
+        """Returns a function that runs an operation on a collection."""
+        return lambda op, **more: self.send("call", kind=kind, name=self.name(name), op=op, **more)
+
+
+class Client:
+    """The drivers of one client in one phase. They all begin at the leader."""
+
+    def __init__(self, prefix, command, peers):
+        self.prefix, self.command = prefix, [*shlex.split(command), *(it.url for it in peers)]
+        self.processes = []
+
+    async def start(self):
+        pipe = asyncio.subprocess.PIPE
+        process = await asyncio.create_subprocess_exec(
+            *self.command, stdin=pipe, stdout=pipe, limit=16 << 20
+        )
+        self.processes.append(process)
+        driver = Driver(self, process)
+        await driver.send("collections")
+        return driver
+
+    async def stop(self):
+        for process in self.processes:
+            if process.returncode is None:
+                process.kill()
+            await process.communicate()
+
+
+class Barrier:
+    """Runs `action` once all parties wait, and then lets them go on."""
+
+    def __init__(self, parties, action):
+        self.missing, self.action, self.passed = parties, action, asyncio.Event()
+
+    async def __call__(self):
+        self.missing -= 1
+        if self.missing == 0:
+            self.action()
+            self.passed.set()
+        await self.passed.wait()
+
+
+class Fault:
+    """One fault for all scenarios of a phase. Each scenario awaits `begin` and then `end`."""
+
+    def __init__(self, parties, begin, peers):
+        self._ready = Barrier(parties, lambda: None)
+        self._begun = Barrier(parties, lambda: begin(peers))
+        self.end = Barrier(parties, lambda: [peer.restore() for peer in peers])
+
+    async def begin(self, repeat=None):
+        """Waits for the fault, which strikes in the middle of the calls of `repeat`."""
+        await self._ready()
+        if repeat:
+            await repeat()
+        begun = asyncio.ensure_future(self._begun())
+        while repeat and not begun.done():
+            await repeat()
+        await begun
+
+
+async def run_scenario(scenario, driver, *fault):
+    try:
+        await scenario(driver, *fault)
+    except Exception as error:
+        raise AssertionError(f"{driver.client.prefix}: {scenario.__name__} failed") from error
+
+
+async def run_phase(cluster, commands, phase, begin, listed):
+    peers, began = cluster.ready(), time.monotonic()
+    clients = [Client(f"{name}-{phase}", command, peers) for name, command in commands.items()]
+    fault = [Fault(len(clients) * len(listed), begin, peers)] if begin else []
+    tasks = []
+    try:
+        for driver in await asyncio.gather(*(client.start() for client in clients)):
+            tasks += [asyncio.create_task(run_scenario(it, driver, *fault)) for it in listed]
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.gather(*(client.stop() for client in clients))
+    elapsed = time.monotonic() - began
+    print(f"ok: {phase}: {len(listed)} scenarios for {', '.join(commands)} in {elapsed:.0f} s")
+
+
+async def bench(cluster, commands):
+    print("| Client | Writes/s | Plain HTTP loop | Ratio (target: 0.7) |\n|---|---:|---:|---:|")
+    for name, command in commands.items():
+        client, rounds = Client(name, command, cluster.ready()), []
+        try:
+            driver = await client.start()
+            for number in range(1 + BENCH_ROUNDS):
+                rates = {}
+                for plain in (False, True) if number % 2 else (True, False):
+                    seconds = await driver.send("bench", name=name, count=BENCH_WRITES, plain=plain)
+                    rates[plain] = BENCH_WRITES / seconds
+                rounds.append((rates[False], rates[True], rates[False] / rates[True]))
+        finally:
+            await client.stop()
+        # The first round warms up.
+        ours, plain, ratio = map(statistics.median, zip(*rounds[1:], strict=True))
+        print(f"| {name} | {ours:,.0f} | {plain:,.0f} | {ratio:.2f} |", flush=True)
+
+
+async def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bench", action="store_true", help="run the benchmark instead")
+    parser.add_argument("quorate", help="the path of the command")
+    parser.add_argument("drivers", nargs="+", metavar="NAME=COMMAND", help="a client's driver")
+    options = parser.parse_args()
+    if not all("=" in it for it in options.drivers):
+        parser.error("a driver is NAME=COMMAND, such as rust=target/debug/examples/scenario_driver")
+    commands = dict(it.split("=", 1) for it in options.drivers)
+    with Cluster(options.quorate) as cluster:
+        if options.bench:
+            await bench(cluster, commands)
+        else:
+            for phase in scenarios.PHASES:
+                await run_phase(cluster, commands, *phase)
+
+
+asyncio.run(main())

@@ -1,0 +1,427 @@
+"""The scenarios that every client must pass. `PHASES`, at the end, lists them."""
+
+import asyncio
+import json
+
+# The TTL of a lease that must survive: an attempt on a paused peer and an election fit into it.
+TTL = 10
+BIG = 2**53 + 1
+DOCUMENT = {
+    "text": 'a "b" \\ \n é 😀 <b>',
+    "numbers": [0, -1, 1.5, BIG, -(2**63), 2**64 - 1],
+    "nested": {"none": None, "flag": True, "empty": [], "__proto__": 1, "value_base64": "YQ=="},
+}
+ODD = "a/b c+d%2F?e#f&g=é"
+
+
+class Refused(Exception):
+    def __init__(self, answer, request):
+        super().__init__(f"{answer} for {request:.300}")
+        self.kind, self.code = answer["error"], answer.get("code")
+
+
+async def gives(call, expected):
+    # Unlike `==`, JSON text tells true from 1, and 1 from 1.0.
+    found, expected = (json.dumps(it, sort_keys=True) for it in (await call, expected))
+    assert found == expected, f"expected {expected:.500}, found {found:.500}"
+
+
+async def fails(call, kind, code=None):
+    try:
+        found = await call
+    except Refused as error:
+        if error.kind != kind or code not in (None, error.code):
+            raise
+    else:
+        raise AssertionError(f"expected the error {kind}, found {found!r:.500}")
+
+
+async def fields(call, *names):
+    """Returns some fields of an object, or of each object in a list."""
+    found = await call
+    if isinstance(found, list):
+        return [[it[name] for name in names] for it in found]
+    return [found[name] for name in names]
+
+
+async def until(find, expected):
+    async def poll():
+        while await find() != expected:
+            await asyncio.sleep(0.25)
+
+    await asyncio.wait_for(poll(), 90)
+
+
+def transact(driver, when=(), then=(), otherwise=()):
+    return driver.send("transaction", if_=list(when), then=list(then), else_=list(otherwise))
+
+
+def change(driver, watch):
+    return fields(driver.send("next", watch=watch), "type", "key", "value")
+
+
+def claim(driver, queue, handle, ttl=TTL):
+    sent = driver.send("claim", as_=handle, name=driver.name(queue), ttl=ttl)
+    return fields(sent, "id", "value", "deliveries")
+
+
+async def lock(driver, name, ttl=TTL):
+    return int(await driver.send("lock", as_=name, name=driver.name(name), ttl=ttl))
+
+
+async def maps(driver):
+    stock = driver.collection("map", ODD)
+    await gives(stock("get", key="a"), [])
+    await gives(stock("items"), [])
+    await gives(stock("remove", key="a"), False)
+    await gives(stock("insert", key="a", value=1), True)
+    await gives(stock("insert", key="a", value=None), False)
+    await gives(stock("get", key="a"), [None])
+    await gives(stock("insert_if_absent", key="a", value=2), False)
+    for key in (ODD, "..", ""):
+        await gives(stock("insert_if_absent", key=key, value=DOCUMENT), True)
+        await gives(stock("get", key=key), [DOCUMENT])
+        await gives(stock("remove", key=key), True)
+    await gives(stock("compare_exchange", key="a", value=3), False)
+    await gives(stock("compare_exchange", key="a", expect=None, value=3), True)
+    await gives(stock("compare_exchange", key="b1", value=None), True)
+    await gives(stock("items"), [["a", 3], ["b1", None]])
+    await gives(stock("compare_exchange", key="a", expect=3), True)
+    await gives(stock("size"), 1)
+    await gives(stock("remove_prefix", prefix="b"), 1)
+    await gives(stock("insert", key="c", value=1), True)
+    await gives(stock("clear"), 1)
+
+
+async def sets(driver):
+    tags = driver.collection("set", "tags")
+    await gives(tags("contains", key=ODD), False)
+    for key, is_new in [(ODD, True), (ODD, False), ("b1", True), ("b2", True), ("c", True)]:
+        await gives(tags("insert", key=key), is_new)
+    await gives(tags("contains", key=ODD), True)
+    await gives(tags("items"), [ODD, "b1", "b2", "c"])
+    await gives(tags("remove", key="c"), True)
+    await gives(tags("remove_prefix", prefix="b"), 2)
+    await gives(tags("size"), 1)
+    await gives(tags("clear"), 1)
+
+
+async def lists(driver):
+    log = driver.collection("list", "log")
+    await gives(log("pop", end="back"), [])
+    await gives(log("push", value="b", end="back"), 1)
+    await gives(log("push", value=None, end="front"), 2)
+    await gives(log("push", value="d", end="back"), 3)
+    await log("insert", index=2, value="c")
+    await log("insert", index=4, value="e")
+    await log("set", index=1, value=BIG)
+    await gives(log("items"), [None, BIG, "c", "d", "e"])
+    await gives(log("get", index=0), [None])
+    await gives(log("get", index=9), [])
+    await gives(log("pop", end="front"), [None])
+    await gives(log("pop", end="back"), ["e"])
+    await gives(log("remove", index=0), BIG)
+    await fails(log("set", index=9, value=1), "other", "out_of_range")
+    await gives(log("truncate", size=1), 1)
+    await gives(log("size"), 1)
+    await gives(log("clear"), 1)
+
+
+async def cells(driver):
+    cell, once = driver.collection("cell", "cell"), driver.collection("once", "once")
+    await gives(cell("get"), [])
+    await gives(cell("compare_exchange", expect=None, value=1), False)
+    await gives(cell("compare_exchange", value=None), True)
+    await gives(cell("get"), [None])
+    await cell("set", value=DOCUMENT)
+    await gives(cell("compare_exchange", expect=DOCUMENT), True)
+    await gives(cell("clear"), False)
+    await cell("set", value=False)
+    await gives(cell("clear"), True)
+    await gives(once("get"), [])
+    await gives(once("set", value=None), True)
+    await gives(once("set", value=2), False)
+    await gives(once("get"), [None])
+
+
+async def counters(driver):
+    sold = driver.collection("counter", "sold")
+    await gives(sold("get"), 0)
+    await gives(sold("add", delta=-2), -2)
+    await gives(sold("add", delta=5, min=0, max=3), 3)
+    await fails(sold("add", delta=1, min=0, max=3), "other", "out_of_bounds")
+    await gives(sold("set", value=BIG), 3)
+    await gives(sold("add", delta=BIG + 1), 2 * BIG + 1)
+    await fails(sold("add", delta=2**63 - 1), "other", "out_of_bounds")
+    await gives(sold("get"), 2 * BIG + 1)
+
+
+async def priority_queues(driver):
+    ranks = driver.collection("priority_queue", "ranks")
+
+    def item(op, **arguments):
+        return fields(ranks(op, **arguments), "key", "priority", "value")
+
+    await gives(item("peek", end="front"), [])
+    for key, priority in [("a", 5), ("b", -BIG), ("c", BIG), ("d", 0), ("e", 1)]:
+        await ranks("insert", key=key, priority=priority, value=key.upper())
+    await gives(ranks("set_priority", key="d", priority=6), True)
+    await gives(ranks("set_priority", key="z", priority=6), False)
+    await gives(ranks("items"), ["B", "E", "A", "D", "C"])
+    await gives(item("get", key="d"), [["d", 6, "D"]])
+    await gives(item("get", key="z"), [])
+    await gives(item("peek", end="back"), [["c", BIG, "C"]])
+    await gives(item("pop", end="front"), [["b", -BIG, "B"]])
+    await gives(item("pop", end="back"), [["c", BIG, "C"]])
+    await gives(item("remove", key="a"), [["a", 5, "A"]])
+    await gives(ranks("size"), 2)
+    await gives(ranks("clear"), 2)
+
+
+async def queues(driver):
+    jobs = driver.collection("queue", "jobs")
+    await gives(jobs("available"), 0)
+    await jobs("push", value="later", delay=3600)
+    first = await jobs("push", value=DOCUMENT)
+    await gives(jobs("items"), ["later", DOCUMENT])
+    await gives(jobs("available"), 1)
+    await gives(claim(driver, "jobs", "job-1"), [first, DOCUMENT, 1])
+    await gives(jobs("available"), 0)
+    await driver.send("nack", claim="job-1", delay=0.25)
+    await gives(claim(driver, "jobs", "job-2"), [first, DOCUMENT, 2])
+    await driver.send("ack", claim="job-2")
+    second = await jobs("push", value=None)
+    await gives(claim(driver, "jobs", "job-3"), [second, None, 1])
+    await driver.send("nack", claim="job-3", delay=3600)
+    await gives(jobs("available"), 0)
+    await gives(jobs("size"), 2)
+    await gives(jobs("clear"), 2)
+
+
+async def create_and_drop(driver):
+    async def listed():
+        found = await driver.send("collections")
+        return [it[1:] for it in found if it[0] == driver.name("new")]
+
+    for kind in ("map", "set", "list", "cell", "once", "counter", "priority_queue", "queue"):
+        new = driver.collection(kind, "new")
+        await new("create")
+        assert [found for found, _ in await listed()] == [kind]
+        await gives(new("drop"), True)
+        await gives(new("drop"), False)
+    await gives(listed(), [])
+    await driver.collection("set", "new")("insert", key="a")
+    await gives(listed(), [["set", 1]])
+
+
+async def pages(driver):
+    """A page ends at 1 MiB, so two of these values do not fit into one."""
+    values, prefix = [letter * 530_000 for letter in "ab"], driver.name("pages/")
+    found, log = driver.collection("map", "pages"), driver.collection("list", "paged")
+    kv, keys = driver.collection("kv", ""), [f"{prefix}1", f"{prefix}{ODD}"]
+    for key, value in zip(keys, values, strict=True):
+        await found("insert", key=key, value=value)
+        await log("push", value=value, end="back")
+        await kv("put", key=key, value=value)
+    await gives(found("items"), list(zip(keys, values, strict=True)))
+    await gives(log("items"), values)
+    await gives(kv("items", prefix=prefix), list(zip(keys, values, strict=True)))
+
+
+async def bad_input(driver):
+    strict = driver.collection("map", "strict")
+    await strict("insert", key="a", value=1)
+    for name in ("", ".", "..", "n" * 129):
+        call = driver.send("call", kind="map", name=name, op="insert", key="a", value=1)
+        await fails(call, "invalid_input")
+    await fails(strict("insert", key="a", value="v" * 1_000_001), "invalid_input")
+    await fails(strict("insert", key="k" * 9000, value=1), "invalid_input")
+    await fails(strict("insert", key="a", value=2, ttl=0), "invalid_input")
+    await fails(strict("remove_prefix", prefix=""), "invalid_input")
+    await fails(driver.collection("counter", "strict")("add", delta=1), "other", "wrong_kind")
+    await fails(driver.collection("list", "strict")("size"), "other", "wrong_kind")
+    await fails(claim(driver, "strict", "none"), "other", "wrong_kind")
+    watch = driver.send("watch", as_="none", kind="counter", name=driver.name("strict"))
+    await fails(watch, "other", "wrong_kind")
+    await fails(driver.send("lease", as_="none", ttl=0.5), "invalid_input")
+    await gives(strict("items"), [["a", 1]])
+
+
+async def transactions(driver):
+    shelf, total, orders = (driver.name(it) for it in ("shelf", "total", "orders"))
+    absent = {"test": "absent", "name": shelf, "key": "a"}
+    equals = {"test": "equals", "name": shelf, "key": "a", "value": BIG}
+    insert = {"op": "insert", "name": shelf, "key": "a", "value": BIG}
+    push = {"op": "push", "name": orders, "value": "order"}
+    add, add_ten = ({"op": "add", "name": total, "delta": it} for it in (1, 10))
+    await gives(transact(driver, [absent], [insert, add, push], [add_ten]), True)
+    await gives(transact(driver, [equals, absent], [add], [add_ten]), False)
+    await fails(transact(driver, [], [add, add | {"name": shelf}]), "other", "wrong_kind")
+    await lock(driver, "guard")
+    await claim(driver, "orders", "order")
+    held, ack = {"test": "held", "lock": "guard"}, {"op": "ack", "claim": "order"}
+    await gives(transact(driver, [absent], [ack]), False)
+    await gives(transact(driver, [held, equals], [ack, add]), True)
+    await gives(driver.collection("counter", "total")("get"), 12)
+    await gives(driver.collection("queue", "orders")("size"), 0)
+
+
+async def key_values(driver):
+    kv, prefix = driver.collection("kv", ""), driver.name("kv/")
+    await driver.send("watch", as_="kv", kind="kv", name=prefix)
+    await kv("put", key=driver.name("other"), value="unseen")
+    for key, value in [(prefix + ODD, DOCUMENT["text"]), (prefix + "../cas", "")]:
+        await gives(kv("get", key=key), [])
+        await kv("put", key=key, value=value)
+        await gives(kv("get", key=key), [value])
+        await gives(kv("items", prefix=prefix), [[key, value]])
+        await kv("delete", key=key)
+        for expected in (value, None):
+            await gives(fields(driver.send("next", watch="kv"), "key", "value"), [key, expected])
+
+
+async def watches(driver):
+    seen, name = driver.collection("map", "seen"), driver.name("seen")
+    await driver.send("watch", as_="seen", kind="map", name=name)
+    await driver.send("watch", as_="hits", kind="counter", name=driver.name("hits"))
+    steps = [{"op": "insert", "name": name, "key": key, "value": DOCUMENT} for key in "ab"]
+    await transact(driver, then=steps)
+    await seen("remove", key="a")
+    await driver.collection("counter", "hits")("add", delta=BIG)
+    for expected in (["put", "a", DOCUMENT], ["put", "b", DOCUMENT], ["remove", "a", None]):
+        await gives(change(driver, "seen"), expected)
+    await gives(change(driver, "hits"), ["put", None, BIG])
+
+
+async def leases(driver):
+    live = driver.collection("map", "live")
+    await driver.send("lease", as_="lease", ttl=3600)
+    await live("insert", key="leased", value=1, lease="lease")
+    await live("insert", key="timed", value=2, ttl=0.25)
+    await until(lambda: live("items"), [["leased", 1]])
+    await driver.send("release", handle="lease")
+    await gives(live("items"), [])
+    first = await lock(driver, "twice", ttl=3600)
+    await driver.send("release", handle="twice")
+    assert await lock(driver, "twice") > first
+
+
+async def outlast_ttl(driver, name):
+    """Returns once the group has expired a key with `TTL`, and so any lease without renewals."""
+    clock = driver.collection("map", name)
+    await clock("insert", key="key", value=1, ttl=TTL)
+    await until(lambda: clock("size"), 0)
+
+
+async def adds_count_once(driver, fault):
+    adder = await driver.client.start()
+    counter, count = adder.collection("counter", "adds"), 0
+
+    async def add():
+        nonlocal count
+        count += 1
+        await gives(counter("add", delta=1), count)
+
+    await add()
+    await fault.begin(add)
+    for _ in range(10):
+        await add()
+    await fault.end()
+    await gives(counter("get"), count)
+
+
+async def watch_has_no_gap_and_no_duplicate(driver, fault):
+    name = driver.name("stream")
+    await driver.send("watch", as_="stream", kind="map", name=name)
+
+    def write(number):
+        steps = [{"op": "insert", "name": name, "key": key, "value": number} for key in "ab"]
+        return transact(driver, then=steps)
+
+    async def read(indexes):
+        for index in indexes:
+            await gives(change(driver, "stream"), ["put", "ab"[index % 2], index // 2])
+
+    for number in range(5):
+        await write(number)
+    # The reader is in the middle of a transaction.
+    await read(range(3))
+    await fault.begin()
+    for number in range(5, 10):
+        await write(number)
+    # A watch takes 30 s to give up on a paused peer, so it is read after the fault.
+    await fault.end()
+    await write(10)
+    await read(range(3, 22))
+
+
+async def lock_stays_held(driver, fault):
+    token, rival = await lock(driver, "held"), await driver.client.start()
+    waiting = asyncio.ensure_future(lock(rival, "held"))
+    await fault.begin()
+    await outlast_ttl(driver, "lock-clock")
+    add = {"op": "add", "name": driver.name("guarded"), "delta": 1}
+    await gives(transact(driver, [{"test": "held", "lock": "held"}], [add]), True)
+    assert not waiting.done(), waiting
+    await driver.send("release", handle="held")
+    assert await waiting > token
+    await fault.end()
+
+
+async def claim_stays_held(driver, fault):
+    jobs, rival = driver.collection("queue", "work"), await driver.client.start()
+    first = await jobs("push", value="first")
+    await gives(claim(driver, "work", "job"), [first, "first", 1])
+    waiting = asyncio.ensure_future(claim(rival, "work", "job"))
+    await fault.begin()
+    await outlast_ttl(driver, "claim-clock")
+    await driver.send("ack", claim="job")
+    second = await jobs("push", value="second")
+    await gives(waiting, [second, "second", 1])
+    await rival.send("ack", claim="job")
+    await gives(jobs("size"), 0)
+    await fault.end()
+
+
+async def losses_are_reported(driver, fault):
+    await driver.collection("queue", "work")("push", value=1)
+    await claim(driver, "work", "job")
+    await driver.send("lease", as_="lease", ttl=TTL)
+    await lock(driver, "lock")
+    await fault.begin()
+    for handle in ("lock", "lease", "job"):
+        await driver.send("lost", handle=handle)
+    await fault.end()
+
+
+async def write_has_an_unknown_outcome(driver, fault):
+    counter = (await driver.client.start()).collection("counter", "unknown")
+    await gives(counter("add", delta=1), 1)
+    await fault.begin()
+    await fails(counter("add", delta=1), "outcome_unknown")
+    await fault.end()
+    assert await counter("get") in (1, 2)
+
+
+async def read_is_unavailable(driver, fault):
+    counter = (await driver.client.start()).collection("counter", "unread")
+    await fault.begin()
+    await fails(counter("get"), "unavailable")
+    await fault.end()
+    await gives(counter("get"), 0)
+
+
+OPERATIONS = [
+    *(maps, sets, lists, cells, counters, priority_queues, queues),
+    *(create_and_drop, pages, bad_input, transactions, key_values, watches, leases),
+]
+FAILOVER = [adds_count_once, watch_has_no_gap_and_no_duplicate, lock_stays_held, claim_stays_held]
+NO_QUORUM = [losses_are_reported, write_has_an_unknown_outcome, read_is_unavailable]
+
+# Each phase has a name, a fault that gets the peers with the leader first, and its scenarios.
+PHASES = [
+    ("healthy", None, OPERATIONS),
+    ("killed", lambda peers: peers[0].kill(), FAILOVER),
+    ("paused", lambda peers: peers[0].pause(), FAILOVER),
+    ("no-quorum", lambda peers: [peer.pause() for peer in peers[:2]], NO_QUORUM),
+]
