@@ -24,6 +24,7 @@ browserTest("a planted bug leads to its violation", async (world) => {
   assert((await leaders.count()) > 0);
   assert((await page.getByTestId("step").count()) > 10);
   assert((await page.getByTestId("message").count()) > 10);
+  assert.doesNotMatch((await page.locator("main").textContent()) ?? "", /\bpeer \d/);
   await assertFitsWindow(page);
   assert.deepEqual(world.requests, [url]);
 });

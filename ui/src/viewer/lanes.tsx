@@ -82,7 +82,8 @@ function FaultBand({ fault, row, x }: { fault: Fault; row: number; x: Scale }): 
 
 const ABBREVIATIONS: Record<string, string> = { leader: "L", follower: "F", candidate: "C" };
 
-function roleBars(peer: number, span: Span, x: Scale): JSX.Element[] {
+/** Returns bars and their labels apart, because the arrows are drawn between the two. */
+function roleBars(peer: number, span: Span, x: Scale): { bar: JSX.Element; label: JSX.Element }[] {
   const changes = roleChanges[peer] ?? [];
   let drawnUpTo = -1;
   return changes.flatMap(({ at, role, term }, index) => {
@@ -95,16 +96,24 @@ function roleBars(peer: number, span: Span, x: Scale): JSX.Element[] {
       `${role} ${term}`,
       `${ABBREVIATIONS[role] ?? role} ${term}`,
     ];
-    const label = role === "down" ? ["down"] : labels;
-    return (
-      <g key={index} class={`bar role-${role}`}>
+    const bar = (
+      <rect
+        key={index}
+        class={`bar role-${role}`}
+        x={left}
+        width={right - left}
+        y={laneY(peer)}
+        height={BAR}
+      >
         <title>{`${seconds(at)}: ${peerName(peer)} is ${role} in term ${term}`}</title>
-        <rect x={left} width={right - left} y={laneY(peer)} height={BAR} />
-        <text x={left + 5} y={laneY(peer) + 14}>
-          {fit(right - left, ...label)}
-        </text>
-      </g>
+      </rect>
     );
+    const label = (
+      <text key={`${peer} ${index}`} class={`bar role-${role}`} x={left + 5} y={laneY(peer) + 14}>
+        {fit(right - left, ...(role === "down" ? ["down"] : labels))}
+      </text>
+    );
+    return { bar, label };
   });
 }
 
@@ -163,6 +172,7 @@ function Drawing({ span, width }: { span: Span; width: number }): JSX.Element {
   const marks = ticks(span.from, span.to, Math.max(width / 130, 2));
   const digits = Math.max(0, 6 - Math.floor(Math.log10((marks[1] ?? 1e6) - (marks[0] ?? 0))));
   const bottom = laneY(peers.length);
+  const bars = peers.map((peer) => roleBars(peer, span, x));
   return (
     <>
       <clipPath id="plot">
@@ -191,11 +201,12 @@ function Drawing({ span, width }: { span: Span; width: number }): JSX.Element {
           <text class="lane-name" y={laneY(peer) + 15}>
             {peerName(peer)}
           </text>
-          {roleBars(peer, span, x)}
+          {bars[peer]?.map(({ bar }) => bar)}
         </g>
       ))}
       {operationMarks(span, x)}
       <g clip-path="url(#plot)">{messageLines(span, exact)}</g>
+      {bars.flat().map(({ label }) => label)}
     </>
   );
 }

@@ -1,12 +1,13 @@
 // The simulation viewer: the verdict, the timeline, and the cluster at the chosen time.
 
+import { median } from "d3-array";
 import { type JSX, render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { count, visible } from "../common/format";
 import { Banner, Card, Header, RoleTag } from "../common/layout";
 import { Lanes, MESSAGES, messagesIn, type Span } from "./lanes";
 import { ClusterAt, Steps } from "./moment";
-import { peerName, run, seconds, timeline } from "./record";
+import { type Message, peerName, run, seconds, timeline, within } from "./record";
 
 /** A little room after the end, so that the violation is not drawn on the edge. */
 const END = Math.max(run.duration, 1_000) * 1.01;
@@ -19,10 +20,16 @@ function spanAt(from: number, length: number): Span {
   return { from: start, to: start + clamped };
 }
 
-/** Returns a span that ends just after `time` and has few enough messages to read. */
+/**
+ * Returns a span that ends just after `time`, in which single messages can be told apart: it has at
+ * most 40 of them, and a typical one crosses a twentieth of it. It always has the last message.
+ */
 function closeUp(time: number): Span {
-  const earlier = timeline.messages.rows.filter(([at]) => at <= time).slice(-80);
-  const length = Math.max(time - (earlier[0]?.[0] ?? 0), 1_000);
+  const earlier = within(timeline.messages.rows, 0, time).slice(-40);
+  const age = (message?: Message) => time - (message?.[0] ?? 0);
+  const delay = median(earlier, ([at, arrived]) => (arrived === null ? undefined : arrived - at));
+  const readable = Math.min(age(earlier[0]), 20 * (delay ?? time));
+  const length = Math.max(readable, age(earlier.at(-1)), SHORTEST);
   return { from: Math.max(time - length, 0), to: time + length / 10 };
 }
 

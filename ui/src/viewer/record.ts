@@ -69,6 +69,19 @@ export function peerName(peer: number): string {
   return peer < run.peers ? `p${peer}` : "copy";
 }
 
+/** Writes the simulator's "peer 4" as the page's name for that peer. Quoted text is unchanged. */
+function withPeerNames(text: string): string {
+  const mention = /"(?:[^"\\]|\\.)*"|\bpeer (\d+)\b|\bpeers (\d+) and (\d+)\b/g;
+  return text.replace(mention, (all, only?: string, one?: string, other?: string) => {
+    if (only) return peerName(Number(only));
+    return one ? `${peerName(Number(one))} and ${peerName(Number(other))}` : all;
+  });
+}
+
+timeline.texts = timeline.texts.map(withPeerNames);
+for (const fault of timeline.faults.rows) fault.text = withPeerNames(fault.text);
+if (run.violation) run.violation.detail = withPeerNames(run.violation.detail);
+
 export function text(index: number | null): string {
   return timeline.texts[index ?? -1] ?? "";
 }
