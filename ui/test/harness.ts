@@ -93,6 +93,13 @@ export class World {
   }
 }
 
+/** Sends a write below /v1, which must succeed. */
+export async function post(peer: Started, path: string, body: string): Promise<void> {
+  const url = `${peer.http}/v1/${path}?timeout_ms=${PATIENCE_MS / 2}`;
+  const response = await fetch(url, { method: "POST", body });
+  assert.equal(response.status, 200, await response.text());
+}
+
 /** Signals a process, and returns its exit code. */
 export async function stop(child: ChildProcess, signal: NodeJS.Signals): Promise<number | null> {
   if (child.kill(signal)) await once(child, "exit");

@@ -28,10 +28,17 @@ browserTest("another peer leads after a kill, and a new peer has many providers"
   await page.getByRole("heading", { name: "Catch-up of peer-6" }).waitFor();
   await page.getByTestId("provider").nth(2).waitFor();
   await page.getByText(/^Done: /).waitFor();
+  const percent = Number(await page.getByRole("progressbar").getAttribute("aria-valuenow"));
+  assert(percent > 0 && percent <= 100, `the bar is at ${percent} %`);
 
   await button(page, "Kill the leader").click();
   const killed = await member(page, "[data-role=down]").getAttribute("data-name");
+  await page.getByText(`${killed} killed`).waitFor();
   await member(page, `[data-role=leader]:not([data-name=${killed}])`).first().waitFor();
+  await page
+    .getByText(/^peer-\d elected$/)
+    .first()
+    .waitFor();
   await button(page, `Restart ${killed}`).click();
   await member(page, "[data-role=down]").waitFor({ state: "detached" });
   await assertNothingLost(page);

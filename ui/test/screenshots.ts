@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { button, screenshot, World } from "./harness";
+import { button, post, screenshot, World } from "./harness";
 
 async function playground(world: World): Promise<void> {
   const { ui } = await world.start(["demo", "--ui", "--entries", "20000"]);
@@ -49,6 +49,18 @@ async function dashboard(world: World): Promise<void> {
     await fetch(`${first.http}/v1/kv/users/${n % 12}`, { method: "PUT", body });
     await page.waitForTimeout(20);
   }
+  const write = (path: string, body: object) =>
+    post(first, `collections/${path}`, JSON.stringify(body));
+  for (const id of [1041, 1042, 1043, 1044]) {
+    const value = { order: id, to: "ada@example.com" };
+    await write("queue/emails/push", { value, ...(id === 1044 && { delay: "5m" }) });
+  }
+  await write("queue/emails/claim", { ttl: "5m" });
+  await write("map/stock/insert", { key: "apple", value: { left: 7 } });
+  await write("counter/sold/add", { delta: 4 });
+  await write("set/regions/insert", { key: "eu" });
+  await write("priority_queue/scores/insert", { key: "ada", priority: 12, value: null });
+  world.run(["put", "sessions/ada", "active", "--ttl", "5m"]);
   world.run(["checkpoint", "create", "--http", first.http]);
   for (const name of ["Overview", "Leases and locks", "Storage", "Keys"]) {
     await page.getByRole("link", { name }).click();
@@ -58,6 +70,17 @@ async function dashboard(world: World): Promise<void> {
   await button(page, "Edit users/1").click();
   await page.getByRole("dialog").waitFor();
   await screenshot(page, "editor");
+  await page.keyboard.press("Escape");
+  await page.getByRole("link", { name: "Leases and locks" }).click();
+  await button(page, "Revoke the lease of deploy").click();
+  await page.getByRole("dialog").waitFor();
+  await screenshot(page, "revocation");
+  await page.keyboard.press("Escape");
+  await page.getByRole("link", { name: "Collections" }).click();
+  await button(page, "emails").click();
+  await page.getByTestId("item").first().waitFor();
+  await page.setViewportSize({ width: 1280, height: 360 });
+  await screenshot(page, "collections");
 }
 
 async function viewer(world: World): Promise<void> {

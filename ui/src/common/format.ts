@@ -24,6 +24,12 @@ export function duration(ms: number | null | undefined): string {
   return ms < 7_200_000 ? `${short(ms / 60_000)} min` : `${short(ms / 3_600_000)} h`;
 }
 
+/** Says when an item expires: after the rest of its TTL, or with its lease. */
+export function expiry(remainingMs?: number, lease?: string): string {
+  if (remainingMs !== undefined) return `in ${duration(remainingMs)}`;
+  return lease ? `with lease ${lease}` : NONE;
+}
+
 export function shortId(id: string): string {
   return id.slice(0, 10);
 }

@@ -16,8 +16,8 @@ export interface Node {
 export interface Link {
   from: string;
   to: string;
-  /** `snapshot` flows from `from` to `to`. */
-  kind: "direct" | "relayed" | "down" | "snapshot";
+  /** `snapshot` flows from `from` to `to`. The state of an `unobserved` link is unknown. */
+  kind: "direct" | "relayed" | "down" | "unobserved" | "snapshot";
   label?: string;
   class?: string;
 }

@@ -43,8 +43,12 @@ export function percentEncode(bytes: Bytes): string {
 /** Returns text for the screen. Bytes that are not UTF-8 appear as `\xff`. */
 export function display(bytes: Bytes): string {
   const text = toText(bytes);
-  if (text !== undefined) return visible(text);
+  return text === undefined ? escapeBytes(bytes) : visible(text);
+}
+
+/** Keeps printable ASCII, except the backslash, and writes every other byte as `\xff`. */
+export function escapeBytes(bytes: Bytes): string {
   const show = (byte: number) =>
-    byte >= 32 && byte < 127 ? String.fromCharCode(byte) : `\\x${hex(byte)}`;
+    byte >= 32 && byte < 127 && byte !== 92 ? String.fromCharCode(byte) : `\\x${hex(byte)}`;
   return Array.from(bytes, show).join("");
 }

@@ -6,21 +6,34 @@ import { Card } from "../common/layout";
 import { type Cluster, providerClass } from "./cluster";
 import type { CatchUp } from "./types";
 
-function describe(progress: CatchUp): string {
-  const { active, phase, bytes, bytes_total, rate, left_ms, sources } = progress;
+/** `percent` is the coloured part of the bar, which counts items. Bytes advance at another pace. */
+function describe(progress: CatchUp, percent: number): string {
+  const { active, phase, bytes, items_total, rate, left_ms, sources } = progress;
   if (!active) {
     const providers = sources.length === 1 ? "1 provider" : `${sources.length} providers`;
     return `Done: ${size(bytes)} from ${providers} at ${size(rate)}/s`;
   }
   if (phase === "asking") return "Requesting a snapshot";
   if (phase === "replaying") return "Installed; applying the entries after the snapshot";
-  return `${size(bytes)} of ${size(bytes_total)} at ${size(rate)}/s, ${duration(left_ms)} left`;
+  const fetched = `${percent} % of ${count(items_total)} items fetched`;
+  return `${fetched} at ${size(rate)}/s, ${duration(left_ms)} left`;
+}
+
+/** Removes the overlaps of ordered ranges. Two providers may have delivered the same items. */
+function disjoint(ranges: CatchUp["ranges"]): CatchUp["ranges"] {
+  let covered = 0;
+  return ranges.flatMap((range) => {
+    const start = Math.max(range.start, covered);
+    covered = Math.max(range.end, covered);
+    return start < range.end ? [{ ...range, start }] : [];
+  });
 }
 
 export function CatchUpCard({ cluster }: { cluster: Cluster }): JSX.Element | null {
   const { peers, catchUp } = cluster;
   if (!catchUp) return null;
-  const { ranges, sources, items, items_total } = catchUp.progress;
+  const { sources, items, items_total } = catchUp.progress;
+  const ranges = disjoint(catchUp.progress.ranges);
   const name = (id: string) => peers.find((peer) => peer.id === id)?.name ?? shortId(id);
   const order = (id: string) => peers.findIndex((peer) => peer.id === id);
   const providers = [...sources].sort((one, other) => order(one.peer) - order(other.peer));
@@ -28,13 +41,14 @@ export function CatchUpCard({ cluster }: { cluster: Cluster }): JSX.Element | nu
   const number = (id: string) => (order(id) < 0 ? "?" : order(id) + 1);
   const share = (part: number) => (100 * part) / Math.max(items_total, 1);
   const reused = items - sources.reduce((sum, source) => sum + source.items, 0);
+  const percent = Math.floor(share(ranges.reduce((sum, { start, end }) => sum + end - start, 0)));
   return (
-    <Card title={`Catch-up of ${name(catchUp.peer)}`} aside={describe(catchUp.progress)}>
+    <Card title={`Catch-up of ${name(catchUp.peer)}`} aside={describe(catchUp.progress, percent)}>
       <div
         class="ranges"
         role="progressbar"
-        aria-label="Verified items of the snapshot"
-        aria-valuenow={Math.floor(share(items))}
+        aria-label="Fetched items of the snapshot"
+        aria-valuenow={percent}
       >
         {ranges.map(({ peer, start, end }) => (
           <span

@@ -80,16 +80,25 @@ export function fromPeer(status: Status, members: Member[], progress: CatchUp | 
     peers.push({ id, name: shortId(id), role, term, position, lag: null });
   }
   peers.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
-  const links = peers
-    .filter((peer) => peer.id !== status.peer)
-    .map(
-      ({ id, member }): Link => ({
-        from: status.peer,
-        to: id,
-        kind: member?.link === "up" ? (member.path ?? "direct") : "down",
-        label: rtt(member),
-      }),
-    );
+  const others = peers.filter((peer) => peer.id !== status.peer);
+  const own = others.map(
+    ({ id, member }): Link => ({
+      from: status.peer,
+      to: id,
+      kind: member?.link === "up" ? (member.path ?? "direct") : "down",
+      label: rtt(member),
+    }),
+  );
+  // Without these lines, a healthy group would seem to lack links. Pairs of learners are left out,
+  // because their lines would hide the others.
+  const reachable = others.filter(({ role }) => role !== "unreachable");
+  const between = reachable.flatMap((one, at) =>
+    reachable
+      .slice(at + 1)
+      .filter((other) => one.role !== "learner" || other.role !== "learner")
+      .map((other): Link => ({ from: one.id, to: other.id, kind: "unobserved" })),
+  );
+  const links = [...between, ...own];
   const catchUp = progress ? { peer: status.peer, progress } : undefined;
   return withCatchUp({ peers, links, catchUp });
 }

@@ -1,11 +1,13 @@
 // Leases, locks and elections.
 
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 import { count, duration, NONE, truncate, visible } from "../common/format";
 import { Card, Table } from "../common/layout";
-import type { Api } from "./api";
+import { type Api, type ApiError, asApiError } from "./api";
 import { Failure } from "./dialog";
 import { usePoll } from "./poll";
+import { Revocation } from "./revocation";
 import type { Lease, Lock } from "./types";
 
 /** Rows of each table. The commands list all. */
@@ -23,20 +25,24 @@ function Locks(props: {
   empty: string;
   aside?: string;
   locks?: Lock[];
+  revoke(lease: string, label: string): JSX.Element;
 }): JSX.Element {
-  const row = ({ name, holder, waiters }: Lock) => (
+  const row = ({ name, holder, waiting }: Lock) => (
     <tr key={name}>
       <td class="name">{visible(name)}</td>
       <td>{truncate(visible(holder?.value ?? ""), 80) || NONE}</td>
       <td class="mono address">{holder?.lease}</td>
       <td class="number">{holder?.token}</td>
-      <td class="number">{count(waiters.length)}</td>
+      <td class="number">{count(waiting)}</td>
+      <td class="number">
+        {holder && props.revoke(holder.lease, `Revoke the lease of ${visible(name)}`)}
+      </td>
     </tr>
   );
   return (
     <Card title={props.title} aside={props.aside}>
       <Table
-        columns={["Name", props.holder, "Lease", ">Fencing token", ">Waiting"]}
+        columns={["Name", props.holder, "Lease", ">Fencing token", ">Waiting", ">Actions"]}
         empty={props.empty}
       >
         {(props.locks ?? []).map(row)}
@@ -53,25 +59,44 @@ export function Coordination({ api }: { api: Api }): JSX.Element {
       api.get<Listed<{ locks: Lock[] }>>(`v1/locks?${query}`),
       api.get<Listed<{ elections: Lock[] }>>(`v1/elections?${query}`),
     ]);
-  const { data, error } = usePoll(load, 1_000, [api]);
+  const { data, error, refresh } = usePoll(load, 1_000, [api]);
   const [leases, locks, elections] = data ?? [];
+  const [asked, setAsked] = useState<Lease>();
+  const [failure, setFailure] = useState<ApiError>();
+  // A holder's lease may be missing from the listed ones, so the confirmation reads it.
+  const ask = (lease: string) => {
+    setFailure(undefined);
+    const failed = (thrown: unknown) => setFailure(asApiError(thrown));
+    api.get<Lease>(`v1/leases/${lease}?consistency=local`).then(setAsked, failed);
+  };
+  const revoke = (lease: string, label: string) => (
+    <button type="button" aria-label={label} onClick={() => ask(lease)}>
+      Revoke
+    </button>
+  );
+  const close = () => {
+    setAsked(undefined);
+    refresh();
+  };
   const row = (lease: Lease) => (
     <tr key={lease.lease}>
       <td class="mono address">{lease.lease}</td>
       <td class="number">{duration(lease.ttl_ms)}</td>
       <td class="number">{duration(lease.remaining_ms)}</td>
       <td class="number">{count(lease.attached)}</td>
+      <td class="number">{revoke(lease.lease, `Revoke lease ${lease.lease}`)}</td>
     </tr>
   );
   return (
     <>
-      <Failure error={error?.status ? error : undefined} />
+      <Failure error={failure ?? (error?.status ? error : undefined)} />
       <Locks
         title="Locks"
         holder="Holder"
         empty="No lock is held."
         aside={more(locks)}
         locks={locks?.locks}
+        revoke={revoke}
       />
       <Locks
         title="Elections"
@@ -79,15 +104,25 @@ export function Coordination({ api }: { api: Api }): JSX.Element {
         empty="No election has a candidate."
         aside={more(elections)}
         locks={elections?.elections}
+        revoke={revoke}
       />
       <Card title="Leases" aside={more(leases)}>
         <Table
-          columns={["Lease", ">TTL", ">Remaining", ">Attached keys and locks"]}
+          columns={["Lease", ">TTL", ">Remaining", ">Attached keys, locks and jobs", ">Actions"]}
           empty="There are no leases."
         >
           {(leases?.leases ?? []).map(row)}
         </Table>
       </Card>
+      {asked && (
+        <Revocation
+          api={api}
+          lease={asked}
+          locks={locks?.locks ?? []}
+          elections={elections?.elections ?? []}
+          onClose={close}
+        />
+      )}
     </>
   );
 }

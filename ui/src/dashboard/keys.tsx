@@ -2,17 +2,16 @@
 
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { size, truncate } from "../common/format";
+import { duration, expiry, size, truncate } from "../common/format";
 import { Card, Table } from "../common/layout";
 import { type Api, type ApiError, asApiError } from "./api";
 import { type Bytes, display, fromBase64, fromText, keyOf, percentEncode, toText } from "./bytes";
 import { Changes } from "./changes";
 import { Failure } from "./dialog";
 import { Deletion, Editor, load } from "./key-editor";
+import { usePages } from "./pages";
 import { usePoll } from "./poll";
-import type { Page } from "./types";
-
-const PAGE_KEYS = 25;
+import type { Item, Page } from "./types";
 
 /** How long a changed row stays marked. */
 const MARK_MS = 2_500;
@@ -24,6 +23,7 @@ interface Row {
   preview: string;
   size: number;
   changedAt: number;
+  expires: string;
 }
 
 interface Listing {
@@ -38,35 +38,45 @@ function preview(value: Bytes): string {
   return truncate(display(head), 100);
 }
 
+function expires({ metadata }: Item): string {
+  const { ttl_ms, remaining_ms, lease } = metadata ?? {};
+  return expiry(remaining_ms, lease) + (ttl_ms === undefined ? "" : ` (TTL ${duration(ttl_ms)})`);
+}
+
 /** Reads a page, and marks the rows that differ from the earlier reading of the same page. */
 async function list(api: Api, query: string, earlier?: Listing): Promise<Listing> {
-  const page = await api.get<Page>(`v1/kv?consistency=local&limit=${PAGE_KEYS}&${query}`);
+  const page = await api.get<Page>(`v1/kv?metadata=true&${query}`);
   const before = earlier?.query === query ? earlier.rows : undefined;
   const rows = page.items.map((item): Row => {
     const [key, base64] = [keyOf(item.key, item.key_base64), item.value ?? ""];
     const id = percentEncode(key);
     const same = before?.find((row) => row.id === id && row.base64 === base64);
-    if (same) return same;
+    if (same) return { ...same, expires: expires(item) };
     const value = fromBase64(base64);
     const changedAt = before ? Date.now() : 0;
-    return { id, key, base64, preview: preview(value), size: value.length, changedAt };
+    return {
+      id,
+      key,
+      base64,
+      preview: preview(value),
+      size: value.length,
+      changedAt,
+      expires: expires(item),
+    };
   });
   return { query, rows, next: percentEncode(keyOf(page.next, page.next_base64)) || undefined };
 }
 
 export function Keys({ api }: { api: Api }): JSX.Element {
-  const [prefix, setPrefix] = useState("");
-  const [starts, setStarts] = useState<string[]>([]);
+  const { prefix, query, search, buttons } = usePages();
   const [dialog, setDialog] = useState<JSX.Element>();
   const [failure, setFailure] = useState<ApiError>();
   const latest = useRef<Listing | undefined>(undefined);
-  const query = `prefix=${prefix}&start=${starts.at(-1) ?? ""}`;
   const { data, error, refresh } = usePoll(() => list(api, query, latest.current), 1_000, [
     api,
     query,
   ]);
   latest.current = data;
-  const next = data?.query === query ? data.next : undefined;
   const onClose = () => {
     setDialog(undefined);
     setFailure(undefined);
@@ -86,6 +96,7 @@ export function Keys({ api }: { api: Api }): JSX.Element {
         <td class="mono wide">
           {it.preview} {Date.now() - it.changedAt < MARK_MS && <span class="tag new">changed</span>}
         </td>
+        <td class="address muted">{it.expires}</td>
         <td class="number muted">{size(it.size)}</td>
         <td class="number">
           <button type="button" aria-label={`Edit ${name}`} onClick={() => edit(it.key)}>
@@ -100,27 +111,8 @@ export function Keys({ api }: { api: Api }): JSX.Element {
   };
   const controls = (
     <>
-      <input
-        type="search"
-        aria-label="Key prefix"
-        placeholder="Search by prefix"
-        spellcheck={false}
-        onInput={(event) => {
-          setPrefix(percentEncode(fromText(event.currentTarget.value)));
-          setStarts([]);
-        }}
-      />
-      <button
-        type="button"
-        disabled={!starts.length}
-        onClick={() => setStarts(starts.slice(0, -1))}
-      >
-        Previous
-      </button>
-      <span>Page {starts.length + 1}</span>
-      <button type="button" disabled={!next} onClick={() => next && setStarts([...starts, next])}>
-        Next
-      </button>
+      {search}
+      {buttons(data)}
       <button
         type="button"
         class="primary"
@@ -131,11 +123,15 @@ export function Keys({ api }: { api: Api }): JSX.Element {
     </>
   );
   const empty = prefix ? "No key starts with this prefix." : "There are no keys yet.";
+  const waiting = error ? "Not available." : "Loading.";
   return (
     <>
       <Failure error={failure ?? (error?.status ? error : undefined)} />
       <Card title="Keys" aside={controls}>
-        <Table columns={["Key", "Value", ">Size", ">Actions"]} empty={data ? empty : "Loading."}>
+        <Table
+          columns={["Key", "Value", "Expires", ">Size", ">Actions"]}
+          empty={data ? empty : waiting}
+        >
           {(data?.rows ?? []).map(row)}
         </Table>
       </Card>

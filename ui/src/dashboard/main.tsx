@@ -6,9 +6,11 @@ import { shortId, visible } from "../common/format";
 import { Banner, Header } from "../common/layout";
 import { Api, type ApiError, asApiError, token } from "./api";
 import { leaderOf } from "./cluster";
+import { Collections } from "./collections";
 import { Coordination } from "./coordination";
 import { Failure } from "./dialog";
 import { Keys } from "./keys";
+import { useMarks } from "./marks";
 import { Overview } from "./overview";
 import { type Act, Controls } from "./playground";
 import { usePoll } from "./poll";
@@ -23,7 +25,13 @@ const MODE = document.body.dataset.mode;
 
 const TITLE = MODE === "playground" ? "playground" : "dashboard";
 
-const TABS = { overview: "Overview", keys: "Keys", locks: "Leases and locks", storage: "Storage" };
+const TABS = {
+  overview: "Overview",
+  keys: "Keys",
+  collections: "Collections",
+  locks: "Leases and locks",
+  storage: "Storage",
+};
 
 function useTab(): string {
   const read = () => Object.keys(TABS).find((tab) => location.hash === `#${tab}`) ?? "overview";
@@ -51,6 +59,7 @@ function Dashboard({ onRefused }: { onRefused(): void }): JSX.Element {
   const api = useMemo(() => new Api(peer), [peer]);
   const { data: status, error } = usePoll(() => api.get<Status>("v1/status"), 500, [api]);
   const samples = useSamples(api);
+  const marks = useMarks(status, playground);
   useEffect(() => {
     if (error?.status === 401) onRefused();
   }, [error]);
@@ -102,9 +111,10 @@ function Dashboard({ onRefused }: { onRefused(): void }): JSX.Element {
         <Failure error={failure ?? (error?.status ? error : undefined)} />
         {status && !error && <Problems status={status} playground={playground} />}
         {tab === "overview" && !waiting && (
-          <Overview {...{ api, status, samples, playground, act }} />
+          <Overview {...{ api, status, samples, marks, playground, act }} />
         )}
         {tab === "keys" && <Keys api={api} />}
+        {tab === "collections" && <Collections api={api} />}
         {tab === "locks" && <Coordination api={api} />}
         {tab === "storage" && <Storage api={api} status={status} />}
       </main>

@@ -1,13 +1,14 @@
 // The first tab: topology, plots, catch-up, members and catalog.
 
 import type { JSX } from "preact";
-import { count, size } from "../common/format";
+import { count, shortId, size } from "../common/format";
 import { Card } from "../common/layout";
 import { Topology } from "../common/topology";
 import type { Api } from "./api";
 import { Catalog } from "./catalog";
 import { CatchUpCard } from "./catch-up";
 import { fromPeer, fromPlayground, type Peer } from "./cluster";
+import type { Mark } from "./marks";
 import { Members } from "./members";
 import { type Act, PeerButtons } from "./playground";
 import { Plots } from "./plots";
@@ -19,12 +20,13 @@ interface OverviewProps {
   api: Api;
   status?: Status;
   samples: Sample[];
+  marks: Mark[];
   playground?: Playground;
   act: Act;
 }
 
 export function Overview(props: OverviewProps): JSX.Element | null {
-  const { api, status, samples, playground, act } = props;
+  const { api, status, samples, marks, playground, act } = props;
   const listed = usePoll(() => api.get<{ members: Member[] }>("v1/members"), 1_000, [api]);
   const members = listed.data?.members ?? [];
   // The playground's state already has the catch-ups of all peers.
@@ -40,13 +42,20 @@ export function Overview(props: OverviewProps): JSX.Element | null {
   const actions = (peer: Peer) =>
     playground &&
     peer.playground && <PeerButtons playground={playground} peer={peer.playground} act={act} />;
+  const name = (id: string) => cluster.peers.find((peer) => peer.id === id)?.name ?? shortId(id);
+  const named = marks.map((it) => (it.peer ? { ...it, text: `${name(it.peer)} ${it.text}` } : it));
   return (
     <>
       <div class="columns">
         <Card title="Topology" aside={facts}>
           <Topology nodes={cluster.peers} links={cluster.links} />
+          {cluster.links.some((link) => link.kind === "unobserved") && (
+            <p class="muted caption">
+              A wide pale line joins two other members. This peer cannot observe their link.
+            </p>
+          )}
         </Card>
-        <Plots samples={samples} />
+        <Plots samples={samples} marks={named} />
       </div>
       <CatchUpCard cluster={cluster} />
       <Members api={api} peers={cluster.peers} actions={actions} />

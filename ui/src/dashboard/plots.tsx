@@ -5,9 +5,16 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
 import { count, duration } from "../common/format";
 import { Card } from "../common/layout";
+import type { Mark } from "./marks";
 import { type Sample, WINDOW } from "./rates";
 
 const HEIGHT = 148;
+
+/** The margins around a plot's area, in pixels. The axes are in the left and the bottom one. */
+const MARGINS = { top: 8, right: 14, bottom: 22, left: 50 };
+
+/** The labels of successive marks take turns in this many rows, so that they rarely overlap. */
+const LABEL_ROWS = 5;
 
 type Field = "writes" | "p50" | "p99";
 
@@ -33,7 +40,7 @@ function create(element: HTMLElement, fields: Field[]): uPlot {
   const options: uPlot.Options = {
     width: element.clientWidth,
     height: HEIGHT,
-    padding: [8, 14, 0, 0],
+    padding: [MARGINS.top, MARGINS.right, 0, 0],
     legend: { show: false },
     cursor: { show: false },
     scales: {
@@ -41,12 +48,45 @@ function create(element: HTMLElement, fields: Field[]): uPlot {
       y: { range: (_, _least, most) => [0, (most || 1) * 1.15] },
     },
     axes: [
-      { ...axis, size: 22, grid: { show: false }, values: (_, ticks) => ticks.map(ago) },
-      { ...axis, size: 50, space: 26 },
+      {
+        ...axis,
+        size: MARGINS.bottom,
+        grid: { show: false },
+        values: (_, ticks) => ticks.map(ago),
+      },
+      { ...axis, size: MARGINS.left, space: 26 },
     ],
     series: [{}, ...fields.map(line)],
   };
   return new uPlot(options, [[], ...fields.map(() => [])], element);
+}
+
+interface PlotsProps {
+  samples: Sample[];
+  marks: Mark[];
+}
+
+function Marks({ samples, marks, labelled }: PlotsProps & { labelled?: boolean }): JSX.Element {
+  const now = samples.at(-1)?.time ?? 0;
+  const line = ({ time, number, kind, text }: Mark) => {
+    const age = Math.min(Math.max(now - time, 0) / WINDOW, 1);
+    const side = age > 0.5 ? "left" : "right";
+    return (
+      <div key={number} class={`mark ${kind}`} style={{ right: `${100 * age}%` }}>
+        {labelled && (
+          <span style={{ bottom: `${2 + 17 * (number % LABEL_ROWS)}px`, [side]: "3px" }}>
+            {text}
+          </span>
+        )}
+      </div>
+    );
+  };
+  const inset = Object.values(MARGINS).map((pixels) => `${pixels}px`);
+  return (
+    <div class="marks" style={{ inset: inset.join(" ") }}>
+      {marks.map(line)}
+    </div>
+  );
 }
 
 function Plot(props: { samples: Sample[]; fields: Field[]; label: string }): JSX.Element {
@@ -78,7 +118,7 @@ function Plot(props: { samples: Sample[]; fields: Field[]; label: string }): JSX
   return <div class="plot" ref={element} role="img" aria-label={label} />;
 }
 
-export function Plots({ samples }: { samples: Sample[] }): JSX.Element {
+export function Plots({ samples, marks }: PlotsProps): JSX.Element {
   const latest = samples.at(-1);
   const latency =
     latest?.p50 == null ? (
@@ -96,10 +136,16 @@ export function Plots({ samples }: { samples: Sample[] }): JSX.Element {
   return (
     <div class="stack">
       <Card title="Writes per second" aside={<b data-testid="rate">{count(latest?.writes)}</b>}>
-        <Plot samples={samples} fields={["writes"]} label="Committed entries per second" />
+        <div class="marked">
+          <Plot samples={samples} fields={["writes"]} label="Committed entries per second" />
+          <Marks samples={samples} marks={marks} labelled />
+        </div>
       </Card>
       <Card title="Write latency (ms)" aside={latency}>
-        <Plot samples={samples} fields={["p50", "p99"]} label="Median and p99 write latency" />
+        <div class="marked">
+          <Plot samples={samples} fields={["p50", "p99"]} label="Median and p99 write latency" />
+          <Marks samples={samples} marks={marks} />
+        </div>
       </Card>
     </div>
   );

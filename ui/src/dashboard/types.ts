@@ -65,7 +65,6 @@ export interface CatchUp {
   items: number;
   items_total: number;
   bytes: number;
-  bytes_total: number;
   rate: number;
   left_ms: number | null;
   sources: { peer: string; items: number; bytes: number }[];
@@ -87,6 +86,14 @@ export interface Item {
   key?: string;
   key_base64?: string;
   value?: string | null;
+  metadata?: { ttl_ms?: number; remaining_ms?: number; lease?: string };
+}
+
+export interface Collection {
+  name: string;
+  kind: string;
+  size: number;
+  format: string;
 }
 
 export interface Page {
@@ -106,6 +113,7 @@ export interface Lock {
   name: string;
   holder: { lease: string; token: string; value: string } | null;
   waiters: { lease: string; value: string }[];
+  waiting: number;
 }
 
 export interface Checkpoint {

@@ -1,0 +1,52 @@
+// The controls of a listing that is read page by page.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { fromText, percentEncode } from "./bytes";
+
+const PAGE_ROWS = 25;
+
+export interface Pages {
+  /** The percent-encoded prefix. */
+  prefix: string;
+  /** The query that reads the current page from the peer's own state. */
+  query: string;
+  search: JSX.Element;
+  /** Returns the buttons for the latest reading, whose `next` is percent-encoded. */
+  buttons(read?: { query: string; next?: string }): JSX.Element;
+}
+
+export function usePages(): Pages {
+  const [prefix, setPrefix] = useState("");
+  const [starts, setStarts] = useState<string[]>([]);
+  const selection = [prefix && `&prefix=${prefix}`, starts.length ? `&start=${starts.at(-1)}` : ""];
+  const query = `consistency=local&limit=${PAGE_ROWS}${selection.join("")}`;
+  const search = (
+    <input
+      type="search"
+      aria-label="Key prefix"
+      placeholder="Search by prefix"
+      spellcheck={false}
+      onInput={(event) => {
+        setPrefix(percentEncode(fromText(event.currentTarget.value)));
+        setStarts([]);
+      }}
+    />
+  );
+  const buttons: Pages["buttons"] = (read) => {
+    const next = read?.query === query ? read.next : undefined;
+    const back = () => setStarts(starts.slice(0, -1));
+    return (
+      <>
+        <button type="button" disabled={!starts.length} onClick={back}>
+          Previous
+        </button>
+        <span>Page {starts.length + 1}</span>
+        <button type="button" disabled={!next} onClick={() => next && setStarts([...starts, next])}>
+          Next
+        </button>
+      </>
+    );
+  };
+  return { prefix, query, search, buttons };
+}
