@@ -83,7 +83,8 @@ async function tryClaim<V>(queue: Target, ttlMs: number, signal?: AbortSignal) {
     const claimed = await queue.call({ op: "claim", fields: { ttl: `${ttlMs}ms` } });
     const job = claimed as Required<Job<V>> | undefined;
     if (!job) return undefined;
-    return new Claim(queue, await new KeepAlive(queue.session, job.lease, ttlMs, sent).start(), job);
+    const alive = await new KeepAlive(queue.session, job.lease, ttlMs, sent).start();
+    return new Claim(queue, alive, job);
   };
   // The write continues after an abort, so that its job is given back at once.
   const taking = take();

@@ -119,7 +119,7 @@ export class Session {
         // The peers of the client's own history may come back.
         const mayPass = is(error, "unavailable") || (is(error, "split_brain") && !!this.#genesis);
         if (!mayPass) throw error;
-        this.problem = (error as QuorateError).message;
+        this.problem = error.message;
         await sleep(began + PAUSE - performance.now(), call.signal);
         if (performance.now() >= deadline) throw error;
       }

@@ -62,7 +62,7 @@ export function commit(session: Session, transaction: Transaction, signal?: Abor
   const encode = (name: keyof Transaction) => {
     const [list = [], type] = [transaction[name], name === "if" ? Condition : Step];
     if (Array.isArray(list) && list.every((it) => it instanceof type)) {
-      return `"${name}":[${list.map((it) => it.json).join()}]`;
+      return `"${name}":[${list.map((it: Condition | Step) => it.json).join()}]`;
     }
     const example = name === "if" ? "map.ifExists(key)" : "map.step.insert(key, value)";
     throw invalid(`"${name}" must be an array of elements such as \`${example}\``);

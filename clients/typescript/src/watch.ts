@@ -92,6 +92,7 @@ export class Watch<T> implements AsyncIterableIterator<T> {
     try {
       for (;;) {
         const end = yield* this.#read();
+        closed.throwIfAborted();
         this.#disconnect();
         if (end?.code === "foreign_data") throw end;
         if (this.#reply && end?.code !== "too_slow") this.#session.fail(this.#reply.peer);
@@ -153,7 +154,8 @@ export class Watch<T> implements AsyncIterableIterator<T> {
 
   async #connect(deadline?: number): Promise<void> {
     const { signal } = this.#closed;
-    const [path, { headers }] = [withQuery(this.#source.path, { from: this.#cursor }), this.#source];
+    const { headers } = this.#source;
+    const path = withQuery(this.#source.path, { from: this.#cursor });
     const call: Call = { method: "GET", path, headers, signal, isStream: true };
     this.#reply = await this.#session.send(call, deadline).catch(async (error: unknown) => {
       // A peer that has installed a snapshot lacks changes that another peer may still have.

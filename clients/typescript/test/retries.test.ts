@@ -1,0 +1,82 @@
+// Idempotency keys, failover between histories, and aborted calls.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Client } from "quorate";
+import { type Exchange, PATIENT, Peer } from "./peer.js";
+
+const keyOf = (exchange: Exchange) => exchange.headers["quorate-request"];
+
+test("a retry keeps its key, which names the lowest open write", async (context) => {
+  const peer = await Peer.start(context);
+  const counter = new Client(peer.url, PATIENT).counter("n");
+  const first = counter.add(1);
+  const slow = await peer.next();
+  const second = counter.add(1);
+  const lost = await peer.next();
+  assert.equal(keyOf(lost), "c1/2/1");
+  peer.respond(slow, { result: 1 });
+  assert.equal(await first, 1);
+  lost.response.destroy();
+  assert.equal(keyOf(await peer.answer({ result: 2 })), "c1/2/2");
+  assert.equal(await second, 2);
+});
+
+test("an expired client registers again if nothing was applied", async (context) => {
+  const peer = await Peer.start(context);
+  const added = new Client(peer.url, PATIENT).counter("n").add(1);
+  await peer.refuse(503, "no_quorum");
+  await peer.refuse(410, "client_expired");
+  assert.equal(keyOf(await peer.answer({ result: 1 })), "c2/1/1");
+  assert.equal(await added, 1);
+});
+
+test("after a proxy's 503, an expired client leaves the outcome unknown", async (context) => {
+  const peer = await Peer.start(context);
+  const added = new Client(peer.url, PATIENT).counter("n").add(1);
+  await peer.answer("<h1>Service Unavailable</h1>", 503);
+  await peer.refuse(410, "client_expired");
+  await assert.rejects(added, { kind: "outcome_unknown", code: "client_expired" });
+});
+
+test("a success that is not a peer's leaves the outcome unknown", async (context) => {
+  const peer = await Peer.start(context);
+  const added = new Client(peer.url, PATIENT).counter("n").add(1);
+  await peer.answer({});
+  await assert.rejects(added, { kind: "outcome_unknown", message: /not from a Quorate peer/ });
+});
+
+test("a client does not choose between two histories", async (context) => {
+  const peer = await Peer.start(context);
+  const status = { genesis: "aa", leader: "a", conflict: "bb" };
+  const respond = peer.respond.bind(peer);
+  peer.respond = (exchange) => respond(exchange, status);
+  await assert.rejects(new Client(peer.url, PATIENT).counter("n").get(), { kind: "split_brain" });
+});
+
+test("a client does not follow its peer into another history", async (context) => {
+  const peer = await Peer.start(context);
+  const counter = new Client(peer.url, PATIENT).counter("n");
+  const read = counter.get();
+  const exchange = await peer.next();
+  const deadline = performance.now() + PATIENT.timeoutMs;
+  context.mock.method(performance, "now", () => deadline);
+  peer.genesis = "bb";
+  peer.respond(exchange, { result: 1 });
+  await assert.rejects(read, { kind: "split_brain" });
+});
+
+test("an abort closes the request, and frees the turns of queued calls", async (context) => {
+  const peer = await Peer.start(context);
+  const [counter, stop] = [new Client(peer.url, PATIENT).counter("n"), new AbortController()];
+  const calls = Array.from({ length: 200 }, () => counter.get({ signal: stop.signal }));
+  const closed = once((await peer.next()).response, "close");
+  stop.abort(new Error("enough"));
+  await Promise.all([closed, ...calls.map((call) => assert.rejects(call, /enough/))]);
+  const added = counter.add(1);
+  let exchange = await peer.next();
+  while (exchange.method !== "POST") exchange = await peer.next();
+  peer.respond(exchange, { result: 1 });
+  assert.equal(await added, 1);
+});
