@@ -147,6 +147,8 @@ fn routes() -> BTreeSet<(String, String)> {
             // One route serves both, because a key may contain slashes.
             routes.insert(("/v1/kv/{key}".to_owned(), methods));
             routes.insert(("/v1/kv/{key}/cas".to_owned(), "POST".to_owned()));
+        } else if path.ends_with("{operation}") {
+            routes.insert((path.to_owned(), "GET, POST".to_owned()));
         } else if path != "/v1/kv/" {
             // The address without a key is there to say that the key is missing.
             routes.insert((path.replace("{*", "{"), methods));
@@ -220,6 +222,43 @@ fn the_exchanges_of_the_page_on_http_happen() {
         .map(str::to_owned)
         .collect();
     assert_eq!(explained, fields);
+}
+
+#[test]
+fn the_page_on_collections_has_the_operations_and_its_exchanges_happen() {
+    let home = Home::new();
+    let peer = home.up(&["--bootstrap", "alone", "--memory"]);
+    peer.ready();
+    let (page, api) = (page("http-collections.md"), openapi::Api::of(&peer.http));
+    let mut seen = exchange::Seen::default();
+    for exchange in exchange::of(&page) {
+        api.check(&exchange, &exchange.play(&peer.http, &mut seen));
+    }
+    let quoted = |cell: &str| Vec::from_iter(cell.split('`').skip(1).step_by(2).map(str::to_owned));
+    let all = "`map` `set` `list` `cell` `once` `counter` `priority_queue` `queue`";
+    let (_, table) = page.split_once("<!-- operations -->\n").unwrap();
+    let mut listed = BTreeSet::new();
+    for row in table.lines().skip(2).take_while(|it| it.starts_with('|')) {
+        let cells = Vec::from_iter(row.split('|'));
+        let method = if cells[2].contains("GET") {
+            "GET"
+        } else {
+            "POST"
+        };
+        for kind in quoted(&cells[1].replace("all", all)) {
+            let route = |name| format!("{method} /v1/collections/{kind}/{{name}}/{name}");
+            listed.extend(quoted(cells[2]).into_iter().map(route));
+        }
+    }
+    let described = api
+        .operations()
+        .filter(|(_, path, _)| path.contains("/{name}/"));
+    assert_eq!(
+        listed,
+        described
+            .map(|(method, path, _)| format!("{method} {path}"))
+            .collect()
+    );
 }
 
 #[test]

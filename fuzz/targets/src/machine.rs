@@ -6,8 +6,9 @@ use quorate_core::{Applied, Body, Cursor, Entry, GenesisId, Index, StateDone, St
 use quorate_state::{
     Collections, Replica,
     collections::{
-        CellOp, Command, Compare, Condition, CounterOp, End, Kind, ListOp, MapOp, OnceOp, Op,
-        Outcome, PriorityQueueOp, QueueOp, Raw, RawRange, Refusal, Revision, SetOp, Test, event,
+        CellOp, Command, Compare, Condition, CounterOp, Declaration, End, Kind, ListOp, MapOp,
+        OnceOp, Op, Outcome, PriorityQueueOp, QueueOp, Raw, RawRange, Refusal, Revision, SetOp,
+        Test, event,
         lease::{Expiry, LeaseId, LeaseOp},
     },
 };
@@ -17,11 +18,12 @@ use crate::{limits::COMMAND, scene::insert};
 const LEASE: LeaseId = LeaseId(1);
 
 thread_local! {
-    static STATES: [Replica; 2] = states();
+    static STATES: [Replica; 3] = states();
 }
 
-/// Returns a state of machine version 1 with a map, and one of version 2 with every collection.
-fn states() -> [Replica; 2] {
+/// Returns a state of machine version 1 with a map, and those of versions 2 and 3 with every
+/// collection.
+fn states() -> [Replica; 3] {
     let mut first = Replica::new(Arc::new(Collections));
     let genesis = GenesisId([5; 16]);
     first.execute(StateOp::Begin { genesis });
@@ -31,7 +33,9 @@ fn states() -> [Replica; 2] {
     for (_, op) in writes() {
         apply(&mut second, Body::Command(Command::One(op).encode()));
     }
-    [first, second]
+    let mut third = second.clone();
+    apply(&mut third, Body::Upgrade { version: 3 });
+    [first, second, third]
 }
 
 fn apply(replica: &mut Replica, body: Body) -> Option<StateDone> {
@@ -43,19 +47,20 @@ fn apply(replica: &mut Replica, body: Body) -> Option<StateDone> {
     })
 }
 
-/// Applies a command under both machine versions. Any bytes have an outcome, a decoded command
-/// survives a round trip, and version 1 refuses the commands of version 2 as malformed.
+/// Applies a command under every machine version. Any bytes have an outcome, a decoded command
+/// survives a round trip, and a version refuses the commands of later ones as malformed.
 pub(crate) fn command(command: &[u8]) -> bool {
     let read = COMMAND.hold(command.len(), || Command::decode(command));
-    let [first, second] = STATES.with(Clone::clone).map(|it| refusal(it, command));
+    let [first, second, third] = STATES.with(Clone::clone).map(|it| refusal(it, command));
     match &read {
         Ok(read) => {
             assert_eq!(Command::decode(&read.encode()).as_ref(), Ok(read));
             assert_eq!(first == Some(Refusal::Malformed), read.version() > 1);
+            assert_eq!(second == Some(Refusal::Malformed), read.version() > 2);
         }
-        Err(_) => assert!(first.is_some() && second.is_some()),
+        Err(_) => assert!(first.is_some() && second.is_some() && third.is_some()),
     }
-    second.is_none()
+    third.is_none()
 }
 
 /// Applies a command and decodes its events. Returns its refusal, which must change nothing.
@@ -202,6 +207,30 @@ fn transaction() -> Command<'static> {
     }
 }
 
+/// Returns the operations that machine version 3 has added.
+fn version_3() -> Command<'static> {
+    let (kind, name, delay) = (Kind::Queue, "q", Duration::from_secs(1));
+    let declaration = Declaration::MarkJson;
+    let jobs = [
+        QueueOp::ReleaseAfter(1, LEASE, delay),
+        QueueOp::SkipTo(9),
+        QueueOp::PushAfter(Raw(b"job"), delay),
+        QueueOp::Claim(LEASE),
+    ];
+    let jobs = jobs.map(|op| Op::Queue { name, op });
+    Command::All(
+        [
+            &[Op::Declare {
+                kind,
+                name,
+                declaration,
+            }],
+            &jobs[..],
+        ]
+        .concat(),
+    )
+}
+
 pub(crate) fn command_samples() -> Vec<(String, Vec<u8>)> {
     let map = |op| Op::Map { name: "map", op };
     let exchange = |expect, value| {
@@ -237,6 +266,7 @@ pub(crate) fn command_samples() -> Vec<(String, Vec<u8>)> {
             Command::One(exchange(None, None)).encode().to_vec(),
         ),
         ("transaction".to_owned(), transaction().encode().to_vec()),
+        ("version-3".to_owned(), version_3().encode().to_vec()),
     ];
     for (name, op) in writes() {
         samples.push((name.to_owned(), Command::One(op).encode().to_vec()));

@@ -280,6 +280,7 @@ fn cursor(rest: &str) -> Option<(usize, &'static str)> {
 pub(crate) fn code(name: &str) -> u16 {
     match name {
         "OK" => 200,
+        "NO_CONTENT" => 204,
         "NOT_MODIFIED" => 304,
         "BAD_REQUEST" => 400,
         "UNAUTHORIZED" => 401,

@@ -21,7 +21,7 @@ impl Api {
     }
 
     /// Returns each method, in capitals, with its path and its description.
-    fn operations(&self) -> impl Iterator<Item = (String, &str, &Value)> {
+    pub(crate) fn operations(&self) -> impl Iterator<Item = (String, &str, &Value)> {
         let paths = self.0["paths"].as_object().unwrap();
         paths.iter().flat_map(|(path, methods)| {
             let methods = methods.as_object().unwrap().iter();
@@ -73,6 +73,13 @@ impl Api {
         if let Some(choices) = schema["oneOf"].as_array() {
             return choices.iter().any(|choice| self.conforms(choice, value));
         }
+        // A schema without a type stands for any JSON.
+        if schema
+            .as_object()
+            .is_some_and(|it| !it.contains_key("type"))
+        {
+            return true;
+        }
         let allows = |name: &str| match &schema["type"] {
             Value::Array(names) => names.iter().any(|it| it == name),
             only => only == name,
@@ -113,7 +120,10 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
     }
     let described = api
         .operations()
-        .map(|(method, path, _)| format!("{method} {path}"));
+        .map(|(method, path, _)| match path.contains("/{name}/") {
+            true => format!("{method} /v1/collections/{{kind}}/{{name}}/{{operation}}"),
+            false => format!("{method} {path}"),
+        });
     assert_eq!(described.collect::<BTreeSet<_>>(), served);
 
     let mut ids = BTreeSet::new();

@@ -322,6 +322,8 @@ fn a_watcher_that_a_snapshot_passes_over_is_told_the_difference() {
     assert_eq!(seen["goes"], ("delete".to_owned(), Value::Null));
     assert_eq!(seen["changes"], ("put".to_owned(), json!("Mg==")));
     assert_eq!(seen["big"].0, "put");
+    let end = stream.event().unwrap();
+    assert_eq!((end.kind.as_str(), end.id.is_some()), ("position", true));
     let next = put(late, "next", "1");
     let change = stream.change().unwrap();
     assert_eq!(

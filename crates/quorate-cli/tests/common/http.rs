@@ -237,7 +237,7 @@ impl Stream {
     }
 
     /// Reads a line across the pieces in which it may come.
-    fn line(&mut self) -> Option<String> {
+    pub(crate) fn line(&mut self) -> Option<String> {
         let mut bytes = Vec::new();
         loop {
             if self.left == 0 {

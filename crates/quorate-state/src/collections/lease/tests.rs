@@ -1,5 +1,6 @@
 //! Tests of leases, TTLs and locks, and the state that they share.
 
+mod delays;
 mod expiry;
 mod model;
 mod timer;

@@ -160,3 +160,67 @@ fn a_map_is_registered_again_after_a_rollback_or_a_drop() {
         fixture.one(Op::Drop { name: "m" }).unwrap();
     }
 }
+
+#[test]
+fn only_a_mark_turns_an_existing_collection_into_json_and_only_a_drop_ends_that() {
+    use Declaration::{Create, CreateJson, MarkJson, RequireJson};
+    let declare = |kind, declaration| Op::Declare {
+        kind,
+        name: "m",
+        declaration,
+    };
+    let (mut fixture, existed) = (Fixture::new(), |flag| Ok(OpOutcome::Flag(flag)));
+    assert_eq!(
+        fixture.one(declare(Kind::Map, MarkJson)),
+        Err(Refusal::Malformed)
+    );
+    // Version 1 writes no record for a map.
+    fixture.version = 1;
+    fixture.one(insert("m", b"k", b"v")).unwrap();
+    fixture.version = 3;
+    for declaration in [RequireJson, CreateJson] {
+        assert_eq!(
+            fixture.one(declare(Kind::Map, declaration)),
+            Err(Refusal::NotJson)
+        );
+    }
+    let found = Kind::Map;
+    assert_eq!(
+        fixture.one(declare(Kind::Set, MarkJson)),
+        Err(Refusal::WrongKind { found })
+    );
+    for declaration in [MarkJson, RequireJson, CreateJson, Create] {
+        assert_eq!(fixture.one(declare(Kind::Map, declaration)), existed(true));
+        fixture
+            .one(Op::Clear {
+                kind: Kind::Map,
+                name: "m",
+            })
+            .unwrap();
+        assert!(list(fixture.view())[0].holds_json);
+    }
+    for (declaration, expected) in [
+        (RequireJson, None),
+        (Create, Some(false)),
+        (CreateJson, Some(true)),
+    ] {
+        fixture.one(Op::Drop { name: "m" }).unwrap();
+        assert_eq!(
+            fixture.one(declare(Kind::List, declaration)),
+            existed(false)
+        );
+        assert_eq!(
+            list(fixture.view()).first().map(|it| it.holds_json),
+            expected
+        );
+    }
+    // A refused transaction takes the collection that it has created with it.
+    let create = Op::Declare {
+        kind: Kind::Counter,
+        name: "n",
+        declaration: CreateJson,
+    };
+    let refused = fixture.run(&Command::All(vec![create, add("n", -1)]));
+    assert_eq!(refused, Outcome::Refused(Refusal::OutOfBounds { value: 0 }));
+    assert!(!holds_json(fixture.view(), "n"));
+}
