@@ -31,7 +31,10 @@ export class Peer {
       );
     });
     await once(server.listen(0, "127.0.0.1"), "listening");
-    context.after(() => server.close().closeAllConnections());
+    context.after(() => {
+      server.close();
+      server.closeAllConnections();
+    });
     peer.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
     return peer;
   }
