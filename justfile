@@ -100,6 +100,10 @@ fuzz TARGET SECONDS="60":
 bench *ARGS:
     cargo run --release --manifest-path bench/Cargo.toml -- {{ARGS}}
 
+# Measure each client's writes per second beside a plain HTTP loop (needs Python and Node.js)
+bench-clients:
+    .ci/clients bench
+
 # Compare the command with that of a commit on five benchmark rows: `just bench-against b14a07e`
 bench-against COMMIT *ARGS:
     .ci/bench-against {{COMMIT}} {{ARGS}}
