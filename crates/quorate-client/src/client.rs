@@ -205,6 +205,20 @@ impl Client {
         self.call(|deadline| async move { self.send(request, deadline, &mut false).await })
             .await
     }
+
+    /// Like [`Self::repeat`], for a read that the peer holds for up to `wait`.
+    pub(crate) async fn long_poll(
+        &self,
+        request: &ApiRequest,
+        wait: Duration,
+    ) -> Result<Answer, Error> {
+        let mut request = request.clone();
+        request.timeout += wait;
+        // A peer that hangs takes the whole wait, which must leave time for another peer.
+        let deadline = Instant::now() + wait + self.shared.timeout;
+        let (answer, _) = Box::pin(self.send(&request, deadline, &mut false)).await?;
+        Ok(answer)
+    }
 }
 
 /// Repeats `attempt` while no peer is available, and starts none after `deadline`.

@@ -9,9 +9,11 @@ pub struct Error {
     kind: ErrorKind,
     message: String,
     code: Option<String>,
+    json: Option<String>,
 }
 
-/// The kinds of [`Error`]. A write has changed nothing unless the kind is `OutcomeUnknown`.
+/// The kinds of [`Error`]. A write has changed nothing unless the kind is `OutcomeUnknown` or
+/// `TypeMismatch`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -23,7 +25,7 @@ pub enum ErrorKind {
     Unavailable,
     /// The write may have been applied, and may still be. Read the data before you write again.
     OutcomeUnknown,
-    /// The lease or the lock has ended, or could not be renewed in time.
+    /// The lease, the lock or the claim has ended, or could not be renewed in time.
     Lost,
     /// The group no longer has the changes after the cursor. List the keys again, and watch from
     /// the cursor of that listing.
@@ -31,6 +33,9 @@ pub enum ErrorKind {
     /// The peers belong to different histories of the group. An operator must choose one. A client
     /// also never fails over to another history than its first, so build a new one after a restore.
     SplitBrain,
+    /// A stored key or value does not fit the type of the handle. A write that returned it **was
+    /// applied**, and [`Error::json`] has what it returned.
+    TypeMismatch,
     /// Any other refusal, or a response that is not a peer's. See [`Error::code`].
     Other,
 }
@@ -46,16 +51,30 @@ impl Error {
         self.code.as_deref()
     }
 
+    /// Returns the JSON of the item or the result in an [`ErrorKind::TypeMismatch`], such as
+    /// `{"value":"text"}`. After a `pop`, this is the only copy of the value.
+    pub fn json(&self) -> Option<&str> {
+        self.json.as_deref()
+    }
+
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             kind,
             message: message.into(),
             code: None,
+            json: None,
         }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::InvalidInput, message)
+    }
+
+    pub(crate) fn mismatch(message: String, json: String) -> Self {
+        Self {
+            json: Some(json),
+            ..Self::new(ErrorKind::TypeMismatch, message)
+        }
     }
 
     /// A successful response does not have the expected form.
@@ -81,9 +100,8 @@ impl Error {
         };
         let code = failure.response.map(|(_, name)| name);
         Self {
-            kind,
-            message: failure.message,
             code: code.filter(|name| !name.is_empty()),
+            ..Self::new(kind, failure.message)
         }
     }
 

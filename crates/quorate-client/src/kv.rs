@@ -212,9 +212,14 @@ impl Expiry {
     /// Deletes the key this long after the write. The time is rounded up to milliseconds, and must
     /// be more than zero and at most 3,650 days.
     pub fn ttl(ttl: Duration) -> Self {
-        let ttl = Some(format!("{}ms", ttl.as_nanos().div_ceil(1_000_000)));
+        let ttl = Some(millis(ttl));
         Self { ttl, lease: None }
     }
+}
+
+/// Formats a time for a request, rounded up to milliseconds.
+pub(crate) fn millis(time: Duration) -> String {
+    format!("{}ms", time.as_nanos().div_ceil(1_000_000))
 }
 
 impl Cursor {

@@ -10,7 +10,10 @@ use crate::{
     error::{Error, ErrorKind},
     kv::Expiry,
     limits::LOCK_TTL_LEAST,
-    unstable::keep_alive::{self, KeepAlive},
+    unstable::{
+        call::ApiRequest,
+        keep_alive::{self, KeepAlive},
+    },
 };
 
 /// A lease that renews itself four times per TTL. Created by [`Client::lease`].
@@ -31,28 +34,64 @@ impl Client {
     /// expires.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let alive = self.grant(ttl).await?;
-        let renewed = alive.clone();
-        let renewals = async move { renewed.run(renewed.grace()).await };
-        Ok(Lease::start(alive, "lost the lease".to_owned(), renewals))
+        Ok(Lease::renewing(alive, "lost the lease".to_owned()))
     }
 
     pub(crate) async fn grant(&self, ttl: Duration) -> Result<KeepAlive, Error> {
-        if !(LOCK_TTL_LEAST..=MAX_TTL).contains(&ttl) {
-            let ttl = humantime::format_duration(ttl);
-            return Err(Error::invalid(format!(
-                "the TTL is {ttl}, but must be from 1 s to 3,650 days"
-            )));
-        }
+        check_ttl(ttl)?;
         // With an idempotency key, a retry would return a lease of unknown age.
         let request = keep_alive::grant(ttl, self.shared.selector.timeout).with_allowance();
-        let (answer, sent) = self.repeat(&request).await?;
+        self.keep_alive(&request).await
+    }
+
+    /// Takes over the lease that a write has granted. `sent` is when that write was first sent.
+    pub(crate) async fn adopt(
+        &self,
+        lease: String,
+        ttl: Duration,
+        sent: Instant,
+    ) -> Result<KeepAlive, Error> {
         let session = self.session(Instant::now()).await?;
-        KeepAlive::new(session, &answer, sent)
-            .map_err(|it| Error::new(ErrorKind::Other, it.message))
+        let alive = KeepAlive::adopt(session, lease, ttl, sent).map_err(not_a_lease)?;
+        if sent.elapsed() < ttl / 4 {
+            return Ok(alive);
+        }
+        // After a slow write the lease has an unknown age, until a renewal succeeds.
+        let renewal = keep_alive::renew(&alive.lease, alive.attempt_timeout()).with_allowance();
+        self.keep_alive(&renewal).await
+    }
+
+    /// Sends a grant or a renewal.
+    async fn keep_alive(&self, request: &ApiRequest) -> Result<KeepAlive, Error> {
+        let (answer, sent) = self.repeat(request).await?;
+        let session = self.session(Instant::now()).await?;
+        KeepAlive::new(session, &answer, sent).map_err(not_a_lease)
     }
 }
 
+fn not_a_lease(failure: Failure) -> Error {
+    Error::new(ErrorKind::Other, failure.message)
+}
+
+/// Refuses a TTL with which a lease cannot renew itself.
+pub(crate) fn check_ttl(ttl: Duration) -> Result<(), Error> {
+    if (LOCK_TTL_LEAST..=MAX_TTL).contains(&ttl) {
+        return Ok(());
+    }
+    let ttl = humantime::format_duration(ttl);
+    Err(Error::invalid(format!(
+        "the TTL is {ttl}, but must be from 1 s to 3,650 days"
+    )))
+}
+
 impl Lease {
+    /// Renews a lease in the background. `context` begins the message of its loss.
+    pub(crate) fn renewing(alive: KeepAlive, context: String) -> Self {
+        let renewed = alive.clone();
+        let renewals = async move { renewed.run(renewed.grace()).await };
+        Self::start(alive, context, renewals)
+    }
+
     /// Runs `renewals` on a task until it returns the cause of the loss.
     pub(crate) fn start(
         alive: KeepAlive,

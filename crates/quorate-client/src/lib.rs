@@ -22,15 +22,19 @@
 //! - **Failover.** A call is repeated on the best available peer until its
 //!   [timeout](Builder::timeout).
 //! - **Writes** have an idempotency key, so a repeated write is applied once. Only after
-//!   [`ErrorKind::OutcomeUnknown`], or if its future is dropped, may a write have been applied
-//!   without a result.
+//!   [`ErrorKind::OutcomeUnknown`] or [`ErrorKind::TypeMismatch`], or if its future is dropped, may
+//!   a write have been applied without a result.
 //! - **Reads** are linearizable.
+//! - [`Kv`] is the map of bytes that the command uses. [`collections`] has named maps, counters,
+//!   queues and more, typed by serde. A [`Transaction`] spans all of them.
 //! - A [`Watch`] resumes on another peer. A [`Lease`] and a [`Lock`] renew themselves and report
 //!   their loss.
 //!
 //! Every call needs a tokio runtime with I/O and timers. Failovers are logged through `tracing`.
 
 #![forbid(unsafe_code)]
+
+pub mod collections;
 
 mod client;
 mod error;

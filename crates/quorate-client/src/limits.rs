@@ -14,14 +14,20 @@ pub(crate) const IDLE_CONNECTIONS: usize = 64;
 /// How long one long poll for a lock lasts. A hanging peer is noticed after this time.
 pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
 
+/// How long one long poll for a job lasts. A hanging peer is noticed after this time.
+pub(crate) const CLAIM_POLL: Duration = Duration::from_secs(10);
+
+/// Bytes of a collection's name: the limit of a peer.
+pub(crate) const NAME_BYTES: usize = 128;
+
 /// The shortest TTL of a lease that renews itself: a renewal must fit several times.
 pub const LOCK_TTL_LEAST: Duration = Duration::from_secs(1);
 
 /// The most time that a holder gets to stop before its lease can expire.
 pub(crate) const LOCK_GRACE: Duration = Duration::from_secs(5);
 
-/// Bytes of changes that a watch holds back until their transaction is complete: more than
-/// the largest transaction reports.
+/// Bytes of changes that a watch holds back until their transaction, or the difference to a
+/// snapshot, is complete: more than the largest transaction reports.
 pub(crate) const WATCH_BATCH: usize = 64 << 20;
 
 /// How long a client waits for a connection.

@@ -112,7 +112,7 @@ impl Lock {
     pub fn held(&self) -> Condition {
         // A group that has started again empty can issue this token again. No holder has token 0.
         let token = if self.is_lost() { 0 } else { self.token };
-        Condition(ConditionBody {
+        Condition::on_kv(ConditionBody {
             lock: Some(self.name.clone()),
             token: Some(Scalar::Text(token.to_string())),
             ..ConditionBody::default()

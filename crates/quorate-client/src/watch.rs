@@ -6,17 +6,19 @@ use quorate_api::{
 };
 
 use crate::{
-    client::until_available,
+    client::{Client, until_available},
     error::Error,
     kv::{Cursor, Kv, checked},
-    unstable::{sse::Event, watcher::Watcher},
+    unstable::{
+        sse::Event,
+        watcher::{KV_ROUTE, Watcher},
+    },
 };
 
 /// A stream of changes, in log order. Created by [`Kv::watch`] and [`Kv::watch_after`].
 ///
 /// If its peer fails or loses the quorum, the watch resumes on another peer, without a gap or a
-/// duplicate. The exception is a peer that installs a snapshot: the watch then delivers only the
-/// difference, one change at a time, and may repeat a part of it after a failover.
+/// duplicate.
 #[derive(Debug)]
 pub struct Watch {
     watcher: Watcher,
@@ -51,6 +53,9 @@ pub enum Change {
         /// The first key after the range, or `None` if it has no upper bound.
         end: Option<Vec<u8>>,
     },
+    /// The peer has installed a snapshot. The following changes of the batch are the difference,
+    /// without the states in between.
+    Reset,
 }
 
 impl Kv {
@@ -70,19 +75,31 @@ impl Kv {
         prefix: impl AsRef<[u8]>,
         cursor: &Cursor,
     ) -> Result<Watch, Error> {
-        self.open_watch(prefix.as_ref(), Some(cursor.to_string()))
-            .await
+        self.open_watch(prefix.as_ref(), Some(cursor)).await
     }
 
-    async fn open_watch(&self, prefix: &[u8], from: Option<String>) -> Result<Watch, Error> {
-        let (prefix, selector) = (checked(prefix)?, &self.client.shared.selector);
-        let open = || Watcher::open(selector.clone(), Some(prefix.to_vec()), from.clone());
-        let watcher = self
-            .client
-            .call(|deadline| until_available(deadline, open))
-            .await?;
+    async fn open_watch(&self, prefix: &[u8], after: Option<&Cursor>) -> Result<Watch, Error> {
+        let watcher = self.client.watcher(KV_ROUTE, Some(prefix), after).await?;
         let cursor = Cursor::from_peer(watcher.cursor())?;
         Ok(Watch { watcher, cursor })
+    }
+}
+
+impl Client {
+    /// Opens a watch that never repeats a change.
+    pub(crate) async fn watcher(
+        &self,
+        route: &str,
+        prefix: Option<&[u8]>,
+        after: Option<&Cursor>,
+    ) -> Result<Watcher, Error> {
+        let (prefix, selector) = (prefix.map(checked).transpose()?, &self.shared.selector);
+        let open = || {
+            let (prefix, from) = (prefix.map(<[u8]>::to_vec), after.map(Cursor::to_string));
+            Watcher::open_route(selector.clone(), route, prefix, from)
+        };
+        let watcher = self.call(|deadline| until_available(deadline, open)).await;
+        watcher.map(Watcher::without_repeats)
     }
 }
 
@@ -92,7 +109,8 @@ impl Watch {
     /// # Errors
     /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) after 30 s without a peer that can
     /// resume the watch; the next call tries again.
-    /// [`ErrorKind::CursorExpired`](crate::ErrorKind::CursorExpired) if the changes are gone.
+    /// [`ErrorKind::CursorExpired`](crate::ErrorKind::CursorExpired) if the changes are gone, or
+    /// if those of one write or of the difference to a snapshot take more than 64 MiB.
     pub async fn next(&mut self) -> Result<Vec<Change>, Error> {
         loop {
             let events = self.watcher.next_batch().await.map_err(Error::of)?;
@@ -142,6 +160,7 @@ fn change(event: &Event) -> Result<Option<Change>, String> {
                 end: bound(data.end, data.end_base64)?,
             }
         }
+        "reset" => Change::Reset,
         _ => return Ok(None),
     }))
 }

@@ -45,6 +45,7 @@ pub struct Watcher {
     query: Query,
     peer: Peer,
     state: State,
+    may_repeat: bool,
 }
 
 #[derive(Debug)]
@@ -116,7 +117,19 @@ impl Watcher {
         let start = start.and_then(|it| it.to_str().ok()).map(str::to_owned);
         query.from = query.from.or(start);
         let state = State::open(response);
-        Ok(Self { query, peer, state })
+        Ok(Self {
+            query,
+            peer,
+            state,
+            may_repeat: true,
+        })
+    }
+
+    /// Holds back every event until one has an id, also in the difference to a snapshot. The watch
+    /// then never repeats a change, and fails with the error `gone` beyond `WATCH_BATCH`.
+    pub fn without_repeats(mut self) -> Self {
+        self.may_repeat = false;
+        self
     }
 
     /// Returns the cursor up to which every change has been returned.
@@ -129,7 +142,7 @@ impl Watcher {
         loop {
             let (selector, peer) = (&self.query.selector, &self.peer);
             match &mut self.state {
-                State::Open(stream) => match stream.next().await? {
+                State::Open(stream) => match stream.next(self.may_repeat).await? {
                     Item::Batch(batch) => {
                         if let Some(id) = batch.last().and_then(|event| event.id.clone()) {
                             self.query.from = Some(id);
@@ -196,8 +209,11 @@ impl State {
 }
 
 impl Stream {
-    async fn next(&mut self) -> Result<Item, Failure> {
+    async fn next(&mut self, may_repeat: bool) -> Result<Item, Failure> {
         loop {
+            if self.bytes > WATCH_BATCH {
+                return Err(too_large());
+            }
             if let Some(event) = self.events.next()? {
                 if event.kind == "end" {
                     return Ok(Item::End(parse(&event.data)?));
@@ -206,8 +222,8 @@ impl Stream {
                 self.is_difference =
                     event.kind == "reset" || (self.is_difference && event.id.is_none());
                 self.bytes += event.data.len();
-                let is_complete =
-                    event.id.is_some() || self.is_difference || self.bytes > WATCH_BATCH;
+                let is_unbounded = self.is_difference || self.bytes > WATCH_BATCH;
+                let is_complete = event.id.is_some() || (may_repeat && is_unbounded);
                 self.batch.push(event);
                 if is_complete {
                     self.bytes = 0;
@@ -243,6 +259,8 @@ impl Query {
             match asked.await {
                 // A retry cannot bring back discarded changes, or resolve a split brain.
                 Err(failure) if failure.code == Code::Damaged => return Err(failure),
+                // The name of a watched collection now belongs to another kind.
+                Err(failure) if is_error(&failure, "wrong_kind") => return Err(failure),
                 Err(failure) if Instant::now() >= until => return Err(failure),
                 Err(_) => sleep(PAUSE).await,
                 Ok(found) => return Ok(found),
@@ -265,7 +283,7 @@ impl Query {
             Ok(response) => return Ok((peer, response)),
             Err(failure) => failure,
         };
-        let is_gone = failure.response.as_ref().is_some_and(|it| it.1 == "gone");
+        let is_gone = is_error(&failure, "gone");
         let endpoints = is_gone.then(|| self.selector.source.endpoints().ok());
         let Some(endpoints) = endpoints.flatten().filter(|it| it.len() > 1) else {
             return Err(failure);
@@ -295,6 +313,19 @@ impl Query {
         let all = HeaderValue::from_static("delete_range");
         question.headers.insert("quorate-events", all);
         peer.open(question).await
+    }
+}
+
+fn is_error(failure: &Failure, code: &str) -> bool {
+    failure.response.as_ref().is_some_and(|it| it.1 == code)
+}
+
+fn too_large() -> Failure {
+    let message = format!("the next changes take more than {} MiB", WATCH_BATCH >> 20);
+    let hint = "read the state again, and watch from its cursor";
+    Failure {
+        response: Some((410, "gone".to_owned())),
+        ..Failure::new(Code::Damaged, message, hint)
     }
 }
 

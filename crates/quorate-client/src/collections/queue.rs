@@ -1,0 +1,206 @@
+//! The operations of a [`Queue`], and the claims of its jobs.
+
+use std::{fmt, time::Duration};
+
+use quorate_api::wire::{CollectionItem, OperationResult};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
+
+use super::{
+    Listing, Op, Queue, Step,
+    item::{self, plain, required},
+};
+use crate::{
+    client::body,
+    error::{Error, ErrorKind},
+    kv::millis,
+    lease::{Lease, check_ttl},
+    limits::CLAIM_POLL,
+    transaction::Condition,
+};
+
+/// A job, as [`Queue::items`] lists it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Job<V> {
+    /// The id that the push returned.
+    pub id: u64,
+    /// The value.
+    pub value: V,
+    /// How often the job has been claimed, including a current claim.
+    pub deliveries: u32,
+}
+
+/// A claimed job, whose lease renews itself. Created by [`Queue::claim`].
+///
+/// Finishing or dropping the claim revokes its lease in the background. A job that was not
+/// acknowledged is then delivered again.
+#[must_use = "dropping a claim gives its job back"]
+pub struct Claim<V> {
+    queue: Queue<V>,
+    id: u64,
+    item: CollectionItem,
+    lease: Lease,
+}
+
+impl<V: Serialize + DeserializeOwned + 'static> Queue<V> {
+    /// Adds a job, and returns its id.
+    pub fn push(&self, value: &V) -> Op<u64> {
+        self.handle.step("push").with("value", value).write(plain)
+    }
+
+    /// Adds a job that cannot be claimed for at least `delay`, and returns its id.
+    pub fn push_after(&self, value: &V, delay: Duration) -> Op<u64> {
+        let step = self.handle.step("push").with("value", value);
+        step.with("delay", &millis(delay)).write(plain)
+    }
+
+    /// Returns the number of jobs that can be claimed. Cancel-safe.
+    pub async fn available(&self) -> Result<u64, Error> {
+        self.handle.step("available").read(plain).await
+    }
+
+    /// Waits for a job, and claims the oldest available one.
+    ///
+    /// `ttl` is at least 1 s. It is how long the job waits after this process dies, and about the
+    /// longest outage that the claim survives. Cancel-safe: a job that was claimed meanwhile is
+    /// given back, and that counts as a delivery.
+    ///
+    /// # Errors
+    /// The wait fails after an outage that outlasts the client's timeout, and at most 10 s more. It
+    /// is safe to call again after any error: a job that may be claimed returns after `ttl`.
+    pub async fn claim(&self, ttl: Duration) -> Result<Claim<V>, Error> {
+        check_ttl(ttl)?;
+        let poll = self.handle.step("available");
+        let poll = poll.with("wait", &millis(CLAIM_POLL)).get()?;
+        loop {
+            // A retry of a waiting claim would wait again before it learned which job it holds.
+            let answer = self.handle.client.long_poll(&poll, CLAIM_POLL).await?;
+            if body::<OperationResult<u64>>(&answer)?.result > 0
+                && let Some(claim) = self.try_claim(ttl).await?
+            {
+                return Ok(claim);
+            }
+        }
+    }
+
+    /// Like [`Self::claim`], but returns `None` if no job is available. Every call is a write.
+    pub async fn try_claim(&self, ttl: Duration) -> Result<Option<Claim<V>>, Error> {
+        check_ttl(ttl)?;
+        // The task outlives a cancelled call, and then drops the claim.
+        let claimed = tokio::spawn(self.clone().claim_once(ttl)).await;
+        let stopped = "the task that claimed a job has stopped";
+        claimed.map_err(|_| Error::new(ErrorKind::OutcomeUnknown, stopped))?
+    }
+
+    async fn claim_once(self, ttl: Duration) -> Result<Option<Claim<V>>, Error> {
+        loop {
+            let (step, sent) = (self.handle.step("claim"), Instant::now());
+            let claim = step.with("ttl", &millis(ttl)).write(plain);
+            let Some(item): Option<CollectionItem> = claim.await? else {
+                return Ok(None);
+            };
+            let (Some(id), Some(lease)) = (item.id, item.lease.clone()) else {
+                return Err(Error::foreign("the job has no id or no lease"));
+            };
+            let context = format!("lost the job {id} of the {:?}", self.handle);
+            let adopted = self.handle.client.adopt(lease, ttl, sent).await;
+            match adopted {
+                Ok(alive) => {
+                    let lease = Lease::renewing(alive, context);
+                    return Ok(Some(Claim {
+                        queue: self,
+                        id,
+                        item,
+                        lease,
+                    }));
+                }
+                // The lease has ended during a failover, so the job is available again.
+                Err(error) if error.kind() == ErrorKind::Lost => {}
+                Err(error) => return Err(error.reported_as(ErrorKind::Lost, &context)),
+            }
+        }
+    }
+
+    /// Reads all jobs that are not acknowledged, from the oldest.
+    pub async fn items(&self) -> Result<Listing<Job<V>>, Error> {
+        let job = |item: &CollectionItem| {
+            Ok(Job {
+                id: required("id", item.id)?,
+                value: item::value(item)?,
+                deliveries: item.deliveries.unwrap_or_default(),
+            })
+        };
+        self.handle.items(None, job).await
+    }
+
+    /// Holds if the job is in the queue, claimed or not.
+    pub fn exists(&self, id: u64) -> Condition {
+        self.handle.step("exists").with("id", &id).test()
+    }
+}
+
+impl<V: DeserializeOwned + 'static> Claim<V> {
+    /// Returns the id of the job.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Decodes the value of the job.
+    ///
+    /// # Errors
+    /// [`ErrorKind::TypeMismatch`] if the value does not fit `V`. The job is still claimed. Remove
+    /// it, or give it back with a delay, because the next claim would get it again.
+    pub fn value(&self) -> Result<V, Error> {
+        self.queue.handle.decode(&self.item, item::value)
+    }
+
+    /// Returns how often the job has been claimed, including this claim.
+    pub fn deliveries(&self) -> u32 {
+        self.item.deliveries.unwrap_or_default()
+    }
+
+    /// Removes the job from the queue. A dropped call may still be applied.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Lost`] if the lease has ended, and the code `not_claimed` if the job is gone.
+    pub async fn ack(self) -> Result<(), Error> {
+        self.ack_op().await
+    }
+
+    /// Returns the ack as a step of a transaction, which then fails as [`Self::ack`] does. The
+    /// other steps so take effect once per job. Drop the claim after the commit.
+    pub fn ack_op(&self) -> Op<()> {
+        self.step("ack").write(plain)
+    }
+
+    /// Gives the job back, to be claimed again after at least `delay`. Fails as [`Self::ack`] does.
+    pub async fn nack(self, delay: Duration) -> Result<(), Error> {
+        let step = self.step("nack").with("delay", &millis(delay));
+        step.write(plain).await
+    }
+
+    /// Waits until the claim's lease is lost, as [`Lease::lost`] does. Cancel-safe.
+    pub async fn lost(&self) -> Error {
+        self.lease.lost().await
+    }
+
+    /// Returns true if the claim's lease is lost, as [`Lease::is_lost`] does.
+    pub fn is_lost(&self) -> bool {
+        self.lease.is_lost()
+    }
+
+    fn step(&self, operation: &'static str) -> Step {
+        let step = self.queue.handle.step(operation).with("id", &self.id);
+        step.with("lease", self.lease.id())
+    }
+}
+
+impl<V> fmt::Debug for Claim<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Claim")
+            .field("queue", &self.queue)
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
