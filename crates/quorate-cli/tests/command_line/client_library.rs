@@ -20,6 +20,8 @@ use tokio::{
 
 use crate::common::{Request, Up, World, eventually};
 
+mod collections;
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Longer than a test, so that only a release ends a lock.
