@@ -341,6 +341,18 @@ impl Watcher {
         if let Err(poisoned) = self.app.check_participating() {
             return self.end(&poisoned);
         }
+        if let Some(anchor) = self.reset {
+            // A difference without wanted changes has no last slice. It has ended once the
+            // subscription is empty and live again.
+            self.held = self.next_without_waiting();
+            if self.held.is_some() {
+                return;
+            }
+            if self.changes.is_live() {
+                (self.reset, self.seen.cursor) = (None, anchor);
+                self.send_position();
+            }
+        }
         match self.app.why() {
             None => self.stalled_since = None,
             Some(why) => {

@@ -291,6 +291,17 @@ async fn a_claim_waits_for_a_delayed_job_and_a_watch_reports_each_step() {
     let claim = queue.claim(Duration::from_secs(600)).await.unwrap();
     claim.nack_after(Duration::from_secs(3_600)).await.unwrap();
     assert_eq!(result(&shop.get("/queue/q/available")), 0);
+    assert_eq!(
+        result(&shop.post("/queue/q/claim", &json!({"ttl": 777}))),
+        Value::Null
+    );
+    let leases = shop
+        .group
+        .snapshot(Read::Linearizable)
+        .await
+        .unwrap()
+        .leases();
+    assert!(leases.iter().all(|lease| lease.ttl.as_secs() != 777));
     let changes = Vec::from_iter((0..9).map(|_| stream.change().unwrap().data.unwrap()));
     assert_eq!(
         changes[0],

@@ -9,7 +9,7 @@ use quorate_state::{
     collections::{self, End, decode_key, decode_value, encode_key, encode_value},
     value::encode_checked,
 };
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::kind_name;
@@ -208,6 +208,12 @@ pub(super) fn wrong_kind(name: Option<&str>, found: Kind) -> ApiError {
 
 /// Parses JSON text, and refuses a field that `T` would drop.
 fn parse<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+    // `serde_json` takes this key as a marker of nested JSON, and parses that without a depth limit.
+    const RESERVED: &str = "$serde_json::private::RawValue";
+    let is_reserved = |it: &str| serde_json::from_str::<String>(it).is_ok_and(|it| it == RESERVED);
+    if json.contains(['$', '\\']) && scalars(json).any(is_reserved) {
+        return Err(format!("the string {RESERVED:?} is reserved"));
+    }
     let (mut parser, mut unknown) = (serde_json::Deserializer::from_str(json), None);
     let mut note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string());
     let parsed =
@@ -217,30 +223,33 @@ fn parse<T: DeserializeOwned>(json: &str) -> Result<T, String> {
     unknown.map_or(Ok(value), |path| Err(format!("{path}: unknown field")))
 }
 
-/// Refuses an integer beyond 64 bits in valid JSON text, because the parser would round it.
+/// Refuses an integer beyond 64 bits, because the parser would round it.
 fn check_integers(json: &str) -> Result<(), String> {
-    let (mut in_string, mut escaped) = (false, false);
-    let outside_numbers = |c: char| {
-        in_string ^= c == '"' && !escaped;
-        escaped = in_string && !escaped && c == '\\';
-        in_string || !matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')
-    };
-    let mut numbers = json.split(outside_numbers);
     let is_rounded = |it: &&str| {
-        let is_integer = !it.is_empty() && !it.contains(['.', 'e', 'E']);
-        is_integer && it.parse::<i64>().is_err() && it.parse::<u64>().is_err()
+        !it.contains(['"', '.', 'e', 'E'])
+            && it.parse::<i64>().is_err()
+            && it.parse::<u64>().is_err()
     };
-    numbers.find(is_rounded).map_or(Ok(()), |it| {
+    scalars(json).find(is_rounded).map_or(Ok(()), |it| {
         Err(format!(
             "the integer {it:.40} has more than 64 bits: send it as a string"
         ))
     })
 }
 
+/// Iterates over the text of each string and number, up to the first invalid one.
+fn scalars(mut json: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let rest = &json[json.find(|c: char| matches!(c, '"' | '-' | '0'..='9'))?..];
+        let scalar =
+            <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?;
+        json = &rest[scalar.get().len()..];
+        Some(scalar.get())
+    })
+}
+
 #[cfg(test)]
 mod tests {
-    use serde::Deserialize;
-
     use super::*;
 
     #[test]
@@ -257,6 +266,18 @@ mod tests {
         }
         for json in ["18446744073709551616", r#"["\\",-9223372036854775809]"#] {
             assert!(encode(json).unwrap_err().contains("64 bits"), "{json}");
+        }
+    }
+
+    #[test]
+    fn the_parsers_own_marker_is_refused_in_any_spelling() {
+        for dollar in ["$", "\\u0024"] {
+            let json = format!(r#"[1,{{"{dollar}serde_json::private::RawValue":"[1]"}}]"#);
+            assert!(
+                (Codec::JSON.value.encode)(&json)
+                    .unwrap_err()
+                    .contains("reserved")
+            );
         }
     }
 

@@ -59,23 +59,25 @@ pub(super) struct Branch<'a> {
 }
 
 impl<'a> Branch<'a> {
-    /// Refuses the command unless the collection has the format of `input`, or is missing.
+    /// Refuses the command unless the collection is missing or has the kind and format of `input`.
+    ///
+    /// The check is one operation in every format, so that a peer that exposes the collection and
+    /// one that does not find the same positions in the stored outcome of a retried write.
     pub(super) fn check(&mut self, input: &'a Input, creates: bool) {
-        let declaration = match (input.codec.format, creates) {
-            (Format::Json, true) => Declaration::CreateJson,
-            (Format::Json, false) => Declaration::RequireJson,
-            _ => return,
-        };
-        self.declare(input, declaration);
-    }
-
-    fn declare(&mut self, input: &'a Input, declaration: Declaration) {
         let (kind, name) = (input.kind, input.name.as_str());
+        let declaration = if creates {
+            Declaration::CreateJson
+        } else {
+            Declaration::RequireJson
+        };
         if self.declared.insert((kind, name, declaration)) {
-            self.ops.push(Op::Declare {
-                kind,
-                name,
-                declaration,
+            self.ops.push(match input.codec.format {
+                Format::Json => Op::Declare {
+                    kind,
+                    name,
+                    declaration,
+                },
+                _ => Op::Len { kind, name },
             });
         }
     }
@@ -95,7 +97,12 @@ impl<'a> Branch<'a> {
             matches!(operation.access, Access::Store | Access::Import),
         );
         if is_restore || operation.signature.name == "create" {
-            self.declare(input, Declaration::Create);
+            let declaration = Declaration::Create;
+            self.ops.push(Op::Declare {
+                kind,
+                name,
+                declaration,
+            });
         }
         if let Some(ttl) = input.ttl.filter(|_| step.is_claim()) {
             self.ops.push(Op::Lease(LeaseOp::Grant {
@@ -103,13 +110,8 @@ impl<'a> Branch<'a> {
                 ttl,
             }));
         }
-        let op = op(input);
-        if matches!(op, Op::Drop { .. }) {
-            // A drop alone would remove a collection of any kind.
-            self.ops.push(Op::Len { kind, name });
-        }
         self.steps.push((self.ops.len(), step));
-        self.add(op);
+        self.add(op(input));
     }
 
     fn add(&mut self, op: Op<'a>) {
@@ -127,7 +129,7 @@ pub(super) struct Applied {
     /// The first condition that did not hold.
     pub(super) failed: Option<u32>,
     pub(super) results: Vec<Box<RawValue>>,
-    /// Whether the first operation was a check that found no collection.
+    /// Whether the check of the first step found no collection.
     pub(super) was_missing: bool,
 }
 
@@ -139,7 +141,6 @@ impl App {
         branches: [Branch<'_>; 2],
         options: WriteOptions,
     ) -> Result<Applied, ApiError> {
-        let starts_with_check = matches!(branches[0].ops.first(), Some(Op::Declare { .. }));
         let [(then, then_steps), (otherwise, else_steps)] = branches.map(|it| (it.ops, it.steps));
         let command = Command::Transaction {
             conditions,
@@ -174,7 +175,7 @@ impl App {
             cursor: done.cursor,
             failed,
             results: results.collect::<Option<_>>().ok_or_else(key_in_use)?,
-            was_missing: starts_with_check && outcomes.first() == Some(&OpOutcome::Flag(false)),
+            was_missing: outcomes.first() == Some(&OpOutcome::Flag(false)),
         })
     }
 }

@@ -223,6 +223,11 @@ async fn write(
         if result.get() == "null" && options.key.is_none() && Instant::now() < deadline {
             continue;
         }
+        if result.get() == "null" && step.is_claim() && step.input.ttl.is_some() {
+            // Nobody learns the id of this lease. If the write fails, the lease still expires.
+            let revoke = app.group.leases().revoke(step.input.holder());
+            drop(app.commit(revoke, options.timeout).await);
+        }
         let needs_collection = step.operation.access == Access::Change && !step.is_claim();
         return match applied.was_missing && needs_collection && !may_be_missing {
             true => Err(outcome::unknown(&step.input.name)),
