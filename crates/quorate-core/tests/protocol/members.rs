@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Bootstrap, ChangeRequest, Incarnation, Input, LearnerReason, Member, MemberChange, MemberError,
-    MemberProfile, Membership, PeerInput, RequestId, wire::Message,
+    Body, Bootstrap, ChangeRequest, Entry, Incarnation, Input, LearnerReason, Member, MemberChange,
+    MemberError, MemberProfile, Membership, PeerInput, RequestId,
+    wire::{Message, Replication},
 };
 
 use crate::common::{Wire, member};
@@ -124,4 +125,30 @@ fn a_learner_lists_the_name_and_lag_of_a_dead_voter_and_awaits_its_place() {
     assert!(after.awaits_promotion);
     assert_eq!(ask(&mut wire, 3, MemberChange::Demote, 3), Ok(()));
     assert!(!list(&mut wire, 3).awaits_promotion);
+}
+
+#[test]
+fn a_new_voter_awaits_the_end_of_its_joint_configuration() {
+    let mut wire = group(|_| {});
+    wire.lost = |frame| {
+        let ends_change =
+            |it: &Entry| matches!(&it.body, Body::Configuration(it) if !it.is_joint());
+        matches!(frame, Replication::Append(append) if append.entries.iter().any(ends_change))
+    };
+    wire.kill((wire.leader().unwrap() + 1) % 3);
+    let state = |wire: &Wire| {
+        let view = wire.nodes[3]
+            .peer
+            .view(wire.group)
+            .expect("the group is open");
+        (
+            view.configuration.is_joint(),
+            view.membership().awaits_promotion,
+        )
+    };
+    assert!(wire.run(LONG * 6, |wire| state(wire).0));
+    assert_eq!(state(&wire), (true, true));
+    wire.lost = |_| false;
+    assert!(wire.run(LONG * 6, |wire| !state(wire).0));
+    assert_eq!(state(&wire), (false, false));
 }
