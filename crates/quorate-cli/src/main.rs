@@ -60,12 +60,18 @@ enum Command {
     Txn(client::TxnArgs),
     /// List keys in order.
     List(client::ListArgs),
-    /// Print keys and values as JSON lines, all from one cursor.
+    /// Print keys and values, or all collections, as JSON lines from one cursor.
     Export(client::ExportArgs),
-    /// Import keys and values from JSON lines.
+    /// Import keys and values, or all collections, from JSON lines.
     Import(client::ImportArgs),
     /// Stream changes as they are applied.
     Watch(client::WatchArgs),
+    /// List the group's collections, with their kinds and sizes.
+    Collections(client::CollectionsArgs),
+    /// Add to a counter, or read it.
+    Counter(client::CounterArgs),
+    /// Push jobs to a work queue, or run them.
+    Queue(client::QueueArgs),
     /// Grant, renew, revoke and list leases.
     Lease(client::LeaseArgs),
     /// Run a command while holding a lock.
@@ -143,6 +149,9 @@ fn main() -> ExitCode {
         Command::Export(args) => client::export(args),
         Command::Import(args) => client::import(args),
         Command::Watch(args) => client::watch(args),
+        Command::Collections(args) => client::collections(args),
+        Command::Counter(args) => client::counter(args),
+        Command::Queue(args) => client::queue(args),
         Command::Lease(args) => client::lease(args),
         Command::Lock(args) => client::lock(args),
         Command::Elect(args) => client::elect(args),

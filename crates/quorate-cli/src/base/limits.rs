@@ -8,6 +8,15 @@ pub(crate) const LOCK_TTL_ADVISED: Duration = Duration::from_secs(2);
 /// How long `--wait` may be exceeded for the peer's last answer, and again to leave the queue.
 pub(crate) const LOCK_LAST_ANSWER: Duration = Duration::from_secs(1);
 
+/// How long one long poll of `quorate queue work` lasts. A hanging peer is noticed after this time.
+pub(crate) const JOB_POLL: Duration = Duration::from_secs(10);
+
+/// The delay of a job after its first failure. It doubles with each delivery.
+pub(crate) const JOB_DELAY: Duration = Duration::from_secs(1);
+
+/// The longest delay of a failed job, and so the longest wait after its cause was fixed.
+pub(crate) const JOB_DELAY_MOST: Duration = Duration::from_secs(300);
+
 /// The time between two checks whether stopped processes have ended.
 pub(crate) const PROCESS_CHECK: Duration = Duration::from_millis(20);
 
@@ -20,6 +29,12 @@ pub(crate) const EXPORT_SILENCE: Duration = Duration::from_secs(60);
 
 /// Keys that `quorate import` sends in one request.
 pub(crate) const IMPORT_ITEMS: usize = 2_000;
+
+/// Lines with a `kind` that `quorate import` sends in one request: as many as a peer always takes.
+pub(crate) const IMPORT_STEPS: usize = 1_000;
+
+/// Collections that `quorate export` names when it leaves them out: about one line.
+pub(crate) const EXPORT_NAMES: usize = 10;
 
 /// Bytes of JSON that `quorate import` sends in one request, unless one entry is larger: small
 /// enough to commit within the default timeout on a slow link.

@@ -1,4 +1,4 @@
-//! The process between `lock`, `elect` or `serve` and a command that it runs.
+//! The process between `lock`, `elect`, `queue work` or `serve` and a command that it runs.
 //!
 //! A killed process cannot clean up, and a parent-death signal reaches only its direct child. That
 //! child is therefore this program again. The supervisor adopts the command's orphans, and stops
@@ -33,8 +33,8 @@ const RAISE: &str = "--internal-raise";
 /// The purpose of a supervised command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
-    /// The command of a lock. It stays in the caller's process group, and its remaining descendants
-    /// are stopped if it was interrupted.
+    /// The command of a lock or a queue. It stays in the caller's process group, and its remaining
+    /// descendants are stopped if it was interrupted.
     Job,
     /// The command of a call. It leads a process group, and lasts until its stdout is closed.
     Call,

@@ -1,4 +1,4 @@
-//! `import`: writes the keys and values of an export, in batches.
+//! `import`: writes the keys and the collections of an export, in batches.
 //!
 //! A regular file is read twice, first to check every line and then to send it. A pipe can be read
 //! only once, so its lines are sent as they arrive, and an error says how far the import came.
@@ -9,13 +9,15 @@
 //! Batches always have base64 values, which every release reads. A batch with TTLs is sent key by
 //! key if the peer refuses it: release 0.1.1 imports no TTLs, and later releases need a
 //! transaction for them, which has a limit on the values that it replaces.
+//!
+//! The lines with a `kind`, which `export --all` writes, go to another route. Their batches have
+//! idempotency keys, because a repeated `push` would add its item twice.
+
+mod source;
 
 use std::{
-    fs::File,
-    io::{self, BufReader, Seek as _, SeekFrom},
-    os::fd::AsFd as _,
     panic::resume_unwind,
-    path::{Path, PathBuf},
+    path::PathBuf,
     thread,
     time::{Duration, Instant},
 };
@@ -27,11 +29,7 @@ use hyper::{
 };
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use quorate_api::{
-    entry::{self, Entry, SHAPE, Values},
-    escape,
-    limits::IMPORT_BODY,
-};
+use quorate_api::entry::Entry;
 use quorate_client::unstable::{
     answer::Answer,
     call::{ApiRequest, Peer},
@@ -40,14 +38,15 @@ use serde_json::json;
 use tokio::{sync::mpsc, time::sleep};
 
 use crate::base::{
-    limits::{IMPORT_BYTES, IMPORT_ITEMS},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    process::{signals::Signals, supervisor},
     runtime::run,
     stdout::print,
 };
 
-use super::{Target, lines::Lines, screen};
+use super::{Target, map::OnlyKv, tally::Tally, writer::Writer};
+use source::{Batch, Source, unreadable};
 
 /// Options of `quorate import`.
 #[derive(Debug, Args)]
@@ -58,10 +57,15 @@ is plain text. A line with \"ttl\", such as \"30s\", makes a key that expires af
 Existing keys are overwritten, and other keys stay. A file is checked completely before anything
 is written. Input from a pipe is written as it arrives. The import as a whole is not atomic.
 
+The output of `quorate export --all` also restores every other collection. A collection that
+already has items is refused, unless --replace is given. To finish such an import after an
+interruption, run it again with --replace.
+
 Examples:
   quorate import backup.jsonl
   echo '{\"key\":\"env\",\"value\":\"prod\"}' | quorate import --text -
   quorate export --group old | quorate import - --group new
+  quorate export --all --group old | quorate import - --group new
 ")]
 pub(crate) struct ImportArgs {
     /// The file to read, or - for stdin.
@@ -69,6 +73,11 @@ pub(crate) struct ImportArgs {
     /// Store each "value" as the text that it is, instead of decoding it as base64.
     #[arg(long)]
     text: bool,
+    /// First delete the items of each collection in the input. The keys of kv stay.
+    #[arg(long, conflicts_with = "text")]
+    replace: bool,
+    #[command(flatten)]
+    map: OnlyKv,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
@@ -83,29 +92,42 @@ const BACKOFF: Duration = Duration::from_millis(200);
 
 const NOTHING: &str = "nothing was imported";
 
+const AGAIN: &str = "to finish, import the whole input again with --replace, which first deletes \
+                     all items of its collections";
+
 /// Imports a file or stdin.
 pub(crate) fn import(args: ImportArgs) -> Outcome {
     run(async {
-        let input = Input::open(&args.file, Values::text_if(args.text))?;
-        let total = input.check()?;
+        let hint = "import the output of `quorate export --all`, which names its collections";
+        args.map.check("import", hint)?;
+        let source = Source::open(&args)?;
+        let total = source.check()?;
         let mut importer = Importer {
+            args: &args,
+            name: source.name.clone(),
             peer: args.target.peer().await?,
-            timeout: args.target.timeout_ms,
+            writer: None,
+            has_written_steps: false,
             progress: Progress::new(total),
             cursor: None,
             binary: None,
         };
-        let ended = importer.import(input).await;
+        let ended = importer.import(source).await;
         importer.progress.bar.finish_and_clear();
         let keys = importer.progress.keys;
-        if keys > 0 && !args.text {
+        if keys > 0 && !args.text && importer.writer.is_none() {
             say_base64(importer.binary);
         }
-        ended?;
+        let tally = ended?;
         print(&match args.output.format() {
-            Format::Table => format!("imported {}\n", screen::key_count(keys)),
+            Format::Table => format!("imported {}\n", tally.describe()),
             Format::Json | Format::Jsonl => {
-                output::line(&json!({"imported": keys, "cursor": importer.cursor}))
+                let mut line = json!({"imported": keys, "cursor": importer.cursor});
+                if tally.has_steps() {
+                    let (collections, items) = tally.others();
+                    (line["collections"], line["items"]) = (json!(collections), json!(items));
+                }
+                output::line(&line)
             }
         })?;
         Ok(())
@@ -122,110 +144,6 @@ fn say_base64(binary: Option<u64>) {
     ));
 }
 
-struct Input {
-    file: File,
-    values: Values,
-    name: String,
-}
-
-type InputLines<'a> = Lines<BufReader<&'a File>>;
-
-impl Input {
-    fn open(path: &Path, values: Values) -> Result<Self, Failure> {
-        let (name, file) = if path.as_os_str() == "-" {
-            let stdin = io::stdin().as_fd().try_clone_to_owned();
-            ("stdin".to_owned(), stdin.map(File::from))
-        } else {
-            let name = escape::line(path.as_os_str().as_encoded_bytes());
-            (name, File::open(path))
-        };
-        let file = file.map_err(|error| unreadable(&name, &error))?;
-        Ok(Self { file, values, name })
-    }
-
-    /// Checks every line of a regular file and returns the number of keys. Leaves a pipe unread.
-    fn check(&self) -> Result<Option<u64>, Failure> {
-        let failed = |error| unreadable(&self.name, &error);
-        if !self.file.metadata().map_err(failed)?.is_file() {
-            return Ok(None);
-        }
-        let start = (&self.file).stream_position().map_err(failed)?;
-        let (mut lines, mut keys) = (self.lines()?, 0);
-        while self.next(&mut lines).map_err(noting(NOTHING))?.is_some() {
-            keys += 1;
-        }
-        (&self.file).seek(SeekFrom::Start(start)).map_err(failed)?;
-        Ok(Some(keys))
-    }
-
-    /// Passes each batch to `send`, until that returns false. The lines before a bad one are sent.
-    fn read_batches(&self, mut send: impl FnMut(Batch) -> bool) -> Result<(), Failure> {
-        let (mut lines, mut batch) = (self.lines()?, Batch::default());
-        loop {
-            let entry = match self.next(&mut lines) {
-                Ok(Some(entry)) => entry,
-                end => {
-                    send(batch);
-                    return end.map(drop);
-                }
-            };
-            let fits = batch.body.len() + entry.line_len() <= IMPORT_BYTES;
-            if !fits && !send(std::mem::take(&mut batch)) {
-                return Ok(());
-            }
-            if batch.binary.is_none() && std::str::from_utf8(&entry.value).is_err() {
-                batch.binary = Some(lines.number());
-            }
-            entry.write_line(&mut batch.body);
-            batch.entries.push(entry);
-            batch.last_line = lines.number();
-            let is_due = batch.entries.len() == IMPORT_ITEMS || lines.is_drained();
-            if is_due && !send(std::mem::take(&mut batch)) {
-                return Ok(());
-            }
-        }
-    }
-
-    fn lines(&self) -> Result<InputLines<'_>, Failure> {
-        let lines = Lines::new(
-            BufReader::with_capacity(IMPORT_BYTES, &self.file),
-            IMPORT_BODY,
-        );
-        lines.map_err(|error| unreadable(&self.name, &error))
-    }
-
-    fn next(&self, lines: &mut InputLines<'_>) -> Result<Option<Entry>, Failure> {
-        let line = lines.next();
-        let bad_line = |why: String, hint: String| {
-            let (name, number, why) = (&self.name, lines.number(), escape::inert(&why));
-            Failure::new(Code::Failed, format!("{name}, line {number}: {why}"), hint)
-        };
-        let hint = || match self.values {
-            Values::Base64 => format!(
-                "make each line one {SHAPE} in UTF-8, as `quorate export` does; add --text if the \
-                 values are plain text"
-            ),
-            Values::Text => {
-                r#"make each line one {"key":"KEY","value":"TEXT"} in UTF-8"#.to_owned()
-            }
-        };
-        let line = line.map_err(|error| bad_line(error.to_string(), hint()))?;
-        let entry = line.as_deref().map(|it| Entry::parse(it, self.values));
-        entry.transpose().map_err(|why| match line.as_deref() {
-            Some(entry::CUT_OFF) => bad_line(why, "run `quorate export` again".to_owned()),
-            _ => bad_line(why, hint()),
-        })
-    }
-}
-
-fn unreadable(name: &str, error: &io::Error) -> Failure {
-    Failure::new(
-        Code::Failed,
-        format!("cannot read {name}: {error}"),
-        "name a text file of JSON lines, or use - to read them from stdin",
-    )
-}
-
 /// Adds a line to an error that says what was imported.
 fn noting(note: &str) -> impl FnOnce(Failure) -> Failure {
     move |mut failure| {
@@ -234,9 +152,15 @@ fn noting(note: &str) -> impl FnOnce(Failure) -> Failure {
     }
 }
 
-struct Importer {
+struct Importer<'a> {
+    args: &'a ImportArgs,
+    /// The name of the input.
+    name: String,
     peer: Peer,
-    timeout: Duration,
+    /// The writer of the lines with a `kind`, from the first of them on.
+    writer: Option<Writer>,
+    /// Whether such a line may have been applied.
+    has_written_steps: bool,
     progress: Progress,
     /// A position at or after the last committed batch.
     cursor: Option<String>,
@@ -244,55 +168,111 @@ struct Importer {
     binary: Option<u64>,
 }
 
-#[derive(Default)]
-struct Batch {
-    body: String,
-    entries: Vec<Entry>,
-    last_line: u64,
-    /// The first line whose value is not UTF-8.
-    binary: Option<u64>,
-}
-
-impl Importer {
-    async fn import(&mut self, input: Input) -> Result<(), Failure> {
+impl Importer<'_> {
+    async fn import(&mut self, source: Source) -> Result<Tally, Failure> {
         let (batches, mut received) = mpsc::channel(1);
         // The runtime would wait at exit for a blocking task that reads an idle pipe.
         let reader = thread::Builder::new()
-            .spawn(move || input.read_batches(|batch| batches.blocking_send(batch).is_ok()))
+            .spawn(move || source.read_batches(|batch| batches.blocking_send(batch).is_ok()))
             .map_err(|error| unreadable("the input", &error))?;
         while let Some(batch) = received.recv().await {
-            self.commit(batch).await?;
+            if batch.steps.is_empty() {
+                self.commit(batch).await?;
+                continue;
+            }
+            // From here on, the same command cannot simply be run again.
+            let mut signals = Signals::install()?;
+            let rest = async {
+                self.commit(batch).await?;
+                while let Some(batch) = received.recv().await {
+                    self.commit(batch).await?;
+                }
+                Ok::<_, Failure>(())
+            };
+            tokio::select! {
+                ended = Box::pin(rest) => ended?,
+                signal = signals.next_stop() => {
+                    self.progress.bar.finish_and_clear();
+                    let message = "the import was interrupted";
+                    output::say(format_args!("error: {message}\nhint: {AGAIN}"));
+                    supervisor::die_of(signal.number());
+                    return Err(Failure::new(Code::Failed, message, AGAIN));
+                }
+            }
         }
         let read = reader.join().unwrap_or_else(|panic| resume_unwind(panic));
-        read.map_err(noting(&self.progress.summary()))
+        let mut note = self.progress.summary();
+        if self.has_written_steps {
+            note = format!("{note}; {AGAIN}");
+        }
+        read.map_err(noting(&note))
     }
 
     async fn commit(&mut self, batch: Batch) -> Result<(), Failure> {
         self.binary = self.binary.or(batch.binary);
-        if batch.entries.is_empty() {
-            return Ok(());
-        }
-        self.send(batch.body, &batch.entries).await.map_err(|failure| {
+        let sent = match (&batch.entries[..], &batch.steps[..]) {
+            ([], []) => return Ok(()),
+            ([], steps) => self.send_steps(batch.body, steps).await,
+            (entries, _) => self.send(batch.body, entries).await,
+        };
+        sent.map_err(|failure| {
+            let again = match self.has_written_steps {
+                true => AGAIN,
+                false if batch.entries.is_empty() && self.progress.line == 0 => {
+                    return noting(NOTHING)(failure);
+                }
+                false => "importing again is safe",
+            };
             let note = format!(
-                "the batch up to line {} was not acknowledged; before it, {}; importing again is \
-                 safe",
+                "the batch up to line {} was not acknowledged; before it, {}; {again}",
                 batch.last_line,
                 self.progress.summary()
             );
             noting(&note)(failure)
         })?;
-        self.progress
-            .advance(batch.entries.len() as u64, batch.last_line);
+        let (keys, steps) = (batch.entries.len() as u64, batch.steps.len() as u64);
+        self.progress.advance(keys, steps, batch.last_line);
         Ok(())
     }
 
-    async fn send(&mut self, body: String, entries: &[Entry]) -> Result<(), Failure> {
+    /// Sends lines with a `kind`, whose numbers in the input are `lines`.
+    async fn send_steps(&mut self, body: String, lines: &[u64]) -> Result<(), Failure> {
+        let path = format!("/v1/collections/import?replace={}", self.args.replace);
+        let call = self.request(&path, body);
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            none => none.insert(Writer::open(&self.args.target).await?),
+        };
+        let answer = writer.write(call).await;
+        self.has_written_steps |= answer
+            .as_ref()
+            .err()
+            .is_none_or(|it| it.code == Code::Timeout);
+        let answer = answer.map_err(|failure| {
+            // The peer counts the lines of the batch.
+            let in_input = || {
+                let (number, why) = failure.message.strip_prefix("line ")?.split_once(':')?;
+                let line = lines.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
+                let message = format!("{}, line {line}:{why}", self.name);
+                Some(Failure::new(Code::Failed, message, &failure.hint))
+            };
+            in_input().unwrap_or(failure)
+        })?;
+        self.cursor = answer.cursor().map(str::to_owned);
+        Ok(())
+    }
+
+    fn request(&self, path: &str, body: String) -> ApiRequest {
         let kind = HeaderValue::from_static("application/x-ndjson");
-        let batch = ApiRequest {
+        ApiRequest {
             headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
             body: body.into(),
-            ..ApiRequest::new(Method::POST, "/v1/import", self.timeout)
-        };
+            ..ApiRequest::new(Method::POST, path, self.args.target.timeout_ms)
+        }
+    }
+
+    async fn send(&mut self, body: String, entries: &[Entry]) -> Result<(), Failure> {
+        let batch = self.request("/v1/import", body);
         let mut answer = self.ask(batch).await?;
         let is_refused = answer.is_error("malformed") || answer.is_error("too_large");
         if is_refused && entries.iter().any(|entry| entry.ttl.is_some()) {
@@ -302,7 +282,7 @@ impl Importer {
                 let path = format!("/v1/kv/{key}{}", ttl.unwrap_or_default());
                 let put = ApiRequest {
                     body: value.clone(),
-                    ..ApiRequest::new(Method::PUT, &path, self.timeout)
+                    ..ApiRequest::new(Method::PUT, &path, self.args.target.timeout_ms)
                 };
                 answer = self.ask(put).await?.judged()?;
             }
@@ -316,7 +296,9 @@ impl Importer {
         let began = Instant::now();
         loop {
             let answer = self.peer.ask_unjudged(request.clone()).await?;
-            if answer.status != StatusCode::TOO_MANY_REQUESTS || began.elapsed() >= self.timeout {
+            if answer.status != StatusCode::TOO_MANY_REQUESTS
+                || began.elapsed() >= self.args.target.timeout_ms
+            {
                 return Ok(answer);
             }
             sleep(BACKOFF).await;
@@ -327,6 +309,8 @@ impl Importer {
 /// How much has been committed: a bar on a terminal, and an occasional line elsewhere.
 struct Progress {
     keys: u64,
+    /// The lines with a `kind`.
+    steps: u64,
     line: u64,
     total: Option<u64>,
     bar: ProgressBar,
@@ -336,12 +320,13 @@ struct Progress {
 impl Progress {
     fn new(total: Option<u64>) -> Self {
         let style = ProgressStyle::with_template(match total {
-            Some(_) => "{bar:30} {human_pos} of {human_len} keys, {eta} left",
-            None => "{human_pos} keys imported",
+            Some(_) => "{bar:30} {human_pos} of {human_len} lines, {eta} left",
+            None => "{human_pos} lines imported",
         });
         let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr());
         Self {
             keys: 0,
+            steps: 0,
             line: 0,
             total,
             bar: bar.with_style(style.expect("the templates are valid")),
@@ -349,16 +334,19 @@ impl Progress {
         }
     }
 
-    fn advance(&mut self, keys: u64, line: u64) {
+    fn advance(&mut self, keys: u64, steps: u64, line: u64) {
         self.keys += keys;
+        self.steps += steps;
+        let done = self.keys + self.steps;
         self.line = line;
-        self.bar.set_position(self.keys);
+        self.bar.set_position(done);
         let due = self.reported.is_none_or(|at| at.elapsed() >= REPORT);
         if due && self.bar.is_hidden() {
             self.reported = Some(Instant::now());
             let of = self.total.map(|total| format!(" of {total}"));
             let of = of.unwrap_or_default();
-            output::say(format_args!("keys imported: {}{of}", self.keys));
+            let what = if self.steps == 0 { "keys" } else { "lines" };
+            output::say(format_args!("{what} imported: {done}{of}"));
         }
     }
 

@@ -14,7 +14,8 @@ use quorate::LeaseId;
 use quorate_api::{
     entry::largest,
     escape,
-    wire::{DeletedBody, MetadataBody, Written},
+    limits::{JSON_VALUE, TXN_BODY},
+    wire::{CollectionItem, DeletedBody, MetadataBody, OperationResult, Written},
 };
 use quorate_client::unstable::call::{ApiRequest, parameter, segment};
 use serde_json::json;
@@ -27,7 +28,9 @@ use crate::base::{
     words::parse,
 };
 
-use super::{Consistency, Target, input, screen};
+use super::{
+    Consistency, Target, collection::Collection, input, json, map::MapArg, screen, writer::Writer,
+};
 
 /// Options of `quorate put`.
 #[derive(Debug, Args)]
@@ -37,6 +40,7 @@ Examples:
   quorate put config --file config.json
   date | quorate put now -
   quorate put session/ada active --ttl 30s
+  quorate put apple '{\"left\":7}' --map stock
 ")]
 pub(crate) struct PutArgs {
     /// The key.
@@ -54,6 +58,11 @@ pub(crate) struct PutArgs {
     #[arg(long, value_name = "ID", value_parser = parse::lease, conflicts_with = "ttl")]
     lease: Option<LeaseId>,
     #[command(flatten)]
+    map: MapArg,
+    /// With --map, store the value as a string, instead of parsing it as JSON.
+    #[arg(long, requires = "map")]
+    text: bool,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     output: OutputArgs,
@@ -69,10 +78,16 @@ Examples:
   quorate get hello
   quorate get hello --consistency local
   quorate get photo > photo.jpg
+  quorate get apple --map stock
 ")]
 pub(crate) struct GetArgs {
     /// The key.
     key: String,
+    #[command(flatten)]
+    map: MapArg,
+    /// With --map, print a string without its quotes and escapes. Other values stay JSON.
+    #[arg(long, requires = "map", conflicts_with_all = ["json", "output"])]
+    text: bool,
     #[command(flatten)]
     consistency: Consistency,
     #[command(flatten)]
@@ -99,6 +114,8 @@ pub(crate) struct DeleteArgs {
     #[arg(long, conflicts_with_all = ["key", "prefix"])]
     all: bool,
     #[command(flatten)]
+    map: MapArg,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     output: OutputArgs,
@@ -107,7 +124,8 @@ pub(crate) struct DeleteArgs {
 /// Writes a value.
 pub(crate) fn put(args: PutArgs) -> Outcome {
     run(async {
-        let most = largest(args.key.as_bytes());
+        let map = args.map.named(&args.target);
+        let most = map.map_or(largest(args.key.as_bytes()), |_| TXN_BODY);
         let body = match (&args.file, args.value.as_deref()) {
             (Some(path), _) => from_file(path, most)?,
             (None, Some("-")) => limited(stdin().lock(), "stdin", most)?,
@@ -119,6 +137,9 @@ pub(crate) fn put(args: PutArgs) -> Outcome {
                 ));
             }
         };
+        if let Some(map) = map {
+            return put_in(map, &args, &body).await;
+        }
         let expiry = match (args.ttl, args.lease) {
             (Some(ttl), _) => format!("&ttl={}ms", ttl.as_millis()),
             (None, Some(lease)) => format!("&lease={lease}"),
@@ -137,6 +158,17 @@ pub(crate) fn put(args: PutArgs) -> Outcome {
     })
 }
 
+async fn put_in(map: Collection<'_>, args: &PutArgs, value: &[u8]) -> Result<(), Failure> {
+    let value = json::parse(value, args.text)?;
+    let mut arguments = vec![("key", json::of(&args.key)), ("value", value)];
+    arguments.extend(args.ttl.map(|ttl| ("ttl", json::time(ttl))));
+    arguments.extend(args.lease.map(|it| ("lease", json::of(it.to_string()))));
+    let mut writer = Writer::open(&args.target).await?;
+    let is_new = map.write::<bool>(&mut writer, "insert", arguments).await?;
+    let cursor = is_new.cursor.as_deref();
+    report(&args.key, "written", !is_new.result, cursor, args.output)
+}
+
 /// Removes a value.
 pub(crate) fn delete(args: DeleteArgs) -> Outcome {
     run(async {
@@ -144,6 +176,12 @@ pub(crate) fn delete(args: DeleteArgs) -> Outcome {
             Some(key) if !args.prefix => (key, &args.target),
             _ => return delete_prefix(&args).await,
         };
+        if let Some(map) = args.map.named(target) {
+            let mut writer = Writer::open(target).await?;
+            let removed = map.write(&mut writer, "remove", [("key", json::of(key))]);
+            let OperationResult { result, cursor } = removed.await?;
+            return report(key, "removed", result, cursor.as_deref(), args.output);
+        }
         let path = at(key, target, "");
         write(Method::DELETE, path, Bytes::new(), key, target, args.output).await
     })
@@ -158,8 +196,20 @@ async fn delete_prefix(args: &DeleteArgs) -> Result<(), Failure> {
         Some(prefix) => format!("/v1/kv?{}", parameter("prefix", prefix)),
         None => "/v1/kv?all=true".to_owned(),
     };
-    let call = ApiRequest::new(Method::DELETE, &path, args.target.timeout_ms);
-    let done: DeletedBody = args.target.peer().await?.ask(call).await?.json()?;
+    let done = match args.map.named(&args.target) {
+        Some(map) => {
+            let prefix = args.key.as_ref().map(|it| ("prefix", json::of(it)));
+            let operation = prefix.as_ref().map_or("clear", |_| "remove_prefix");
+            let mut writer = Writer::open(&args.target).await?;
+            let done = map.write(&mut writer, operation, prefix).await?;
+            let (cursor, deleted) = (done.cursor, done.result);
+            DeletedBody { cursor, deleted }
+        }
+        None => {
+            let call = ApiRequest::new(Method::DELETE, &path, args.target.timeout_ms);
+            args.target.peer().await?.ask(call).await?.json()?
+        }
+    };
     let text = match args.output.format() {
         Format::Table => format!(
             "{} removed, at cursor {}\n",
@@ -192,7 +242,16 @@ async fn write(
     };
     let answer = peer.ask(question).await?;
     let Written { existed, .. } = answer.json()?;
-    let cursor = answer.cursor();
+    report(key, done, existed, answer.cursor(), output)
+}
+
+fn report(
+    key: &str,
+    done: &str,
+    existed: bool,
+    cursor: Option<&str>,
+    output: OutputArgs,
+) -> Result<(), Failure> {
     let text = match output.format() {
         Format::Table => {
             let what = if done == "removed" && !existed {
@@ -216,26 +275,54 @@ async fn write(
 /// Reads a value.
 pub(crate) fn get(args: GetArgs) -> Outcome {
     run(async {
+        if let Some(map) = args.map.named(&args.target) {
+            return get_in(map, &args).await;
+        }
         let path = at(&args.key, &args.target, &args.consistency.parameter());
         let peer = args.target.peer().await?;
         let answer = peer
             .ask(ApiRequest::get(path, args.target.timeout_ms))
             .await?;
-        let printed = match args.output.format() {
-            Format::Table if output::is_terminal() => {
-                output::print(escape::block(&answer.body).as_bytes())
-            }
-            Format::Table => output::print(&answer.body),
+        match args.output.format() {
+            Format::Table => print_value(&answer.body),
             Format::Json | Format::Jsonl => {
                 let mut line = json!(MetadataBody::from_headers(&answer.headers));
                 line["key"] = json!(args.key);
                 line["value"] = json!(BASE64.encode(&answer.body));
                 line["cursor"] = json!(answer.cursor());
-                return print(&output::line(&line)).map(drop);
+                print(&output::line(&line)).map(drop)
             }
-        };
-        printed.map_err(|error| unprinted(&error))
+        }
     })
+}
+
+async fn get_in(map: Collection<'_>, args: &GetArgs) -> Result<(), Failure> {
+    let parameters = parameter("key", &args.key) + &args.consistency.parameter();
+    let peer = args.target.peer().await?;
+    let found = map.read::<Option<CollectionItem>>(&peer, "get", &parameters);
+    let OperationResult { result, cursor } = found.await?;
+    let Some(item) = result else {
+        let [key, name] = [&args.key, map.name].map(|it| escape::quoted(it.as_bytes()));
+        return Err(Failure::new(
+            Code::NotFound,
+            format!("the map {name} has no key {key}"),
+            "`quorate list --map NAME` lists its keys",
+        ));
+    };
+    let text = item.value.as_deref().filter(|_| args.text);
+    match (args.output.format(), text.and_then(json::string)) {
+        (Format::Table, Some(text)) => print_value(text.as_bytes()),
+        (Format::Table, None) => print(&(json::value(&item) + "\n")).map(drop),
+        _ => print(&json::line(&item, cursor.as_deref())).map(drop),
+    }
+}
+
+fn print_value(value: &[u8]) -> Result<(), Failure> {
+    let printed = match output::is_terminal() {
+        true => output::print(escape::block(value).as_bytes()),
+        false => output::print(value),
+    };
+    printed.map_err(|error| unprinted(&error))
 }
 
 /// Returns the path of a key with the parameters of a request.
@@ -266,6 +353,13 @@ pub(super) fn limited(source: impl Read, name: &str, most: usize) -> Result<Byte
 }
 
 fn check_size(value: Vec<u8>, name: &str, most: usize) -> Result<Bytes, Failure> {
+    if value.len() > most && most == TXN_BODY {
+        return Err(Failure::new(
+            Code::Failed,
+            format!("{name} is larger than {most} bytes, and a value is at most {JSON_VALUE}"),
+            "split the value over several items",
+        ));
+    }
     if value.len() > most {
         return Err(Failure::new(
             Code::Failed,

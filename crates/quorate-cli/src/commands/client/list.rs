@@ -4,7 +4,7 @@ use clap::Args;
 use quorate_api::{
     entry, escape,
     limits::PAGE_ITEMS_DEFAULT,
-    wire::{ItemBody, PageBody},
+    wire::{CollectionPage, ItemBody, PageBody},
 };
 use quorate_client::unstable::{
     answer::foreign,
@@ -18,7 +18,7 @@ use crate::base::{
     stdout::{print, unprinted},
 };
 
-use super::{Consistency, Target, screen};
+use super::{Consistency, Target, collection::Collection, json, map::MapArg, screen};
 
 /// Options of `quorate list`.
 #[derive(Debug, Args)]
@@ -30,6 +30,7 @@ Examples:
   quorate list
   quorate list users/ --values
   quorate list events/ --reverse --limit 10 -o jsonl
+  quorate list --map stock --values
 ")]
 pub(crate) struct ListArgs {
     /// List only keys with this prefix.
@@ -37,10 +38,10 @@ pub(crate) struct ListArgs {
     /// Print each key's value too. JSON output always has the values.
     #[arg(long)]
     values: bool,
-    /// Start at this key.
+    /// Start at this key. Only for the map kv.
     #[arg(long, value_name = "KEY")]
     start: Option<String>,
-    /// Stop before this key.
+    /// Stop before this key. Only for the map kv.
     #[arg(long, value_name = "KEY")]
     end: Option<String>,
     /// Print at most this many keys.
@@ -49,6 +50,8 @@ pub(crate) struct ListArgs {
     /// List from the highest key to the lowest.
     #[arg(long)]
     reverse: bool,
+    #[command(flatten)]
+    map: MapArg,
     #[command(flatten)]
     consistency: Consistency,
     #[command(flatten)]
@@ -60,6 +63,9 @@ pub(crate) struct ListArgs {
 /// Prints keys.
 pub(crate) fn list(args: ListArgs) -> Outcome {
     run(async {
+        if let Some(map) = args.map.named(&args.target) {
+            return list_in(map, &args).await;
+        }
         let peer = args.target.peer().await?;
         let mut start = args.start.clone().unwrap_or_default().into_bytes();
         let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
@@ -84,18 +90,61 @@ pub(crate) fn list(args: ListArgs) -> Outcome {
             }
             start = entry::key_from(next, page.next_base64).map_err(|why| foreign(&why))?;
         }
-        if args.output.format() == Format::Json {
-            print(if listed == 0 {
-                "{\"items\":[]}\n"
-            } else {
-                "]}\n"
-            })?;
-        }
-        Ok(())
+        args.finish(listed)
     })
 }
 
+async fn list_in(map: Collection<'_>, args: &ListArgs) -> Result<(), Failure> {
+    if args.start.is_some() || args.end.is_some() {
+        return Err(Failure::usage(
+            "--start and --end work only in the map kv",
+            "select the keys of another map with a prefix",
+        ));
+    }
+    let peer = args.target.peer().await?;
+    let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
+    let mut start = Some(String::new());
+    while let Some(first) = start.filter(|_| listed < limit) {
+        let parameters = format!(
+            "&limit={}&reverse={}{}{}{}",
+            (limit - listed).min(PAGE_ITEMS_DEFAULT as u64),
+            args.reverse,
+            args.consistency.parameter(),
+            parameter("prefix", args.prefix.as_deref().unwrap_or_default()),
+            parameter("start", first),
+        );
+        let page: CollectionPage = map.read(&peer, "list", &parameters).await?.result;
+        let mut text = String::new();
+        // A peer adds the empty key to a full page.
+        for (item, _) in page.items.iter().zip(listed..limit) {
+            text += &match args.output.format() {
+                Format::Table if args.values => json::assignment(item),
+                Format::Table => json::key(item) + "\n",
+                Format::Jsonl => output::line(item),
+                Format::Json => {
+                    let before = if listed == 0 { "{\"items\":[" } else { "," };
+                    format!("{before}{}", json::of(item))
+                }
+            };
+            listed += 1;
+        }
+        if !print(&text)? {
+            return Ok(());
+        }
+        start = page.next;
+    }
+    args.finish(listed)
+}
+
 impl ListArgs {
+    fn finish(&self, listed: u64) -> Result<(), Failure> {
+        match (self.output.format(), listed) {
+            (Format::Json, 0) => print("{\"items\":[]}\n").map(drop),
+            (Format::Json, _) => print("]}\n").map(drop),
+            _ => Ok(()),
+        }
+    }
+
     fn path(&self, start: &[u8], limit: u64) -> String {
         let keys_only = self.output.format() == Format::Table && !self.values;
         format!(

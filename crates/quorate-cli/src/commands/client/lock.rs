@@ -3,7 +3,6 @@
 //! An election is a lock whose holder publishes a value, so both commands share [`hold`].
 
 mod hold;
-mod job;
 
 use std::{ffi::OsString, time::Duration};
 
@@ -30,7 +29,7 @@ use crate::base::{
     words::parse,
 };
 
-use super::Target;
+use super::{Target, job};
 
 /// Options of `quorate lock`.
 #[derive(Debug, Args)]
@@ -147,7 +146,7 @@ fn named(kind: LockKind, name: &str) -> LockName {
     LockName { kind, name }
 }
 
-fn lease_ttl(text: &str) -> Result<Duration, String> {
+pub(super) fn lease_ttl(text: &str) -> Result<Duration, String> {
     match parse::ttl(text)? {
         ttl if ttl < LOCK_TTL_LEAST => Err(format!(
             "expected at least {}: a shorter lease cannot be renewed reliably",

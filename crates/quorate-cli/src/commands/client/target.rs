@@ -18,7 +18,7 @@ use crate::base::{
     output, secret_file,
 };
 
-use super::{find, milliseconds};
+use super::{collection::Collection, find, milliseconds};
 
 /// Which peer to ask, and for how long.
 #[derive(Clone, Debug, Args)]
@@ -92,6 +92,16 @@ impl Target {
             source: Arc::new(self.clone()),
             timeout: self.timeout_ms,
             notify: |line| output::say(line),
+        }
+    }
+
+    /// Returns a collection whose requests have the timeout of these options.
+    pub(super) fn collection<'a>(&self, kind: &'static str, name: &'a str) -> Collection<'a> {
+        let timeout = self.timeout_ms;
+        Collection {
+            kind,
+            name,
+            timeout,
         }
     }
 

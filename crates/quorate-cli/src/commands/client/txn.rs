@@ -26,7 +26,7 @@ use crate::base::{
     stdout::print,
 };
 
-use super::{Target, input, kv::short, screen};
+use super::{Target, input, kv::short, map::OnlyKv, screen};
 
 /// Options of `quorate txn`.
 #[derive(Debug, Args)]
@@ -61,6 +61,8 @@ pub(crate) struct TxnArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "path")]
     file: Option<PathBuf>,
     #[command(flatten)]
+    map: OnlyKv,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     output: OutputArgs,
@@ -69,6 +71,8 @@ pub(crate) struct TxnArgs {
 /// Runs a transaction and prints its results.
 pub(crate) fn txn(args: TxnArgs) -> Outcome {
     run(async {
+        let hint = "use `quorate cas --map` for one key, or POST /v1/collections/transaction";
+        args.map.check("txn", hint)?;
         let mut call = ApiRequest::new(Method::POST, "/v1/txn", args.target.timeout_ms);
         call.body = args.read()?.into();
         let json = HeaderValue::from_static("application/json");

@@ -4,7 +4,7 @@ use clap::Args;
 use data_encoding::BASE64;
 use quorate_api::{
     entry, escape,
-    wire::{ChangeEvent, RangeEvent},
+    wire::{ChangeEvent, CollectionItem, RangeEvent},
 };
 use quorate_client::unstable::{
     answer::foreign,
@@ -20,7 +20,7 @@ use crate::base::{
     stdout::print,
 };
 
-use super::{Target, cursor, screen};
+use super::{Target, cursor, json, map::MapArg, screen};
 
 /// Options of `quorate watch`.
 #[derive(Debug, Args)]
@@ -31,6 +31,7 @@ without one.
 Examples:
   quorate watch
   quorate watch users/ -o jsonl
+  quorate watch --map stock
   quorate watch --from '(2, 17)'     the changes after a cursor that `quorate put` printed
 ")]
 pub(crate) struct WatchArgs {
@@ -46,6 +47,8 @@ pub(crate) struct WatchArgs {
     #[arg(long, value_name = "N")]
     count: Option<u64>,
     #[command(flatten)]
+    map: MapArg,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     output: OutputArgs,
@@ -56,7 +59,11 @@ pub(crate) fn watch(args: WatchArgs) -> Outcome {
     run(async {
         let prefix = args.prefix.clone().map(String::into_bytes);
         let from = args.from.as_deref().map(cursor);
-        let mut watcher = Watcher::open(args.target.selector(), prefix, from).await?;
+        let selector = args.target.selector();
+        let mut watcher = match args.map.named(&args.target) {
+            Some(map) => Watcher::open_route(selector, &map.path("watch"), prefix, from).await?,
+            None => Watcher::open(selector, prefix, from).await?,
+        };
         let mut printer = Printer {
             left: args.count,
             args,
@@ -82,6 +89,7 @@ impl Printer {
             _ if self.left == Some(0) => return Ok(()),
             "put" | "delete" => self.format_change(&event, parse(&event.data)?)?,
             "delete_range" => self.format_range(&event)?,
+            "change" => self.format_item(&event, parse(&event.data)?),
             "reset" => {
                 output::say("the peer installed a snapshot; the resulting changes follow");
                 return Ok(());
@@ -124,6 +132,37 @@ impl Printer {
                 output::line(&line)
             }
         })
+    }
+
+    /// Formats a change of a map other than `kv`.
+    fn format_item(&self, event: &Event, item: CollectionItem) -> String {
+        if self.args.output.format() != Format::Table {
+            return json::line(&item, event.id.as_deref());
+        }
+        match item.change.as_deref().unwrap_or_default() {
+            "put" => json::assignment(&item),
+            "remove" => format!("{} {}\n", json::key(&item), removal(item.expired)),
+            "remove_range" => {
+                let bound = |word, key, base64: Option<_>| match (key, base64) {
+                    (None, None) => String::new(),
+                    (key, key_base64) => {
+                        let item = CollectionItem {
+                            key,
+                            key_base64,
+                            ..Default::default()
+                        };
+                        format!(" {word} {}", json::key(&item))
+                    }
+                };
+                format!(
+                    "{} removed: all{}{}\n",
+                    screen::key_count(item.size.unwrap_or(0)),
+                    bound("from", item.key, item.key_base64),
+                    bound("up to but excluding", item.end, item.end_base64),
+                )
+            }
+            other => format!("({other})\n"),
+        }
     }
 
     fn format_range(&self, event: &Event) -> Result<String, Failure> {

@@ -1,12 +1,17 @@
-//! The command that runs under a lock.
+//! The command that runs under a lock, or for a job of a queue.
 //!
 //! The command stays in this process's group, so that it can use the terminal, and Ctrl-C and
 //! Ctrl-Z work as usual. Its [`supervisor`] stops its descendants even if this process is killed.
 //! This process in turn adopts and stops the descendants that outlive the supervisor.
 
-use std::{ffi::OsString, process::ExitStatus, time::Duration};
+use std::{
+    ffi::OsString,
+    process::{ExitStatus, Stdio},
+    time::Duration,
+};
 
 use tokio::{
+    io::AsyncWriteExt as _,
     process::Command,
     time::{Instant, sleep},
 };
@@ -33,12 +38,20 @@ pub(super) struct Job {
     inherited: Vec<linux::Identity>,
 }
 
+/// The reason why [`Job::next_event`] has returned.
+pub(super) enum Event {
+    Ended(ExitStatus),
+    /// A signal asks this process to end. It was not forwarded.
+    Stop(Signal),
+}
+
 impl Job {
     /// Starts `command`, which is not empty, with additional environment variables.
     pub(super) fn start(
         command: &[OsString],
         variables: &[(&str, &str)],
         grace: Duration,
+        stdin: Stdio,
     ) -> Result<Self, Failure> {
         let inherited = linux::identify_descendants();
         linux::adopt_orphans();
@@ -49,13 +62,24 @@ impl Job {
             direct.args(&command[1..]);
             direct
         });
-        let child = Child::spawn(child.envs(variables.iter().copied()));
+        let child = Child::spawn(child.envs(variables.iter().copied()).stdin(stdin));
         Ok(Self {
             child: child.map_err(|error| supervisor::not_started(&command[0], &error))?,
             is_supervised,
             grace,
             inherited,
         })
+    }
+
+    /// Writes `input` to a piped stdin and closes it. The future never ends if nobody reads.
+    pub(super) fn feed(&mut self, input: String) -> impl Future<Output = ()> + use<> {
+        let stdin = self.child.process.stdin.take();
+        async move {
+            if let Some(mut stdin) = stdin {
+                // A command may exit without reading its input.
+                stdin.write_all(input.as_bytes()).await.unwrap_or_default();
+            }
+        }
     }
 
     /// Forwards signals until the command ends.
@@ -65,28 +89,39 @@ impl Job {
     pub(super) async fn run(&mut self, signals: &mut Signals) -> Result<ExitStatus, Failure> {
         let mut was_interrupted = false;
         let status = loop {
+            match self.next_event(signals).await? {
+                Event::Ended(status) => break status,
+                Event::Stop(signal) => self.handle(signal),
+            }
+            was_interrupted = true;
+        };
+        let has_leftovers = was_interrupted || status.code().is_none();
+        if has_leftovers && !self.stop(Instant::now() + self.grace).await {
+            output::say("warning: some of the command's processes could not be stopped");
+        }
+        Ok(status)
+    }
+
+    /// Waits until the command ends or this process must, and forwards the other signals.
+    pub(super) async fn next_event(&mut self, signals: &mut Signals) -> Result<Event, Failure> {
+        let status = loop {
             tokio::select! {
                 biased;
-                signal = signals.next() => {
-                    was_interrupted |= signal.stops();
-                    self.handle(signal);
-                }
+                signal = signals.next() => match signal.stops() {
+                    true => return Ok(Event::Stop(signal)),
+                    false => self.handle(signal),
+                },
                 status = self.child.process.wait() => break status,
             }
         };
-        let status = status.map_err(|error| {
+        status.map(Event::Ended).map_err(|error| {
             let hint = "check whether the command is still running";
             Failure::new(
                 Code::Failed,
                 format!("cannot wait for the command: {error}"),
                 hint,
             )
-        })?;
-        let has_leftovers = was_interrupted || status.code().is_none();
-        if has_leftovers && !self.stop(Instant::now() + self.grace).await {
-            output::say("warning: some of the command's processes could not be stopped");
-        }
-        Ok(status)
+        })
     }
 
     fn handle(&self, signal: Signal) {

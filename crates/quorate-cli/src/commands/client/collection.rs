@@ -1,0 +1,77 @@
+//! Requests to one collection: `/v1/collections/KIND/NAME/OPERATION`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use hyper::Method;
+use quorate::limits::NAME_BYTES;
+use quorate_api::wire::OperationResult;
+use quorate_client::unstable::call::{ApiRequest, Peer, segment};
+use serde::de::DeserializeOwned;
+
+use crate::base::outcome::{Code, Failure};
+
+use super::{
+    json::Json,
+    writer::{Writer, is_error},
+};
+
+/// The kind and the name of a collection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Collection<'a> {
+    pub(super) kind: &'static str,
+    pub(super) name: &'a str,
+    /// How long a peer may take for one request.
+    pub(super) timeout: Duration,
+}
+
+/// Parses the name of a collection.
+pub(super) fn name(text: &str) -> Result<String, String> {
+    match text {
+        "." | ".." => Err("a collection cannot be called . or ..".to_owned()),
+        _ if (1..=NAME_BYTES).contains(&text.len()) => Ok(text.to_owned()),
+        _ => Err(format!("expected a name of 1 to {NAME_BYTES} bytes")),
+    }
+}
+
+impl Collection<'_> {
+    pub(super) fn path(self, operation: &str) -> String {
+        let (kind, name) = (self.kind, segment(self.name));
+        format!("/v1/collections/{kind}/{name}/{operation}")
+    }
+
+    /// Returns the request of a read. Each of the `parameters` has a leading `&`.
+    pub(super) fn request(self, operation: &str, parameters: &str) -> ApiRequest {
+        let mut call = ApiRequest::new(Method::GET, &self.path(operation), self.timeout);
+        call.path += parameters;
+        call
+    }
+
+    pub(super) async fn read<T: DeserializeOwned>(
+        self,
+        peer: &Peer,
+        operation: &str,
+        parameters: &str,
+    ) -> Result<OperationResult<T>, Failure> {
+        let answer = peer.ask(self.request(operation, parameters)).await;
+        answer.map_err(reword)?.json()
+    }
+
+    pub(super) async fn write<T: DeserializeOwned>(
+        self,
+        writer: &mut Writer,
+        operation: &str,
+        arguments: impl IntoIterator<Item = (&'static str, Json)>,
+    ) -> Result<OperationResult<T>, Failure> {
+        let call = ApiRequest::new(Method::POST, &self.path(operation), self.timeout);
+        let call = call.with_json(&BTreeMap::from_iter(arguments));
+        writer.write(call).await.map_err(reword)?.json()
+    }
+}
+
+fn reword(failure: Failure) -> Failure {
+    if !is_error(&failure, "unknown_collection") {
+        return failure;
+    }
+    let hint = "`quorate collections` lists the names; the first write creates a collection";
+    Failure::new(Code::NotFound, failure.message, hint)
+}
