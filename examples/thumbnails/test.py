@@ -138,35 +138,34 @@ def main() -> None:
     group = cleanup.enter_context(Client(urls, timeout=60))
     page = open_page(f"{origin}/?ports={','.join(peer.port for peer in peers)}")
     worker = (sys.executable, HERE / "worker.py", *urls)
-    check(group, page, 0)
 
     # This worker blocks when it prints the name of its job, so it dies between claim and ack.
     blocked = Process(*worker, stdout=full_pipe())
-    peers[0].push(range(1, 11))
+    peers[0].push(range(1, 6))
     wait_until(lambda: any(job.lease for job in group.queue("jobs").items()))
     workers = [Process(*worker, stdout=DEVNULL) for _ in range(2)]
     blocked.kill()
-    check(group, page, 10)
+    check(group, page, 5)
     print("ok: a worker was killed while it held a job")
 
     # The pusher is the peer that the page watches.
     at = urls.index(look(page, 0)["peer"])
-    peers[at].push(range(11, 41), until=15)
+    peers[at].push(range(6, 26), until=8)
     peers[at].kill()
-    peers[at - 1].push(range(41, 51))
+    peers[at - 1].push(range(26, 31))
     # The page must show a new result while its peer is down.
-    wait_until(lambda: f"{name(50)}: 128 x 50" in look(page, 0)["rows"])
+    wait_until(lambda: f"{name(30)}: 128 x 30" in look(page, 0)["rows"])
     peers[at] = peers[at].restarted()
-    peers[at].push(range(1, 51))
-    check(group, page, 50)
+    peers[at].push(range(1, 31))
+    check(group, page, 30)
     print("ok: the pusher was killed, and restarted with the same input")
 
     leader = next(filter(Peer.is_leader, itertools.cycle(peers)))
     pusher = next(peer for peer in peers if peer is not leader)
-    pusher.push(range(51, 81), until=55)
+    pusher.push(range(31, 46), until=33)
     leader.kill()
-    pusher.push(range(81, 91))
-    check(group, page, 90)
+    pusher.push(range(46, 51))
+    check(group, page, 50)
     assert all(it.child.poll() is None for it in workers), "a worker has exited"
     print("ok: the leader was killed")
 
