@@ -105,11 +105,8 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     app.backup = backup;
     let app = Arc::new(app);
     let origins = args.http_allow_origin.clone();
-    let service = http::service(
-        Arc::clone(&app),
-        Some(group.clone()),
-        Guard { token, origins },
-    );
+    let guard = Guard { token, origins };
+    let service = http::service(Arc::clone(&app), Some(group.clone()), guard);
     let grace = STOP_TIME / 2;
     let server = http::serve(listener, tls, service, stopping, grace, tls::log_notice);
     let server = tokio::spawn(server);

@@ -58,8 +58,8 @@ struct PushArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(
-    after_help = r#"Each job runs at least once, and one at a time. The command gets the job's JSON on stdin, and
+#[command(after_help = "\
+Each job runs at least once, and one at a time. The command gets the job's JSON on stdin, and
 QUORATE_JOB_ID and QUORATE_JOB_DELIVERIES in its environment. Exit code 0 removes the job. After
 any other, the job runs again in 1 s, and the delay doubles with each delivery, up to 5 minutes.
 
@@ -68,9 +68,8 @@ is lost or the worker is stopped, the command and all its child processes are st
 
 Examples:
   quorate queue work mail -- ./send.py
-  quorate queue work thumbnails --text -- sh -c 'make-thumbnail "$(cat)"'
-"#
-)]
+  quorate queue work thumbnails --text -- sh -c 'make-thumbnail \"$(cat)\"'
+")]
 struct WorkArgs {
     /// The name of the queue. It need not exist yet.
     #[arg(value_parser = collection::name)]
