@@ -215,17 +215,17 @@ async def create_and_drop(driver):
 
 
 async def pages(driver):
-    """A page ends at 1 MiB, so two of these values do not fit into one."""
-    values, prefix = [letter * 530_000 for letter in "ab"], driver.name("pages/")
-    found, log = driver.collection("map", "pages"), driver.collection("list", "paged")
-    kv, keys = driver.collection("kv", ""), [f"{prefix}1", f"{prefix}{ODD}"]
-    for key, value in zip(keys, values, strict=True):
-        await found("insert", key=key, value=value)
-        await log("push", value=value, end="back")
-        await kv("put", key=key, value=value)
-    await gives(found("items"), list(zip(keys, values, strict=True)))
-    await gives(log("items"), values)
-    await gives(kv("items", prefix=prefix), list(zip(keys, values, strict=True)))
+    """A page ends at 1 MiB of JSON, so each listing here has two."""
+    found, kv = driver.collection("map", "pages"), driver.collection("kv", "")
+    prefix = driver.name("pages/")
+    # JSON takes six bytes for this character, and base64 takes four for three.
+    escaped, encoded = "\x01" * 90_000, "a" * 400_000
+    keys = [f"{prefix}1", f"{prefix}{ODD}"]
+    for key in keys:
+        await found("insert", key=key, value=escaped)
+        await kv("put", key=key, value=encoded)
+    await gives(found("items"), [[key, escaped] for key in keys])
+    await gives(kv("items", prefix=prefix), [[key, encoded] for key in keys])
 
 
 async def bad_input(driver):
