@@ -141,6 +141,7 @@ impl App {
         self.write_values(round).await;
         self.write_scores(numbers).await;
         self.write_leased(round).await;
+        self.write_version_3(round).await;
         self.backup.flush().await.unwrap();
     }
 
@@ -265,6 +266,19 @@ impl App {
                 self.wait_detached(lease).await;
             }
         }
+    }
+
+    /// Leaves two more delayed jobs, in a queue that holds JSON.
+    async fn write_version_3(&self, round: u64) {
+        let jobs = self.group.queue::<quorate::Cbor<u64>>("delayed");
+        jobs.mark_json().await.unwrap();
+        jobs.push_after(round.into(), TTL).await.unwrap();
+        let id = jobs.push(round.into()).await.unwrap().outcome;
+        let lease = self.group.leases().grant(TTL).await.unwrap().outcome;
+        let job = jobs.try_claim(lease).await.unwrap().outcome.unwrap();
+        assert_eq!(job.id, id, "an earlier job has lost its delay");
+        jobs.nack_after(id, lease, TTL).await.unwrap();
+        self.group.leases().revoke(lease).await.unwrap();
     }
 
     /// Revokes the stored holder's lease, which must release all that is attached to it.

@@ -222,7 +222,7 @@ impl Input {
                 _ if signature.required.contains(&argument) => Err("it is missing".to_owned()),
                 _ => Ok(()),
             };
-            taken.map_err(|why| invalid(format!("invalid {name}: {why}")))?;
+            taken.map_err(|why| invalid(format!("{name}: {why}")))?;
         }
         if let Some(name) = fields.keys().next() {
             return Err(invalid(format!("unknown field {name:?}")));

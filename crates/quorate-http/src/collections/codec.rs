@@ -208,7 +208,7 @@ pub(super) fn wrong_kind(name: Option<&str>, found: Kind) -> ApiError {
 
 /// Parses JSON text, and refuses a field that `T` would drop.
 fn parse<T: DeserializeOwned>(json: &str) -> Result<T, String> {
-    // `serde_json` takes this key as a marker of nested JSON, and parses that without a depth limit.
+    // `serde_json` takes this key to mark nested JSON, and parses that without a depth limit.
     const RESERVED: &str = "$serde_json::private::RawValue";
     let is_reserved = |it: &str| serde_json::from_str::<String>(it).is_ok_and(|it| it == RESERVED);
     if json.contains(['$', '\\']) && scalars(json).any(is_reserved) {

@@ -157,7 +157,11 @@ const ALL: &[Kind] = &[
 ];
 
 macro_rules! signature {
-    ($kinds:expr, $name:ident($($required:ident),* $(; $($optional:ident),*)?), $($doc:literal)+) => {
+    (
+        $kinds:expr,
+        $name:ident($($required:ident),* $(; $($optional:ident),*)?),
+        $($doc:literal)+
+    ) => {
         Signature {
             kinds: $kinds,
             name: stringify!($name),

@@ -103,7 +103,7 @@ fn set_delayed(
     Ok(())
 }
 
-/// Returns the lowest id from `from` on whose job is not delayed; O(log² n).
+/// Returns the lowest id from `from` on whose job is not delayed; O(log^2 n).
 fn first_undelayed(view: View<'_>, queue: Collection<'_>, from: u64) -> Option<u64> {
     let from = from.to_be_bytes();
     let range = RawRange::new(&from, None);

@@ -24,7 +24,7 @@ struct Fixture {
     follower: Tree,
     /// Only the follower has the cache, so every test compares results with and without it.
     known_map: crate::known_map::KnownMap,
-    /// A replica that applies under version 2 whatever that version has, and must give the same results.
+    /// A replica that uses version 2 wherever it can, and must give the same results.
     older: Tree,
     version: u32,
     index: u64,

@@ -159,6 +159,10 @@ pub(super) async fn log_alarms(group: Group) {
         ticks.tick().await;
         let status = group.status();
         for (message, level, label, is_logged) in &mut alarms {
+            // The effect of a hold depends on the version, which is known only after the replay.
+            if *label == "upgrade hold" && !status.is_caught_up() {
+                continue;
+            }
             let message = message(&status);
             if let Some(message) = message.as_ref().filter(|_| !*is_logged) {
                 event(*level, &format!("{label}: {message}"));
