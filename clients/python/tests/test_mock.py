@@ -3,6 +3,7 @@
 import asyncio
 import json
 import threading
+import time
 import unittest
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
@@ -91,6 +92,24 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(server.keys, ["c1/1/1"] * 2)
             self.assertNotIn("\x1b", str(raised.exception))
 
+    def test_a_success_that_cannot_be_read_leaves_the_outcome_unknown(self):
+        counter = self.client(self.serve((200, '{"resu'))).counter("c")
+        self.assertRaises(quorate.OutcomeUnknownError, counter.add, 1)
+
+    def test_a_suspend_that_stops_the_monotonic_clock_loses_a_lease(self):
+        lease = self.client(self.serve((200, {"lease": "ab"}))).lease(3600)
+        self.assertFalse(lease.is_lost)
+        with mock.patch("quorate._session.time", return_value=time.time() + 3600):
+            self.assertTrue(lease.is_lost)
+
+    def test_a_listing_has_the_cursor_of_its_first_page(self):
+        def page(key, following, cursor):
+            return 200, {"result": {"items": [{"key": key}], "next": following}, "cursor": cursor}
+
+        server = self.serve(page("a", "b", "g/1/2"), page("b", None, "g/1/3"))
+        keys = self.client(server).set("s").items()
+        self.assertEqual((keys, keys.cursor), (["a", "b"], "g/1/2"))
+
     def test_a_key_names_the_lowest_write_in_progress(self):
         server = self.serve(lambda _: result(counter.add(1)), result(1))
         counter = self.client(server).counter("c")
@@ -135,10 +154,11 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
 
     def test_a_watch_leaves_a_silent_connection(self):
         def hang(handler):
-            handler.respond(200, put("a", 2))
+            has_first = "from=g%2F1%2F2&" in handler.path
+            handler.respond(200, put("b", 3) if has_first else put("a", 2))
             handler.rfile.read(1)
 
-        server = self.serve(hang, (200, put("b", 3)))
+        server = self.serve(hang)
         with mock.patch("quorate._watch._SILENCE", 1), self.client(server).map("m").watch() as it:
             self.assertEqual([next(it).key, next(it).key], ["a", "b"])
 

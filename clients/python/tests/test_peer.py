@@ -144,6 +144,23 @@ print(counter.add(1), group.transaction(when=[lock.held()]).succeeded)
         self.group.transaction(then=[job.ack.step()])
         wait_until("the revocation", lambda: self.leases() <= before)
 
+    def test_a_job_that_is_gone_is_a_loss(self):
+        jobs = self.group.queue("gone")
+        jobs.push("job")
+        with jobs.claim(HOUR) as job:
+            jobs.clear()
+            self.assertRaises(quorate.LostError, job.ack)
+
+    def test_a_watch_continues_from_a_listing(self):
+        kv, found = self.group.kv, self.group.map("listed")
+        for handle, write in [(kv, kv.put), (found, found.insert)]:
+            write("listed/1", "before")
+            items = handle.items("listed/")
+            write("listed/2", "after")
+            with handle.watch("listed/", after=items.cursor) as watch:
+                change = next(watch)
+            self.assertEqual([*items, (change.key, change.value)], handle.items("listed/"))
+
     def test_another_thread_closes_a_watch(self):
         watch = self.group.map("closed").watch()
         with ThreadPoolExecutor(1) as pool:

@@ -3,7 +3,7 @@
 from ._calls import Async, Condition, Step, Sync
 from ._client import AsyncClient, Client, CollectionInfo, TransactionResult
 from ._collections import Cell, Counter, Exchange, List, Map, Once, PriorityQueue, Queue, Set
-from ._encoding import ABSENT, Item
+from ._encoding import ABSENT, Item, Listing
 from ._errors import (
     CursorExpiredError,
     InvalidInputError,
@@ -36,6 +36,7 @@ __all__ = [
     "Kv",
     "Lease",
     "List",
+    "Listing",
     "Lock",
     "LostError",
     "Map",

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Literal
 
 from ._calls import Condition, Handle, M, Step, method, operation, request_of
-from ._encoding import ABSENT, Item, duration, key_field, name_segment, record, text
+from ._encoding import ABSENT, Item, Listing, duration, key_field, name_segment, record, text
 from ._leases import Claim, Lease, claim, expiry
 from ._session import Session
 from ._watch import Watch
@@ -94,12 +94,13 @@ class _Sized(_Collection[M]):
         """The condition that there are fewer than `size` items."""
         return self._test("size_less", size=size)
 
-    async def _items(self, **arguments: Any) -> list[Item]:
-        items: list[Item] = []
+    async def _items(self, pick: Callable[[Item], Any], **arguments: Any) -> Listing[Any]:
+        items = Listing[Any]([], "")
         while True:
             reply = await self._session.call(request_of(self._step("list", **arguments)))
             page = reply.json()["result"]
-            items += (record(Item, it) for it in page["items"])
+            items.cursor = items.cursor or reply.json()["cursor"]
+            items.extend(pick(record(Item, it)) for it in page["items"])
             arguments["start"] = page.get("next")
             if arguments["start"] is None:
                 return items
@@ -126,8 +127,8 @@ class _Keyed(_Sized[M]):
         """The condition that the key exists."""
         return self._test("exists", **key_field(key))
 
-    async def _with_prefix(self, prefix: str) -> list[Item]:
-        return await self._items(prefix=text("the prefix", prefix) or None)
+    async def _with_prefix(self, pick: Callable[[Item], Any], prefix: str) -> Listing[Any]:
+        return await self._items(pick, prefix=text("the prefix", prefix) or None)
 
 
 class Map(_Keyed[M]):
@@ -176,9 +177,9 @@ class Map(_Keyed[M]):
         return self._step("compare_exchange", _exchange, **key_field(key), **values)
 
     @method
-    async def items(self, prefix: str = "") -> list[tuple[Any, Any]]:
+    async def items(self, prefix: str = "") -> Listing[tuple[Any, Any]]:
         """Returns the keys with a prefix and their values. Each page is a read of its own."""
-        return [(it.key, it.value) for it in await self._with_prefix(prefix)]
+        return await self._with_prefix(lambda it: (it.key, it.value), prefix)
 
     def equals(self, key: str, value: Any) -> Condition:
         """The condition that the key has this value."""
@@ -205,9 +206,9 @@ class Set(_Keyed[M]):
         return self._step("insert", **key_field(key))
 
     @method
-    async def items(self, prefix: str = "") -> list[Any]:
+    async def items(self, prefix: str = "") -> Listing[Any]:
         """Returns the keys with a prefix. Each page is a read of its own."""
-        return [it.key for it in await self._with_prefix(prefix)]
+        return await self._with_prefix(lambda it: it.key, prefix)
 
 
 class List(_Sized[M]):
@@ -251,9 +252,9 @@ class List(_Sized[M]):
         return self._step("truncate", size=size)
 
     @method
-    async def items(self) -> list[Any]:
+    async def items(self) -> Listing[Any]:
         """Returns all values. A write between two pages can shift them."""
-        return [it.value for it in await self._items()]
+        return await self._items(lambda it: it.value)
 
     def equals(self, index: int, value: Any) -> Condition:
         """The condition that the index has this value."""
@@ -376,9 +377,9 @@ class PriorityQueue(_Sized[M]):
         return self._step("pop", _item, end=end)
 
     @method
-    async def items(self) -> list[Item]:
+    async def items(self) -> Listing[Item]:
         """Returns all items from the front. A write between two pages can shift them."""
-        return await self._items()
+        return await self._items(lambda it: it)
 
     def exists(self, key: str) -> Condition:
         """The condition that the key exists."""
@@ -414,9 +415,9 @@ class Queue(_Sized[M]):
         return await claim(self._session, self.name, ttl, wait)
 
     @method
-    async def items(self) -> list[Item]:
+    async def items(self) -> Listing[Item]:
         """Returns all jobs, claimed or not. Each page is a read of its own."""
-        return await self._items()
+        return await self._items(lambda it: it)
 
     def exists(self, id: int) -> Condition:
         """The condition that the queue has the job."""

@@ -5,6 +5,7 @@ import dataclasses
 import enum
 import json
 import math
+from collections.abc import Iterable
 from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
@@ -40,6 +41,18 @@ class Item:
 
 
 Record = TypeVar("Record", bound=Item)
+T = TypeVar("T")
+
+
+class Listing(list[T]):
+    """A list of all items. Pass `cursor` to `watch` as `after` to get every later change.
+
+    `cursor` is that of the first page, so later pages may already include some of those changes.
+    """
+
+    def __init__(self, items: Iterable[T], cursor: str) -> None:
+        super().__init__(items)
+        self.cursor = cursor
 
 
 def record(kind: type[Record], fields: dict[str, Any]) -> Record:

@@ -61,10 +61,10 @@ def refusal(status: int, content: bytes) -> QuorateError:
         kind = InvalidInputError
     elif status in (401, 403):
         kind = UnauthorizedError
-    elif code == "lease_not_found":
+    elif code in ("lease_not_found", "not_claimed"):
         kind = LostError
     elif code == "gone":
         kind = CursorExpiredError
-    elif status in (429, 502, 503, 504) or code == "superseded":
+    elif status in (408, 429, 502, 503, 504) or code == "superseded":
         kind = UnavailableError
     return kind(message, code)

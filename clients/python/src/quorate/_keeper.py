@@ -1,7 +1,7 @@
 """The renewal of one lease in the background.
 
 The group never expires a lease earlier than its TTL after a renewal was sent. The keeper therefore
-counts from the sending of the last renewal that succeeded, on its own clock.
+counts from the sending of the last renewal that succeeded, on its own clocks.
 """
 
 import contextlib
@@ -11,7 +11,7 @@ from time import monotonic
 
 from ._encoding import duration
 from ._errors import LostError, OutcomeUnknownError, QuorateError, UnavailableError
-from ._session import Request, Session
+from ._session import Request, Session, Stopwatch
 
 # The most time that a holder gets to stop before its lease can expire.
 _GRACE = 5.0
@@ -21,7 +21,7 @@ _HANDLE_CHECK = 1.0
 
 
 class Keeper:
-    def __init__(self, session: Session, lease: str, ttl: float, sent: float) -> None:
+    def __init__(self, session: Session, lease: str, ttl: float, sent: Stopwatch) -> None:
         self.session, self.lease, self.ttl = session, lease, ttl
         # A peer that hangs must leave time for another.
         self.attempt_time = min(ttl / 4, session.timeout / 3)
@@ -45,21 +45,24 @@ class Keeper:
 
     async def start(self) -> "Keeper":
         # After a slow grant, a renewal proves that the lease still exists.
-        if monotonic() >= self._renewed + self.ttl / 4:
+        if self._until_renewal() <= 0:
             self._renewed = await self._renew(None)
         self.session.keepers.add(self)
         self.session.runtime.spawn(self._run())
         return self
 
-    def _limit(self) -> float:
-        return self._renewed + self.ttl - min(self.ttl / 5, _GRACE)
+    def _until_renewal(self) -> float:
+        return self.ttl / 4 - self._renewed.elapsed()
+
+    def _until_loss(self) -> float:
+        return self.ttl - min(self.ttl / 5, _GRACE) - self._renewed.elapsed()
 
     def loss(self) -> LostError | None:
-        """Reads the clock, so the result is right directly after this process was paused."""
+        """Reads the clocks, so the result is right directly after a pause or a suspend."""
         if self._process != os.getpid():
             return LostError(f"the lease {self.lease} belongs to the parent process")
         with self.session.mutex:
-            if monotonic() >= self._limit():
+            if self._until_loss() <= 0:
                 self.end(f"no renewal succeeded within its TTL of {self.ttl} s")
         if self._cause is None:
             return None
@@ -72,10 +75,11 @@ class Keeper:
 
     async def wait(self, until: float) -> LostError | None:
         while not (loss := self.loss()) and monotonic() < until:
-            await self.session.runtime.wait(self._ended, min(until, self._limit()) - monotonic())
+            timeout = min(until - monotonic(), self._until_loss())
+            await self.session.runtime.wait(self._ended, timeout)
         return loss
 
-    async def _renew(self, deadline: float | None) -> float:
+    async def _renew(self, deadline: float | None) -> Stopwatch:
         path = f"/v1/leases/{self.lease}/keep-alive"
         request = Request("POST", path, attempt_time=self.attempt_time)
         await self.session.send(request, deadline)
@@ -83,16 +87,16 @@ class Keeper:
 
     async def _run(self) -> None:
         while self.handle() is not None and not self.session.is_closed:
-            due = self._renewed + self.ttl / 4
+            until_renewal = self._until_renewal()
             if self.loss():
                 # A lost lease stays until it is released, because its holder needs time to stop.
                 if await self.session.runtime.wait(self.revoked, _HANDLE_CHECK):
                     return
-            elif monotonic() < due:
-                await self.wait(min(due, monotonic() + _HANDLE_CHECK))
+            elif until_renewal > 0:
+                await self.wait(monotonic() + min(until_renewal, _HANDLE_CHECK))
             else:
                 try:
-                    sent = await self._renew(self._limit())
+                    sent = await self._renew(monotonic() + self._until_loss())
                 except QuorateError as error:
                     self.end(str(error))
                     continue

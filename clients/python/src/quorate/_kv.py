@@ -4,7 +4,7 @@ import base64
 from typing import Any
 
 from ._calls import Handle, M, method
-from ._encoding import segment, to_bytes
+from ._encoding import Listing, segment, to_bytes
 from ._errors import InvalidInputError, QuorateError
 from ._leases import Lease, expiry
 from ._session import Request
@@ -49,12 +49,13 @@ class Kv(Handle[M]):
         return int((await self._session.call(request)).json()["deleted"])
 
     @method
-    async def items(self, prefix: str | bytes = b"") -> list[tuple[bytes, bytes]]:
+    async def items(self, prefix: str | bytes = b"") -> Listing[tuple[bytes, bytes]]:
         """Returns the keys with a prefix and their values. Each page is a read of its own."""
         parameters: dict[str, Any] = {"prefix": to_bytes("the prefix", prefix) or None}
-        items: list[tuple[bytes, bytes]] = []
+        items = Listing[tuple[bytes, bytes]]([], "")
         while True:
             page = (await self._session.call(Request("GET", "/v1/kv", parameters))).json()
+            items.cursor = items.cursor or page["cursor"]
             for item in page["items"]:
                 items.append((kv_key(item, "key") or b"", base64.b64decode(item["value"])))
             parameters["start"] = kv_key(page, "next")

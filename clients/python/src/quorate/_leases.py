@@ -10,7 +10,7 @@ from ._calls import Condition, M, Resource, Step, method, operation, request_of
 from ._encoding import Item, duration, name_segment, record, seconds
 from ._errors import LostError, QuorateError, UnavailableError
 from ._keeper import Keeper
-from ._session import Request, Session
+from ._session import Request, Session, Stopwatch
 
 # How long one long poll lasts. A peer that hangs is noticed after this time.
 _LOCK_POLL = 5.0
@@ -95,7 +95,7 @@ class Claim(Held[M]):
 
     @operation
     def ack(self) -> Step[None]:
-        """Removes the job. Raises `LostError` if the claim's lease has ended."""
+        """Removes the job. Raises `LostError` if the claim has ended."""
         return self._finish("ack")
 
     @operation
@@ -180,7 +180,7 @@ async def claim(session: Session, queue: str, ttl: float, wait: float | None) ->
 
     async def take() -> Claim[Any] | None:
         # A retry gets the result of an earlier attempt, so the lease counts from the first.
-        began = monotonic()
+        began = Stopwatch()
         reply = await session.call(request_of(Step("queue", queue, "claim", arguments, bool)))
         if (found := reply.json()["result"]) is None:
             return None

@@ -7,7 +7,7 @@ import ssl
 import threading
 import weakref
 from collections.abc import Callable, Iterable
-from time import monotonic
+from time import monotonic, time
 from typing import TYPE_CHECKING, Any
 
 import httpx
@@ -40,6 +40,17 @@ _SURVEY_GRACE = 0.5
 RESPONSE_BYTES = 64 << 20
 
 
+class Stopwatch:
+    """Measures the time since its creation, including any time for which the machine slept."""
+
+    def __init__(self) -> None:
+        self._monotonic, self._wall = monotonic(), time()
+
+    def elapsed(self) -> float:
+        # The monotonic clock may stop during a suspend, and the wall clock may be set back.
+        return max(monotonic() - self._monotonic, time() - self._wall)
+
+
 @dataclasses.dataclass
 class Request:
     """A request, and what its attempts have revealed."""
@@ -55,8 +66,8 @@ class Request:
     wait: float = 0
     is_stream: bool = False
     may_be_applied: bool = False
-    # When the last attempt began.
-    sent: float = 0
+    # The time since the last attempt began.
+    sent: Stopwatch = dataclasses.field(default_factory=Stopwatch)
 
 
 @dataclasses.dataclass
@@ -65,9 +76,12 @@ class Reply:
     chunks: Any
     peer: httpx.URL
     content: bytes = b""
+    _body: dict[str, Any] | None = None
 
     def json(self) -> dict[str, Any]:
-        return load(self.content)
+        if self._body is None:
+            self._body = load(self.content)
+        return self._body
 
 
 @dataclasses.dataclass
@@ -123,7 +137,10 @@ class Session:
             try:
                 if request.method == "GET":
                     return await self.send(request, deadline)
-                return await self._write(request, deadline)
+                reply = await self._write(request, deadline)
+                # A success that cannot be read must not be reported as a write without effect.
+                reply.json()
+                return reply
             except QuorateError as error:
                 if isinstance(error, UnavailableError):
                     self._outage = (monotonic(), str(error))
@@ -200,7 +217,7 @@ class Session:
         """Sends a request once. An error status raises its error."""
         limit = request.attempt_time or self.timeout / 3
         target = f"{request.path}?{query(request.parameters)}timeout_ms={int(limit * 1000)}"
-        before, request.may_be_applied, request.sent = request.may_be_applied, True, monotonic()
+        before, request.may_be_applied, request.sent = request.may_be_applied, True, Stopwatch()
         try:
             # The peer's explanation of a timeout needs time to arrive.
             reply = await self._exchange(peer, target, request, limit * 1.25)

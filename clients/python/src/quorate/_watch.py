@@ -25,8 +25,8 @@ from ._errors import (
 from ._runtime import interrupt
 from ._session import RESPONSE_BYTES, Reply, Request, Session
 
-# The silence after which a connection counts as lost. A peer sends something every 10 s.
-_SILENCE = 30.0
+# The silence after which a connection counts as lost. A peer sends something every 10 to 11 s.
+_SILENCE = 15.0
 # How long a watch that has lost its peer looks for another, unless the timeout is longer.
 _RESUME_TIME = 30.0
 _KV_TYPES = {"put": "put", "delete": "remove", "delete_range": "remove_range"}
