@@ -94,7 +94,7 @@ export class Kv {
 
   /** Opens a watch. */
   async watch(options: WatchOptions & { prefix?: Bytes } = {}): Promise<Watch<KvChange>> {
-    check(options, "signal", "from", "prefix");
+    check(options, "signal", "after", "prefix");
     const path = withQuery("/v1/watch", { prefix: options.prefix });
     const decode = (type: string, data: string) =>
       ["put", "delete", "delete_range"].includes(type)

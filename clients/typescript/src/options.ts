@@ -18,7 +18,7 @@ export interface ExpiryOptions extends CallOptions {
 
 export interface WatchOptions extends CallOptions {
   /** The cursor of a listing or of another watch. By default, the watch starts now. */
-  from?: string;
+  after?: string;
 }
 
 /** Refuses unknown options, because a misspelled TTL would leave a key for ever. */

@@ -68,7 +68,7 @@ export class Target {
   }
 
   async watch<T>(options: WatchOptions & { prefix?: string } = {}): Promise<Watch<T>> {
-    check(options, "signal", "from", "prefix");
+    check(options, "signal", "after", "prefix");
     const path = withQuery(this.path("watch"), { prefix: options.prefix });
     const decode = (event: string, data: string) =>
       event === "change" ? (decodeItem(parse(data)) as T) : undefined;

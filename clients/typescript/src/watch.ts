@@ -31,8 +31,8 @@ export class Watch<T> implements AsyncIterableIterator<T> {
   #cursor?: string;
   #reply?: Reply;
 
-  private constructor(session: Session, source: Source<T>, { from, signal }: WatchOptions) {
-    [this.#session, this.#source, this.#cursor] = [session, source, from];
+  private constructor(session: Session, source: Source<T>, { after, signal }: WatchOptions) {
+    [this.#session, this.#source, this.#cursor] = [session, source, after];
     this.#changes = this.#run(signal);
     const free = session.reserveConnection();
     // A peer that lets another request time out has probably stopped sending changes too.
@@ -59,7 +59,7 @@ export class Watch<T> implements AsyncIterableIterator<T> {
     }
   }
 
-  /** The cursor up to which every change has been returned. Pass it as `from` to continue. */
+  /** The cursor up to which every change has been returned. Pass it as `after` to continue. */
   get cursor(): string {
     return this.#cursor ?? "";
   }

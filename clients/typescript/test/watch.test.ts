@@ -47,11 +47,11 @@ test("a cursor expires only if no peer has the changes", async (context) => {
     for (;;) await peer.refuse(410, "gone");
   };
   void serve(first);
-  const [watch] = await Promise.all([map.watch({ from: "aa/1/1" }), second.stream(put("a", 2))]);
+  const [watch] = await Promise.all([map.watch({ after: "aa/1/1" }), second.stream(put("a", 2))]);
   assert.equal((await watch.next()).value?.key, "a");
   watch.close();
   void serve(second);
-  await assert.rejects(map.watch({ from: "aa/1/1" }), { kind: "cursor_expired" });
+  await assert.rejects(map.watch({ after: "aa/1/1" }), { kind: "cursor_expired" });
 });
 
 test("a batch beyond the limit fails", async (context) => {
