@@ -23,20 +23,20 @@ def wait_until(what, find):
     return found
 
 
-def free_port():
+def free_ports():
     # No outgoing connection takes a port of this range while its peer is down.
-    while True:
+    for port in random.sample(range(20000, 32000), 1000):
         with socket.socket() as probe:
             try:
-                probe.bind(("127.0.0.1", random.randrange(20000, 32000)))
+                probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
-            return probe.getsockname()[1]
+        yield port
 
 
 class Peer:
-    def __init__(self, binary, home, name, options):
-        self.port, self.home = free_port(), home
+    def __init__(self, binary, home, name, port, options):
+        self.port, self.home = port, home
         self.url, self.log = f"http://127.0.0.1:{self.port}", home / f"{name}.log"
         self.command = [binary, "up", "--data-dir", name, "--http", f"127.0.0.1:{self.port}"]
         self.command += options
@@ -86,7 +86,8 @@ class Cluster:
         self._home = tempfile.TemporaryDirectory(prefix="quorate-clients-")
         binary, home = Path(binary).resolve(), Path(self._home.name)
         options = [*(["--expect", str(size)] if size > 1 else ["--bootstrap", "alone"]), *options]
-        self.peers = [Peer(binary, home, f"peer-{it}", options) for it in range(size)]
+        ports = free_ports()
+        self.peers = [Peer(binary, home, f"peer-{it}", next(ports), options) for it in range(size)]
 
     def __enter__(self):
         return self
@@ -96,13 +97,23 @@ class Cluster:
             peer.kill()
         self._home.cleanup()
 
+    def restore(self):
+        """Ends all faults, and waits for the election that may follow."""
+        for peer in self.peers:
+            peer.restore()
+        self.ready()
+
     def ready(self):
         """Waits until all peers vote and take JSON writes. Returns them, the leader first."""
 
         def leader_first():
-            if not all(peer.ask("/readyz") for peer in self.peers):
+            # A peer that was paused still reports its old leader, but cannot serve a read.
+            paths = ["/readyz", "/v1/kv?limit=1&keys_only=true"]
+            if not all(peer.ask(path) for path in paths for peer in self.peers):
                 return None
             statuses = {peer: peer.ask("/v1/status") for peer in self.peers}
+            if not all(statuses.values()):
+                return None
             peers = sorted(self.peers, key=lambda peer: statuses[peer]["role"] != "leader")
             first = statuses[peers[0]]
             is_complete = len(first["voters"]) == len(peers) and first["version"] >= 3

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import json
+import os
 import sys
 import time
 
@@ -33,7 +34,8 @@ def text(value):
 class Driver:
     def __init__(self, urls, is_async):
         self.url, self.is_async, self.handles = urls[0], is_async, {}
-        self.group = (quorate.AsyncClient if is_async else quorate.Client)(urls, timeout=5)
+        timeout = int(os.environ["SCENARIO_TIMEOUT"])
+        self.group = (quorate.AsyncClient if is_async else quorate.Client)(urls, timeout=timeout)
 
     async def call(self, kind, op, name=None, **arguments):
         if kind == "kv":

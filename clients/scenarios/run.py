@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import json
+import os
 import shlex
 import statistics
 import time
@@ -46,14 +47,16 @@ class Driver:
 class Client:
     """The drivers of one client in one phase. They all begin at the leader."""
 
-    def __init__(self, prefix, command, peers):
-        self.prefix, self.command = prefix, [*shlex.split(command), *(it.url for it in peers)]
+    def __init__(self, prefix, command, peers, timeout):
+        self.prefix, self.command, self.peers = prefix, shlex.split(command), peers
+        self.environment = os.environ | {"SCENARIO_TIMEOUT": str(timeout)}
         self.processes = []
 
-    async def start(self):
-        pipe = asyncio.subprocess.PIPE
+    async def start(self, peers=None):
+        """Starts a driver that knows all peers, or the given number of them."""
+        pipe, urls = asyncio.subprocess.PIPE, [it.url for it in self.peers[:peers]]
         process = await asyncio.create_subprocess_exec(
-            *self.command, stdin=pipe, stdout=pipe, limit=16 << 20
+            *self.command, *urls, env=self.environment, stdin=pipe, stdout=pipe, limit=16 << 20
         )
         self.processes.append(process)
         driver = Driver(self, process)
@@ -68,7 +71,7 @@ class Client:
 
 
 class Barrier:
-    """Runs `action` once all parties wait, and then lets them go on."""
+    """Runs `action` in a thread once all parties wait, and then lets them go on."""
 
     def __init__(self, parties, action):
         self.missing, self.action, self.passed = parties, action, asyncio.Event()
@@ -76,7 +79,7 @@ class Barrier:
     async def __call__(self):
         self.missing -= 1
         if self.missing == 0:
-            self.action()
+            await asyncio.to_thread(self.action)
             self.passed.set()
         await self.passed.wait()
 
@@ -84,10 +87,10 @@ class Barrier:
 class Fault:
     """One fault for all scenarios of a phase. Each scenario awaits `begin` and then `end`."""
 
-    def __init__(self, parties, begin, peers):
+    def __init__(self, parties, begin, cluster, peers):
         self._ready = Barrier(parties, lambda: None)
         self._begun = Barrier(parties, lambda: begin(peers))
-        self.end = Barrier(parties, lambda: [peer.restore() for peer in peers])
+        self.end = Barrier(parties, cluster.restore)
 
     async def begin(self, repeat=None):
         """Waits for the fault, which strikes in the middle of the calls of `repeat`."""
@@ -107,10 +110,10 @@ async def run_scenario(scenario, driver, *fault):
         raise AssertionError(f"{driver.client.prefix}: {scenario.__name__} failed") from error
 
 
-async def run_phase(cluster, commands, phase, begin, listed):
+async def run_phase(cluster, commands, phase, timeout, begin, listed):
     peers, began = cluster.ready(), time.monotonic()
-    clients = [Client(f"{name}-{phase}", command, peers) for name, command in commands.items()]
-    fault = [Fault(len(clients) * len(listed), begin, peers)] if begin else []
+    clients = [Client(f"{name}-{phase}", it, peers, timeout) for name, it in commands.items()]
+    fault = [Fault(len(clients) * len(listed), begin, cluster, peers)] if begin else []
     tasks = []
     try:
         for driver in await asyncio.gather(*(client.start() for client in clients)):
@@ -128,7 +131,7 @@ async def run_phase(cluster, commands, phase, begin, listed):
 async def bench(cluster, commands):
     print("| Client | Writes/s | Plain HTTP loop | Ratio (target: 0.7) |\n|---|---:|---:|---:|")
     for name, command in commands.items():
-        client, rounds = Client(name, command, cluster.ready()), []
+        client, rounds = Client(name, command, cluster.ready(), PATIENCE), []
         try:
             driver = await client.start()
             for number in range(1 + BENCH_ROUNDS):

@@ -4,7 +4,7 @@ import asyncio
 import json
 
 # The TTL of a lease that must survive: an attempt on a paused peer and an election fit into it.
-TTL = 10
+TTL = 16
 BIG = 2**53 + 1
 DOCUMENT = {
     "text": 'a "b" \\ \n é 😀 <b>',
@@ -349,7 +349,7 @@ async def watch_has_no_gap_and_no_duplicate(driver, fault):
     await fault.begin()
     for number in range(5, 10):
         await write(number)
-    # A watch takes 30 s to give up on a paused peer, so it is read after the fault.
+    # A watch is slow to give up on a paused peer, so it is read after the fault.
     await fault.end()
     await write(10)
     await read(range(3, 22))
@@ -395,7 +395,8 @@ async def losses_are_reported(driver, fault):
 
 
 async def write_has_an_unknown_outcome(driver, fault):
-    counter = (await driver.client.start()).collection("counter", "unknown")
+    # This client knows only a peer that will be paused. The running peer could refuse the write.
+    counter = (await driver.client.start(peers=1)).collection("counter", "unknown")
     await gives(counter("add", delta=1), 1)
     await fault.begin()
     await fails(counter("add", delta=1), "outcome_unknown")
@@ -418,10 +419,11 @@ OPERATIONS = [
 FAILOVER = [adds_count_once, watch_has_no_gap_and_no_duplicate, lock_stays_held, claim_stays_held]
 NO_QUORUM = [losses_are_reported, write_has_an_unknown_outcome, read_is_unavailable]
 
-# Each phase has a name, a fault that gets the peers with the leader first, and its scenarios.
+# Each phase has a name, the clients' timeout, a fault that gets the peers with the leader first,
+# and its scenarios. The timeout is short only where a scenario waits for an attempt to time out.
 PHASES = [
-    ("healthy", None, OPERATIONS),
-    ("killed", lambda peers: peers[0].kill(), FAILOVER),
-    ("paused", lambda peers: peers[0].pause(), FAILOVER),
-    ("no-quorum", lambda peers: [peer.pause() for peer in peers[:2]], NO_QUORUM),
+    ("healthy", 60, None, OPERATIONS),
+    ("killed", 30, lambda peers: peers[0].kill(), FAILOVER),
+    ("paused", 12, lambda peers: peers[0].pause(), FAILOVER),
+    ("no-quorum", 9, lambda peers: [peer.pause() for peer in peers[:2]], NO_QUORUM),
 ]

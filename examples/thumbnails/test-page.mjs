@@ -23,6 +23,8 @@ await page.goto(url);
 for await (const count of createInterface(process.stdin)) {
   await page.getByText("live", { exact: true }).waitFor();
   await page.waitForFunction((least) => document.querySelectorAll("li").length >= least, +count);
+  // Playwright may report a response after the page has used it.
+  while (!peer) await page.waitForTimeout(20);
   const rows = await page.locator("li").allTextContents();
   console.log(JSON.stringify({ rows, peer }));
 }

@@ -79,11 +79,19 @@ class Peer(Process):
             self.send(f"{name(number)} 1280 {10 * number}")
         self.expect(re.escape(name(until or numbers[-1])))
 
-    def is_leader(self) -> bool:
+    def status(self) -> Any:
+        """Returns the peer's status, which is empty if the command has timed out."""
         # The exit code is ignored, because it also reports a group that is between two leaders.
         command = [quorate, "status", "--json", "--http", self.url]
-        status = subprocess.run(command, stdout=PIPE, check=False).stdout
-        return bool(json.loads(status)["role"] == "leader")
+        return json.loads(subprocess.run(command, stdout=PIPE, check=False).stdout or "{}")
+
+    def is_leader(self) -> bool:
+        return bool(self.status().get("role") == "leader")
+
+
+def wait_for_voters(peers: list[Peer]) -> None:
+    """Waits until all peers vote, so that the group survives the loss of any one."""
+    wait_until(lambda: all(len(it.status().get("voters", ())) == len(peers) for it in peers))
 
 
 def full_pipe() -> int:
@@ -149,6 +157,7 @@ def main() -> None:
     print("ok: a worker was killed while it held a job")
 
     # The pusher is the peer that the page watches.
+    wait_for_voters(peers)
     at = urls.index(look(page, 0)["peer"])
     peers[at].push(range(6, 26), until=8)
     peers[at].kill()
@@ -160,6 +169,7 @@ def main() -> None:
     check(group, page, 30)
     print("ok: the pusher was killed, and restarted with the same input")
 
+    wait_for_voters(peers)
     leader = next(filter(Peer.is_leader, itertools.cycle(peers)))
     pusher = next(peer for peer in peers if peer is not leader)
     pusher.push(range(31, 46), until=33)

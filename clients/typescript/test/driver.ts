@@ -24,7 +24,7 @@ type Request = Record<Names | Handles, string> &
   Record<"if" | "then" | "else", Request[]> & { value: Json; plain: boolean };
 
 const urls = process.argv.slice(2);
-const group = new Client(urls, { timeoutMs: 5000 });
+const group = new Client(urls, { timeoutMs: Number(process.env.SCENARIO_TIMEOUT) * 1000 });
 const handles = new Map<string, unknown>();
 
 function keep<T>(name: string, handle: T): T {
