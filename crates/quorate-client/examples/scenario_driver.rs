@@ -85,8 +85,9 @@ impl<'a> Request<'a> {
 async fn main() -> Answer<()> {
     let urls = Vec::from_iter(std::env::args().skip(1));
     let builder = Client::builder().addresses(&urls);
+    let timeout = std::env::var("SCENARIO_TIMEOUT")?.parse()?;
     let mut driver = Driver {
-        client: builder.timeout(Duration::from_secs(5)).build()?,
+        client: builder.timeout(Duration::from_secs(timeout)).build()?,
         first_url: urls[0].clone(),
         watches: BTreeMap::new(),
         leases: BTreeMap::new(),

@@ -91,7 +91,9 @@ impl Error {
         ) {
             (Some((400 | 413, _)), _) | (None, Code::Usage) => ErrorKind::InvalidInput,
             (Some((401 | 403, _)), _) => ErrorKind::Unauthorized,
-            (Some((_, "lease_not_found")), _) | (None, Code::Locked) => ErrorKind::Lost,
+            (Some((_, "lease_not_found" | "not_claimed")), _) | (None, Code::Locked) => {
+                ErrorKind::Lost
+            }
             (Some((_, "gone")), _) => ErrorKind::CursorExpired,
             (Some((429 | 502..=504, _) | (_, "superseded")), _) => ErrorKind::Unavailable,
             (Some(_), _) => ErrorKind::Other,

@@ -199,9 +199,13 @@ async def claim(session: Session, queue: str, ttl: float, wait: float | None) ->
         waiting = {"wait": duration("wait", poll)}
         request = request_of(Step("queue", queue, "available", waiting, bool))
         request.wait = poll
-        is_available = (await session.send(request)).json()["result"]
-        if is_available and (job := await session.runtime.shield(take(), give_back)):
-            return job
+        try:
+            is_available = (await session.send(request)).json()["result"]
+            if is_available and (job := await session.runtime.shield(take(), give_back)):
+                return job
+        except UnavailableError:
+            if monotonic() >= until:
+                raise
         if monotonic() >= until:
             raise TimeoutError(f"the queue {queue!r} had no job within {wait} s")
 

@@ -111,6 +111,25 @@ fn a_job_runs_until_it_succeeds() {
 }
 
 #[test]
+fn a_job_that_signals_its_process_group_leaves_the_worker_running() {
+    let world = World::new();
+    let up = world.alone();
+    let mut working = worker(
+        &world,
+        &[],
+        "trap '' TERM; kill 0; echo ran $QUORATE_JOB_ID",
+    );
+    for id in 1..=2 {
+        out(&world, "queue push q 1");
+        said(&working, &format!("ran {id}"));
+    }
+    eventually("both acks", || {
+        jobs(&up).as_array().unwrap().is_empty().then_some(())
+    });
+    assert!(working.is_running());
+}
+
+#[test]
 fn no_process_outlives_its_claim_or_its_worker() {
     let world = World::new();
     let up = world.alone();
@@ -194,7 +213,10 @@ fn an_import_restores_all_collections_or_says_how_to_go_on() {
     assert_eq!(out(&world, "collections -o jsonl"), "");
 
     let damaged = all.replace("\"value\":1100", "\"valeu\":1100");
-    import(&damaged, &[]).fails(1, "line 1105: invalid value", "again with --replace");
+    import(&damaged, &["--replace"]).fails(1, "line 1105: value", "nothing was imported");
+    assert_eq!(out(&world, "collections -o jsonl"), "");
+    let piped = world.run_with(&split("import -"), damaged.as_bytes());
+    piped.fails(1, "line 1105: value", "again with --replace");
     import(&all, &[]).fails(1, "already has items", "--replace");
     let piped = world.run_with(&split("import - --replace"), first(9).as_bytes());
     piped.fails(1, "stdin is incomplete", "again with --replace");

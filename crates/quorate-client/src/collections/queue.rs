@@ -163,7 +163,7 @@ impl<V: DeserializeOwned + 'static> Claim<V> {
     /// Removes the job from the queue. A dropped call may still be applied.
     ///
     /// # Errors
-    /// [`ErrorKind::Lost`] if the lease has ended, and the code `not_claimed` if the job is gone.
+    /// [`ErrorKind::Lost`] if the lease has ended or the job is gone.
     pub async fn ack(self) -> Result<(), Error> {
         self.ack_op().await
     }

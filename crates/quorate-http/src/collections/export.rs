@@ -218,7 +218,7 @@ fn exactly(field: &Field, bytes: Option<Bytes>) -> (Option<Box<RawValue>>, Optio
 /// The lines are those of an export, without the keys of `kv`, which go to `/v1/import`.
 #[utoipa::path(
     post, path = "/v1/collections/import", operation_id = "import_collections", tag = "collections",
-    params(parameter::Replace, parameter::Timeout, parameter::IdempotencyKey),
+    params(parameter::Replace, parameter::Check, parameter::Timeout, parameter::IdempotencyKey),
     request_body(
         description = "One operation per line.",
         content = String, content_type = "application/x-ndjson",
@@ -229,7 +229,7 @@ pub(crate) async fn import(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let params = Params::of(request.uri(), &["replace", "timeout_ms"])?;
+    let params = Params::of(request.uri(), &["replace", "check", "timeout_ms"])?;
     let (options, replace) = (
         WriteOptions::of(&params, request.headers())?,
         params.flag("replace")?,
@@ -242,6 +242,13 @@ pub(crate) async fn import(
     for (number, line) in lines.filter(|(_, line): &(u64, _)| !line.trim_ascii().is_empty()) {
         steps.extend(parse_line(&app, line).map_err(|it| it.at(&format!("line {number}")))?);
         imported += 1;
+    }
+    if params.flag("check")? {
+        let (imported, cursor) = (0, None);
+        return Ok(crate::error::json(
+            StatusCode::OK,
+            &ImportedLines { imported, cursor },
+        ));
     }
     let restored = steps
         .iter()

@@ -112,7 +112,7 @@ fn each<T>(
 }
 
 pub(super) fn invalid(why: impl Into<String>) -> ApiError {
-    ApiError::malformed(why, "correct the input; nothing was changed")
+    ApiError::malformed(why, "correct the input; this request changed nothing")
 }
 
 /// Removes the fields that name a collection.

@@ -115,8 +115,10 @@ parameters! {
     Spare: Query "spare", bool;
     /// With `empty`, an unknown collection counts as empty, and is no error.
     Missing: Query "missing", String;
-    /// Deletes the items that an imported collection already has.
+    /// First drops each imported collection, whatever its kind and its items.
     Replace: Query "replace", bool;
+    /// Only checks the form of the lines and their types, and writes nothing.
+    Check: Query "check", bool;
 
     /// An idempotency key, `CLIENT/SEQ` or `CLIENT/SEQ/OPEN`. A retry with the same key gets the
     /// original response.

@@ -33,8 +33,8 @@ const RAISE: &str = "--internal-raise";
 /// The purpose of a supervised command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
-    /// The command of a lock or a queue. It stays in the caller's process group, and its remaining
-    /// descendants are stopped if it was interrupted.
+    /// The command of a lock or a queue. It stays in the supervisor's first process group, and its
+    /// remaining descendants are stopped if it was interrupted.
     Job,
     /// The command of a call. It leads a process group, and lasts until its stdout is closed.
     Call,

@@ -88,7 +88,10 @@ pub(crate) fn export(args: ExportArgs) -> Outcome {
                 return Err(Failure::new(
                     Code::Failed,
                     format!("the export is incomplete: after {copied}, {peer} {why}"),
-                    "discard the output and run `quorate export` again",
+                    format!(
+                        "discard the output and run `quorate export{}` again",
+                        if args.all { " --all" } else { "" }
+                    ),
                 ));
             }
         }

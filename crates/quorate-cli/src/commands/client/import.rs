@@ -11,13 +11,15 @@
 //! transaction for them, which has a limit on the values that it replaces.
 //!
 //! The lines with a `kind`, which `export --all` writes, go to another route. Their batches have
-//! idempotency keys, because a repeated `push` would add its item twice.
+//! idempotency keys, because a repeated `push` would add its item twice. Only a peer can check
+//! their items, so a regular file sends them twice, first for that check.
 
 mod source;
 
 use std::{
     panic::resume_unwind,
     path::PathBuf,
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
@@ -33,6 +35,7 @@ use quorate_api::entry::Entry;
 use quorate_client::unstable::{
     answer::Answer,
     call::{ApiRequest, Peer},
+    session::Session,
 };
 use serde_json::json;
 use tokio::{sync::mpsc, time::sleep};
@@ -73,7 +76,7 @@ pub(crate) struct ImportArgs {
     /// Store each "value" as the text that it is, instead of decoding it as base64.
     #[arg(long)]
     text: bool,
-    /// First delete the items of each collection in the input. The keys of kv stay.
+    /// First drop each collection in the input, whatever its kind. The keys of kv stay.
     #[arg(long, conflicts_with = "text")]
     replace: bool,
     #[command(flatten)]
@@ -100,18 +103,25 @@ pub(crate) fn import(args: ImportArgs) -> Outcome {
     run(async {
         let hint = "import the output of `quorate export --all`, which names its collections";
         args.map.check("import", hint)?;
-        let source = Source::open(&args)?;
-        let total = source.check()?;
+        let source = Arc::new(Source::open(&args)?);
+        let checked = source.check()?;
         let mut importer = Importer {
             args: &args,
             name: source.name.clone(),
             peer: args.target.peer().await?,
             writer: None,
             has_written_steps: false,
-            progress: Progress::new(total),
+            progress: Progress::new(checked.map(|it| it.lines)),
             cursor: None,
             binary: None,
         };
+        if let Some(checked) = checked.filter(|it| it.has_steps) {
+            importer
+                .check_steps(Arc::clone(&source))
+                .await
+                .map_err(noting(NOTHING))?;
+            source.seek(checked.start)?;
+        }
         let ended = importer.import(source).await;
         importer.progress.bar.finish_and_clear();
         let keys = importer.progress.keys;
@@ -168,13 +178,49 @@ struct Importer<'a> {
     binary: Option<u64>,
 }
 
+type Reader = thread::JoinHandle<Result<Tally, Failure>>;
+
+/// Reads batches on a thread, because the runtime would wait at exit for a blocking task that reads
+/// an idle pipe.
+fn read_ahead(source: Arc<Source>) -> Result<(mpsc::Receiver<Batch>, Reader), Failure> {
+    let (batches, received) = mpsc::channel(1);
+    let reader = thread::Builder::new()
+        .spawn(move || source.read_batches(|batch| batches.blocking_send(batch).is_ok()))
+        .map_err(|error| unreadable("the input", &error))?;
+    Ok((received, reader))
+}
+
 impl Importer<'_> {
-    async fn import(&mut self, source: Source) -> Result<Tally, Failure> {
-        let (batches, mut received) = mpsc::channel(1);
-        // The runtime would wait at exit for a blocking task that reads an idle pipe.
-        let reader = thread::Builder::new()
-            .spawn(move || source.read_batches(|batch| batches.blocking_send(batch).is_ok()))
-            .map_err(|error| unreadable("the input", &error))?;
+    /// Has the peer check every line with a `kind`, before --replace deletes anything.
+    async fn check_steps(&self, source: Arc<Source>) -> Result<(), Failure> {
+        let (mut received, reader) = read_ahead(source)?;
+        let session = Session::open(self.args.target.selector()).await?;
+        while let Some(Batch { body, steps, .. }) = received.recv().await {
+            if !steps.is_empty() {
+                let call = self.request("/v1/collections/import?check=true", body);
+                let (answer, _) = session.persist(&call, self.args.target.timeout_ms).await?;
+                answer.judged().map_err(|it| self.in_input(it, &steps))?;
+            }
+        }
+        reader
+            .join()
+            .unwrap_or_else(|panic| resume_unwind(panic))
+            .map(drop)
+    }
+
+    /// Replaces the peer's number of a line in its batch by the number in the input.
+    fn in_input(&self, failure: Failure, lines: &[u64]) -> Failure {
+        let renumbered = || {
+            let (number, why) = failure.message.strip_prefix("line ")?.split_once(':')?;
+            let line = lines.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
+            let message = format!("{}, line {line}:{why}", self.name);
+            Some(Failure::new(Code::Failed, message, &failure.hint))
+        };
+        renumbered().unwrap_or(failure)
+    }
+
+    async fn import(&mut self, source: Arc<Source>) -> Result<Tally, Failure> {
+        let (mut received, reader) = read_ahead(source)?;
         while let Some(batch) = received.recv().await {
             if batch.steps.is_empty() {
                 self.commit(batch).await?;
@@ -248,16 +294,7 @@ impl Importer<'_> {
             .as_ref()
             .err()
             .is_none_or(|it| it.code == Code::Timeout);
-        let answer = answer.map_err(|failure| {
-            // The peer counts the lines of the batch.
-            let in_input = || {
-                let (number, why) = failure.message.strip_prefix("line ")?.split_once(':')?;
-                let line = lines.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
-                let message = format!("{}, line {line}:{why}", self.name);
-                Some(Failure::new(Code::Failed, message, &failure.hint))
-            };
-            in_input().unwrap_or(failure)
-        })?;
+        let answer = answer.map_err(|failure| self.in_input(failure, lines))?;
         self.cursor = answer.cursor().map(str::to_owned);
         Ok(())
     }

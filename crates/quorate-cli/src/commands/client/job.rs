@@ -47,11 +47,14 @@ pub(super) enum Event {
 
 impl Job {
     /// Starts `command`, which is not empty, with additional environment variables.
+    ///
+    /// With `is_piped`, its stdin is a pipe. Such a command needs no terminal, so it gets a process
+    /// group of its own, and its `kill 0` misses this process.
     pub(super) fn start(
         command: &[OsString],
         variables: &[(&str, &str)],
         grace: Duration,
-        stdin: Stdio,
+        is_piped: bool,
     ) -> Result<Self, Failure> {
         let inherited = linux::identify_descendants();
         linux::adopt_orphans();
@@ -62,7 +65,12 @@ impl Job {
             direct.args(&command[1..]);
             direct
         });
-        let child = Child::spawn(child.envs(variables.iter().copied()).stdin(stdin));
+        if is_piped {
+            child.stdin(Stdio::piped());
+            #[cfg(unix)]
+            child.process_group(0);
+        }
+        let child = Child::spawn(child.envs(variables.iter().copied()));
         Ok(Self {
             child: child.map_err(|error| supervisor::not_started(&command[0], &error))?,
             is_supervised,

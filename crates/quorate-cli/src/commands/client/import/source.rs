@@ -46,6 +46,15 @@ pub(super) struct Batch {
     pub(super) binary: Option<u64>,
 }
 
+/// A regular file whose lines are well-formed.
+#[derive(Clone, Copy)]
+pub(super) struct Checked {
+    /// The position of the first line, which is not 0 if stdin was read before.
+    pub(super) start: u64,
+    pub(super) lines: u64,
+    pub(super) has_steps: bool,
+}
+
 enum Line {
     Key(Entry),
     Step(String),
@@ -70,8 +79,8 @@ impl Source {
         })
     }
 
-    /// Checks every line of a regular file and returns their number. Leaves a pipe unread.
-    pub(super) fn check(&self) -> Result<Option<u64>, Failure> {
+    /// Checks every line of a regular file. Leaves a pipe unread.
+    pub(super) fn check(&self) -> Result<Option<Checked>, Failure> {
         let failed = |error| unreadable(&self.name, &error);
         if !self.file.metadata().map_err(failed)?.is_file() {
             return Ok(None);
@@ -81,8 +90,19 @@ impl Source {
         while (self.next(&mut lines, &mut tally).map_err(noting(NOTHING))?).is_some() {
             count += 1;
         }
-        (&self.file).seek(SeekFrom::Start(start)).map_err(failed)?;
-        Ok(Some(count))
+        self.seek(start)?;
+        Ok(Some(Checked {
+            start,
+            lines: count,
+            has_steps: tally.has_steps(),
+        }))
+    }
+
+    pub(super) fn seek(&self, position: u64) -> Result<(), Failure> {
+        let moved = (&self.file).seek(SeekFrom::Start(position));
+        moved
+            .map(drop)
+            .map_err(|error| unreadable(&self.name, &error))
     }
 
     /// Passes each batch to `send`, until that returns false. The lines before a bad one are sent.

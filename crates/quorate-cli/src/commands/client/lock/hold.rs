@@ -3,7 +3,7 @@
 //! The command must be gone before another holder can start. Without a renewal it therefore gets
 //! SIGTERM a grace period before the lease can expire, and SIGKILL when it can.
 
-use std::{process::Stdio, time::Duration};
+use std::time::Duration;
 
 use quorate_api::escape;
 use quorate_client::unstable::{
@@ -192,7 +192,7 @@ impl Holder<'_> {
             &self.options.command,
             &variables,
             self.contender.lease.grace(),
-            Stdio::inherit(),
+            false,
         )?;
         let why = tokio::select! {
             biased;

@@ -7,7 +7,7 @@
 //! Only a refusal ends the worker. An outage costs at most the running job, which is delivered
 //! again.
 
-use std::{future::pending, pin::pin, process::Stdio, sync::Arc, time::Duration};
+use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use quorate_api::{
     escape,
@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     base::{
-        limits::{JOB_DELAY, JOB_DELAY_MOST, JOB_POLL},
+        limits::{JOB_DELAY, JOB_DELAY_MOST, JOB_POLL, STOP_TIME},
         outcome::{Code, Failure, Outcome},
         output,
         process::{self, signals::Signals},
@@ -90,13 +90,8 @@ impl Worker<'_> {
             while let Ok(Next::Claim) = next {
                 next = self.claim_and_run(&lease).await;
             }
-            tokio::select! {
-                revoked = lease.revoke() => if let Err(Failure { message, .. }) = revoked {
-                    output::say(format_args!(
-                        "warning: a claimed job is given back only after its TTL: {message}"
-                    ));
-                },
-                _ = self.signals.next_stop() => return Ok(0),
+            if self.revoke(lease).await {
+                return Ok(0);
             }
             match next {
                 Ok(Next::Exit(code)) => return Ok(code),
@@ -105,6 +100,25 @@ impl Worker<'_> {
                 Ok(_) => {}
             }
         }
+    }
+
+    /// Revokes the lease. Returns true if a signal has arrived meanwhile.
+    async fn revoke(&mut self, lease: KeepAlive) -> bool {
+        let mut revoking = pin!(lease.revoke());
+        let (revoked, is_stopped) = tokio::select! {
+            revoked = &mut revoking => (Ok(revoked), false),
+            // Programs such as `timeout` send their signal twice.
+            _ = self.signals.next_stop() => (timeout(STOP_TIME, revoking).await, true),
+        };
+        let why = match revoked {
+            Ok(Ok(_)) => return is_stopped,
+            Ok(Err(failure)) => failure.message,
+            Err(_) => "the worker was stopped".to_owned(),
+        };
+        output::say(format_args!(
+            "warning: a claimed job is given back only after its TTL: {why}"
+        ));
+        is_stopped
     }
 
     async fn claim_and_run(&mut self, lease: &KeepAlive) -> Result<Next, Failure> {
@@ -160,7 +174,7 @@ impl Worker<'_> {
             ("QUORATE_JOB_DELIVERIES", numbers[1].as_str()),
         ];
         let grace = lease.grace();
-        let mut job = Job::start(&self.args.command, &variables, grace, Stdio::piped())?;
+        let mut job = Job::start(&self.args.command, &variables, grace, true)?;
         let feeding = tokio::spawn(job.feed(input));
         let ended = tokio::select! {
             biased;
