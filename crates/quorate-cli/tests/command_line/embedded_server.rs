@@ -64,7 +64,7 @@ async fn the_commands_find_a_program_with_its_own_state_machine() {
     }
     world
         .run(&["get", "k"])
-        .fails(1, "does not serve keys", "quorate status");
+        .fails(1, "does not serve collections, keys", "quorate status");
 
     world.run(&["leave", "--dissolve"]).code(0);
     server.left().await;
@@ -122,7 +122,8 @@ async fn a_program_shares_the_map_kv_over_tls_unless_it_leaves_the_data_routes_o
         let operation = methods.as_object().unwrap().values().next().unwrap();
         let is_data = ["keys", "leases", "locks", "elections"]
             .map(Some)
-            .contains(&operation["tags"][0].as_str());
+            .contains(&operation["tags"][0].as_str())
+            || path.starts_with("/v1/collections");
         let response = get(&path.replace(['{', '}'], ""));
         match is_data {
             true => assert_eq!(response.error(404), "not_served", "{path}"),
