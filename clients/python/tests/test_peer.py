@@ -132,6 +132,15 @@ print(counter.add(1), group.transaction(when=[lock.held()]).succeeded)
             self.peer.ask(f"/v1/leases/{lease}", method="DELETE")
             self.assertIsInstance(lock.lost(PATIENCE), quorate.LostError)
 
+    def test_a_key_that_is_not_text_can_be_in_a_condition(self):
+        self.group.kv.put(b"\xff", b"1")
+        self.addCleanup(self.group.map("kv").remove, b"\xff")
+        kv = self.group.map("kv")
+        unchanged = kv.unchanged(kv.entry(b"\xff"))
+        self.assertTrue(self.group.transaction(when=[unchanged]))
+        self.group.kv.put(b"\xff", b"2")
+        self.assertFalse(self.group.transaction(when=[unchanged]))
+
     def test_a_claim_that_is_left_dropped_or_acked_revokes_its_lease(self):
         jobs, before = self.group.queue("left"), self.leases()
         self.assertRaises(TimeoutError, jobs.claim, wait=0)

@@ -187,7 +187,8 @@ class Map(_Keyed[M]):
 
     def unchanged(self, entry: Item) -> Condition:
         """The condition that a result of `entry` is still the key's last write."""
-        return self._test("unchanged", key=entry.key, modified=entry.modified)
+        key = key_field(entry.key) if isinstance(entry.key, bytes) else {"key": entry.key}
+        return self._test("unchanged", **key, modified=entry.modified)
 
 
 class Set(_Keyed[M]):
