@@ -20,7 +20,7 @@ struct Order {
 }
 
 const ORDERS: Named<Map<u64, Order>> = Named::new("orders");
-const SEATS: Named<Counter> = Named::<Counter>::new("seats").with_bounds(0, 2);
+const SLOTS: Named<Counter> = Named::<Counter>::new("slots").with_bounds(0, 2);
 const ORIGIN: &str = "https://shop.example";
 
 struct Shop {
@@ -33,7 +33,7 @@ impl Shop {
     async fn start(configure: fn(GroupBuilder) -> GroupBuilder) -> Self {
         let http = Server::builder()
             .expose(ORDERS)
-            .expose(SEATS)
+            .expose(SLOTS)
             .allow_origin(ORIGIN);
         let (world, http) = (World::new(), http.bind().await.unwrap());
         let net = Network::builder("shop").rendezvous(world.runtime().join("quorate"));
@@ -212,14 +212,14 @@ async fn bad_input_names_its_cause_and_changes_nothing() {
             "lines[0][1]",
         ),
         (
-            "/counter/seats/add",
+            "/counter/slots/add",
             r#"{"delta":3,"max":9}"#,
             409,
             "out_of_bounds",
-            "\"seats\"",
+            "\"slots\"",
         ),
         (
-            "/counter/seats/set",
+            "/counter/slots/set",
             r#"{"value":3}"#,
             400,
             "malformed",
@@ -252,7 +252,7 @@ async fn bad_input_names_its_cause_and_changes_nothing() {
 async fn a_held_upgrade_keeps_json_and_delays_out_of_the_log() {
     let shop = Shop::start(|group| group.hold_upgrade(2)).await;
     assert_eq!(
-        result(&shop.post("/counter/seats/add", &json!({"delta": 1}))),
+        result(&shop.post("/counter/slots/add", &json!({"delta": 1}))),
         1
     );
     refused(
