@@ -19,6 +19,8 @@ from quorate import ABSENT, AsyncClient, Client
 
 BINARY = os.environ.get("QUORATE_BINARY", "target/debug/quorate")
 HOUR = 3600
+# With this, `os.fork` tells the client as little as a server that forks from C.
+NO_FORK_HOOKS = "import os, threading\nos.register_at_fork = lambda **hooks: None\n"
 
 
 class OnePeer(unittest.IsolatedAsyncioTestCase):
@@ -35,9 +37,9 @@ class OnePeer(unittest.IsolatedAsyncioTestCase):
     def leases(self):
         return {it["lease"] for it in self.peer.ask("/v1/leases")["leases"]}
 
-    def script(self, source):
+    def script(self, source, before=""):
         prelude = f"import os, quorate\ngroup = quorate.Client({self.peer.url!r}, timeout=60)\n"
-        command = [sys.executable, "-c", prelude + source]
+        command = [sys.executable, "-c", before + prelude + source]
         return subprocess.check_output(command, text=True, timeout=PATIENCE).split()
 
     def test_values_that_json_would_change_are_refused(self):
@@ -110,7 +112,7 @@ class OnePeer(unittest.IsolatedAsyncioTestCase):
 
     def test_a_child_has_its_own_keys_and_leaves_the_lock_alone(self):
         source = """
-lock, counter = group.lock("forked", 3600), group.counter("forked")
+lock, counter = group.lock(name, 3600), group.counter(name)
 counter.add(1)
 if os.fork() == 0:
     print(counter.add(1), lock.is_lost, flush=True)
@@ -121,7 +123,52 @@ os.wait()
 print(counter.add(1), group.transaction(when=[lock.held()]).succeeded)
 """
         # The script also shows that a held lock does not keep the interpreter from exiting.
-        self.assertEqual(self.script(source), ["2", "True", "3", "True"])
+        for name, before in [("forked", ""), ("forked-from-c", NO_FORK_HOOKS)]:
+            said = self.script(f"name = {name!r}{source}", before)
+            self.assertEqual(said, ["2", "True", "3", "True"], name)
+
+    def test_children_without_fork_hooks_share_no_connection_and_no_key(self):
+        source = """
+import traceback
+counter, own = group.counter("workers"), group.map("by-worker")
+counter.add(1)
+for worker in range(4):
+    if os.fork() == 0:
+        try:
+            for turn in range(25):
+                counter.add(1)
+                own.insert(str(worker), [worker, turn])
+                assert own.get(str(worker)) == [worker, turn]
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+        os._exit(0)
+print(*(os.wait()[1] for _ in range(4)), counter.add(1))
+"""
+        self.assertEqual(self.script(source, NO_FORK_HOOKS), ["0", "0", "0", "0", "102"])
+
+    def test_a_child_reads_a_watch_that_a_thread_of_its_parent_is_reading(self):
+        source = """
+import signal
+from cluster import wait_until
+found = group.map("inherited")
+watch = found.watch()
+reader = threading.Thread(target=lambda: print(next(watch).key, flush=True))
+reader.start()
+wait_until("the reader", watch._reading.get().locked)
+if os.fork() == 0:
+    signal.alarm(60)
+    try:
+        found.insert("a", 1)
+        os._exit(next(watch).key != "a")
+    finally:
+        os._exit(1)
+status = os.wait()[1]
+reader.join()
+watch.close()
+print(status)
+"""
+        self.assertEqual(self.script(source, NO_FORK_HOOKS), ["a", "0"])
 
     def test_a_revoked_lock_fails_its_block(self):
         before = self.leases()
@@ -174,7 +221,7 @@ print(counter.add(1), group.transaction(when=[lock.held()]).succeeded)
         watch = self.group.map("closed").watch()
         with ThreadPoolExecutor(1) as pool:
             changes = pool.submit(list, watch)
-            wait_until("the reader", watch._reading.locked)
+            wait_until("the reader", watch._reading.get().locked)
             watch.close()
             self.assertEqual(changes.result(PATIENCE), [])
 

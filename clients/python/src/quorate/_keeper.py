@@ -5,12 +5,12 @@ counts from the sending of the last renewal that succeeded, on its own clocks.
 """
 
 import contextlib
-import os
 from collections.abc import Callable
 from time import monotonic
 
 from ._encoding import duration
 from ._errors import LostError, OutcomeUnknownError, QuorateError, UnavailableError
+from ._process import process
 from ._session import Request, Session, Stopwatch
 
 # The most time that a holder gets to stop before its lease can expire.
@@ -31,7 +31,7 @@ class Keeper:
         self._ended = session.runtime.event()
         self._cause: str | None = None
         self._renewed = sent
-        self._process = os.getpid()
+        self._process = process()
 
     @classmethod
     async def grant(cls, session: Session, ttl: float) -> "Keeper":
@@ -59,7 +59,7 @@ class Keeper:
 
     def loss(self) -> LostError | None:
         """Reads the clocks, so the result is right directly after a pause or a suspend."""
-        if self._process != os.getpid():
+        if self._process != process():
             return LostError(f"the lease {self.lease} belongs to the parent process")
         with self.session.mutex:
             if self._until_loss() <= 0:
@@ -106,7 +106,7 @@ class Keeper:
         self.abandon("its handle was dropped")
 
     def _begin_release(self, cause: str) -> bool:
-        if self._process != os.getpid():
+        if self._process != process():
             return False
         with self.session.mutex:
             was_released, self.is_released = self.is_released, True

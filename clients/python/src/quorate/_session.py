@@ -5,7 +5,6 @@ import dataclasses
 import os
 import ssl
 import threading
-import weakref
 from collections.abc import Callable, Iterable
 from time import monotonic, time
 from typing import TYPE_CHECKING, Any
@@ -22,6 +21,7 @@ from ._errors import (
     foreign,
     refusal,
 )
+from ._process import PerProcess
 from ._runtime import Runtime
 
 if TYPE_CHECKING:
@@ -92,6 +92,22 @@ class _Registration:
     open: set[int] = dataclasses.field(default_factory=set)
 
 
+class _Local:
+    """The state of a session that belongs to one process.
+
+    With its parent's connections or idempotency keys, a child would get the results of another
+    process's requests. A lock may have been held by a thread that the child lacks.
+    """
+
+    def __init__(self, runtime: Runtime) -> None:
+        self.runtime = runtime
+        self.keepers: set[Keeper] = set()
+        self.mutex = threading.RLock()
+        self.calls = runtime.semaphore(_CALLS)
+        self.registering = runtime.semaphore(1)
+        self.registration: _Registration | None = None
+
+
 class Session:
     def __init__(
         self,
@@ -108,28 +124,29 @@ class Session:
         self.timeout = seconds("the timeout", timeout, 0.3, 600)
         self._headers = {} if token is None else {"authorization": _bearer(token)}
         tls = _tls(ca_file, any(peer.scheme == "https" for peer in self.peers))
-        self._new_runtime: Callable[[], Runtime] = lambda: runtime(tls)
+        self._local = PerProcess(lambda: _Local(runtime(tls)))
         self._peer: httpx.URL | None = None
         self._genesis: str | None = None
         # When a call last ran out of time, and why.
         self._outage = (-1.0, "")
         self.is_closed = False
-        self.start()
-        _SESSIONS.add(self)
 
-    def start(self) -> None:
-        """Creates the state that a forked child must not share with its parent."""
-        self.runtime = self._new_runtime()
-        self.keepers: set[Keeper] = set()
-        self.mutex = threading.RLock()
-        self._calls = self.runtime.semaphore(_CALLS)
-        self._registering = self.runtime.semaphore(1)
-        self._registration: _Registration | None = None
+    @property
+    def runtime(self) -> Runtime:
+        return self._local.get().runtime
+
+    @property
+    def keepers(self) -> "set[Keeper]":
+        return self._local.get().keepers
+
+    @property
+    def mutex(self) -> contextlib.AbstractContextManager[bool]:
+        return self._local.get().mutex
 
     async def call(self, request: Request) -> Reply:
         """Runs a read, or a write under an idempotency key."""
         began = monotonic()
-        async with self._calls:
+        async with self._local.get().calls:
             # Otherwise each queued call would add its own timeout to the wait of the others.
             if self._outage[0] > began:
                 raise UnavailableError(self._outage[1])
@@ -152,9 +169,10 @@ class Session:
                 raise
 
     async def _write(self, request: Request, deadline: float) -> Reply:
+        local = self._local.get()
         while True:
-            client = self._registration or await self._register(deadline)
-            with self.mutex:
+            client = local.registration or await self._register(deadline)
+            with local.mutex:
                 sequence = client.last = client.last + 1
                 client.open.add(sequence)
                 request.headers["quorate-request"] = f"{client.id}/{sequence}/{min(client.open)}"
@@ -163,23 +181,24 @@ class Session:
             except QuorateError as error:
                 if error.code != "client_expired":
                     raise
-                if self._registration is client:
-                    self._registration = None
+                if local.registration is client:
+                    local.registration = None
                 # Under a new key, a write that may have been applied could be applied twice.
                 if request.may_be_applied or monotonic() >= deadline:
                     raise
             finally:
-                with self.mutex:
+                with local.mutex:
                     client.open.discard(sequence)
 
     async def _register(self, deadline: float) -> _Registration:
-        async with self._registering:
-            if self._registration is None:
+        local = self._local.get()
+        async with local.registering:
+            if local.registration is None:
                 if monotonic() >= deadline:
                     raise UnavailableError("no peer registered the client; run `quorate status`")
                 reply = await self.send(Request("POST", "/v1/clients"), deadline)
-                self._registration = _Registration(reply.json()["client"])
-            return self._registration
+                local.registration = _Registration(reply.json()["client"])
+            return local.registration
 
     async def send(self, request: Request, deadline: float | None = None) -> Reply:
         """Repeats a request until a peer serves or refuses it, or `deadline` has passed."""
@@ -393,14 +412,3 @@ def _tls(ca_file: str | os.PathLike[str] | None, is_used: bool) -> ssl.SSLContex
         message = f"cannot use the CA file {os.fspath(ca_file)!r}: {error}; pass a PEM file"
         raise InvalidInputError(message) from None
     return context
-
-
-def _after_fork() -> None:
-    # With its parent's idempotency keys, a child would get the results of its parent's writes.
-    for session in _SESSIONS:
-        session.start()
-
-
-_SESSIONS: weakref.WeakSet[Session] = weakref.WeakSet()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)

@@ -4,7 +4,6 @@ import base64
 import collections
 import contextlib
 import dataclasses
-import os
 import ssl
 import threading
 from time import monotonic
@@ -22,6 +21,7 @@ from ._errors import (
     foreign,
     refusal,
 )
+from ._process import PerProcess, process
 from ._runtime import interrupt
 from ._session import RESPONSE_BYTES, Reply, Request, Session
 
@@ -60,10 +60,10 @@ class Watch(Resource[M]):
         super().__init__(session)
         self._path, self._prefix, self._cursor = path, prefix or None, after
         self._reply: Reply | None = None
-        self._process = os.getpid()
+        self._process = process()
         self._connected = 0.0
         self._is_closed = False
-        self._reading = threading.Lock()
+        self._reading = PerProcess(threading.Lock)
         self._buffer = bytearray()
         # The changes that no id has confirmed yet, and the size of their events.
         self._held: list[Change] = []
@@ -84,9 +84,9 @@ class Watch(Resource[M]):
 
     async def _exit(self, has_failed: bool) -> None:
         self._is_closed = True
-        if not self._reading.locked():
+        if not self._reading.get().locked():
             await self._disconnect()
-        elif (reply := self._reply) and self._process == os.getpid():
+        elif (reply := self._reply) and self._process == process():
             interrupt(reply.response)
 
     def __iter__(self) -> "Watch[M]":
@@ -115,11 +115,11 @@ class Watch(Resource[M]):
         return self
 
     async def _next(self) -> Change | None:
-        if not self._reading.acquire(blocking=False):
+        if not self._reading.get().acquire(blocking=False):
             raise InvalidInputError("the watch already has a reader; open one watch for each")
         try:
-            if self._process != os.getpid():
-                self._process, self._reply = os.getpid(), None
+            if self._process != process():
+                self._process, self._reply = process(), None
             while not (self._is_closed or self._session.is_closed):
                 if self._ready:
                     if len(self._ready) == 1:
@@ -133,7 +133,7 @@ class Watch(Resource[M]):
             await self._disconnect()
             return None
         finally:
-            self._reading.release()
+            self._reading.get().release()
 
     async def _connect(self, deadline: float) -> None:
         self._connected = monotonic()
@@ -158,7 +158,7 @@ class Watch(Resource[M]):
 
     async def _disconnect(self) -> None:
         reply, self._reply = self._reply, None
-        if reply and self._process == os.getpid():
+        if reply and self._process == process():
             await self._session.runtime.discard(reply.response)
 
     async def _receive(self) -> None:
