@@ -1,5 +1,6 @@
 //! The clients of S3, Google Cloud Storage and Azure, built from variables, options and profiles.
 
+mod checksum;
 mod profile;
 mod progress;
 mod transport;
@@ -67,11 +68,16 @@ pub(super) fn connect(url: &Url, config: &StoreConfig) -> Result<Arc<dyn ObjectS
     }
     let store = match url.scheme() {
         "s3" => {
+            let checksums = transport.checksums.clone();
             let mut builder = configure!(AmazonS3Builder);
             if let Some(Ok(keys)) = profile {
                 builder = builder.with_credentials(Arc::new(keys));
             }
-            builder.build().map(shared)
+            let store = builder.build();
+            if let (Ok(store), Some(checksums)) = (&store, checksums) {
+                checksums.sign_with(store.credentials());
+            }
+            store.map(shared)
         }
         "gs" => configure!(GoogleCloudStorageBuilder).build().map(shared),
         _ => configure!(MicrosoftAzureBuilder).build().map(shared),
@@ -190,7 +196,7 @@ impl Settings {
             link: Arc::new(Link::new(self.idle_timeout()?, is_direct)),
             notice: Arc::clone(&config.notice),
             searched: searched.into(),
-            is_s3: self.is_s3(),
+            checksums: self.is_s3().then(Arc::default),
             metadata_disabled: self.is_s3() && self.is_on("ec2_metadata_disabled"),
             imdsv1_fallback: self.is_on("imdsv1_fallback"),
         })

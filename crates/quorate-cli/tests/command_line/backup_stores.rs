@@ -357,6 +357,30 @@ fn every_upload_has_the_checksum_that_object_lock_demands() {
     assert!(puts.len() > 6 && puts.iter().all(|it| it.contains("content-md5: ")));
 }
 
+/// The mock refuses a header that is not signed.
+#[tokio::test]
+async fn the_signature_covers_the_checksum_and_keeps_the_settings() {
+    for (option, value, sent, is_signed) in [
+        ("aws_region", "eu-north-1", "/eu-north-1/s3/", true),
+        ("aws_session_token", "T", "x-amz-security-token: T", true),
+        ("aws_unsigned_payload", "true", ": UNSIGNED-PAYLOAD", true),
+        ("aws_request_payer", "true", "payer: requester", true),
+        ("aws_server_side_encryption", "AES256", ": AES256", true),
+        ("aws_checksum_algorithm", "sha256", "checksum-sha256", false),
+        ("aws_skip_signature", "true", "content-md5: ", false),
+    ] {
+        let store = Mock::start();
+        let writer = writer(&config(&store).option(option, value)).await.unwrap();
+        snapshot(&writer, 1, vec![noise(1, 10)]).await.unwrap();
+        let puts = store.take("PUT");
+        assert!(!puts.is_empty());
+        for head in puts {
+            assert!(head.contains(sent), "{head}");
+            assert_eq!(head.contains("content-md5;"), is_signed, "{head}");
+        }
+    }
+}
+
 #[test]
 fn a_prune_deletes_in_batches_and_says_if_that_frees_nothing() {
     let cloud = Cloud::new();

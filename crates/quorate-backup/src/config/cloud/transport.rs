@@ -7,10 +7,8 @@
 use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
-use data_encoding::BASE64;
 use futures::stream;
 use http_body_util::{BodyExt, StreamBody};
-use md5::{Digest, Md5};
 use object_store::{
     ClientConfigKey, ClientOptions,
     client::{
@@ -19,12 +17,11 @@ use object_store::{
     },
 };
 
-use super::{describe, progress::Link};
+use super::{checksum::Checksums, describe, progress::Link};
 use crate::{
     config::Notice,
     diagnosis::{NO_BULK_DELETE, NO_CREDENTIALS, NO_ROOTS, OTHER_REGION, Stalled},
     limits::transfer::LARGE_BYTES,
-    task::blocking,
 };
 
 /// The settings that all HTTP clients of one store share.
@@ -34,7 +31,8 @@ pub(super) struct Transport {
     pub(super) notice: Arc<Notice>,
     /// The places that had no credentials.
     pub(super) searched: Arc<str>,
-    pub(super) is_s3: bool,
+    /// Present for S3.
+    pub(super) checksums: Option<Arc<Checksums>>,
     pub(super) metadata_disabled: bool,
     pub(super) imdsv1_fallback: bool,
 }
@@ -85,8 +83,10 @@ impl HttpService for Service {
         if is_for_metadata(&request) {
             return self.ask_metadata(request).await;
         }
-        if self.transport.is_s3 && request.method() == "PUT" {
-            add_checksum(&mut request).await?;
+        if let Some(checksums) = &self.transport.checksums
+            && request.method() == "PUT"
+        {
+            checksums.add(&mut request).await?;
         }
         let is_bulk_delete = request.uri().query() == Some("delete");
         let response = self.execute(request).await?;
@@ -165,20 +165,6 @@ fn is_for_metadata(request: &HttpRequest) -> bool {
         || path.contains("/latest/meta-data/iam/")
         || headers.contains_key("metadata-flavor")
         || headers.contains_key("metadata")
-}
-
-/// Adds the checksum that a bucket with Object Lock demands. Some S3-compatible stores refuse the
-/// newer `x-amz-checksum` headers, while `Content-MD5` is as old as the protocol.
-async fn add_checksum(request: &mut HttpRequest) -> Result<(), HttpError> {
-    let mut names = request.headers().keys();
-    if names.any(|name| name.as_str().starts_with("x-amz-checksum-")) {
-        return Ok(());
-    }
-    let body = request.body().clone().collect().await?.to_bytes();
-    let digest = blocking(move || BASE64.encode(&Md5::digest(&body))).await;
-    let value = digest.parse().expect("base64 is a valid header value");
-    request.headers_mut().insert("content-md5", value);
-    Ok(())
 }
 
 /// Applies the idle timeout to each chunk of a reply.

@@ -121,6 +121,7 @@ impl Mock {
                 self.carry(packet.len());
             }
             let (status, body) = match special {
+                None if has_unsigned_header(&head) => (403, b"HeadersNotSigned".into()),
                 None => self.state().answer(&head, body),
                 Some(Reply::Fixed(status, body)) => (status, body.into()),
                 Some(Reply::Fragment) => (200, b"{".into()),
@@ -182,6 +183,16 @@ impl State {
         }
         format!("<ListBucketResult>{rows}</ListBucketResult>")
     }
+}
+
+/// Amazon S3 refuses a signed request whose signature does not cover these headers.
+fn has_unsigned_header(head: &str) -> bool {
+    let Some(signed) = between(head, "SignedHeaders=", ",").next() else {
+        return false;
+    };
+    let names = head.lines().filter_map(|line| line.split(':').next());
+    let mut names = names.filter(|it| *it == "content-md5" || it.starts_with("x-amz-"));
+    names.any(|name| !signed.split(';').any(|it| it == name))
 }
 
 fn between<'a>(text: &'a str, start: &'a str, end: &'a str) -> impl Iterator<Item = &'a str> {
