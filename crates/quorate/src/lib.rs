@@ -1,5 +1,5 @@
 //! Quorate is a peer-to-peer replicated state store built on Raft and
-//! [iroh](https://iroh.computer). It never loses a write that it acknowledged.
+//! [iroh](https://iroh.computer). With data directories, it loses no acknowledged write.
 //!
 //! Peers with the same network name discover each other and form groups. Each group is one Raft
 //! cluster: it elects a leader, replicates a log of commands and applies them to a state machine. A

@@ -103,6 +103,10 @@ fn the_programs_run_alone_and_as_three_copies() {
             // Only one copy is the first, because all share one group.
             let screens: String = terminals.into_iter().map(exit).collect();
             assert_eq!(screens.matches(result).count(), 1, "{screens}");
+            if program == "readme" {
+                let has_sold = |total| screens.contains(&format!("{total} sold"));
+                assert!((1..=copies.len()).all(has_sold), "{screens}");
+            }
         }
     }
 }

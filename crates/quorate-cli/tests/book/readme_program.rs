@@ -18,16 +18,20 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     let (stock, sold) = (group.map::<String, u64>("stock"), group.counter("sold"));
-    stock.insert("apple".into(), 7).await?; // returns once a quorum has the write
+    stock.insert_if_absent("apple".into(), 7).await?; // returns once a quorum has the write
 
     let guard = group.lock("checkout").lock().await?; // released if this process dies
-    let sale = group
-        .transaction()
-        .when(guard.is_held())
-        .when(stock.value_is("apple", &7))
-        .then((stock.insert("apple".into(), 6), sold.add(1))); // both or neither
-    if let Branch::Then((_, total)) = sale.commit().await?.outcome {
-        println!("{total} sold");
+    if let Some(apples @ 1..) = stock.get("apple", Read::Linearizable).await? {
+        let sale = group
+            .transaction()
+            .when(guard.is_held())
+            .then((stock.insert("apple".into(), apples - 1), sold.add(1))); // both or neither
+        match sale.commit().await?.outcome {
+            Branch::Then((_, total)) => println!("{total} sold"),
+            Branch::Otherwise(()) => println!("no sale: the lock has expired"),
+        }
+    } else {
+        println!("sold out");
     }
     guard.unlock().await?;
 
