@@ -1,0 +1,199 @@
+//! A group of `quorate up` processes, and the peers that join it.
+
+use std::{
+    path::PathBuf,
+    sync::atomic::{AtomicU16, Ordering::Relaxed},
+    time::Instant,
+};
+
+use anyhow::{Context as _, ensure};
+use data_encoding::BASE64;
+use serde_json::Value;
+
+use crate::{
+    limits::{IMPORT_BYTES, JOIN, SETTLE},
+    namespace::Host,
+    server::Server,
+    state::{LAST_KEY, State},
+    wait,
+};
+
+/// A `quorate` binary, and the user's options for its peers.
+#[derive(Clone, Debug)]
+pub(crate) struct Program {
+    pub(crate) path: PathBuf,
+    pub(crate) flags: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Storage {
+    Disk,
+    Memory,
+}
+
+#[derive(Debug)]
+pub(crate) struct Group {
+    program: Program,
+    storage: Storage,
+    /// The first member bootstraps the group, and receives all writes.
+    members: Vec<Peer>,
+    ticket: String,
+    /// Each peer gets new ports, because peers may share a host.
+    next_port: AtomicU16,
+}
+
+#[derive(Debug)]
+pub(crate) struct Peer(pub(crate) Server);
+
+impl Group {
+    /// Starts a member on each of `hosts`, and waits until the voter set is complete.
+    pub(crate) fn start<'a>(
+        program: Program,
+        storage: Storage,
+        hosts: impl IntoIterator<Item = &'a Host>,
+    ) -> anyhow::Result<Self> {
+        let mut group = Self {
+            program,
+            storage,
+            members: Vec::new(),
+            ticket: String::new(),
+            next_port: AtomicU16::new(7000),
+        };
+        for host in hosts {
+            group.add_member(host)?;
+        }
+        // By default, a group has the largest odd number of voters up to 5.
+        let voters = ((group.members.len() - 1) | 1).min(5);
+        for member in &group.members {
+            member.wait_for("complete voter set", |status| {
+                status["voters"].as_array().map(Vec::len) == Some(voters)
+            })?;
+        }
+        Ok(group)
+    }
+
+    /// Writes the state and [`LAST_KEY`], and waits until every member has applied them.
+    ///
+    /// The state is written twice, so that a joiner restores a snapshot instead of the longer log.
+    pub(crate) fn load(&self, state: &State) -> anyhow::Result<()> {
+        self.import(state)?;
+        self.import(state)?;
+        wait::retry("write a key", || self.put(LAST_KEY, b"loaded"))?;
+        for member in &self.members {
+            let is_loaded = || member.read_local(LAST_KEY).is_some();
+            member.0.wait_for("loaded state", is_loaded)?;
+        }
+        wait::pause(SETTLE)
+    }
+
+    pub(crate) fn put(&self, key: &str, value: &[u8]) -> anyhow::Result<()> {
+        let (path, content) = (format!("/v1/kv/{key}"), ("application/octet-stream", value));
+        self.members[0].0.request("PUT", &path, Some(content))?;
+        Ok(())
+    }
+
+    /// Starts a peer that never votes, and returns without waiting for it.
+    pub(crate) fn start_joiner(&self, host: &Host) -> anyhow::Result<Peer> {
+        self.start_peer(host, &["--reader", "--peer", &self.ticket])
+    }
+
+    /// Returns the highest term among the members.
+    pub(crate) fn term(&self) -> anyhow::Result<u64> {
+        self.members.iter().try_fold(0, |highest, member| {
+            member.0.ensure_running()?;
+            let status = wait::retry("read a member's status", || member.status())?;
+            Ok(highest.max(status["term"].as_u64().context("the status has no term")?))
+        })
+    }
+
+    /// Members start one at a time, because the handshakes of twelve would starve two cores.
+    fn add_member(&mut self, host: &Host) -> anyhow::Result<()> {
+        let member = if self.members.is_empty() {
+            let first = self.start_peer(host, &["--bootstrap", "alone"])?;
+            let has_printed = || first.0.stdout().ends_with('\n');
+            first.0.wait_for("ticket", has_printed)?;
+            let line: Value = serde_json::from_str(&first.0.stdout())?;
+            let ticket = line["ticket"].as_str();
+            self.ticket = ticket.context("the peer printed no ticket")?.to_owned();
+            first
+        } else {
+            self.start_peer(host, &["--peer", &self.ticket])?
+        };
+        member.wait_for("leader", |status| status["leader"].is_string())?;
+        self.members.push(member);
+        Ok(())
+    }
+
+    fn start_peer(&self, host: &Host, role: &[&str]) -> anyhow::Result<Peer> {
+        // The same number serves as the UDP port for peers and as the TCP port for HTTP.
+        let port = self.next_port.fetch_add(1, Relaxed);
+        let listen = format!("--listen={}:{port}", host.address);
+        let http = format!("--http=127.0.0.1:{port}");
+        let storage = match self.storage {
+            Storage::Disk => "--data-dir=data",
+            Storage::Memory => "--memory",
+        };
+        let words = [&["up", "--json", &listen, &http, storage], role].concat();
+        let mut arguments = Vec::from_iter(words.into_iter().map(str::to_owned));
+        arguments.extend_from_slice(&self.program.flags);
+        Server::start(host, port, &self.program.path, &arguments).map(Peer)
+    }
+
+    fn import(&self, state: &State) -> anyhow::Result<()> {
+        let (mut entries, mut body) = (state.entries().peekable(), String::new());
+        while let Some((key, value)) = entries.next() {
+            let value = BASE64.encode(value);
+            body += &format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n");
+            if body.len() >= IMPORT_BYTES || entries.peek().is_none() {
+                let content = Some(("application/x-ndjson", body.as_bytes()));
+                wait::retry("import the state", || {
+                    self.members[0].0.request("POST", "/v1/import", content)
+                })?;
+                body.clear();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Peer {
+    /// Reads from the peer's own state. Returns `None` while the peer cannot, or lacks the key.
+    pub(crate) fn read_local(&self, key: &str) -> Option<Vec<u8>> {
+        let path = format!("/v1/kv/{key}?consistency=local&timeout_ms=100");
+        self.0.request("GET", &path, None).ok()
+    }
+
+    /// Returns whether the peer has the whole state within [`JOIN`] of `began`.
+    pub(crate) fn catches_up(&self, began: Instant) -> anyhow::Result<bool> {
+        wait::until(began + JOIN, || {
+            self.0.ensure_running()?;
+            Ok(self.read_local(LAST_KEY).is_some())
+        })
+    }
+
+    /// Like [`Self::catches_up`], for a join without which the row has no figure.
+    pub(crate) fn must_catch_up(&self, began: Instant) -> anyhow::Result<()> {
+        ensure!(self.catches_up(began)?, "a join took more than {JOIN:?}");
+        Ok(())
+    }
+
+    /// Removes the peer from its group, so that it neither serves nor delays later joiners.
+    pub(crate) fn leave(self) -> anyhow::Result<()> {
+        let content = Some(("application/json", &b"{}"[..]));
+        wait::retry("leave the group", || {
+            self.0.request("POST", "/v1/leave", content)
+        })?;
+        drop(self);
+        wait::pause(SETTLE)
+    }
+
+    fn status(&self) -> anyhow::Result<Value> {
+        let body = self.0.request("GET", "/v1/status", None)?;
+        Ok(serde_json::from_slice(&body)?)
+    }
+
+    fn wait_for(&self, what: &str, holds: impl Fn(&Value) -> bool) -> anyhow::Result<()> {
+        let is_ready = || self.status().is_ok_and(|status| holds(&status));
+        self.0.wait_for(what, is_ready)
+    }
+}
