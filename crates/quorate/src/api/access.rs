@@ -19,6 +19,7 @@ use super::{
     admin::AdminCall,
     group::{Group, request},
     read::{Read, Reading},
+    upgrade::may_precede_0_1_2,
 };
 use crate::{
     limits::ACCESS_RETRY,
@@ -39,11 +40,14 @@ use crate::{
 /// network's timeout. Dropping its future may or may not leave the change in effect.
 ///
 /// The group's first change needs every member to be reachable, to support access control, and to
-/// have no upgrade hold. The group then refuses peers of earlier releases.
+/// have no [upgrade hold](crate::GroupBuilder::hold_upgrade) that rules it out. The group then
+/// refuses peers of release 0.1.1 and earlier.
 #[derive(Clone)]
 pub struct Access {
     shared: Arc<Shared>,
     group: Arc<GroupShared>,
+    /// The name of the state machine, which gives a held version its meaning.
+    machine: Arc<str>,
 }
 
 impl<M> Group<M> {
@@ -52,6 +56,7 @@ impl<M> Group<M> {
         Access {
             shared: Arc::clone(&self.shared),
             group: Arc::clone(&self.group_shared),
+            machine: self.runs.name().into(),
         }
     }
 }
@@ -173,7 +178,8 @@ impl Access {
 
     /// Fails if a member might not apply the first edit.
     async fn check_members(&self) -> Result<(), AccessError> {
-        let holds = self.group.status.borrow().upgrade_holds.clone();
+        let mut holds = self.group.status.borrow().upgrade_holds.clone();
+        holds.retain(|it| may_precede_0_1_2(&self.machine, it.1));
         let mut others = Vec::from_iter(self.members());
         others.retain(|it| *it != self.shared.peer);
         let ask = |reply| Request::Access(Box::new(AccessRequest::Support(others.clone(), reply)));

@@ -12,7 +12,10 @@ use quorate_core::{
 };
 use quorate_state::{Collections, Machine, StateMachine, Typed};
 
-use super::group::{Group, request};
+use super::{
+    group::{Group, request},
+    upgrade::may_precede_0_1_2,
+};
 use crate::{
     base::stored_tree::tree_2_version,
     limits::{CHECKPOINT_BYTES, DIGEST_INTERVAL, MIN_DIGEST_INTERVAL},
@@ -257,8 +260,9 @@ impl<M> GroupBuilder<M> {
     /// feature and no storage format that the previous program lacks. A hold cannot undo an
     /// upgrade, and the peer still runs a later version that is already in effect.
     ///
-    /// The collections have version 1 in release 0.1.0 and version 2 in release 0.1.1. Their
-    /// newest version is 3.
+    /// The collections have version 1 in release 0.1.0, version 2 in release 0.1.1 and version 3
+    /// since release 0.1.2. A hold of their version 3 leaves access control and the comparison of
+    /// digests available. Any other hold rules both out.
     pub fn hold_upgrade(mut self, version: u32) -> Self {
         self.member.held_version = Some(version);
         self
@@ -387,8 +391,9 @@ impl<M> GroupBuilder<M> {
         let interval = self.digest_interval.unwrap_or(default);
         let mut member = self.member.clone();
         member.tree_2_version = tree_2_version(self.runs.name());
+        let is_early = |version| may_precede_0_1_2(self.runs.name(), version);
         member.digest_interval = interval
-            .filter(|_| member.held_version.is_none())
+            .filter(|_| !member.held_version.is_some_and(is_early))
             .map(|it| it.max(MIN_DIGEST_INTERVAL));
         member
     }

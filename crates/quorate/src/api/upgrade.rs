@@ -34,6 +34,7 @@ use super::{
     write::{Blockers, Rejected, WriteCall, WriteError},
 };
 use crate::{
+    base::stored_tree::tree_2_version,
     limits::FIRST_WRITE_DELAY,
     mailbox::call::{Call, CallError},
     model::status::GroupStatus,
@@ -216,6 +217,13 @@ async fn wait(
         Some(blockers) => Upgrade::Blocked(Box::new(blockers)),
         None => Upgrade::Unanswered(Reply::Unavailable),
     }
+}
+
+/// Returns true if a hold at `version` may stand for a release that lacks access control and the
+/// comparison of digests. Only the versions of the collections identify a release.
+pub(super) fn may_precede_0_1_2(machine: &str, version: u32) -> bool {
+    // The second tree format came with the same release.
+    tree_2_version(machine).is_none_or(|first| version < first)
 }
 
 /// Keeps `found` up to date, and completes once it names a member that is too old or has a hold.

@@ -24,8 +24,11 @@ use crate::{
     platform::memory::available,
 };
 
-/// The file in a data directory that names the held release.
-const HOLD_FILE: &str = "upgrade-hold";
+/// The files in a data directory that name the held release. The first one that exists applies.
+///
+/// A release refuses a file that names a hold it does not know, and no release knows its own. So
+/// each release from 0.1.2 on is held in a file of its own, which that release does not read.
+const HOLD_FILES: [&str; 2] = ["upgrade-hold", "upgrade-hold-0.1.2"];
 
 /// A smaller limit is most likely a number whose unit was left out.
 const MIN_STATE_BYTES: u64 = 64 << 10;
@@ -68,6 +71,8 @@ enum Hold {
     Release010,
     #[value(name = "0.1.1", alias = "v0.1.1")]
     Release011,
+    #[value(name = "0.1.2", alias = "v0.1.2")]
+    Release012,
     #[value(alias = "off")]
     None,
 }
@@ -77,6 +82,15 @@ impl Hold {
         match self {
             Self::Release010 => Some(1),
             Self::Release011 => Some(2),
+            Self::Release012 => Some(3),
+            Self::None => None,
+        }
+    }
+
+    fn file(self) -> Option<&'static str> {
+        match self {
+            Self::Release010 | Self::Release011 => Some(HOLD_FILES[0]),
+            Self::Release012 => Some(HOLD_FILES[1]),
             Self::None => None,
         }
     }
@@ -113,9 +127,9 @@ impl SafeguardArgs {
             Some(dir) => remember(dir, self.hold_upgrade).map_err(|error| {
                 Failure::new(
                     Code::Failed,
-                    format!("cannot use {}: {error}", dir.join(HOLD_FILE).display()),
+                    format!("cannot use the upgrade hold in {}: {error}", dir.display()),
                     "check the directory's permissions and free space; --hold-upgrade RELEASE \
-                     replaces the file",
+                     replaces the stored hold",
                 )
             })?,
             None => self.hold_upgrade,
@@ -129,24 +143,30 @@ impl SafeguardArgs {
 
 /// Stores the `given` hold in `dir`, or else returns the stored one.
 fn remember(dir: &Path, given: Option<Hold>) -> io::Result<Option<Hold>> {
-    let path = dir.join(HOLD_FILE);
-    let stored = match fs::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Hold::None),
-        read => Hold::from_str(String::from_utf8_lossy(&read?).trim(), true),
+    let is_missing = |error: &io::Error| error.kind() == ErrorKind::NotFound;
+    let mut reads = HOLD_FILES.iter().map(|file| fs::read(dir.join(file)));
+    let stored = match reads.find(|it| !it.as_ref().is_err_and(is_missing)) {
+        None => Ok(Hold::None),
+        Some(read) => Hold::from_str(String::from_utf8_lossy(&read?).trim(), true),
     };
     let Some(hold) = given.filter(|it| stored != Ok(*it)) else {
         let unknown = |_| io::Error::other("it names no release that this program knows");
         return stored.map(Some).map_err(unknown);
     };
-    match hold.to_possible_value().filter(|_| hold != Hold::None) {
-        Some(release) => {
-            let temporary = path.with_extension("new");
-            let mut file = File::create(&temporary)?;
-            writeln!(file, "{}", release.get_name())?;
-            sync_all(&file)?;
-            fs::rename(temporary, path)?;
+    if let Some((name, release)) = hold.file().zip(hold.to_possible_value()) {
+        let temporary = dir.join("upgrade-hold.new");
+        let mut file = File::create(&temporary)?;
+        writeln!(file, "{}", release.get_name())?;
+        sync_all(&file)?;
+        fs::rename(temporary, dir.join(name))?;
+        // A crash must leave the previous hold or the new one.
+        sync_directory(dir)?;
+    }
+    for other in HOLD_FILES.into_iter().filter(|it| hold.file() != Some(it)) {
+        match fs::remove_file(dir.join(other)) {
+            Err(error) if is_missing(&error) => {}
+            removed => removed?,
         }
-        None => fs::remove_file(path)?,
     }
     sync_directory(dir)?;
     Ok(given)
@@ -211,11 +231,28 @@ mod tests {
         let (dir, held) = (dir.path(), Some(Hold::Release011));
         assert_eq!(remember(dir, None).unwrap(), Some(Hold::None));
         assert_eq!(remember(dir, held).unwrap(), held);
-        assert_eq!(fs::read(dir.join(HOLD_FILE)).unwrap(), b"0.1.1\n");
+        assert_eq!(fs::read(dir.join(HOLD_FILES[0])).unwrap(), b"0.1.1\n");
         assert_eq!(remember(dir, None).unwrap(), held);
-        fs::write(dir.join(HOLD_FILE), "9.9.9\n").unwrap();
+        fs::write(dir.join(HOLD_FILES[0]), "9.9.9\n").unwrap();
         assert!(remember(dir, None).is_err());
         remember(dir, Some(Hold::None)).unwrap();
+        assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_hold_of_0_1_2_leaves_no_file_that_the_release_would_refuse() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        for hold in [
+            Hold::Release012,
+            Hold::Release011,
+            Hold::Release012,
+            Hold::None,
+        ] {
+            remember(dir, Some(hold)).unwrap();
+            assert_eq!(remember(dir, None).unwrap(), Some(hold));
+            assert_eq!(dir.join("upgrade-hold").exists(), hold == Hold::Release011);
+        }
         assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
     }
 }
