@@ -16,5 +16,7 @@ mod stored_backups;
 mod stored_by_command;
 mod stored_by_library;
 mod stored_collections;
+mod stored_exports;
 mod stored_members;
+mod stored_offline;
 mod upgrade;

@@ -42,6 +42,12 @@ impl Program {
         self.version == "0.1.0"
     }
 
+    /// Returns true for 0.1.0 and 0.1.1, which lack machine version 3, access control, quotas and
+    /// the comparison of digests.
+    pub(crate) fn is_before_0_1_2(&self) -> bool {
+        self.is_first_release() || self.version == "0.1.1"
+    }
+
     /// Prepares a command in the environment of `world`.
     pub(crate) fn command(&self, world: &World, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.path);

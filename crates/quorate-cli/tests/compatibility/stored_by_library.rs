@@ -103,9 +103,13 @@ async fn read_back_and_write(world: &World, starts_from: &str) {
 
 /// Waits until a closed peer has released its directory.
 pub(crate) async fn wait_released(world: &World) {
-    let directory = world.home().join("data");
+    wait_unlocked(&world.home().join("data")).await;
+}
+
+/// Waits until no peer has locked `directory`.
+pub(crate) async fn wait_unlocked(directory: &Path) {
     let released = async {
-        while let Err(DataDirError::Locked { .. }) = data_dir::hold(&directory) {
+        while let Err(DataDirError::Locked { .. }) = data_dir::hold(directory) {
             tokio::task::yield_now().await;
         }
     };

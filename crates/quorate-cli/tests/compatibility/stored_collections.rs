@@ -38,11 +38,7 @@ const JOBS: Named<Queue<String>> = Named::new("jobs");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_collections_open_and_take_writes() {
-    let version_3 = fixture::path("", "machine-3.tar.gz");
-    for archive in fixture::archives(FIXTURE, "0.1.1")
-        .into_iter()
-        .chain([version_3])
-    {
+    for archive in fixture::archives(FIXTURE, "0.1.1") {
         for from_older_checkpoint in [false, true] {
             let world = World::new();
             fixture::unpack(&archive, &world.home());

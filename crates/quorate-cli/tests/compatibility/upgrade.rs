@@ -110,13 +110,13 @@ fn new_operations_wait_for_the_last_peer_of_the_first_release() {
 }
 
 #[test]
-fn a_released_peer_is_refused_a_snapshot_that_it_cannot_read() {
+fn a_released_peer_gets_a_snapshot_only_if_it_can_read_it() {
     let (world, old, new) = (World::new(), Program::old(), Program::this_build());
     let peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &new, nth)).collect();
     compact_logs(&peers);
     assert_eq!(peers[0].status()["version"], 3);
     let mut joiner = start(&world, &old, PEERS);
-    if Program::released().is_some() {
+    if old.is_before_0_1_2() {
         let says = |peer: &Up, text| peer.lines().iter().any(|line| line.contains(text));
         let is_told = |peer: &Up| says(peer, "cannot read the state at machine version 3");
         eventually("the leader names the cause", || {

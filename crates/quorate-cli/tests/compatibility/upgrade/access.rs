@@ -1,4 +1,4 @@
-//! Access control in a group with a released member, and a released peer that comes later.
+//! Access control between two versions. Releases before 0.1.2 delay it, and are then refused.
 
 use super::{PEERS, assert_one_digest, make_leader, start_with};
 use crate::{
@@ -11,6 +11,7 @@ fn access_control_waits_for_the_last_released_member_and_then_refuses_the_releas
     let (world, old, new) = (World::new(), Program::old(), Program::this_build());
     // Without a release, this build plays one by holding its version.
     let as_old: &[&str] = match Program::released() {
+        Some(_) if !old.is_before_0_1_2() => return,
         Some(_) => &[],
         None => &["--hold-upgrade", "0.1.1"],
     };
@@ -53,4 +54,31 @@ fn access_control_waits_for_the_last_released_member_and_then_refuses_the_releas
     peers[0].wait_line(|line| line.contains(&late_id));
     assert!(late.status()["genesis"].is_null());
     succeed(&peers[0], &Request::put("/v1/kv/closed", "v"));
+}
+
+#[test]
+fn each_version_accepts_the_invitations_and_connection_strings_of_the_other() {
+    let (old, new) = (Program::old(), Program::this_build());
+    if old.is_before_0_1_2() {
+        return;
+    }
+    for (host, guest) in [(&old, &new), (&new, &old)] {
+        let (home, away) = (World::new(), World::new());
+        let member = host.up(&home, &["--data-dir=member", "--bootstrap=alone"]);
+        succeed(&member, &Request::put("/v1/kv/k", "v"));
+        let options = ["--timeout-ms=30s", "--http", &member.http.to_string()];
+        let ask = |words: &[&str]| {
+            let ran = host.run(&home, &[words, &options].concat());
+            ran.code(0).out.trim().to_owned()
+        };
+        ask(&["access", "close"]);
+        let invitation = ask(&["invite"]);
+        let invited = guest.up(&away, &["--data-dir=guest", "--invite", &invitation]);
+        invited.wait_ready();
+        ask(&["secret", "rotate"]);
+
+        let string = ask(&["token", "create", "t", "--read=k", "--connection-string"]);
+        let get = ["get", "k", "--timeout-ms=30s", "--connect", &string];
+        assert_eq!(guest.run(&away, &get).code(0).out.trim_end(), "v");
+    }
 }

@@ -3,7 +3,7 @@
 
 use super::{PEERS, assert_one_digest, make_leader, start, start_with};
 use crate::{
-    common::{Request, Up, World, eventually},
+    common::{Request, Up, World, eventually, settles},
     program::{Program, succeed},
 };
 
@@ -21,13 +21,25 @@ fn roll(world: &World, peers: &mut [Up], program: &Program, more: &[&str], round
 
 #[test]
 fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() {
+    match Program::released() {
+        Some(old) => hold_and_lift(&old.version, &[]),
+        // Without a release, this build plays one by holding its version.
+        None => {
+            for release in ["0.1.0", "0.1.2"] {
+                hold_and_lift(release, &["--hold-upgrade", release]);
+            }
+        }
+    }
+}
+
+/// `as_old` are the options of the old program.
+fn hold_and_lift(release: &str, as_old: &[&str]) {
     let (world, old, new) = (World::new(), Program::old(), Program::this_build());
-    // Without a release, this build plays 0.1.0 by holding its version.
-    let (release, as_old): (_, &[&str]) = match Program::released() {
-        Some(_) => (old.version.as_str(), &[]),
-        None => ("0.1.0", &["--hold-upgrade", "0.1.0"]),
+    let held_version = match release {
+        "0.1.0" => 1,
+        "0.1.1" => 2,
+        _ => 3,
     };
-    let held_version = if release == "0.1.0" { 1 } else { 2 };
     let mut peers = Vec::from_iter((0..PEERS).map(|nth| start_with(&world, &old, nth, as_old)));
     peers.iter().for_each(Up::wait_ready);
     succeed(&peers[0], &Request::put("/v1/kv/first", "v"));
@@ -38,7 +50,17 @@ fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() 
     for status in peers.iter().map(Up::status) {
         assert_eq!(status["version"], held_version, "{status}");
         assert!(status["upgrade_hold"].is_string(), "{status}");
-        assert!(status["digests_compared"].is_null(), "{status}");
+        let is_compared = status["digests_compared"].is_object();
+        assert!(held_version >= 3 || !is_compared, "{status}");
+    }
+    if held_version >= 3 {
+        // The held release has both features, so the hold does not turn them off.
+        eventually("the digests are compared", || {
+            succeed(&peers[0], &Request::put("/v1/kv/changing", "v"));
+            peers[0].status()["digests_compared"].as_object().map(drop)
+        });
+        let close = ["access", "close", "--http", &peers[0].http.to_string()];
+        settles("admission closes", || new.run(&world, &close).well());
     }
     let with_ttl = Request::put("/v1/kv/session?ttl=1h", "v");
     if held_version == 1 {
@@ -62,14 +84,14 @@ fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() 
 }
 
 #[test]
-fn the_default_quota_is_enforced_only_in_a_group_of_this_build() {
+fn the_default_quota_is_enforced_only_in_a_group_that_was_created_with_quotas() {
     let (world, old, new) = (World::new(), Program::old(), Program::this_build());
     let mut peers = Vec::from_iter((0..PEERS).map(|nth| start(&world, &old, nth)));
     peers.iter().for_each(Up::wait_ready);
     roll(&world, &mut peers, &new, &[], "upgraded");
     let status = peers[0].status();
     assert!(status["max_state_bytes"].is_u64(), "{status}");
-    assert_eq!(status["enforces_quota"], Program::released().is_none());
+    assert_eq!(status["enforces_quota"], !old.is_before_0_1_2());
 
     assert!(peers[1].stop("TERM").0.success());
     peers[1] = start_with(&world, &new, 1, &["--max-state-bytes", "1TB"]);
