@@ -28,7 +28,8 @@ pub(crate) mod divergence;
 mod members;
 pub(crate) mod presence;
 pub(crate) mod quiescence;
-pub(crate) mod state;
+pub(crate) mod snapshot_sharing;
+mod state;
 pub(crate) mod state_sync;
 pub(crate) mod view;
 

@@ -56,6 +56,20 @@ pub enum PeerInput {
         /// When the data was arriving.
         at: Time,
     },
+    /// Bytes have arrived on a link since the last such input, in frames that may be incomplete.
+    /// The input has no stable API.
+    ///
+    /// A driver reports it about ten times a second. Without it, a chunk that takes longer than
+    /// [`GroupProfile::fetch_timeout`] is requested again.
+    #[doc(hidden)]
+    Arriving {
+        /// The link.
+        link: LinkId,
+        /// Whether bytes of an entries lane have arrived.
+        entries: bool,
+        /// Whether bytes of the bulk lane have arrived.
+        bulk: bool,
+    },
     /// The free space on the volume that holds the log and the checkpoints.
     ///
     /// A driver reports it before it opens groups, and whenever it has changed noticeably. A peer

@@ -173,9 +173,9 @@ pub const REQUESTERS: usize = 64;
 /// Fetches one provider works on for one peer at a time.
 pub const FETCHES_PER_PEER: usize = 16;
 
-/// Fetches that a session has in flight at one provider, which keeps bulk data below half of the
-/// connection's window.
-pub const FETCHES_IN_FLIGHT: usize = 4;
+/// Fetches that a session has in flight at one provider: enough to fill a long link with small
+/// answers, and fewer than the provider accepts.
+pub const FETCHES_IN_FLIGHT: usize = 12;
 
 /// Bytes of one piece of a large value, which is the largest indivisible part of a snapshot.
 pub const PIECE: u64 = 256 << 10;
@@ -198,7 +198,8 @@ const _: () = assert!(STAGED_BYTES > UNCOMMITTED_BYTES + COMMAND);
 /// Providers that one session asks, not counting the leader and the voters.
 pub const PROVIDERS: usize = 64;
 
-/// Other restoring peers with which a session shares the work. Each is told of every chunk.
+/// Other restoring peers with which a session shares the work. A larger crowd forms several
+/// swarms.
 pub const SWARM_PEERS: usize = 32;
 
 /// Ranges that a restoring peer announces: about two per stripe, in one kilobyte.
@@ -207,8 +208,8 @@ pub const HELD_RANGES: usize = 2 * SWARM_PEERS;
 /// Anchors that one session remembers: as many as all its providers may keep.
 pub const ANCHORS: usize = PROVIDERS * SNAPSHOTS;
 
-/// Bytes that one session has requested and not yet verified, over all providers. This bounds its
-/// memory, apart from the restored state.
+/// Bytes that one session has requested and not yet verified, over all providers: its largest
+/// window. This bounds its memory, apart from the restored state.
 pub const ASKED_BYTES: u64 = 32 << 20;
 
 /// Timed-out fetches that a session remembers, so that it can still use late answers.
@@ -226,6 +227,7 @@ pub const FAILURE_TEXT: usize = 1 << 10;
 
 const _: () = assert!(HELLO_FRAME <= CONTROL_FRAME);
 const _: () = assert!(APPEND_BYTES < ENTRIES_FRAME && COMMAND < ENTRIES_FRAME);
+const _: () = assert!(FETCHES_IN_FLIGHT < FETCHES_PER_PEER);
 const _: () = assert!(FETCH_BYTES < BULK_FRAME as u64);
 
 /// Nodes in an outline while most nodes are found locally, so that each step costs a few kilobytes.

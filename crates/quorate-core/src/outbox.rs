@@ -12,7 +12,7 @@ use crate::{
     id::{GenesisId, Member, PeerId, SessionId},
     membership::MemberError,
     state_op::StateOp,
-    wire::{MemberMessage, Message, Replication},
+    wire::{MemberMessage, Message, Replication, SyncMessage},
 };
 
 /// The pending outputs of one group. The peer drains them after each call into the group.
@@ -22,6 +22,8 @@ pub(crate) struct Outbox {
     pub(crate) messages: Vec<(Member, Option<GenesisId>, Message)>,
     /// Membership messages, which are sent only to peers that understand them.
     pub(crate) member_messages: Vec<(Member, MemberMessage)>,
+    /// Messages about catch-ups, which are sent only to peers that understand them.
+    pub(crate) sync_messages: Vec<(Member, SyncMessage)>,
     /// Replies to membership requests. They stay until the driver takes them.
     pub(crate) member_replies: Vec<(RequestId, Result<(), MemberError>)>,
     /// Frames of the group's entries lane, in order.
@@ -61,6 +63,7 @@ impl Outbox {
     pub(crate) fn is_empty(&self) -> bool {
         self.messages.is_empty()
             && self.member_messages.is_empty()
+            && self.sync_messages.is_empty()
             && self.frames.is_empty()
             && self.chunks.is_empty()
             && self.disk.is_empty()
@@ -98,7 +101,7 @@ impl Outbox {
 
     /// Addresses the pending messages to the history `genesis`, which this peer is about to leave.
     ///
-    /// Pending frames, chunks and membership messages other than profiles are dropped, as on a
+    /// Pending frames, chunks and extension messages other than profiles are dropped, as on a
     /// broken link.
     pub(crate) fn belongs_to(&mut self, genesis: GenesisId) {
         for (_, history, _) in &mut self.messages {
@@ -106,6 +109,7 @@ impl Outbox {
         }
         self.member_messages
             .retain(|(_, it)| matches!(it, MemberMessage::Profile(_)));
+        self.sync_messages.clear();
         self.frames.clear();
         self.chunks.clear();
     }

@@ -171,6 +171,23 @@ impl Peer {
         self
     }
 
+    /// Announces that the driver reads compressed bulk messages. Call this before the first link is
+    /// up. The method has no stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_compression(mut self) -> Self {
+        self.links.announce(Capabilities::ZSTD);
+        self
+    }
+
+    /// Returns true if both ends of `link` read compressed bulk messages. The method has no stable
+    /// API.
+    #[doc(hidden)]
+    pub fn compresses(&self, link: LinkId) -> bool {
+        let link = self.links.get(link);
+        link.is_some_and(|it| it.capabilities.contains(Capabilities::ZSTD))
+    }
+
     /// Returns the peer's public key and incarnation.
     pub fn me(&self) -> Member {
         self.me
@@ -212,6 +229,11 @@ impl Peer {
                 self.on_round_trip_sample(now, link, sample, effects);
             }
             PeerInput::BulkTraffic { link, at } => self.on_bulk_traffic(now, link, at, effects),
+            PeerInput::Arriving {
+                link,
+                entries,
+                bulk,
+            } => self.on_arriving(now, link, (entries, bulk), effects),
             PeerInput::FreeSpace { bytes } => self.on_free_space(now, bytes, effects),
             PeerInput::SetMemberProfile { group, profile } => {
                 self.with_group(now, group, effects, |group, out| {

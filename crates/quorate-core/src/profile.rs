@@ -38,20 +38,20 @@ pub struct GroupProfile {
     pub reserve_entries: u64,
     /// Log retention in bytes. The smaller of the two retention limits applies.
     pub reserve_bytes: u64,
-    /// How long a snapshot is kept after its last valid fetch.
+    /// How long a snapshot is kept after its last use.
     pub snapshot_ttl: Duration,
     /// The memory, in bytes, that snapshots may pin beyond the live state. Above this limit, unused
     /// snapshots are dropped and no new one is taken.
     #[serde(default = "pinned_bytes", skip_serializing_if = "pins_as_usual")]
     pub pinned_bytes: u64,
-    /// The most items that a restore requests in one fetch.
+    /// The most items in a restore's first fetch from a provider. Later fetches follow the link.
     pub batch_items: u64,
-    /// The most bytes that a restore requests in one fetch. A follower that lacks more log than
-    /// this fetches it from other followers.
+    /// The most bytes in that fetch. A follower that lacks more log than this fetches it from other
+    /// followers.
     pub batch_bytes: u64,
     /// How long a catch-up waits for a snapshot offer before it asks again.
     pub request_timeout: Duration,
-    /// How long a catch-up waits for a range before it asks another provider.
+    /// How long a provider may send nothing before a catch-up asks another one.
     pub fetch_timeout: Duration,
     /// The rate limit, in bytes per second, of a restore on this peer, over all providers. `None`
     /// is unlimited.

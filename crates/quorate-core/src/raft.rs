@@ -199,6 +199,7 @@ pub(crate) struct Raft {
     transfer_since: Option<Time>,
     /// Set when the leader reports that it has compacted the entries that this peer needs.
     behind: Option<Behind>,
+    lag: replication::lag::Lag,
     /// The log size above which compaction is checked again.
     compact_above: u64,
     /// The version of the state machine that commands are applied by.
@@ -284,6 +285,7 @@ impl Raft {
             compact_above: 0,
             active_version: ActiveVersion::new(start.versions),
             state_bytes: None,
+            lag: Default::default(),
             poisoned: None,
             lacks_state: false,
             state_is_gone: false,

@@ -30,14 +30,14 @@
 //! |---|---|---|
 //! | interval between markers | leader | a heartbeat, at least 100 ms |
 //! | wait for a marker to be applied | leader | the longest election timeout |
-//! | lifetime of an unused snapshot | provider | `snapshot_ttl`, from its offer or last fetch |
+//! | lifetime of an unused snapshot | provider | `snapshot_ttl`, from its offer or last use |
+//! | renewal of the snapshot in use | session | a fifth of `snapshot_ttl` |
 //! | retry of a snapshot request | session | `request_timeout` |
 //! | retry of an `Authorize` request | session | the longest election timeout |
-//! | wait to confirm the leader's digest | session | two election timeouts, at most half a TTL |
+//! | wait to confirm the leader's digest | session | two election timeouts, at most a third of a TTL |
 //! | retry of hashing the local state | session | `fetch_timeout` |
 //! | rate limit | session, provider | until the transferred bytes fit the rate |
-//! | fetch timeout | session | `fetch_timeout` after the provider's last answer |
-//! | wait for the swarm's stripes | session | the time to fetch them alone, at most half a TTL |
+//! | fetch timeout | session | `fetch_timeout` after the provider's last bytes |
 //! | backoff of a busy provider | session | 50 ms, doubling to 1 s |
 //! | backoff of a silent provider | session | 1 s, doubling to 30 s |
 //! | backoff after a wrong chunk | session | 30 s, doubling to 5 min |
@@ -48,16 +48,18 @@
 //! - **The marker cannot be proposed or committed,** for example because the quorum needs the
 //!   lagging peer. The leader offers a snapshot of its own applied state. If it has no room for
 //!   one, it refuses the request with a retry time.
-//! - **Requests flood in.** Waiting requests share one marker, markers are rate-limited, and a
-//!   repeated request adds no marker.
+//! - **Requests flood in.** Waiting requests share one marker or a snapshot in use, markers are
+//!   rate-limited, and a repeated request adds no marker.
 //! - **Peers apply different batches.** Every batch ends at a marker ([`one_batch`]), so the
 //!   snapshots still agree.
 //! - **A peer applies the marker very late.** It takes no snapshot, because the requester has other
 //!   providers by then.
 //! - **A range is reversed, out of bounds or huge.** The provider clamps its end, or refuses it
 //!   with the reason. A refused fetch does not extend the snapshot's TTL.
-//! - **A snapshot expires while in use.** The fetch is refused. The session asks other providers,
-//!   and requests a new snapshot if none is left.
+//! - **The link is thin.** One window limits the requests to all providers. A session that makes
+//!   progress renews its snapshot at each of them.
+//! - **A snapshot has expired all the same.** The fetch is refused. The session asks other
+//!   providers, and requests a new snapshot if none is left.
 //! - **The local state has most of the snapshot.** Outlines find the differences, and only those
 //!   are fetched.
 //! - **A provider is slow, silent or gone.** Others take over its ranges, and it goes into backoff.
@@ -94,6 +96,7 @@ mod swarm;
 mod tally;
 #[cfg(test)]
 mod testing;
+mod window;
 
 use bytes::Bytes;
 
@@ -111,6 +114,7 @@ pub use offers::SnapshotMeta;
 pub use progress::{Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
 pub use requests::{Requests, pass_on};
+pub(crate) use session::Arrival;
 pub use session::{Phase, Session, SessionStart};
 pub(crate) use tally::Tally;
 

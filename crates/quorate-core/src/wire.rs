@@ -25,6 +25,7 @@ mod log_fetch;
 mod membership;
 mod quiescence;
 mod replication;
+mod sync;
 
 pub(crate) use access::AccessState;
 pub use access::Redemption;
@@ -45,6 +46,7 @@ pub use replication::{
     Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replayed, Replication,
     decode_bulk, decode_replication, encode_bulk, encode_replication,
 };
+pub(crate) use sync::SyncMessage;
 
 #[allow(deprecated)]
 pub use crate::compat::wire::*;

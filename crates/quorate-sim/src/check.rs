@@ -11,6 +11,7 @@ mod change_detector;
 mod clients;
 mod commit_quorum;
 mod config_overlap;
+mod copies;
 pub(crate) mod dissolved;
 mod effective;
 mod election;
@@ -68,6 +69,7 @@ pub(crate) use crate::util::violation::{Found, Spot};
 pub(crate) use amplification::Amplification;
 pub use clients::ClientResult;
 pub(crate) use clients::{Asked, Clients};
+pub(crate) use copies::Copies;
 pub(crate) use order::Cursors;
 pub(crate) use synced::Synced;
 

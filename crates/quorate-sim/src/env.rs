@@ -1,5 +1,6 @@
 //! A peer's simulated environment: the network, the disk and the checkpoint store.
 
+pub(crate) mod bandwidth;
 pub(crate) mod disk;
 pub(crate) mod gate;
 pub(crate) mod network;

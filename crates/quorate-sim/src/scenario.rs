@@ -140,6 +140,15 @@ impl Scenario {
         self.profile.election_max.max(scaled)
     }
 
+    /// Returns true if nothing gives a peer a reason to send data twice. Links may be slow.
+    pub(crate) fn is_reliable(&self) -> bool {
+        let mut faults = self.faults.iter();
+        self.network.weather == packet_faults::PacketFaults::FAIR
+            && !self.apart
+            && self.broken.is_empty()
+            && faults.all(|it| matches!(it.kind, fault::FaultKind::Narrow { .. }))
+    }
+
     /// Returns a client's timeout, lengthened by the round trips that a request through a follower
     /// needs.
     pub(crate) fn client_timeout(&self, base: Duration) -> Duration {

@@ -170,6 +170,15 @@ impl Trace {
                     hash.word(word);
                 }
             }
+            &PeerInput::Arriving {
+                link,
+                entries,
+                bulk,
+            } => {
+                for word in [11, link.0, entries.into(), bulk.into()] {
+                    hash.word(word);
+                }
+            }
             input => hash_text(hash, input),
         }
     }

@@ -4,6 +4,7 @@
 //! peer: it delivers inputs, and executes effects with the delays and faults of the scenario.
 
 pub(crate) mod admission;
+pub(crate) mod bandwidth;
 pub(crate) mod checkpoints;
 pub(crate) mod clients;
 pub(crate) mod disaster;
@@ -46,7 +47,7 @@ use self::{
     queue::Queue,
 };
 use crate::{
-    check::{Amplification, Checkers, ClientResult, tasks::TaskChecker},
+    check::{Amplification, Checkers, ClientResult, Copies, tasks::TaskChecker},
     env::{
         disk::Disk,
         network::{Later, Network, NetworkEvent},
@@ -86,6 +87,8 @@ pub struct World {
     pub(crate) checkers: Checkers,
     /// Counts the bytes of entries sent, in runs that give no reason to resend any.
     pub(crate) amplification: Option<Amplification>,
+    /// Counts the bytes of chunks sent, until a fault gives a reason to resend any.
+    pub(crate) copies: Option<Copies>,
     pub(crate) trace: Trace,
     pub(crate) key: GroupKey,
     pub(crate) group: GroupId,
@@ -241,6 +244,7 @@ impl World {
                 tested.clone(),
             ),
             amplification: Amplification::of(&scenario, group),
+            copies: scenario.is_reliable().then(|| Copies::new(group)),
             trace: Trace::new(keep, peers + 1),
             key,
             group,
@@ -600,6 +604,8 @@ impl World {
                     self.give(end.node, end.process, Input::LinkDown { link: id, code });
                 }
             }
+            NetworkEvent::Uplink(flow) => self.network.hosts.forward(at, flow, &mut self.later),
+            NetworkEvent::Downlink(flow) => self.network.leave_downlink(at, flow, &mut self.later),
             NetworkEvent::Idle { link, silence } => {
                 self.network.idle(at, link, silence, &mut self.later);
             }

@@ -17,12 +17,12 @@ use super::{Group, applier::Applier, state_sync::StateSync, view::SessionView};
 use crate::{
     cursor::{Cursor, Index},
     event::GroupEvent,
-    id::{Member, SessionId},
+    id::{Member, PeerId, SessionId},
     outbox::Outbox,
     raft::Raft,
     random::Purpose,
     state_op::{Restored, StateOp},
-    sync::{Phase, Session, SessionStart, SnapshotMeta},
+    sync::{Arrival, Phase, Session, SessionStart, SnapshotMeta},
     time::{Now, Time},
     wire::{BulkChunk, Message},
 };
@@ -78,6 +78,8 @@ impl Group {
                     digest,
                 };
                 catch_up.on_offer(now, from, session, (anchor, meta), effects);
+                let round_trip = self.round_trips.get(&from.peer).copied();
+                catch_up.note_round_trip(from, round_trip.unwrap_or_default());
             }
             Message::Authorized {
                 term,
@@ -99,6 +101,30 @@ impl Group {
         }
     }
 
+    /// Returns true if this peer waits for chunks or for delegated entries.
+    pub(crate) fn awaits_data(&self) -> bool {
+        self.state_sync.session.is_some() || self.raft.as_ref().is_some_and(Raft::has_delegations)
+    }
+
+    /// Postpones the timeouts of the requests to `peer`, because its data is arriving.
+    pub(crate) fn on_arrival(
+        &mut self,
+        now: Time,
+        peer: PeerId,
+        arrival: Arrival,
+        out: &mut Outbox,
+    ) {
+        let Some(from) = self.peers.iter().copied().find(|it| it.peer == peer) else {
+            return;
+        };
+        if let Some(CatchUp { session, .. }) = &mut self.state_sync.session {
+            session.on_arrival(now, from, arrival);
+        }
+        if let Some(raft) = self.raft.as_ref().filter(|_| arrival == Arrival::Entries) {
+            raft.on_entries_arriving(from, out);
+        }
+    }
+
     /// Passes a chunk to the local session.
     pub(crate) fn on_chunk(&mut self, now: Now, from: Member, chunk: BulkChunk, out: &mut Outbox) {
         let BulkChunk {
@@ -110,6 +136,9 @@ impl Group {
         } = chunk;
         if self.is_poisoned() {
             return;
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.note_chunk(chunk.len());
         }
         let StateSync {
             session: catch_up,

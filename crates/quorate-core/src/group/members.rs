@@ -44,6 +44,7 @@ impl Group {
             capable: capabilities.contains(Capabilities::MEMBERSHIP),
             reads_tree_2: capabilities.contains(Capabilities::TREE_2),
             was_refused: false,
+            shares_snapshots: capabilities.contains(Capabilities::SYNC_2),
             linked_at: now,
         };
         // `links` is bounded, and keeps every member.

@@ -20,7 +20,7 @@ use crate::{
         authorize, pass_on, refuse_request,
     },
     time::{Now, Time},
-    wire::Message,
+    wire::{Address, Message, SyncMessage},
 };
 
 /// The state sync components of one group.
@@ -147,6 +147,7 @@ impl Group {
                         have,
                     },
                 );
+                self.share_snapshots(now.time, out);
             }
             Message::Authorize { session, anchor } => self.on_authorize(from, session, anchor),
             Message::Digests {
@@ -159,10 +160,7 @@ impl Group {
                 digest,
                 ranks,
             } => {
-                if let Some(CatchUp { session, .. }) = &mut self.state_sync.session {
-                    let effects = &mut self.state_sync.effects;
-                    session.on_holds(now.time, from, (anchor, digest), &ranks, effects);
-                }
+                self.on_holds(now.time, from, (anchor, digest), &ranks);
             }
             Message::Fetch {
                 session,
@@ -184,6 +182,52 @@ impl Group {
                 self.state_sync.on_fetch(now.time, request);
             }
             _ => return,
+        }
+        self.carry_out(out);
+    }
+
+    fn on_holds(&mut self, now: Time, from: Member, of: (Cursor, Digest), ranks: &[(u64, u64)]) {
+        let StateSync {
+            provider,
+            session,
+            effects,
+            ..
+        } = &mut self.state_sync;
+        provider.on_holds(now, from, of, ranks, effects);
+        if let Some(CatchUp { session, .. }) = session {
+            session.on_holds(now, from, of, ranks, effects);
+            let round_trip = self.round_trips.get(&from.peer).copied();
+            session.note_round_trip(from, round_trip.unwrap_or_default());
+        }
+    }
+
+    /// Handles an extension message about a catch-up.
+    pub(crate) fn on_sync_extension(
+        &mut self,
+        now: Now,
+        from: Member,
+        address: Address,
+        message: SyncMessage,
+        out: &mut Outbox,
+    ) {
+        let is_ours = self.genesis == Some(address.genesis) && !self.is_poisoned();
+        let Some(raft) = self.raft.as_mut().filter(|_| is_ours) else {
+            return;
+        };
+        let StateSync {
+            provider, effects, ..
+        } = &mut self.state_sync;
+        match message {
+            SyncMessage::Share {
+                anchor,
+                member,
+                session,
+            } if raft.leader() == Some(from) => {
+                provider.share(now.time, anchor, (member, session), None, effects);
+            }
+            SyncMessage::Share { .. } => {}
+            SyncMessage::Cancel { session, fetch } => provider.cancel(from, session, fetch),
+            SyncMessage::Replaying => raft.on_replaying(now.time, from),
         }
         self.carry_out(out);
     }
@@ -321,7 +365,7 @@ impl Group {
         }
     }
 
-    fn leading_voters(&self) -> Option<(crate::cursor::Term, Vec<Member>)> {
+    pub(super) fn leading_voters(&self) -> Option<(crate::cursor::Term, Vec<Member>)> {
         let raft = self.raft.as_ref().filter(|raft| raft.is_leader())?;
         Some((raft.hard_state().term, raft.configuration().1.all_voters()))
     }
@@ -428,6 +472,7 @@ impl Group {
         if !has_room && *was_leader {
             requests.refuse(marker, effects);
         }
+        self.share_snapshots(now.time, out);
         self.carry_out(out);
     }
 
@@ -488,6 +533,11 @@ impl Group {
                     }
                 }
             }
+        }
+        if let Some(CatchUp { session, .. }) = &mut self.state_sync.session {
+            let (cancelled, session) = (session.take_cancelled(), session.id());
+            let cancel = |(to, fetch)| (to, SyncMessage::Cancel { session, fetch });
+            out.sync_messages.extend(cancelled.into_iter().map(cancel));
         }
         if !self.state_sync.effects.is_empty() {
             self.carry_out(out);

@@ -83,6 +83,12 @@ impl<'a> GroupView<'a> {
         self.raft().is_some_and(level)
     }
 
+    /// Returns true if, for several seconds, the group has committed entries faster than this
+    /// follower receives them. The follower cannot catch up while that lasts.
+    pub fn is_outrun(&self) -> bool {
+        self.raft().is_some_and(Raft::is_outrun)
+    }
+
     /// Returns true if this peer has seen an established history, and so will not bootstrap in this
     /// incarnation.
     pub fn has_met(&self) -> bool {

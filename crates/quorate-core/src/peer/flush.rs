@@ -62,7 +62,8 @@ impl Peer {
             Effect::Disk(DiskOp { id, group, write })
         });
         move_all(&mut out.state, effects, |op| Effect::State { group, op });
-        let has_messages = !(out.messages.is_empty() && out.member_messages.is_empty());
+        let has_extensions = !(out.member_messages.is_empty() && out.sync_messages.is_empty());
+        let has_messages = has_extensions || !out.messages.is_empty();
         if has_messages || !(out.frames.is_empty() && out.chunks.is_empty()) {
             self.address_all(group, genesis, effects);
         }
@@ -100,8 +101,11 @@ impl Peer {
                 Control::Group(Envelope { address, message })
             });
         }
-        for (to, message) in out.member_messages.drain(..) {
-            let message = Extension::Member(address(to, genesis), message);
+        let members = out.member_messages.drain(..);
+        let members = members.map(|(to, it)| (to, Extension::Member(address(to, genesis), it)));
+        let syncs = out.sync_messages.drain(..);
+        let syncs = syncs.map(|(to, it)| (to, Extension::Sync(address(to, genesis), it)));
+        for (to, message) in members.chain(syncs) {
             let understands = |link: &_| {
                 let link = self.links.get(*link);
                 link.is_some_and(|link| link.capabilities.contains(message.requires()))

@@ -36,22 +36,8 @@ impl Peer {
                 if Extension::is_frame(&bytes) && bytes.len() <= limits::CONTROL_FRAME =>
             {
                 Extension::decode(&bytes).map(|message| {
-                    match message {
-                        Some(Extension::RoundTrip(time)) => {
-                            self.on_round_trip(now, link, time, effects);
-                        }
-                        Some(Extension::Member(address, message)) => {
-                            if let Some(from) = self.sender(link, address) {
-                                self.with_group(now, address.group, effects, |group, out| {
-                                    group.on_member_message(now, from, address, message, out);
-                                });
-                            }
-                        }
-                        Some(Extension::Quiescence(message)) => {
-                            self.on_quiescence_message(now, link, message, effects);
-                        }
-                        Some(Extension::Access(it)) => self.on_access_state(now, link, it, effects),
-                        None => {}
+                    if let Some(message) = message {
+                        self.on_extension(now, link, message, effects);
                     }
                     Ok(())
                 })
@@ -87,6 +73,28 @@ impl Peer {
             Ok(Ok(())) => {}
             Ok(Err(code)) => self.refuse(now, link, code, effects),
             Err(_) => self.refuse(now, link, CloseCode::BadFrame, effects),
+        }
+    }
+
+    fn on_extension(&mut self, now: Now, link: LinkId, message: Extension, effects: &mut Effects) {
+        match message {
+            Extension::RoundTrip(time) => self.on_round_trip(now, link, time, effects),
+            Extension::Member(address, message) => {
+                if let Some(from) = self.sender(link, address) {
+                    self.with_group(now, address.group, effects, |group, out| {
+                        group.on_member_message(now, from, address, message, out);
+                    });
+                }
+            }
+            Extension::Sync(address, message) => {
+                if let Some(from) = self.sender(link, address) {
+                    self.with_group(now, address.group, effects, |group, out| {
+                        group.on_sync_extension(now, from, address, message, out);
+                    });
+                }
+            }
+            Extension::Quiescence(it) => self.on_quiescence_message(now, link, it, effects),
+            Extension::Access(it) => self.on_access_state(now, link, it, effects),
         }
     }
 

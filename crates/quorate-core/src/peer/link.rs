@@ -174,6 +174,7 @@ struct Known {
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Links {
     identity: Identity,
+    announced: Capabilities,
     links: BTreeMap<LinkId, Link>,
     /// The link that carries messages to a peer: authenticated, and the survivor.
     routes: BTreeMap<PeerId, LinkId>,
@@ -213,6 +214,7 @@ impl Links {
     pub(crate) fn new(identity: Identity) -> Self {
         Self {
             identity,
+            announced: Capabilities::SUPPORTED,
             links: BTreeMap::new(),
             routes: BTreeMap::new(),
             known: BTreeMap::new(),
@@ -220,6 +222,11 @@ impl Links {
             overdue_at: Time::NEVER,
             has_queued: false,
         }
+    }
+
+    /// Adds capabilities to those that new links announce.
+    pub(crate) fn announce(&mut self, more: Capabilities) {
+        self.announced = self.announced.union(more);
     }
 
     /// Recomputes the cached fields. Every change to `links` or `known` must end with this call.
@@ -271,7 +278,7 @@ impl Links {
         let announces = proofs.len() < limits::GROUPS || !keys.admissions.is_empty();
         let room = limits::HELLO_PROOFS - usize::from(announces);
         let more = proofs.split_off(proofs.len().min(room));
-        proofs.extend(announces.then(|| Capabilities::SUPPORTED.announcement()));
+        proofs.extend(announces.then(|| self.announced.announcement()));
         let Identity {
             me,
             network,
@@ -299,7 +306,8 @@ impl Links {
     ) -> Result<Greeting, CloseCode> {
         let network = self.identity.network;
         let link = self.links.get_mut(&id).ok_or(CloseCode::Misbehaved)?;
-        let capabilities = Capabilities::negotiate(&hello).ok_or(CloseCode::UnknownVersion)?;
+        let capabilities = self.announced.negotiate(&hello);
+        let capabilities = capabilities.ok_or(CloseCode::UnknownVersion)?;
         if hello.network != network {
             return Err(CloseCode::WrongNetwork);
         }

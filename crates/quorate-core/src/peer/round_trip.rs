@@ -1,4 +1,4 @@
-//! Round-trip times and bulk traffic of links, to which groups adapt their election timeouts.
+//! Round-trip times and bulk traffic of links, to which groups adapt their timeouts.
 //!
 //! The driver reports the transport's estimate, which includes queueing at a bottleneck. The side
 //! that sends bulk data gets many samples and sees a queue build up at once, while the side that
@@ -15,6 +15,7 @@ use crate::{
     effect::{Effect, Effects, Lane},
     id::LinkId,
     limits,
+    sync::Arrival,
     time::{Now, Time},
     wire::Extension,
 };
@@ -101,6 +102,31 @@ impl Peer {
             self.with_group(now, id, effects, |group, _| {
                 if let Some(raft) = &mut group.raft {
                     raft.on_bulk_traffic(peer, at);
+                }
+            });
+        }
+    }
+
+    /// Handles [`crate::PeerInput::Arriving`].
+    pub(super) fn on_arriving(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        (entries, bulk): (bool, bool),
+        effects: &mut Effects,
+    ) {
+        let Some(state) = self.links.authenticated_mut(link) else {
+            return;
+        };
+        let peer = state.peer;
+        let lagging = self.groups.iter().filter(|(_, it)| it.awaits_data());
+        let lagging = lagging.map(|(id, _)| *id);
+        for id in Vec::from_iter(lagging.filter(|id| state.proven.contains(id))) {
+            self.with_group(now, id, effects, |group, out| {
+                for (is, arrival) in [(entries, Arrival::Entries), (bulk, Arrival::Chunks)] {
+                    if is {
+                        group.on_arrival(now.time, peer, arrival, out);
+                    }
                 }
             });
         }

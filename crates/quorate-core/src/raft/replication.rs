@@ -7,6 +7,7 @@ pub(crate) mod follower;
 pub(crate) mod heartbeat;
 pub(crate) mod inflights;
 pub(crate) mod install_snapshot;
+pub(crate) mod lag;
 pub(crate) mod leader;
 pub(crate) mod progress;
 

@@ -65,6 +65,12 @@ impl Timeouts {
             leader_traffic: Time(0),
         }
     }
+
+    /// Returns the round-trip time to `member`, or zero if it is short.
+    pub(super) fn round_trip_to(&self, member: Member) -> Duration {
+        let time = self.round_trips.get(&member.peer);
+        time.copied().unwrap_or_default()
+    }
 }
 
 impl Raft {
@@ -140,10 +146,7 @@ impl Raft {
     /// Returns the round trip to the leader or to a majority of the other voters, whichever is
     /// longer.
     fn quorum_round_trip(&self) -> Duration {
-        let time = |member: Member| {
-            let time = self.timeouts.round_trips.get(&member.peer);
-            time.copied().unwrap_or_default()
-        };
+        let time = |member| self.timeouts.round_trip_to(member);
         let voters = self.configurations.latest().1.all_voters();
         let linked = voters.iter().filter(|voter| self.linked.contains(voter));
         let mut times: Vec<Duration> = linked.copied().map(time).collect();

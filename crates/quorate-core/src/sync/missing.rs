@@ -15,6 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::ranges::Ranges;
 use crate::{limits, state_op::Part};
 
+/// The most ranges among which a swarm's rarest ranks are sought. Delta sync may have many more.
+const WANTED_RANGES: usize = 256;
+
+/// The number of items that one leaf in twenty exceeds.
+const LONG_LEAF: u64 = 72;
+
 /// The parts of one snapshot that are not verified yet.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Missing {
@@ -126,9 +132,21 @@ impl Missing {
         self.verified.count()
     }
 
-    /// Returns ranges that can be served to others.
+    pub(super) fn verified_ranks(&self) -> &Ranges {
+        &self.verified
+    }
+
+    /// Returns the number of ranks that can be served to others.
+    pub(super) fn held_count(&self) -> u64 {
+        self.held.count()
+    }
+
+    /// Returns the longest ranges that can be served to others.
     pub(super) fn held(&self) -> Vec<(u64, u64)> {
-        self.held.iter().take(limits::HELD_RANGES).collect()
+        let mut held: Vec<_> = self.held.iter().collect();
+        held.sort_by_key(|(start, end)| std::cmp::Reverse(end - start));
+        held.truncate(limits::HELD_RANGES);
+        held
     }
 
     /// Tells whether every item and every piece is verified.
@@ -142,9 +160,34 @@ impl Missing {
         ranks || !self.resume.is_empty() || !self.pieces.is_empty()
     }
 
-    /// Returns the number of unassigned ranks.
-    pub(super) fn waiting(&self) -> u64 {
-        self.todo.count()
+    /// Returns the first ranks that have unassigned items or pieces, apart from `reserved` items.
+    pub(super) fn wanted(&self, reserved: &Ranges) -> Ranges {
+        let begun = self.resume.keys().chain(self.pieces.keys());
+        let begun = begun.take(WANTED_RANGES).map(|rank| (*rank, rank + 1));
+        let todo = self.todo.iter().take(WANTED_RANGES);
+        let todo = todo.flat_map(|(start, end)| reserved.gaps(start, end));
+        todo.chain(begun).collect()
+    }
+
+    /// Returns the unverified ranks that may share a leaf with a request in flight, or are in a leaf
+    /// that is partly received.
+    ///
+    /// An answer is rounded outwards to whole leaves, so it may bring them.
+    pub(super) fn near(&self, in_flight: &[Part]) -> Ranges {
+        let requested = in_flight.iter().filter_map(|part| match *part {
+            Part::Items { start, end, .. } => Some((start, end)),
+            Part::Outline { .. } | Part::Piece { .. } => None,
+        });
+        let begun = self.resume.iter().map(|(start, (end, _))| (*start, *end));
+        let around = |(start, end): (u64, u64)| {
+            let reach = (
+                start.saturating_sub(LONG_LEAF),
+                end.saturating_add(LONG_LEAF),
+            );
+            let gaps = self.verified.gaps(reach.0, reach.1).into_iter();
+            gaps.filter(move |(first, after)| *first < end && start < *after)
+        };
+        requested.chain(begun).flat_map(around).collect()
     }
 
     /// Assigns the next outline or sketch.
@@ -169,14 +212,17 @@ impl Missing {
         None
     }
 
-    /// Assigns the next work other than an outline. Partial leaves come first, then pieces (which
-    /// keeps their list short), then up to `max_items` ranks.
-    pub(super) fn take(&mut self, max_items: u64) -> Option<Part> {
-        self.take_within(&Ranges::of(0, u64::MAX), max_items)
-    }
-
-    /// Like [`Self::take`], but only within `ranks`.
-    pub(super) fn take_within(&mut self, ranks: &Ranges, max_items: u64) -> Option<Part> {
+    /// Assigns work within `ranks` other than an outline. Partial leaves come first, then pieces
+    /// (which keeps their list short), then up to `max_items` ranks.
+    ///
+    /// No `reserved` items are assigned. Small requests therefore form *runs*: each request continues
+    /// where an answer has ended, and a new run begins up to `apart` ranks further on.
+    pub(super) fn take_within(
+        &mut self,
+        ranks: &Ranges,
+        (max_items, apart): (u64, u64),
+        reserved: &Ranges,
+    ) -> Option<Part> {
         if let Some(start) = first_within(&self.resume, ranks) {
             let (end, offset) = self.resume.remove(&start)?;
             return Some(Part::Items { start, end, offset });
@@ -190,7 +236,17 @@ impl Missing {
             }
             return Some(Part::Piece { rank, piece });
         }
-        let (start, end) = self.todo.first_within(ranks)?;
+        let gaps = || {
+            let todo = self.todo.within(ranks);
+            todo.flat_map(|(start, end)| reserved.gaps(start, end))
+        };
+        let is_clear = |(start, _): &(u64, u64)| *start == 0 || !reserved.contains(start - 1);
+        let new_run = || {
+            let (start, end) = gaps().max_by_key(|(start, end)| end - start)?;
+            let spare = (end - start).saturating_sub(max_items);
+            Some((start + (spare / 2).min(apart), end))
+        };
+        let (start, end) = gaps().find(is_clear).or_else(new_run)?;
         let end = end.min(start.saturating_add(max_items.max(1)));
         self.todo.remove(start, end);
         Some(Part::Items {
@@ -198,30 +254,6 @@ impl Missing {
             end,
             offset: 0,
         })
-    }
-
-    /// Returns what is still missing of `part`, from its first missing rank on.
-    pub(super) fn rest_of(&self, part: Part) -> Option<Part> {
-        match part {
-            Part::Piece { rank, piece } => {
-                let open = self.wanted.get(&rank).is_some_and(|w| w.contains(piece));
-                open.then_some(part)
-            }
-            Part::Items { start, offset, .. } if offset > 0 && !self.verified.contains(start) => {
-                Some(part)
-            }
-            Part::Outline { start, end, .. } => {
-                (!self.outlined.contains(&(start, end))).then_some(part)
-            }
-            Part::Items { start, end, .. } => {
-                let (start, end) = *self.verified.gaps(start, end).first()?;
-                Some(Part::Items {
-                    start,
-                    end,
-                    offset: 0,
-                })
-            }
-        }
     }
 
     /// Returns the unfinished work of `part` to the pool, except for the parts that other fetches
@@ -463,6 +495,12 @@ fn first_within<T>(map: &BTreeMap<u64, T>, ranks: &Ranges) -> Option<u64> {
 mod tests {
     use super::*;
 
+    impl Missing {
+        fn take(&mut self, max_items: u64) -> Option<Part> {
+            self.take_within(&Ranges::of(0, u64::MAX), (max_items, 0), &Ranges::default())
+        }
+    }
+
     fn items(start: u64, end: u64) -> Part {
         Part::Items {
             start,
@@ -487,6 +525,20 @@ mod tests {
         missing.keep(part, &kept(0, 33), &[]);
         assert_eq!(missing.verified(), 33);
         assert_eq!(missing.take(1_000), Some(items(33, 100)));
+    }
+
+    #[test]
+    fn small_requests_continue_at_the_end_of_an_answer_and_not_of_a_request() {
+        let mut missing = Missing::new(10_000);
+        let take = |missing: &mut Missing, end, in_flight: &[Part]| {
+            missing.take_within(&Ranges::of(0, end), (20, 1_000), &missing.near(in_flight))
+        };
+        let first = take(&mut missing, 10_000, &[]).unwrap();
+        assert_eq!(take(&mut missing, 90, &[first]), None, "it may be one leaf");
+        let second = take(&mut missing, 10_000, &[first]).unwrap();
+        assert_eq!((first, second), (items(0, 20), items(1_092, 1_112)));
+        missing.keep(first, &kept(0, 31), &[second]);
+        assert_eq!(take(&mut missing, 10_000, &[second]), Some(items(31, 51)));
     }
 
     #[test]

@@ -3,8 +3,9 @@
 //! Invariants:
 //!
 //! - A snapshot is taken exactly at the requested cursor.
-//! - A fetch extends a snapshot's TTL only if it returns a chunk. The TTL uses the local monotonic
-//!   clock.
+//! - A fetch extends a snapshot's TTL only if it returns a chunk. A session that restores the
+//!   snapshot extends it too. The TTL uses the local monotonic clock.
+//! - A snapshot in use is never evicted.
 //! - Every fetch gets a chunk within the limits or a refusal with a reason. No fetch causes a
 //!   panic.
 //! - At most one hashing slice, one freeing slice and a few reads are pending, so a burst of
@@ -12,9 +13,10 @@
 
 mod fetches;
 mod pinned;
+mod sharing;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -32,8 +34,8 @@ use crate::{
     wire::Message,
 };
 
-/// A snapshot may be evicted after `1 / IDLE` of its TTL without a fetch.
-const IDLE: u32 = 4;
+/// A snapshot may be evicted after `1 / IDLE` of its TTL without use.
+const IDLE: u32 = 2;
 
 /// An applied marker, with the facts that decide whether to take a snapshot for it.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +81,8 @@ pub struct Provider {
     /// Validated fetches that wait for a read.
     queue: VecDeque<FetchRequest>,
     reading: BTreeMap<FetchId, FetchRequest>,
+    /// The pending reads whose results are no longer wanted.
+    cancelled: BTreeSet<FetchId>,
     next_read: u64,
     limiters: RateLimiters,
     /// The snapshot of which a slice is being hashed.
@@ -100,12 +104,26 @@ struct Snapshot {
     /// The numbers of items and bytes, once the replica has reported them.
     size: Option<(u64, u64)>,
     digest: Option<Digest>,
-    /// When the snapshot was last hashed, offered or served.
+    /// When the snapshot was last hashed, offered, served or renewed.
     used: Time,
+    origin: Origin,
     /// The swarm peers that are still restoring it, to be told that this peer has all of it.
     swarm: Vec<Member>,
+    /// The swarm peers that were told so.
+    told: BTreeSet<Member>,
     /// The bytes that only this snapshot keeps in memory, as last measured.
     pinned: u64,
+}
+
+/// The reason why a snapshot was taken.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Origin {
+    /// A marker, at which the other members have taken the same snapshot.
+    Marker,
+    /// The leader's own offer, which no other member has.
+    Leader,
+    /// A restore. Such a copy is never offered, because it must not confirm a digest.
+    Restore,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -124,6 +142,7 @@ impl Provider {
             kept: BTreeMap::new(),
             queue: VecDeque::new(),
             reading: BTreeMap::new(),
+            cancelled: BTreeSet::new(),
             next_read: 0,
             limiters: RateLimiters::new(profile.serve_rate),
             hashing: None,
@@ -169,7 +188,7 @@ impl Provider {
             out.push(SyncOut::Mark("provider.marker_too_late"));
             return true;
         }
-        self.cut(now, applied.anchor, &requesters, out)
+        self.cut(now, (applied.anchor, Origin::Marker), &requesters, out)
     }
 
     /// Offers a snapshot at `applied`, the last cursor passed to the state machine, and reuses an
@@ -189,7 +208,7 @@ impl Provider {
             self.offer(now, applied, leading, out);
             return true;
         }
-        self.cut(now, applied, requesters, out)
+        self.cut(now, (applied, Origin::Leader), requesters, out)
     }
 
     /// Keeps the snapshot that was just restored at `anchor` for the peers that still restore it.
@@ -203,7 +222,7 @@ impl Provider {
         out: &mut Vec<SyncOut>,
     ) {
         if !swarm.is_empty()
-            && self.cut(now, anchor, &[], out)
+            && self.cut(now, (anchor, Origin::Restore), &[], out)
             && let Some(snapshot) = self.kept.get_mut(&anchor)
         {
             snapshot.swarm = swarm;
@@ -341,7 +360,7 @@ impl Provider {
     fn cut(
         &mut self,
         now: Time,
-        anchor: Cursor,
+        (anchor, origin): (Cursor, Origin),
         requesters: &[Requester],
         out: &mut Vec<SyncOut>,
     ) -> bool {
@@ -361,7 +380,9 @@ impl Provider {
                 size: None,
                 digest: None,
                 used: now,
+                origin,
                 swarm: Vec::new(),
+                told: BTreeSet::new(),
                 pinned: 0,
             },
         );
@@ -371,16 +392,19 @@ impl Provider {
 
     /// Returns the least recently used idle snapshot, if any.
     fn oldest_idle(&self, now: Time) -> Option<Cursor> {
-        let idle = |(anchor, snapshot): &(&Cursor, &Snapshot)| {
-            snapshot.digest.is_some()
-                && snapshot.used.after(self.ttl / IDLE) <= now
-                && !self.is_wanted(**anchor)
-        };
         self.kept
             .iter()
-            .filter(idle)
+            .filter(|(anchor, _)| !self.is_in_use(now, **anchor))
             .min_by_key(|(_, snapshot)| snapshot.used)
             .map(|(anchor, _)| *anchor)
+    }
+
+    /// Returns true if the snapshot is being hashed or fetched, or was used recently.
+    fn is_in_use(&self, now: Time, anchor: Cursor) -> bool {
+        self.kept.get(&anchor).is_some_and(|snapshot| {
+            let is_recent = now < snapshot.used.after(self.ttl / IDLE);
+            snapshot.digest.is_none() || is_recent || self.is_wanted(anchor)
+        })
     }
 
     /// Returns when a snapshot expires, or `None` while it is being hashed or fetched.
@@ -427,6 +451,7 @@ impl Provider {
             return;
         };
         for to in std::mem::take(&mut snapshot.swarm) {
+            snapshot.told.insert(to);
             let ranks = vec![(0, items)];
             let message = Message::Holds {
                 anchor,

@@ -13,6 +13,16 @@ pub(super) struct Ranges {
     count: u64,
 }
 
+impl FromIterator<(u64, u64)> for Ranges {
+    fn from_iter<I: IntoIterator<Item = (u64, u64)>>(all: I) -> Self {
+        let mut ranges = Self::default();
+        for (start, end) in all {
+            ranges.insert(start, end);
+        }
+        ranges
+    }
+}
+
 impl Ranges {
     /// Makes the set of all ranks in `start..end`.
     pub(super) fn of(start: u64, end: u64) -> Self {
@@ -42,14 +52,34 @@ impl Ranges {
         self.ends.iter().map(|(start, end)| (*start, *end))
     }
 
-    /// Returns the lowest range of the intersection with `other`.
-    pub(super) fn first_within(&self, other: &Self) -> Option<(u64, u64)> {
-        other.iter().find_map(|(start, end)| {
+    /// Returns the ranges of the intersection with `other`, in order.
+    pub(super) fn within<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (u64, u64)> + 'a {
+        other.iter().flat_map(|(start, end)| {
             let before = self.ends.range(..start).next_back();
-            let mut near = before.into_iter().chain(self.ends.range(start..end));
-            let (first, reach) = near.find(|(_, reach)| **reach > start)?;
-            Some((start.max(*first), end.min(*reach)))
+            let near = before.into_iter().chain(self.ends.range(start..end));
+            near.filter(move |(_, reach)| **reach > start)
+                .map(move |(first, reach)| (start.max(*first), end.min(*reach)))
         })
+    }
+
+    pub(super) fn intersection(&self, other: &Self) -> Self {
+        self.within(other).collect()
+    }
+
+    /// Returns the ranks that are not in `other`.
+    pub(super) fn difference(&self, other: &Self) -> Self {
+        let rests = self.iter().flat_map(|(start, end)| other.gaps(start, end));
+        rests.collect()
+    }
+
+    /// Returns the set without its lowest `count` ranks.
+    pub(super) fn skip(&self, mut count: u64) -> Self {
+        let rest = |(start, end): (u64, u64)| {
+            let skipped = count.min(end - start);
+            count -= skipped;
+            (start + skipped, end)
+        };
+        self.iter().map(rest).collect()
     }
 
     /// Tells whether `rank` is in the set.
@@ -159,7 +189,7 @@ mod tests {
                     ranges.gaps(start, end).into_iter().flat_map(|(a, b)| a..b).collect();
                 let missing = (start..end).filter(|rank| !plain.contains(rank)).collect();
                 prop_assert_eq!(gaps, missing);
-                let within = ranges.first_within(&Ranges::of(start, end));
+                let within = ranges.within(&Ranges::of(start, end)).next();
                 let from = (start..end).skip_while(|rank| !plain.contains(rank));
                 let run = from.take_while(|rank| plain.contains(rank));
                 prop_assert!(within.into_iter().flat_map(|(a, b)| a..b).eq(run));

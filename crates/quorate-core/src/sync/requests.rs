@@ -6,10 +6,10 @@
 //! applied state. An applied cursor is committed, and is therefore a valid anchor. Requests wait
 //! longer only while the leader's state may have diverged or is being replaced.
 //!
-//! A request gets a marker at once, unless the previous marker is less than one interval old.
-//! Requests that arrive within the interval share the next marker. A flood of requests therefore
-//! costs few snapshots, and a single request does not wait. A new leader waits for one interval
-//! before its first marker.
+//! A request gets a marker at once, unless the previous marker is less than one interval old or is
+//! not applied yet. Requests that arrive meanwhile share the snapshot of the previous marker if
+//! they can, and otherwise the next marker. A flood of requests therefore costs few snapshots, and
+//! a single request does not wait. A new leader waits for one interval before its first marker.
 
 use std::time::Duration;
 
@@ -119,6 +119,16 @@ impl Requests {
         self.own.retain(|other| !named(other));
     }
 
+    /// Returns the requests that wait for the next marker.
+    pub(crate) fn waiting(&self) -> &[Requester] {
+        &self.waiting
+    }
+
+    /// Removes a member's waiting request, because an existing snapshot serves it.
+    pub(crate) fn remove(&mut self, member: Member) {
+        self.waiting.retain(|other| other.member != member);
+    }
+
     /// Tells an applied marker's requesters to retry, because there was no room for its snapshot.
     /// The other peers have the same limits.
     pub fn refuse(&self, marker: &Marker, out: &mut Vec<SyncOut>) {
@@ -213,7 +223,9 @@ impl Requests {
     }
 
     fn marker_due(&self, now: Time) -> Option<Time> {
-        self.due(&self.waiting, self.last_marker, now)
+        let is_awaited = self.under_way.iter().any(|u| !u.overdue);
+        let due = self.due(&self.waiting, self.last_marker, now);
+        due.filter(|_| !is_awaited)
     }
 
     fn cut_due(&self, now: Time) -> Option<Time> {

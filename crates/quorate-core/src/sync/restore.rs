@@ -1,56 +1,31 @@
-//! The transfer of one chosen snapshot from all of its providers.
+//! The transfer of one chosen snapshot from all of its providers: the fetches in flight.
 //!
-//! Each free provider gets several ranges, sized by its response time. The leader comes last,
-//! because it must order writes. When all work is assigned, a fast idle provider *steals* work: it
-//! is also asked for a slow provider's pending range, so the slowest link does not delay the end.
-//! This is safe because the replica verifies each chunk against the digest and ignores duplicates.
+//! A fetch times out only if its provider is silent. A fetch that is taken from its provider is
+//! cancelled there, and its answer is still accepted. That is safe because the replica verifies
+//! each chunk against the digest and ignores duplicates.
 //!
-//! A fetch counts against its provider's limit until the replica has verified the answer, so slow
+//! A fetch counts against the window until the replica has verified the answer, so slow
 //! verification applies backpressure.
+
+mod schedule;
 
 use std::{collections::BTreeMap, time::Duration};
 
+pub(super) use self::schedule::ScheduleContext;
 use super::{
     SyncOut,
     missing::{Kept, Missing, Outline},
     offers::SnapshotMeta,
-    ranges::Ranges,
-    sources::{Source, Sources},
+    sources::Sources,
     swarm::SwarmPeers,
+    window::Sample,
 };
 use crate::{
-    cursor::Cursor,
-    event::Refusal,
-    id::{Member, SessionId},
-    limits,
-    state_op::Part,
-    time::Time,
-    wire::Message,
+    cursor::Cursor, event::Refusal, id::Member, limits, state_op::Part, time::Time, wire::Message,
 };
 
-/// The most fetches in flight to the leader while other providers are available. The leader's
-/// writes have priority.
-const LEADER_CREDIT: usize = 1;
-
-/// The lower bound on a provider's fair share, in items. Smaller fetches cost more in overhead than
-/// they gain in parallelism.
-const LEAST_SHARE: u64 = 64;
-
-/// About how many bytes a node has in an outline.
-const OUTLINE_NODE_BYTES: u64 = 40;
-
-/// The most fetch timeouts that an answer may take while its provider answers other fetches.
-const MAX_FETCH_TIMEOUTS: u32 = 4;
-
-/// A fetch that is about to be sent.
-struct Request {
-    to: Member,
-    part: Part,
-    /// The most items in the answer.
-    items: u64,
-    /// The most bytes in the answer.
-    bytes: u64,
-}
+/// The expected size of the first outline.
+const FIRST_OUTLINE_BYTES: u64 = 4 << 10;
 
 /// One chosen snapshot and what is still missing of it.
 #[derive(Clone, Hash, Debug)]
@@ -60,11 +35,21 @@ pub(super) struct Restore {
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
     pub(super) swarm: SwarmPeers,
+    /// The fetches whose providers must be told that they are no longer awaited.
+    pub(super) cancelled: Vec<(Member, u64)>,
     missing: Missing,
     under_way: BTreeMap<u64, Fetch>,
     late: BTreeMap<u64, Fetch>,
-    /// The next time at which an idle provider may steal work.
-    steal_at: Option<Time>,
+    /// When the scheduler may have work although no answer has arrived.
+    wake_at: Option<Time>,
+    /// When the last chunk arrived.
+    answered_at: Time,
+    /// The number of steals since then.
+    steals: u32,
+    /// The smoothed size of an outline, which a request cannot know.
+    outline_bytes: u64,
+    /// The smoothed size of a piece.
+    piece_bytes: u64,
     /// Requested bytes that will not arrive, to be refunded to the rate limiter.
     unspent: u64,
 }
@@ -73,22 +58,17 @@ pub(super) struct Restore {
 struct Fetch {
     from: Member,
     part: Part,
+    /// The requested limit on the answer's size.
     bytes: u64,
     /// The estimated size of the answer, in bytes.
     expected: u64,
     asked: Time,
-    verifying: bool,
-}
-
-/// The session's inputs to the scheduler.
-pub(super) struct ScheduleContext<'a> {
-    pub(super) session: SessionId,
-    pub(super) leader: Option<Member>,
-    pub(super) me: Member,
-    /// The providers of the whole snapshot, and the swarm peers.
-    pub(super) providers: &'a [Member],
-    pub(super) snapshot_ttl: Duration,
-    pub(super) fetch_timeout: Duration,
+    /// See [`Sample::delivered_before`].
+    delivered_before: u64,
+    /// See [`Sample::was_used`].
+    was_used: bool,
+    /// The size of the answer, while it is being verified.
+    received: Option<u64>,
 }
 
 impl Restore {
@@ -97,11 +77,16 @@ impl Restore {
             anchor,
             meta,
             confirmed,
-            swarm: SwarmPeers::new(now),
+            swarm: SwarmPeers::default(),
+            cancelled: Vec::new(),
             missing: Missing::new(meta.items),
             under_way: BTreeMap::new(),
             late: BTreeMap::new(),
-            steal_at: None,
+            wake_at: None,
+            answered_at: now,
+            steals: 0,
+            outline_bytes: FIRST_OUTLINE_BYTES,
+            piece_bytes: limits::PIECE,
             unspent: 0,
         }
     }
@@ -141,74 +126,12 @@ impl Restore {
         self.under_way.values().filter(|f| f.from == member).count()
     }
 
-    /// Assigns work until all providers are at their limits or no work is left.
-    pub(super) fn schedule(
-        &mut self,
-        now: Time,
-        around: &ScheduleContext<'_>,
-        sources: &mut Sources,
-        next: &mut u64,
-        out: &mut Vec<SyncOut>,
-    ) {
-        self.steal_at = None;
-        let unspent = std::mem::take(&mut self.unspent);
-        sources.limiter.settle(now, unspent, 0);
-        let stripe = self.swarm.stripe(now, around.me, self.meta.items, sources);
-        while self.missing.has_work() && self.may_ask(now, sources) {
-            let Some(work) = self.next_work(now, around, sources, stripe.as_ref()) else {
-                let of_swarm = |fetch: &Fetch| self.swarm.holds(fetch.from).is_some();
-                if stripe.is_some() && self.under_way.values().all(of_swarm) {
-                    self.swarm.stripe_is_here(now, around.snapshot_ttl / 2);
-                }
-                return;
-            };
-            let asked = self.ask(now, work, around, next, out);
-            sources.limiter.spend(now, asked);
+    /// Tells the swarm of newly verified ranges, if that is due.
+    pub(super) fn announce(&mut self, now: Time, out: &mut Vec<SyncOut>) {
+        let (held, total) = (self.missing.held_count(), self.meta.items);
+        if self.swarm.take_announcement(now, held, total) {
+            self.swarm.tell(&self.holds(), out);
         }
-        while self.may_ask(now, sources) {
-            let Some(request) = self.steal(now, around, sources) else {
-                return;
-            };
-            out.push(SyncOut::Mark("session.stole_work"));
-            let asked = self.ask(now, request, around, next, out);
-            sources.limiter.spend(now, asked);
-        }
-    }
-
-    /// Returns the next request, for the best free provider that has a missing part.
-    fn next_work(
-        &mut self,
-        now: Time,
-        around: &ScheduleContext<'_>,
-        sources: &Sources,
-        stripe: Option<&Ranges>,
-    ) -> Option<Request> {
-        let mut free = self.free(now, around, sources).into_iter();
-        free.find_map(|(member, source)| {
-            let holds = self.swarm.holds(member);
-            if holds.is_none()
-                && let Some(outline) = self.missing.take_outline()
-            {
-                return Some(Request {
-                    to: member,
-                    part: outline.part,
-                    items: outline.max_nodes,
-                    bytes: outline.max_bytes,
-                });
-            }
-            let share = self.share(now, around, sources, source);
-            let part = match holds.or(stripe) {
-                Some(ranks) => self.missing.take_within(ranks, share),
-                None => self.missing.take(share),
-            };
-            let (items, bytes) = source.batch;
-            Some(Request {
-                to: member,
-                part: part?,
-                items,
-                bytes,
-            })
-        })
     }
 
     /// Returns the message that announces the verified ranges to the swarm.
@@ -220,40 +143,43 @@ impl Restore {
         }
     }
 
-    /// Matches a chunk to its fetch. Returns the requested part and its expected size, or `None` if
-    /// the chunk is unsolicited or a duplicate.
+    /// Matches a chunk of `bytes` to its fetch. Returns the requested part and its expected size, or
+    /// `None` if the chunk is unsolicited or a duplicate.
     pub(super) fn on_chunk(
         &mut self,
-        from: Member,
-        fetch: u64,
+        now: Time,
+        (from, fetch): (Member, u64),
+        bytes: u64,
         out: &mut Vec<SyncOut>,
     ) -> Option<(Part, u64)> {
-        if let Some(known) = self.under_way.get_mut(&fetch) {
-            let fresh = known.from == from && !known.verifying;
-            known.verifying |= fresh;
-            return fresh.then_some((known.part, known.expected));
+        if self.late.get(&fetch).is_some_and(|it| it.from == from) {
+            self.under_way.extend(self.late.remove_entry(&fetch));
+            out.push(SyncOut::Mark("session.late_answer"));
         }
-        match self.late.get(&fetch) {
-            Some(known) if known.from == from => {
-                let known = Fetch {
-                    verifying: true,
-                    ..*known
-                };
-                self.late.remove(&fetch);
-                self.under_way.insert(fetch, known);
-                out.push(SyncOut::Mark("session.late_answer"));
-                Some((known.part, known.expected))
-            }
-            _ => None,
+        let known = self.under_way.get_mut(&fetch);
+        let known = known.filter(|it| it.from == from && !it.is_answered())?;
+        known.received = Some(bytes);
+        (self.answered_at, self.steals) = (now, 0);
+        let smooth = |size: &mut u64| *size = (*size + bytes).div_ceil(2);
+        match known.part {
+            Part::Outline { .. } => smooth(&mut self.outline_bytes),
+            Part::Piece { .. } => smooth(&mut self.piece_bytes),
+            Part::Items { .. } => {}
         }
+        Some((known.part, known.expected))
     }
 
-    /// Ends a fetch whose chunk was verified. Returns its provider, its part and its request time.
-    pub(super) fn end(&mut self, fetch: u64) -> Option<(Member, Part, Time)> {
-        let ended = self.under_way.get(&fetch).filter(|f| f.verifying)?;
-        let ended = (ended.from, ended.part, ended.asked);
+    /// Ends a fetch whose chunk was verified. Returns its provider, its part and its measurements.
+    pub(super) fn end(&mut self, now: Time, fetch: u64) -> Option<(Member, Part, Sample)> {
+        let ended = *self.under_way.get(&fetch)?;
+        let sample = Sample {
+            bytes: ended.received?,
+            took: now.since(ended.asked),
+            delivered_before: ended.delivered_before,
+            was_used: ended.was_used,
+        };
         self.under_way.remove(&fetch);
-        Some(ended)
+        Some((ended.from, ended.part, sample))
     }
 
     /// Records the data that was kept from the answer to `part`. Returns the number of new items,
@@ -284,7 +210,7 @@ impl Restore {
             return true;
         }
         match self.under_way.get(&fetch) {
-            Some(f) if f.from == from && !f.verifying => {
+            Some(f) if f.from == from && !f.is_answered() => {
                 let part = f.part;
                 self.unspent += f.expected;
                 self.under_way.remove(&fetch);
@@ -300,7 +226,7 @@ impl Restore {
         let owed: Vec<u64> = self
             .under_way
             .iter()
-            .filter(|(_, f)| f.from == member && !f.verifying)
+            .filter(|(_, f)| f.from == member && !f.is_answered())
             .map(|(fetch, _)| *fetch)
             .collect();
         for fetch in owed {
@@ -308,11 +234,13 @@ impl Restore {
                 self.unspent += std::mem::take(&mut owed.expected);
                 self.put_back(owed.part);
                 self.late.insert(fetch, owed);
+                self.cancelled.push((member, fetch));
             }
         }
         while self.late.len() > limits::LATE_FETCHES {
             self.late.pop_first();
         }
+        self.cancelled.truncate(limits::LATE_FETCHES);
     }
 
     /// Returns the providers that have an overdue fetch.
@@ -325,7 +253,7 @@ impl Restore {
         let mut overdue: Vec<Member> = self
             .under_way
             .values()
-            .filter(|f| !f.verifying && f.due(sources, fetch_timeout) <= now)
+            .filter(|f| !f.is_answered() && f.due(sources, fetch_timeout) <= now)
             .map(|f| f.from)
             .collect();
         overdue.sort_unstable();
@@ -333,198 +261,15 @@ impl Restore {
         overdue
     }
 
-    /// Returns when the next fetch is overdue, or more work may be assigned or stolen.
-    pub(super) fn deadline(
-        &self,
-        now: Time,
-        sources: &Sources,
-        fetch_timeout: Duration,
-    ) -> Option<Time> {
+    /// Returns when the next fetch is overdue, the scheduler has work, or an announcement is due.
+    pub(super) fn deadline(&self, sources: &Sources, fetch_timeout: Duration) -> Option<Time> {
         self.under_way
             .values()
-            .filter(|f| !f.verifying)
+            .filter(|f| !f.is_answered())
             .map(|f| f.due(sources, fetch_timeout))
-            .chain(self.steal_at)
-            .chain(self.swarm.deadline(now))
-            .chain(Some(sources.limiter.opens()).filter(|at| *at > now))
+            .chain(self.wake_at)
+            .chain(self.swarm.deadline())
             .min()
-    }
-
-    /// Returns true if the limit on bytes in flight and the rate limit allow another fetch.
-    fn may_ask(&self, now: Time, sources: &Sources) -> bool {
-        self.asked_bytes() < limits::ASKED_BYTES && sources.limiter.is_open(now)
-    }
-
-    /// Sends a fetch, and returns the estimated size of its answer.
-    fn ask(
-        &mut self,
-        now: Time,
-        request: Request,
-        around: &ScheduleContext<'_>,
-        next: &mut u64,
-        out: &mut Vec<SyncOut>,
-    ) -> u64 {
-        *next += 1;
-        let Request {
-            to,
-            part,
-            items,
-            bytes,
-        } = request;
-        let (max_items, each) = match part {
-            Part::Items { start, end, .. } => {
-                (items.min(end.saturating_sub(start)), self.average())
-            }
-            Part::Outline { .. } => (items, OUTLINE_NODE_BYTES),
-            Part::Piece { .. } => (1, limits::PIECE),
-        };
-        let expected = max_items.saturating_mul(each).min(bytes);
-        let fetch = Fetch {
-            from: to,
-            part,
-            bytes,
-            expected,
-            asked: now,
-            verifying: false,
-        };
-        self.under_way.insert(*next, fetch);
-        out.push(SyncOut::Send {
-            to,
-            message: Message::Fetch {
-                session: around.session,
-                fetch: *next,
-                anchor: self.anchor,
-                part,
-                max_items,
-                max_bytes: bytes,
-            },
-        });
-        expected
-    }
-
-    /// Returns the providers that can take a fetch, best first. The order is: fewest timeouts, not
-    /// the leader, fewest fetches in flight, fastest.
-    ///
-    /// Timeouts come first because each new offer ends a silent provider's backoff. If such
-    /// providers were always tried before the leader, the leader's snapshot would keep expiring
-    /// before its turn.
-    fn free<'s>(
-        &self,
-        now: Time,
-        around: &ScheduleContext<'_>,
-        sources: &'s Sources,
-    ) -> Vec<(Member, &'s Source)> {
-        let open = |member: &Member| sources.get(*member).filter(|s| s.is_open(now));
-        let leads = |member: &Member| around.leader == Some(*member);
-        let others = around
-            .providers
-            .iter()
-            .any(|m| !leads(m) && self.swarm.holds(*m).is_none() && open(m).is_some());
-        let first = around.session.0;
-        let mut free: Vec<_> = around
-            .providers
-            .iter()
-            .enumerate()
-            .filter_map(|(at, member)| {
-                let source = open(member)?;
-                let busy = self.busy(*member);
-                let credit = if leads(member) && others {
-                    LEADER_CREDIT
-                } else {
-                    limits::FETCHES_IN_FLIGHT
-                };
-                // Sessions start with different providers.
-                let turn = (at as u64).wrapping_add(first) % around.providers.len() as u64;
-                let order = (source.missed(), leads(member), busy, source.typical, turn);
-                (busy < credit).then_some((order, *member, source))
-            })
-            .collect();
-        free.sort_by_key(|(order, ..)| *order);
-        free.into_iter()
-            .map(|(_, member, source)| (member, source))
-            .collect()
-    }
-
-    /// Returns how many items to request from `source`: its batch size, capped so that work remains
-    /// for the other providers.
-    fn share(
-        &self,
-        now: Time,
-        around: &ScheduleContext<'_>,
-        sources: &Sources,
-        source: &Source,
-    ) -> u64 {
-        let open = |member: &&Member| sources.get(**member).is_some_and(|s| s.is_open(now));
-        let helpers = around.providers.iter().filter(open).count().max(1) as u64;
-        let fair = (self.missing.waiting() / (2 * helpers)).max(LEAST_SHARE);
-        let (items, bytes) = source.batch;
-        let bytes = sources.limiter.portion(bytes);
-        items.min((bytes / self.average()).max(1)).min(fair)
-    }
-
-    /// Returns how many bytes an item has on average.
-    fn average(&self) -> u64 {
-        (self.meta.bytes / self.meta.items.max(1)).max(1)
-    }
-
-    /// Returns a request that makes an idle provider duplicate an old fetch of a slower one.
-    fn steal(
-        &mut self,
-        now: Time,
-        around: &ScheduleContext<'_>,
-        sources: &Sources,
-    ) -> Option<Request> {
-        let mut soonest: Option<Time> = None;
-        for (thief, source) in self.free(now, around, sources) {
-            if self.busy(thief) > 0 || self.swarm.holds(thief).is_some() {
-                continue;
-            }
-            for owed in self.under_way.values() {
-                let rest = self
-                    .missing
-                    .rest_of(owed.part)
-                    .filter(|rest| self.has_no_duplicate(*rest));
-                let Some(rest) = rest.filter(|_| !owed.verifying) else {
-                    continue;
-                };
-                let at = owed.asked.after(timeout(source, around.fetch_timeout));
-                if at <= now {
-                    let batch = match rest {
-                        Part::Outline { .. } => (limits::OUTLINE_NODES, limits::OUTLINE_BYTES),
-                        _ => source.batch,
-                    };
-                    let (items, bytes) = batch;
-                    return Some(Request {
-                        to: thief,
-                        part: rest,
-                        items,
-                        bytes,
-                    });
-                }
-                soonest = Some(soonest.map_or(at, |other| other.min(at)));
-            }
-        }
-        self.steal_at = soonest;
-        None
-    }
-
-    /// Returns true if at most one fetch in flight covers the start of `rest`.
-    ///
-    /// A stolen fetch requests only missing data, and only if this check passes. So each duplicate
-    /// either makes progress or finds that the original just did. Otherwise two slow providers
-    /// could be asked in turn, for ever, for the half that has already arrived.
-    fn has_no_duplicate(&self, rest: Part) -> bool {
-        let copies = self.under_way.values().filter(|f| match (f.part, rest) {
-            (Part::Items { start, end, .. }, Part::Items { start: rank, .. }) => {
-                (start..end).contains(&rank)
-            }
-            (part, rest) => part == rest,
-        });
-        copies.count() <= 1
-    }
-
-    fn asked_bytes(&self) -> u64 {
-        self.under_way.values().map(|f| f.bytes).sum()
     }
 
     fn elsewhere(&self) -> Vec<Part> {
@@ -533,28 +278,15 @@ impl Restore {
 }
 
 impl Fetch {
-    /// Returns when the answer is overdue. A provider that keeps answering other fetches is working
-    /// through its queue, and gets more time.
-    fn due(&self, sources: &Sources, fetch_timeout: Duration) -> Time {
-        let answered = sources.get(self.from).map_or(Time(0), |s| s.answered);
-        let most = self
-            .asked
-            .after(fetch_timeout.saturating_mul(MAX_FETCH_TIMEOUTS));
-        self.asked.max(answered).after(fetch_timeout).min(most)
+    fn is_answered(&self) -> bool {
+        self.received.is_some()
     }
-}
 
-/// Returns how old a fetch must be before `thief` may steal it: twice the thief's response time,
-/// within bounds.
-fn timeout(thief: &Source, fetch_timeout: Duration) -> Duration {
-    let own = match thief.typical {
-        0 => fetch_timeout / 4,
-        typical => Duration::from_nanos(typical.saturating_mul(2)),
-    };
-    own.clamp(
-        Duration::from_millis(20).min(fetch_timeout / 2),
-        fetch_timeout / 2,
-    )
+    /// Returns when the answer is overdue.
+    fn due(&self, sources: &Sources, fetch_timeout: Duration) -> Time {
+        let source = sources.get(self.from);
+        source.map_or(self.asked, |it| it.due(self.asked, fetch_timeout))
+    }
 }
 
 /// Puts a provider into backoff and reports the reason.

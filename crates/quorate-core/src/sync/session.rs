@@ -25,6 +25,7 @@ mod schedule;
 
 use std::time::Duration;
 
+pub(crate) use self::responses::Arrival;
 use super::{
     Progress, SourceProgress, SyncOut,
     offers::{Offers, SnapshotMeta},
@@ -121,6 +122,10 @@ pub struct Session {
     next_fetch: u64,
     /// When to repeat the snapshot request, or `None` if no request is pending.
     ask_at: Option<Time>,
+    /// When bytes of a chunk last arrived, or local data was last hashed.
+    progressed_at: Time,
+    /// When the providers are next told that the snapshot is in use.
+    renew_at: Time,
     strays: u64,
     now: Time,
     #[cfg(test)]
@@ -151,6 +156,8 @@ impl Session {
             brought: false,
             next_fetch: 0,
             ask_at: None,
+            progressed_at: now,
+            renew_at: Time::NEVER,
             strays: 0,
             now,
             #[cfg(test)]
@@ -332,6 +339,7 @@ impl Session {
         if !matches!(self.own, LocalData::Gathering(_)) {
             return;
         }
+        self.progressed_at = now;
         if more {
             return self.gather(out);
         }
@@ -376,6 +384,10 @@ impl Session {
         self.now = now;
         if let Some(source) = self.sources.get_mut(member) {
             source.revive();
+        }
+        // Requests and chunks may have been lost with the previous link.
+        if let Some(restore) = self.restore.as_mut() {
+            restore.release(member);
         }
         if let Some(restore) = self.restore.as_ref()
             && self.is_worth_sharing(restore.meta)
@@ -477,9 +489,11 @@ impl Session {
             .deadline(self.now, self.leader, self.term, retry, self.anchor());
         let timeout = self.profile.fetch_timeout;
         let restore = self.restore.as_ref();
-        let fetches = restore.and_then(|it| it.deadline(self.now, &self.sources, timeout));
+        let fetches = restore.and_then(|it| it.deadline(&self.sources, timeout));
+        let renewal = restore.map(|_| self.renew_at);
         let returns = self.sources.next_return(self.now);
-        [self.ask_at, offers, fetches, returns, self.gather_again()]
+        let gather = self.gather_again();
+        [self.ask_at, offers, fetches, renewal, returns, gather]
             .into_iter()
             .flatten()
             .min()
@@ -513,15 +527,15 @@ impl Session {
 /// Returns how long to wait for a second voter to confirm the leader's digest.
 ///
 /// Other voters learn of the commit within a heartbeat, and hash the state in about the same time
-/// as the leader. The wait must end before the snapshot expires, because the leader may be the only
-/// peer with the state.
+/// as the leader. The wait must end well before the snapshot may be evicted, after half a TTL.
+/// Otherwise several sessions can evict each other's snapshots for ever, each with its next request.
 fn confirm_timeout(profile: &GroupProfile) -> Duration {
     if profile.one_source {
         // Digests are not comparable, so no confirmation will come.
         return Duration::ZERO;
     }
     let second = profile.election_max.saturating_mul(2);
-    second.min(profile.snapshot_ttl / 2)
+    second.min(profile.snapshot_ttl / 3)
 }
 
 #[cfg(test)]

@@ -1,11 +1,14 @@
-//! A session's record of each provider: its speed, its batch size and its backoff.
+//! A session's record of each provider: its distance, its speed, its batch size and its backoff.
 //!
 //! A slow or lying provider goes into exponential backoff, but is never banned. The only honest
 //! provider may just have had a bad link, and a session that banned all providers would hang.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::rate_limiter::RateLimiter;
+use super::{
+    rate_limiter::RateLimiter,
+    window::{self, EFFICIENT_FETCH, Sample, Window},
+};
 use crate::{event::Refusal, id::Member, limits, profile::GroupProfile, time::Time};
 
 /// The initial and the maximum backoff after a wrong chunk.
@@ -24,8 +27,16 @@ const BUSY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_se
 /// The smallest number of items asked for at once: a few leaves.
 const LEAST_ITEMS: u64 = 64;
 
-/// The smallest number of bytes asked for at once: a few leaves.
-const LEAST_BYTES: u64 = 64 << 10;
+/// The smallest number of bytes asked for at once: about one leaf.
+const LEAST_BYTES: u64 = 8 << 10;
+
+/// An idle provider's response time is forgotten after this many times its length, so that a
+/// provider that was slow is tried again.
+const FORGOTTEN_AFTER: u64 = 8;
+
+/// The most fetch timeouts for which a provider's entries excuse its missing chunks. Entries have
+/// priority on the link, but a lost request looks the same.
+const EXCUSED_TIMEOUTS: u32 = 3;
 
 /// One provider as one session knows it.
 #[derive(Clone, Hash, Debug)]
@@ -35,17 +46,25 @@ pub(super) struct Source {
     /// The most items and bytes per fetch.
     pub(super) batch: (u64, u64),
     /// The smoothed response time in nanoseconds; 0 before the first answer.
-    pub(super) typical: u64,
+    typical: u64,
+    /// The round-trip time without queueing.
+    round_trip: Duration,
     /// Bytes per second of one fetch, smoothed; 0 before the first answer.
     pub(super) rate: u64,
     /// The end of the backoff, and its reason.
     backoff: Option<(Time, Refusal)>,
-    /// The number of timeouts since the last verified answer.
+    /// The number of timeouts and steals since the last verified answer.
     missed: u32,
+    /// When the last of them happened.
+    missed_at: Time,
     /// The number of consecutive backoffs, per reason.
     strikes: Strikes,
-    /// When it last answered anything.
-    pub(super) answered: Time,
+    /// When the provider was last sent a fetch, if ever.
+    asked: Option<Time>,
+    /// When bytes of a chunk, or a refusal, last arrived from the provider.
+    pub(super) heard: Time,
+    /// When bytes of entries last arrived from the provider.
+    pub(super) sent_entries: Time,
 }
 
 #[derive(Clone, Copy, Hash, Debug, Default)]
@@ -61,6 +80,7 @@ pub(super) struct Sources {
     known: BTreeMap<Member, Source>,
     /// The rate limit for all providers together.
     pub(super) limiter: RateLimiter,
+    pub(super) window: Window,
 }
 
 impl Sources {
@@ -68,6 +88,7 @@ impl Sources {
         Self {
             known: BTreeMap::new(),
             limiter: RateLimiter::new(profile.catch_up_rate),
+            window: Window::default(),
         }
     }
 
@@ -84,14 +105,18 @@ impl Sources {
             brought: (0, 0),
             batch: (
                 profile.batch_items.clamp(1, limits::FETCH_ITEMS),
-                profile.batch_bytes.clamp(1, limits::FETCH_BYTES),
+                profile.batch_bytes.clamp(1, EFFICIENT_FETCH),
             ),
             typical: 0,
+            round_trip: Duration::ZERO,
             rate: 0,
             backoff: None,
             missed: 0,
+            missed_at: Time(0),
             strikes: Strikes::default(),
-            answered: Time(0),
+            asked: None,
+            heard: Time(0),
+            sent_entries: Time(0),
         });
         source.revive();
         true
@@ -107,6 +132,31 @@ impl Sources {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Member, &Source)> {
         self.known.iter().map(|(member, source)| (*member, source))
+    }
+
+    /// Records a fetch whose answer should have `expected` bytes.
+    pub(super) fn on_request(&mut self, now: Time, to: Member, expected: u64) {
+        self.limiter.spend(now, expected);
+        if let Some(source) = self.known.get_mut(&to) {
+            source.asked = Some(now);
+            self.window.on_request(now, expected, source.round_trip);
+        }
+    }
+
+    /// Records a verified answer, and adapts the provider's batch size and the window.
+    pub(super) fn on_answer(&mut self, from: Member, sample: Sample) {
+        let Some(source) = self.known.get_mut(&from) else {
+            return;
+        };
+        source.round_trip = source.round_trip.min(sample.took);
+        // The smallest window causes no queue. So the path has become longer, or other traffic
+        // fills its queue.
+        let is_small = self.window.is_smallest() && sample.bytes <= EFFICIENT_FETCH;
+        if is_small && sample.took > source.target() {
+            source.round_trip = (sample.took / 3 * 2).min(limits::ROUND_TRIP);
+        }
+        source.on_answer(sample.took, sample.bytes);
+        self.window.on_answer(sample, source.round_trip);
     }
 
     /// Shortens all backoffs. The session calls this when it has no usable provider and requests a
@@ -144,9 +194,52 @@ impl Source {
         self.is_open(now) || matches!(self.backoff, Some((_, Refusal::Busy)))
     }
 
-    /// Returns the number of timeouts since the last verified answer.
+    /// Returns the number of timeouts and steals since the last verified answer.
     pub(super) fn missed(&self) -> u32 {
         self.missed
+    }
+
+    /// Returns true if the last timeout or steal is at most `time` ago, and no answer has followed.
+    pub(super) fn has_missed_within(&self, now: Time, time: Duration) -> bool {
+        self.missed > 0 && now.since(self.missed_at) <= time
+    }
+
+    /// Records a timeout or a steal.
+    pub(super) fn miss(&mut self, now: Time) {
+        (self.missed, self.missed_at) = (self.missed.saturating_add(1), now);
+    }
+
+    /// Takes the link's round-trip time, unless the session's own requests may have lengthened it.
+    pub(super) fn note_round_trip(&mut self, time: Duration) {
+        if self.typical == 0 {
+            self.round_trip = time;
+        }
+    }
+
+    /// Returns the response time that the window aims at.
+    pub(super) fn target(&self) -> Duration {
+        window::target(self.round_trip)
+    }
+
+    /// Returns the estimated nanoseconds until the provider would answer a fetch after `fetches`
+    /// others, times `weight`. A provider that was never asked costs nothing.
+    pub(super) fn cost(&self, now: Time, fetches: u64, weight: u64) -> u64 {
+        let typical = match self.typical {
+            0 => self.target().as_nanos() as u64,
+            typical => typical,
+        };
+        let idle = self.asked.map_or(u64::MAX, |at| now.0.saturating_sub(at.0));
+        let forgotten = if fetches == 0 { idle } else { 0 } / FORGOTTEN_AFTER;
+        let cost = typical.saturating_mul((fetches + 1) * weight);
+        cost.saturating_sub(forgotten)
+    }
+
+    /// Returns when a fetch that was sent at `asked` times out.
+    pub(super) fn due(&self, asked: Time, fetch_timeout: Duration) -> Time {
+        let silent_since = asked.max(self.heard);
+        let excused = silent_since.after(fetch_timeout.saturating_mul(EXCUSED_TIMEOUTS));
+        let since = self.sent_entries.clamp(silent_since, excused);
+        since.after(fetch_timeout)
     }
 
     /// Returns the end of the current backoff, if any.
@@ -163,14 +256,15 @@ impl Source {
             Refusal::Busy => (&mut self.strikes.busy, BUSY),
             _ => (&mut self.strikes.silent, SILENT),
         };
-        let missed = u32::from(reason == Refusal::TimedOut);
-        self.missed = self.missed.saturating_add(missed);
         let time = first.saturating_mul(1 << (*strikes).min(16)).min(most);
         *strikes = strikes.saturating_add(1);
         let until = now.after(time);
         // A new backoff never shortens a longer one.
         if self.backoff.is_none_or(|(other, _)| other < until) {
             self.backoff = Some((until, reason));
+        }
+        if reason == Refusal::TimedOut {
+            self.miss(now);
         }
         self.halve();
     }
@@ -182,9 +276,9 @@ impl Source {
         }
     }
 
-    /// Records a verified answer and adapts the batch size. An answer within a quarter of the fetch
-    /// timeout doubles it, and one that takes more than half of the timeout halves it.
-    pub(super) fn on_answer(&mut self, took: Duration, bytes: u64, fetch_timeout: Duration) {
+    /// Records a verified answer and adapts the batch size. An answer within the target delay
+    /// doubles it, and one that takes twice that delay halves it.
+    fn on_answer(&mut self, took: Duration, bytes: u64) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX).max(1);
         let rate = u64::try_from(u128::from(bytes) * 1_000_000_000 / u128::from(nanos));
         self.typical = smooth(self.typical, nanos);
@@ -192,10 +286,13 @@ impl Source {
         (self.strikes.silent, self.strikes.busy) = (0, 0);
         self.missed = 0;
         self.revive();
-        if took < fetch_timeout / 4 {
+        if took < self.target() {
             self.batch.0 = self.batch.0.saturating_mul(2).min(limits::FETCH_ITEMS);
-            self.batch.1 = self.batch.1.saturating_mul(2).min(limits::FETCH_BYTES);
-        } else if took > fetch_timeout / 2 {
+            // A small answer says little about a large one.
+            let proven = (self.batch.1 * 2).min(bytes.saturating_mul(4));
+            self.batch.1 = self.batch.1.max(proven).min(limits::FETCH_BYTES);
+        } else if took > self.target() * 2 {
+            self.batch.1 = self.batch.1.min(bytes.max(LEAST_BYTES));
             self.halve();
         }
     }
@@ -291,14 +388,13 @@ mod tests {
     #[test]
     fn ranges_grow_for_the_fast_and_shrink_for_the_slow_within_the_limits() {
         let mut sources = one();
-        let timeout = Duration::from_secs(5);
         let source = sources.get_mut(member(1)).unwrap();
         for _ in 0..20 {
-            source.on_answer(Duration::from_millis(1), 1 << 20, timeout);
+            source.on_answer(Duration::from_millis(1), 1 << 20);
         }
         assert_eq!(source.batch, (limits::FETCH_ITEMS, limits::FETCH_BYTES));
         for _ in 0..40 {
-            source.on_answer(Duration::from_secs(3), 1 << 10, timeout);
+            source.on_answer(Duration::from_secs(3), 1 << 10);
         }
         assert_eq!(source.batch, (LEAST_ITEMS, LEAST_BYTES));
     }

@@ -4,51 +4,49 @@
 //!
 //! A session announces its snapshot to all connected peers. The peers that restore the same
 //! snapshot form a *swarm*, and tell each other which ranks they hold ([`Message::Holds`]). Each
-//! fetches one *stripe* of the ranks from the full providers, chosen by its position in the swarm,
-//! and the rest from the swarm. A swarm peer's chunks are verified like any other, and its
-//! announcement does not confirm a digest.
+//! has one *stripe* of the ranks, chosen by its position in the swarm, and fetches that from the
+//! full providers first. Everything else is fetched rarest first, as in BitTorrent, and from the
+//! swarm unless a full provider is much faster. A swarm peer's chunks are verified like any other,
+//! and its announcement does not confirm a digest.
 //!
-//! A swarm peer may be slow, see a different swarm, or lie. The peers agree on nothing, so nothing
-//! needs repair. A session waits for the other stripes only as long as it would have needed to
-//! fetch everything itself, judging by its own stripe, and never until the snapshots expire. A
-//! swarm therefore doubles the time of a catch-up at worst. A peer that is in backoff or has lost
-//! its link has no stripe.
-//!
-//! Rejected alternative: rarest first, as in BitTorrent. That needs one bit per part and peer. With
-//! stripes each peer holds a few ranges, which fit in one small message.
+//! A swarm peer may be slow, see a different swarm, or lie. The peers agree on nothing and never
+//! wait for each other, so nothing needs repair. A peer that is in backoff or has lost its link has
+//! no stripe.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{SyncOut, ranges::Ranges, sources::Sources};
 use crate::{id::Member, limits, time::Time, wire::Message};
 
+/// The number of announcements of a fast restore. More would flood a thin peer of the swarm.
+const ANNOUNCEMENTS: u64 = 64;
+
+/// The longest time for which new ranges stay unannounced.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(250);
+
 /// The other peers that restore the same snapshot as this session.
-#[derive(Clone, Hash, Debug)]
+#[derive(Clone, Hash, Debug, Default)]
 pub(super) struct SwarmPeers {
     holds: BTreeMap<Member, Ranges>,
-    began: Time,
-    /// When to stop waiting for the other stripes. It is set once the local stripe has arrived.
-    until: Option<Time>,
+    /// The number of held ranks at the last announcement.
+    announced: u64,
+    /// When the ranks that were gained since then must be announced.
+    announce_at: Option<Time>,
+}
+
+/// The usable peers of a swarm at one moment, and this session's place among them.
+pub(super) struct SwarmView<'a> {
+    holds: Vec<(Member, &'a Ranges)>,
+    place: u64,
 }
 
 impl SwarmPeers {
-    pub(super) fn new(now: Time) -> Self {
-        Self {
-            holds: BTreeMap::new(),
-            began: now,
-            until: None,
-        }
-    }
-
     /// Records the ranks that a swarm peer holds. Returns true if the peer was added.
     pub(super) fn note(&mut self, swarm_peer: Member, ranks: &[(u64, u64)]) -> bool {
         if self.holds.len() >= limits::SWARM_PEERS && !self.holds.contains_key(&swarm_peer) {
             return false;
         }
-        let mut holds = Ranges::default();
-        for (start, end) in ranks.iter().take(limits::HELD_RANGES) {
-            holds.insert(*start, *end);
-        }
+        let holds = ranks.iter().copied().take(limits::HELD_RANGES).collect();
         self.holds.insert(swarm_peer, holds).is_none()
     }
 
@@ -74,47 +72,86 @@ impl SwarmPeers {
         self.holds.get(&member)
     }
 
+    /// Returns true if the swarm must be told now that this session holds `held` of `total` ranks.
+    pub(super) fn take_announcement(&mut self, now: Time, held: u64, total: u64) -> bool {
+        let gained = held.abs_diff(self.announced);
+        if gained == 0 || self.holds.is_empty() {
+            self.announce_at = None;
+            return false;
+        }
+        let at = *self
+            .announce_at
+            .get_or_insert(now.after(ANNOUNCEMENT_DELAY));
+        let is_due = gained >= total / ANNOUNCEMENTS || at <= now;
+        if is_due {
+            (self.announced, self.announce_at) = (held, None);
+        }
+        is_due
+    }
+
+    /// Returns when an announcement is due.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.announce_at
+    }
+
     /// Sends a message to all swarm peers.
-    pub(super) fn tell(&self, message: impl Fn() -> Message, out: &mut Vec<SyncOut>) {
+    pub(super) fn tell(&self, message: &Message, out: &mut Vec<SyncOut>) {
         out.extend(self.members().map(|to| SyncOut::Send {
             to,
-            message: message(),
+            message: message.clone(),
         }));
     }
 
-    /// Returns the ranks that `me` fetches from the full providers, or `None` for no restriction.
-    pub(super) fn stripe(
-        &self,
-        now: Time,
-        me: Member,
-        total: u64,
-        sources: &Sources,
-    ) -> Option<Ranges> {
-        let usable = |member: &Member| sources.get(*member).is_some_and(|it| it.is_usable(now));
-        let others = || self.holds.iter().filter(|(member, _)| usable(member));
-        let all = others().count() as u128 + 1;
-        if all == 1 || self.until.is_some_and(|until| until <= now) {
-            return None;
-        }
-        let place = others().filter(|(member, _)| **member < me).count() as u128;
-        let edge = |place: u128| (u128::from(total) * place / all) as u64;
-        let mut stripe = Ranges::of(edge(place), edge(place + 1));
-        for (start, end) in others().flat_map(|(_, holds)| holds.iter()) {
-            stripe.remove(start, end);
-        }
-        Some(stripe)
+    /// Returns the swarm peers that are not in backoff, or `None` if there are none.
+    pub(super) fn view(&self, now: Time, me: Member, sources: &Sources) -> Option<SwarmView<'_>> {
+        let usable = |member: Member| sources.get(member).is_some_and(|it| it.is_usable(now));
+        let all = self.holds.iter().map(|(member, holds)| (*member, holds));
+        let holds: Vec<_> = all.filter(|(member, _)| usable(*member)).collect();
+        let place = holds.iter().filter(|(member, _)| *member < me).count() as u64;
+        (!holds.is_empty()).then_some(SwarmView { holds, place })
+    }
+}
+
+impl SwarmView<'_> {
+    /// Returns the number of peers in the swarm, including this one.
+    pub(super) fn size(&self) -> u64 {
+        self.holds.len() as u64 + 1
     }
 
-    /// Records that the local stripe has arrived, and waits at most `longest` for the others.
-    pub(super) fn stripe_is_here(&mut self, now: Time, longest: Duration) {
-        let others = u32::try_from(self.holds.len()).unwrap_or(u32::MAX);
-        let alone = now.since(self.began).saturating_mul(others);
-        let wait = alone.min(longest).max(Duration::from_nanos(1));
-        self.until.get_or_insert(now.after(wait));
+    /// Returns the ranks of `wanted` that are in this session's stripe and that no peer holds.
+    pub(super) fn stripe(&self, wanted: &Ranges, total: u64) -> Ranges {
+        let edges = (
+            self.edge(total, self.place),
+            self.edge(total, self.place + 1),
+        );
+        let stripe = wanted.intersection(&Ranges::of(edges.0, edges.1));
+        let others = self.holds.iter();
+        others.fold(stripe, |rest, (_, holds)| rest.difference(holds))
     }
 
-    /// Returns when the wait for the other stripes ends, if that is after `now`.
-    pub(super) fn deadline(&self, now: Time) -> Option<Time> {
-        self.until.filter(|until| *until > now)
+    /// Returns the ranks of `wanted` to request from `from`: those that few other peers hold.
+    ///
+    /// Ranks that follow `verified` ones come first, which keeps the held ranges few. Otherwise the
+    /// peers of a swarm start at different places, so that they gain ranges to exchange.
+    pub(super) fn rarest(&self, from: Member, wanted: &Ranges, verified: &Ranges) -> Ranges {
+        let own = self.holds.iter().find(|(member, _)| *member == from);
+        let mut ranks = own.map_or_else(|| wanted.clone(), |(_, holds)| wanted.intersection(holds));
+        for (_, holds) in self.holds.iter().filter(|(member, _)| *member != from) {
+            let rarer = ranks.difference(holds);
+            if !rarer.is_empty() {
+                ranks = rarer;
+            }
+        }
+        let follows = |(start, _): &(u64, u64)| *start > 0 && verified.contains(start - 1);
+        let adjacent: Ranges = ranks.iter().filter(follows).collect();
+        if !adjacent.is_empty() {
+            return adjacent;
+        }
+        ranks.skip(self.edge(ranks.count(), self.place))
+    }
+
+    /// Returns where the share of the peer at `place` begins, among `count` ranks.
+    fn edge(&self, count: u64, place: u64) -> u64 {
+        (u128::from(count) * u128::from(place) / u128::from(self.size())) as u64
     }
 }

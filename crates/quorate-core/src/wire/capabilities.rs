@@ -42,7 +42,11 @@ impl Capabilities {
     pub const TREE_2: Self = Self(1 << 7);
     /// The peer applies changes of access records, and enforces them.
     pub const ACCESS: Self = Self(1 << 8);
-    /// All capabilities of this build.
+    /// The peer shares snapshots in use, and takes cancellations of fetches.
+    pub(crate) const SYNC_2: Self = Self(1 << 9);
+    /// The peer's transport reads bulk messages that are compressed with zstd.
+    pub(crate) const ZSTD: Self = Self(1 << 10);
+    /// All capabilities of this build that do not depend on its transport.
     pub const SUPPORTED: Self = Self(
         Self::ROUND_TRIP.0
             | Self::MEMBERSHIP.0
@@ -50,8 +54,14 @@ impl Capabilities {
             | Self::LOG_FETCH.0
             | Self::SKETCH.0
             | Self::TREE_2.0
-            | Self::ACCESS.0,
+            | Self::ACCESS.0
+            | Self::SYNC_2.0,
     );
+
+    /// Returns the capabilities of `self` and of `other`.
+    pub(crate) fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
 
     /// Returns true if `self` includes every capability of `other`.
     pub fn contains(self, other: Self) -> bool {
@@ -69,16 +79,16 @@ impl Capabilities {
         }
     }
 
-    /// Returns the capabilities that the sender of `hello` shares with this build, or `None` if the
-    /// two have no wire version in common.
-    pub(crate) fn negotiate(hello: &Hello) -> Option<Self> {
+    /// Returns the capabilities that the sender of `hello` shares with `self`, or `None` if the two
+    /// have no wire version in common.
+    pub(crate) fn negotiate(self, hello: &Hello) -> Option<Self> {
         let announced = hello.proofs.iter().find(|proof| proof.label == LABEL);
         let (oldest, bits) = announced.map_or((hello.version, 0), |announced| {
             let [low, high, a, b, c, d, e, f, g, h, ..] = announced.proof;
             let bits = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
             (u16::from_le_bytes([low, high]), bits)
         });
-        let common = Self(bits & Self::SUPPORTED.0);
+        let common = Self(bits & self.0);
         (oldest..=hello.version)
             .contains(&PROTOCOL_VERSION)
             .then_some(common)
@@ -94,7 +104,7 @@ mod tests {
     };
 
     fn negotiate(version: u16, proofs: &[Proof]) -> Option<Capabilities> {
-        Capabilities::negotiate(&Hello {
+        Capabilities::SUPPORTED.negotiate(&Hello {
             version,
             network: NetworkId::from_name("test"),
             incarnation: Incarnation(1),

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    AccessState, Address, Capabilities, Malformed, MemberMessage, QuiescenceMessage, access,
-    membership, quiescence,
+    AccessState, Address, Capabilities, Malformed, MemberMessage, QuiescenceMessage, SyncMessage,
+    access, membership, quiescence, sync,
 };
 
 /// The first byte of an extension frame.
@@ -31,6 +31,8 @@ pub(crate) enum Extension {
     Quiescence(QuiescenceMessage),
     /// The state of one group's admission on the sender.
     Access(AccessState),
+    /// A message about a catch-up in one group.
+    Sync(Address, SyncMessage),
 }
 
 impl Extension {
@@ -41,6 +43,7 @@ impl Extension {
             Self::Member(..) => Capabilities::MEMBERSHIP,
             Self::Quiescence(_) => Capabilities::QUIESCENCE,
             Self::Access(_) => Capabilities::ACCESS,
+            Self::Sync(..) => Capabilities::SYNC_2,
         }
     }
 
@@ -58,6 +61,7 @@ impl Extension {
                 frame.into()
             }
             Self::Access(message) => access::encode([TAG, access::STATE], message),
+            Self::Sync(address, message) => sync::encode([TAG, sync::KIND], address, message),
             Self::Quiescence(message) => {
                 let mut frame = vec![TAG];
                 message.encode(&mut frame);
@@ -89,6 +93,10 @@ impl Extension {
             }
             [TAG, access::STATE, ref payload @ ..] => {
                 Ok(Some(Self::Access(access::decode(payload)?)))
+            }
+            [TAG, sync::KIND, ref payload @ ..] => {
+                let (address, message) = sync::decode(payload)?;
+                Ok(Some(Self::Sync(address, message)))
             }
             [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),
             _ => Err(Malformed("truncated extension message")),

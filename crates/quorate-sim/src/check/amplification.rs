@@ -15,10 +15,7 @@ use quorate_core::{
     wire::{Replication, decode_replication, entry_size},
 };
 
-use crate::{
-    scenario::{Scenario, fault::FaultKind, packet_faults::PacketFaults},
-    util::violation::Found,
-};
+use crate::{scenario::Scenario, util::violation::Found};
 
 /// Entry bytes that may be sent to one follower, in percent of the committed bytes. The excess is
 /// for the tail of a log that is resent on a new link or by a new leader.
@@ -40,12 +37,7 @@ pub(crate) struct Amplification {
 impl Amplification {
     /// Returns a counter if nothing in the scenario gives a reason to resend entries.
     pub(crate) fn of(scenario: &Scenario, group: GroupId) -> Option<Self> {
-        let mut faults = scenario.faults.iter();
-        let reliable = scenario.network.weather == PacketFaults::FAIR
-            && !scenario.apart
-            && scenario.broken.is_empty()
-            && faults.all(|fault| matches!(fault.kind, FaultKind::Narrow { .. }));
-        reliable.then(|| Self {
+        scenario.is_reliable().then(|| Self {
             group,
             sent: BTreeMap::new(),
             sizes: Vec::new(),

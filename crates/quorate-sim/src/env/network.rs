@@ -3,7 +3,8 @@
 //! A link is a pair of endpoints. On a live link, each lane delivers its frames once and in order,
 //! except that bulk frames may arrive in any order. Each direction (a *way*) has a bandwidth and a
 //! send queue. Control frames overtake that queue, as with QUIC's stream priorities, but wait for
-//! the bytes that are already in the bottleneck's buffer.
+//! the bytes that are already in the bottleneck's buffer. A scenario can also limit the uplink and
+//! the downlink that a host's links share; see [`super::bandwidth`].
 //!
 //! A cut way holds its frames, as retransmission would, and delivers them if it heals in time.
 //! Otherwise each end notices after its own idle timeout.
@@ -24,7 +25,10 @@ use quorate_core::{
     wire::{Control, Message, decode_control},
 };
 
-use super::gate::Gate;
+use super::{
+    bandwidth::{Bandwidth, FlowId},
+    gate::Gate,
+};
 use crate::{
     scenario::{network_plan::NetworkPlan, packet_faults::PacketFaults},
     util::{
@@ -75,6 +79,8 @@ struct Way {
     control_free: u64,
     /// The earliest arrival time: just after the receiver has been told of the link.
     opens: u64,
+    /// Until when entries, and until when chunks, are known to be in transmission.
+    busy: [u64; 2],
     held: Vec<(Lane, Sent)>,
     held_bytes: u64,
 }
@@ -116,6 +122,10 @@ pub(crate) enum NetworkEvent {
         side: usize,
         code: Option<CloseCode>,
     },
+    /// A segment of a flow has passed its sender's uplink.
+    Uplink(FlowId),
+    /// A segment of a flow has passed its receiver's downlink.
+    Downlink(FlowId),
     /// An idle timeout expires, unless the link has healed since.
     Idle { link: u64, silence: u64 },
 }
@@ -133,6 +143,7 @@ pub(crate) struct Network {
     next: u64,
     cuts: Vec<Vec<u32>>,
     rates: Vec<Vec<u64>>,
+    pub(crate) hosts: Bandwidth,
     rng: Vec<Vec<Rng>>,
     /// When each peer is told the round-trip times of its links next.
     reports_due: Vec<u64>,
@@ -156,6 +167,7 @@ impl Network {
             next: 0,
             cuts: vec![vec![0; peers]; peers],
             rates: vec![vec![plan.rate; peers]; peers],
+            hosts: Bandwidth::new(peers),
             rng,
             reports_due: vec![0; peers],
             astray_until: 0,
@@ -181,6 +193,9 @@ impl Network {
         self.weather = PacketFaults::FAIR;
         self.plan.weather = PacketFaults::FAIR;
         self.no_dials = 0;
+        if let Some(drained) = Some(self.hosts.lift()).filter(|at| *at > now) {
+            self.astray_until = self.astray_until.max(drained + self.plan.delay.high);
+        }
         let peers = self.cuts.len();
         for from in 0..peers {
             for to in 0..peers {
@@ -271,7 +286,7 @@ impl Network {
             let held = std::mem::take(&mut link.ways[side].held);
             link.ways[side].held_bytes = 0;
             for (lane, sent) in held {
-                self.send(now, number, side, lane, sent, later);
+                self.transmit(now, (number, side), lane, sent, later);
             }
         }
     }
@@ -370,30 +385,48 @@ impl Network {
         Some(self.links.get(&link)?.ends[1 - side].node)
     }
 
-    /// Returns true if `node` is to be told its round-trip times now, and starts the next interval.
-    pub(crate) fn take_report_due(&mut self, now: u64, node: usize) -> bool {
-        let due = now >= self.reports_due[node];
-        if due {
+    /// If `node` is to be told of its links now, starts the next interval and returns the time of
+    /// the previous report.
+    pub(crate) fn take_report_due(&mut self, now: u64, node: usize) -> Option<u64> {
+        let due = self.reports_due[node];
+        (now >= due).then(|| {
             self.reports_due[node] = now + REPORT_INTERVAL;
-        }
-        due
+            due.saturating_sub(REPORT_INTERVAL)
+        })
+    }
+
+    /// Returns whether entries, and whether chunks, were arriving at `side` of a link after `since`.
+    pub(crate) fn arriving(&self, since: u64, link: u64, side: usize) -> [bool; 2] {
+        self.links.get(&link).map_or([false; 2], |link| {
+            let (from, to) = (link.ends[1 - side], link.ends[side]);
+            let is_open = from.open && self.cuts[from.node][to.node] == 0;
+            link.ways[1 - side]
+                .busy
+                .map(|until| is_open && until > since)
+        })
     }
 
     /// Returns the round-trip time that QUIC would estimate at `side` of a link: the mean delay in
     /// both directions, and the wait in this side's bottleneck.
     pub(crate) fn round_trip(&self, now: u64, link: u64, side: usize) -> Option<Duration> {
         let link = self.links.get(&link)?;
-        let rate = self.rates[link.ends[side].node][link.ends[1 - side].node];
-        let queued = link.ways[side].bottleneck_delay(now, rate);
+        let (here, there) = (link.ends[side].node, link.ends[1 - side].node);
+        let queued = link.ways[side].bottleneck_delay(now, self.rates[here][there])
+            + self.hosts.delay(now, here, there)
+            + self.hosts.delay(now, there, here);
         let DurationRange { low, high } = self.plan.delay;
         Some(Duration::from_nanos(low + high + queued))
     }
 
     /// Returns true if `side` of a link is receiving from a sender whose queue is not empty.
-    pub(crate) fn is_receiving_bulk(&self, now: u64, link: u64, side: usize) -> bool {
-        self.links.get(&link).is_some_and(|link| {
+    pub(crate) fn is_receiving_bulk(&self, now: u64, number: u64, side: usize) -> bool {
+        self.links.get(&number).is_some_and(|link| {
             let (from, to) = (link.ends[1 - side], link.ends[side]);
-            from.open && self.cuts[from.node][to.node] == 0 && link.ways[1 - side].free > now
+            let way = &link.ways[1 - side];
+            let is_shared = self.hosts.applies((number, 1 - side), (from.node, to.node));
+            let is_recent = |until: &u64| is_shared && *until + REPORT_INTERVAL > now;
+            let is_busy = way.free > now || way.busy.iter().any(is_recent);
+            from.open && self.cuts[from.node][to.node] == 0 && is_busy
         })
     }
 
@@ -407,6 +440,36 @@ impl Network {
         sent: Sent,
         later: &mut Later,
     ) {
+        let Some(link) = self.links.get(&number) else {
+            return;
+        };
+        let (flow, hosts) = (
+            (number, side),
+            (link.ends[side].node, link.ends[1 - side].node),
+        );
+        if !self.hosts.applies(flow, hosts) {
+            self.transmit(now, flow, lane, sent, later);
+        } else if self.hosts.push(now, (flow, hosts), (lane, sent), later) > QUEUE_BYTES {
+            self.overflow(now, number, later);
+        }
+    }
+
+    /// Handles [`NetworkEvent::Downlink`].
+    pub(crate) fn leave_downlink(&mut self, now: u64, flow: FlowId, later: &mut Later) {
+        let Some((lane, sent)) = self.hosts.finish(now, flow, later) else {
+            return;
+        };
+        if let Some(link) = self.links.get_mut(&flow.0) {
+            link.ways[flow.1].note_busy(lane, now);
+        }
+        if let Some(sent) = sent {
+            self.transmit(now, flow, lane, sent, later);
+        }
+    }
+
+    /// Puts a frame on its way, after any limits of the hosts.
+    fn transmit(&mut self, now: u64, flow: FlowId, lane: Lane, sent: Sent, later: &mut Later) {
+        let (number, side) = flow;
         let Some(link) = self.links.get_mut(&number) else {
             return;
         };
@@ -481,6 +544,7 @@ impl Network {
             return;
         };
         link.ends[side].open = false;
+        self.hosts.close((number, side));
         let other = link.ends[1 - side];
         if !other.open {
             self.links.remove(&number);
@@ -510,6 +574,7 @@ impl Network {
         let link = self.links.get_mut(&number)?;
         let end = link.ends[side];
         link.ends[side].open = false;
+        self.hosts.close((number, side));
         if !link.ends[1 - side].open {
             self.links.remove(&number);
         }
@@ -598,10 +663,18 @@ impl Way {
         let after_bottleneck = now + self.bottleneck_delay(now, rate);
         self.free = self.free.max(now) + busy;
         if lane != Lane::Control {
+            self.note_busy(lane, self.free);
             return self.free;
         }
         self.control_free = self.control_free.max(after_bottleneck) + busy;
         self.control_free
+    }
+
+    /// Records that data of `lane` is in transmission until `until`.
+    fn note_busy(&mut self, lane: Lane, until: u64) {
+        if lane != Lane::Control {
+            self.busy[usize::from(lane == Lane::Bulk)] = until;
+        }
     }
 
     /// Returns how long a packet that is sent now waits in the bottleneck's buffer.
@@ -626,7 +699,7 @@ impl Link {
 }
 
 /// Returns the nanoseconds that `bytes` take at `rate` bytes a second.
-fn transmission(bytes: u64, rate: u64) -> u64 {
+pub(super) fn transmission(bytes: u64, rate: u64) -> u64 {
     (u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1))) as u64
 }
 

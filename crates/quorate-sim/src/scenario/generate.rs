@@ -1,6 +1,7 @@
 //! Generators that draw a scenario from a seed.
 
 mod access;
+mod bandwidth;
 pub(crate) mod families;
 mod members;
 pub(crate) mod planted;

@@ -43,6 +43,8 @@ pub(crate) enum OperatorRequest {
     HoldLog(u64),
     /// Limits the peer's volume to this size in bytes.
     Volume(u64),
+    /// Limits the peer's uplink and downlink to these bytes per second. 0 is no limit.
+    Bandwidth(u64, u64),
     Access(AccessRequest),
 }
 
@@ -62,6 +64,10 @@ impl OperatorRequest {
             ("compare-digests", millis) => Self::CompareDigests(millis.parse().ok()?),
             ("hold-log", bytes) => Self::HoldLog(bytes.parse().ok()?),
             ("volume", bytes) => Self::Volume(bytes.parse().ok()?),
+            ("bandwidth", rates) => {
+                let (up, down) = rates.split_once(' ')?;
+                Self::Bandwidth(up.parse().ok()?, down.parse().ok()?)
+            }
             ("access", request) => Self::Access(AccessRequest::decode(request)?),
             (verb, machine) => {
                 let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
@@ -87,6 +93,7 @@ impl fmt::Display for OperatorRequest {
             Self::CompareDigests(millis) => write!(f, "compare-digests {millis}"),
             Self::HoldLog(bytes) => write!(f, "hold-log {bytes}"),
             Self::Volume(bytes) => write!(f, "volume {bytes}"),
+            Self::Bandwidth(up, down) => write!(f, "bandwidth {up} {down}"),
             Self::Access(request) => write!(f, "access {request}"),
         }
     }

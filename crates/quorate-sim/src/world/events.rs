@@ -49,6 +49,12 @@ impl World {
         self.judge_blame(number, &event);
         self.judge_digests(number, &event);
         self.mark_event(&event);
+        if let (Some(copies), Event::Group { group, event }) = (&mut self.copies, &event)
+            && *group == self.group
+        {
+            let result = copies.observe(event);
+            self.checkers.note(self.spot(number), result);
+        }
         if let Event::Group {
             event: GroupEvent::Poisoned { .. },
             ..

@@ -216,9 +216,12 @@ impl World {
 
     /// Tells a peer the round-trip times and bulk traffic of its links, as the driver does.
     fn report_links(&mut self, number: usize, process: u64, output: &mut PeerOutput) {
-        if self.violation().is_some() || !self.network.take_report_due(self.at, number) {
+        if self.violation().is_some() {
             return;
         }
+        let Some(since) = self.network.take_report_due(self.at, number) else {
+            return;
+        };
         let Some(living) = self.nodes[number].living(process) else {
             return;
         };
@@ -228,7 +231,13 @@ impl World {
             let round_trip = sample.map(|sample| PeerInput::RoundTrip { link, sample });
             let is_busy = self.network.is_receiving_bulk(self.at, wire, side);
             let traffic = is_busy.then_some(PeerInput::BulkTraffic { link, at: now.time });
-            for input in round_trip.into_iter().chain(traffic) {
+            let [entries, bulk] = self.network.arriving(since, wire, side);
+            let arriving = (entries || bulk).then_some(PeerInput::Arriving {
+                link,
+                entries,
+                bulk,
+            });
+            for input in round_trip.into_iter().chain(traffic).chain(arriving) {
                 self.trace.input(self.at, number, &input);
                 living.peer.handle(now, input, output);
             }
@@ -403,6 +412,9 @@ impl World {
         self.checkers.count_frame(spot);
         if let Some(amplification) = &mut self.amplification {
             amplification.count(lane, &frame);
+        }
+        if let Some(copies) = &mut self.copies {
+            copies.count(lane, &frame);
         }
         if let Some(end) = self.network.far_end(link, side) {
             let to = self.nodes[end].peer;

@@ -1,5 +1,6 @@
 //! Scenarios directed by hand, each after a story that a cluster must get through.
 
+mod bandwidth;
 mod catch_up;
 mod changes;
 mod checkpoints;

@@ -26,6 +26,8 @@ pub(crate) struct Contact {
     pub(crate) reads_tree_2: bool,
     /// Whether the peer was refused a snapshot for lack of that capability.
     pub(crate) was_refused: bool,
+    /// Whether the peer has [`crate::wire::Capabilities::SYNC_2`].
+    pub(crate) shares_snapshots: bool,
     pub(crate) linked_at: Time,
 }
 

@@ -53,8 +53,10 @@ impl Raft {
             return;
         };
         let (last, while_away) = (self.log.last().index, self.profile.snapshot_ttl);
-        for progress in leader.followers.values_mut() {
-            if progress.timed_out(now) {
+        for (member, progress) in &mut leader.followers {
+            // No answer can come sooner than a round trip, and a timeout halves the window.
+            let on_its_way = self.timeouts.round_trip_to(*member).as_nanos() as u64;
+            if progress.timed_out(Time(now.0.saturating_sub(on_its_way))) {
                 out.mark("raft.entries_without_an_answer");
                 progress.check_for_loss();
                 let away = now.since(progress.last_contact) >= while_away;
@@ -271,6 +273,10 @@ impl Raft {
             out.mark("raft.logs_part");
             let next = common.max(progress.matched).next();
             progress.restart(Mode::Probe, next);
+            // A probe would carry entries, whose arrival makes the follower end its restore.
+            if self.state_is_cheaper(next.previous()) {
+                self.leave_behind(from, out);
+            }
         }
     }
 

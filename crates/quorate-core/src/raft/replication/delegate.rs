@@ -15,7 +15,8 @@
 //! ```
 //!
 //! A delegated append occupies the stream's window as its entries would, and has no timer of its
-//! own. Normal appends resume once the gap is acknowledged.
+//! own. While a provider's bytes arrive, the follower tells the leader to restart the window's
+//! timer. Normal appends resume once the gap is acknowledged.
 //!
 //! | Failure | Result |
 //! |---|---|
@@ -47,7 +48,9 @@ use crate::{
     outbox::Outbox,
     raft::{Raft, role::RoleState},
     time::Time,
-    wire::{DelegatedAppend, Message, Replayed, Replication, encode_entry, put_varint},
+    wire::{
+        DelegatedAppend, Message, Replayed, Replication, SyncMessage, encode_entry, put_varint,
+    },
 };
 
 /// A follower's pending delegated appends, and its rate limit as a provider.
@@ -121,7 +124,7 @@ impl Raft {
         providers: &[(Member, Index)],
     ) -> Option<DelegatedAppend> {
         // A delegated append takes two round trips.
-        let append_timeout = self.append_timeout() * 2;
+        let append_timeout = (self.append_timeout() + self.timeouts.round_trip_to(member)) * 2;
         let RoleState::Leader(leader) = &mut self.role else {
             return None;
         };
@@ -179,6 +182,29 @@ impl Raft {
         }
         open.insert(previous.index, (delegated, None));
         out.send(delegated.provider, Message::FetchEntries { previous, last });
+    }
+
+    /// Returns true if this follower waits for delegated entries.
+    pub(crate) fn has_delegations(&self) -> bool {
+        !self.delegations.open.is_empty()
+    }
+
+    /// Tells the leader that the entries which it has delegated to `from` are arriving.
+    pub(crate) fn on_entries_arriving(&self, from: Member, out: &mut Outbox) {
+        let mut open = self.delegations.open.values();
+        if open.any(|(it, entries)| it.provider == from && entries.is_none()) {
+            let message = self.leader.map(|leader| (leader, SyncMessage::Replaying));
+            out.sync_messages.extend(message);
+        }
+    }
+
+    /// On the leader: postpones the timeout of a follower's delegated appends.
+    pub(crate) fn on_replaying(&mut self, now: Time, from: Member) {
+        if let RoleState::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.followers.get_mut(&from)
+        {
+            progress.on_replaying(now);
+        }
     }
 
     /// Sends committed entries to a member. The reply is empty if this peer lacks them or is over

@@ -100,6 +100,9 @@ impl Raft {
             self.read_seen = self.read_seen.max(read);
             self.raise_commit(commit);
             self.clear_unbounded_vote_floor(commit, out);
+            let staged = self.staging.as_ref().map(|it| it.last().index);
+            let received = staged.unwrap_or_default().max(self.matched);
+            self.lag.observe(now, commit, received);
             self.ack_due = true;
         }
     }
@@ -166,6 +169,7 @@ impl Raft {
             out.mark("disk.no_space_for_entries");
             return;
         }
+        self.lag.note_entries(entries.bytes());
         // A log that contains the anchor needs no staging, because only the state is restored.
         let held = |staging: &Staging| self.log.matches(staging.anchor());
         let apart = !self.staging.as_ref().is_some_and(held);

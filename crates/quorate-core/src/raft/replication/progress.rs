@@ -71,7 +71,7 @@ pub(crate) struct Progress {
     checked: Index,
     /// When `Behind` was last sent.
     told_behind: Time,
-    /// The match index at the time when the follower fell behind.
+    /// The last index that the follower could acknowledge without a restore, when it fell behind.
     behind_at: Index,
     /// The leader's last index when `Behind` was last sent; for a planted bug.
     pub(crate) requested: Index,
@@ -281,6 +281,13 @@ impl Progress {
         }
     }
 
+    /// Restarts the timer of the delegated appends, whose entries are arriving at the follower.
+    pub(crate) fn on_replaying(&mut self, now: Time) {
+        if matches!(self.mode, Mode::Delegate(_)) {
+            self.inflights.restart_timer(now);
+        }
+    }
+
     /// Returns to normal appends once the delegated ones are acknowledged.
     pub(crate) fn stop_delegating(&mut self) {
         self.mode = match self.is_idle() {
@@ -316,7 +323,9 @@ impl Progress {
 
     /// Stops sending entries, because the follower must restore a snapshot.
     pub(crate) fn fall_behind(&mut self, last: Index) {
-        self.behind_at = self.matched;
+        // The ack of an append that is still in flight must not count as the end of a restore.
+        let in_flight = (self.mode == Mode::Replicate).then(|| self.next.previous());
+        self.behind_at = self.matched.max(in_flight.unwrap_or_default());
         self.requested = last;
         self.inflights.stop_waiting();
         self.restart(Mode::Behind, self.next);

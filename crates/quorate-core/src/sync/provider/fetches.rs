@@ -6,6 +6,7 @@ use super::{FetchRequest, Provider};
 use crate::{
     cursor::Cursor,
     event::{GroupEvent, Refusal},
+    id::{Member, SessionId},
     limits,
     state_op::{FetchId, Part, StateOp},
     sync::SyncOut,
@@ -31,6 +32,15 @@ impl Provider {
         }
     }
 
+    /// Drops a fetch that has not been answered yet. A chunk that the transport has is still sent.
+    pub(crate) fn cancel(&mut self, from: Member, session: SessionId, fetch: u64) {
+        let id = (from, session, fetch);
+        let is_it = |it: &FetchRequest| (it.from, it.session, it.fetch) == id;
+        self.queue.retain(|it| !is_it(it));
+        let reading = self.reading.iter().filter(|(_, it)| is_it(it));
+        self.cancelled.extend(reading.map(|(read, _)| *read));
+    }
+
     /// Sends the result of a read. Only a read that returns a chunk extends the snapshot's TTL.
     pub fn on_read(
         &mut self,
@@ -44,6 +54,7 @@ impl Provider {
         };
         let snapshot = self.kept.get_mut(&request.anchor);
         match (chunk, snapshot) {
+            _ if self.cancelled.remove(&fetch) => {}
             (Some(chunk), snapshot) => {
                 if let Some(snapshot) = snapshot {
                     snapshot.used = now;

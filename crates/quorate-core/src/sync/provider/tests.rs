@@ -327,10 +327,43 @@ fn the_number_of_snapshots_is_bounded_and_the_oldest_idle_one_goes() {
     assert!(!peer.keep(ms(100), 50, 100));
     assert!(marked(&peer.out, "provider.no_room"));
     // The first is in use, the second is not.
-    peer.fetch(ms(3_000), fetch(1, 0, 10)).unwrap();
-    assert!(peer.keep(ms(3_000), 51, 100));
+    peer.fetch(ms(6_000), fetch(1, 0, 10)).unwrap();
+    assert!(peer.keep(ms(6_000), 51, 100));
     let anchors: Vec<Cursor> = peer.provider.anchors().collect();
     assert_eq!(anchors, [at(1), at(3), at(4), at(51)]);
+}
+
+#[test]
+fn a_cancelled_fetch_is_not_answered() {
+    let mut peer = Peer::new();
+    assert!(peer.keep(ms(0), 1, 100));
+    let requests = [1, 2, 3].map(|id| FetchRequest {
+        fetch: id,
+        ..fetch(1, 0, 10)
+    });
+    let mut out = Vec::new();
+    for request in requests {
+        peer.provider.on_fetch(ms(1), request, &mut out);
+    }
+    // The first two are being read, and the third waits.
+    for FetchRequest {
+        from,
+        session,
+        fetch,
+        ..
+    } in [requests[0], requests[2]]
+    {
+        peer.provider.cancel(from, session, fetch);
+    }
+    for read in 1..=3 {
+        let chunk = Some(Bytes::from_static(b"chunk"));
+        (peer.provider).on_read(ms(2), FetchId(read), chunk, &mut out);
+    }
+    let sent = out.iter().filter_map(|it| match it {
+        SyncOut::Chunk { fetch, .. } => Some(*fetch),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(sent), [2]);
 }
 
 #[test]

@@ -97,6 +97,8 @@ fn the_first_request_waits_for_nobody_and_those_behind_it_share_one_marker() {
     assert_eq!(leader.run(ms(7), 5), vec![marker_of(&[requester(7, 1)])]);
     leader.ask(ms(8), requester(8, 1));
     leader.ask(ms(60), requester(9, 1));
+    assert!(leader.run(ms(200), 5).is_empty(), "its snapshot may do");
+    leader.requests.on_applied(&marker_of(&[requester(7, 1)]));
     assert!(leader.run(ms(106), 5).is_empty());
     let both = marker_of(&[requester(8, 1), requester(9, 1)]);
     assert_eq!(leader.run(ms(107), 5), vec![both]);
@@ -140,7 +142,11 @@ fn the_number_of_waiting_requests_is_bounded_and_the_rest_is_told_when_to_retry(
     );
     let (_, reason, retry) = refusals(&leader.out)[0];
     assert_eq!((reason, retry), (Refusal::Busy, 100));
-    let markers = leader.run(ms(350), 5);
+    let mut markers = Vec::new();
+    while let [marker] = &leader.run(ms(350), 5)[..] {
+        leader.requests.on_applied(marker);
+        markers.push(marker.clone());
+    }
     assert!(
         markers
             .iter()

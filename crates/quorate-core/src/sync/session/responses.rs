@@ -1,4 +1,7 @@
-//! Handling of the responses to a fetch: a chunk and its verification, or a refusal.
+//! Handling of the responses to a fetch: a chunk's first bytes, the chunk and its verification, or
+//! a refusal.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -16,7 +19,38 @@ use crate::{
     time::Time,
 };
 
+/// The kind of data that is arriving from a peer, in a frame that may be incomplete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Arrival {
+    Chunks,
+    Entries,
+}
+
 impl Session {
+    /// Records that data is arriving from a peer, which postpones the timeouts of its fetches.
+    pub(crate) fn on_arrival(&mut self, now: Time, from: Member, arrival: Arrival) {
+        let Some(source) = self.sources.get_mut(from) else {
+            return;
+        };
+        match arrival {
+            Arrival::Chunks => (source.heard, self.progressed_at) = (now, now),
+            Arrival::Entries => source.sent_entries = now,
+        }
+    }
+
+    /// Records the round-trip time of the link to a provider.
+    pub(crate) fn note_round_trip(&mut self, member: Member, time: Duration) {
+        if let Some(source) = self.sources.get_mut(member) {
+            source.note_round_trip(time);
+        }
+    }
+
+    /// Returns the fetches that were taken from their providers since the last call.
+    pub(crate) fn take_cancelled(&mut self) -> Vec<(Member, u64)> {
+        let restore = self.restore.as_mut();
+        restore.map_or_else(Vec::new, |it| std::mem::take(&mut it.cancelled))
+    }
+
     /// Handles a chunk, and submits it for verification if it answers a fetch of this session.
     pub fn on_chunk(
         &mut self,
@@ -32,16 +66,13 @@ impl Session {
             .restore
             .as_mut()
             .filter(|r| expected && r.anchor == anchor);
-        let taken = restore.and_then(|restore| restore.on_chunk(from, fetch, out));
+        let bytes = chunk.len() as u64;
+        let taken = restore.and_then(|restore| restore.on_chunk(now, (from, fetch), bytes, out));
         let Some((part, expected)) = taken else {
             return self.stray("session.stray_chunk", out);
         };
-        self.sources
-            .limiter
-            .settle(now, expected, chunk.len() as u64);
-        if let Some(source) = self.sources.get_mut(from) {
-            source.answered = now;
-        }
+        self.sources.limiter.settle(now, expected, bytes);
+        self.on_arrival(now, from, Arrival::Chunks);
         out.push(SyncOut::State(StateOp::Verify {
             session,
             fetch: FetchId(fetch),
@@ -63,7 +94,7 @@ impl Session {
             return;
         };
         // An unknown fetch belongs to an anchor that the session has abandoned.
-        let Some((from, part, asked)) = restore.end(fetch) else {
+        let Some((from, part, sample)) = restore.end(now, fetch) else {
             return;
         };
         let answers = match verdict {
@@ -81,7 +112,7 @@ impl Session {
                 let (new, answers) = restore.keep(part, &kept);
                 out.extend((new > 0).then(|| restored_range(from, items)));
                 if answers || new > 0 {
-                    self.on_progress(from, asked, new, bytes, out);
+                    self.on_progress(from, sample, new, bytes, out);
                 }
                 answers
             }
@@ -98,7 +129,7 @@ impl Session {
                 let (here, answers) = restore.keep_outline(part, &outline);
                 if answers {
                     out.push(SyncOut::Mark("session.outline"));
-                    self.on_progress(from, asked, here, 0, out);
+                    self.on_progress(from, sample, here, 0, out);
                 }
                 answers
             }
@@ -136,7 +167,7 @@ impl Session {
             return self.stray("session.stray_refusal", out);
         }
         if let Some(source) = self.sources.get_mut(from) {
-            source.answered = now;
+            source.heard = now;
         }
         match reason {
             Refusal::UnknownAnchor => {

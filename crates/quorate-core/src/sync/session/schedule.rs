@@ -10,10 +10,14 @@ use crate::{
         SyncOut,
         offers::{Choice, SnapshotMeta},
         restore::{Restore, ScheduleContext},
+        window::Sample,
     },
-    time::Time,
     wire::Message,
 };
+
+/// How often a session renews its snapshot per TTL. A provider may evict a snapshot after half a
+/// TTL, so one renewal may be late.
+const RENEWALS: u32 = 5;
 
 impl Session {
     /// Requests a snapshot from the leader, and schedules a retry.
@@ -39,6 +43,7 @@ impl Session {
             Phase::Fetching => {
                 self.reconsider(out);
                 self.fetch(out);
+                self.renew(out);
             }
             Phase::Installing | Phase::Following => {}
         }
@@ -76,7 +81,8 @@ impl Session {
                 out.push(SyncOut::Event(GroupEvent::Diverged { anchor, peer }));
             }
         }
-        self.ask_at = None;
+        (self.ask_at, self.progressed_at) = (None, self.now);
+        self.renew_at = self.now.after(self.profile.snapshot_ttl / RENEWALS);
         let mut restore = Restore::new(self.now, anchor, meta, confirmed);
         if self.is_worth_sharing(meta) {
             out.push(SyncOut::Announce(restore.holds()));
@@ -108,6 +114,23 @@ impl Session {
             confirmed,
         }));
         self.fetch(out);
+    }
+
+    /// Tells the providers that the snapshot is in use, if that is due. On a thin link, a provider
+    /// may get no fetch for longer than the TTL. A session that is stuck lets the snapshot expire.
+    fn renew(&mut self, out: &mut Vec<SyncOut>) {
+        let Some(restore) = self.restore.as_ref().filter(|_| self.renew_at <= self.now) else {
+            return;
+        };
+        let (ttl, timeout) = (self.profile.snapshot_ttl, self.profile.fetch_timeout);
+        self.renew_at = self.now.after(ttl / RENEWALS);
+        if self.now.since(self.progressed_at) <= ttl.max(timeout.saturating_mul(2)) {
+            let providers = self.offers.providers_of(restore.anchor, restore.meta);
+            out.extend(providers.map(|to| SyncOut::Send {
+                to,
+                message: restore.holds(),
+            }));
+        }
     }
 
     /// Returns true if a swarm can help: the snapshot exceeds one fetch and is identical on all
@@ -168,6 +191,7 @@ impl Session {
                 session: self.start.session,
             }));
         }
+        restore.announce(self.now, out);
         if matches!(self.own, LocalData::Gathering(_)) {
             return;
         }
@@ -182,7 +206,6 @@ impl Session {
             leader: self.leader,
             providers: &providers,
             me: self.start.me,
-            snapshot_ttl: self.profile.snapshot_ttl,
             fetch_timeout: self.profile.fetch_timeout,
         };
         let next = &mut self.next_fetch;
@@ -217,22 +240,20 @@ impl Session {
     pub(super) fn on_progress(
         &mut self,
         from: Member,
-        asked: Time,
+        sample: Sample,
         items: u64,
         bytes: u64,
         out: &mut Vec<SyncOut>,
     ) {
         self.brought |= bytes > 0;
-        let took = self.now.since(asked);
+        self.sources.on_answer(from, sample);
         if let Some(source) = self.sources.get_mut(from) {
             source.brought.0 = source.brought.0.saturating_add(items);
             source.brought.1 = source.brought.1.saturating_add(bytes);
-            source.on_answer(took, bytes, self.profile.fetch_timeout);
         }
         if let Some(restore) = &self.restore {
-            match restore.swarm.holds(from) {
-                Some(_) => out.push(SyncOut::Mark("session.served_by_a_fellow")),
-                None => restore.swarm.tell(|| restore.holds(), out),
+            if restore.swarm.holds(from).is_some() {
+                out.push(SyncOut::Mark("session.served_by_a_fellow"));
             }
             out.push(SyncOut::Event(GroupEvent::RestoreProgress {
                 session: self.start.session,

@@ -15,7 +15,7 @@ use quorate_core::{
 };
 
 use super::{
-    access, members,
+    access, bandwidth, members,
     split_bootstrap::Apart,
     swarm::{Features, GenOptions},
     tasks,
@@ -131,6 +131,11 @@ pub enum AnyFamily {
     /// Operators close admission, invite and revoke peers, and rotate the secret under faults. The
     /// scenario has at least two more peers than were asked for.
     Access,
+    /// One more peer joins over a link of 256 kbit/s to 1 Gbit/s, with a round trip of up to
+    /// 600 ms. The rate may drop tenfold meanwhile.
+    ThinJoiner,
+    /// Up to twelve peers join at most three members, one after another, over equal uplinks.
+    Crowd,
 }
 
 impl AnyFamily {
@@ -145,6 +150,8 @@ impl AnyFamily {
             Self::Leases,
             Self::Recovery,
             Self::Access,
+            Self::ThinJoiner,
+            Self::Crowd,
         ])
     }
 
@@ -159,6 +166,8 @@ impl AnyFamily {
             Self::Leases => "leases",
             Self::Recovery => "recovery",
             Self::Access => "access",
+            Self::ThinJoiner => "thin-joiner",
+            Self::Crowd => "crowd",
         }
     }
 
@@ -188,6 +197,8 @@ impl AnyFamily {
             Self::Leases => finish(tasks::leases(seed, (nodes, seconds), rng)),
             Self::Recovery => finish(tasks::recovery(seed, (nodes, seconds), rng)),
             Self::Access => finish(access::draw(seed, (nodes, seconds), rng)),
+            Self::ThinJoiner => finish(bandwidth::thin_joiner(seed, (nodes, seconds), rng)),
+            Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }
     }
 }

@@ -61,6 +61,10 @@ impl World {
             }
             OperatorRequest::HoldLog(max_bytes) => _ = self.hold_log(peer, max_bytes),
             OperatorRequest::Volume(bytes) => self.set_volume(peer, bytes),
+            OperatorRequest::Bandwidth(up, down) => {
+                let limit = |rate| (rate > 0).then_some(rate);
+                self.set_bandwidth(peer, limit(up), limit(down));
+            }
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }

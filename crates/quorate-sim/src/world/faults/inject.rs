@@ -122,6 +122,8 @@ impl World {
         let (name, left_out) = (kind.name(), self.left_out);
         self.trace.fault(self.at, || kind.to_string());
         let first_end = self.next_fault_end;
+        self.copies
+            .take_if(|_| !matches!(kind, FaultKind::Narrow { .. }));
         self.carry_out_fault(kind.clone());
         if self.left_out == left_out {
             let (at, ends) = (self.at, first_end..self.next_fault_end);
@@ -428,6 +430,7 @@ impl World {
     /// Ends a process; its links are closed with `code`, or silently.
     pub(crate) fn end(&mut self, number: usize, how: &'static str, code: Option<CloseCode>) {
         let at = self.at;
+        self.copies = None;
         let view = self.view(number);
         let leads = view.as_ref().is_some_and(|view| view.role == Role::Leader);
         let log = view.map(|view| LastLog::of(&view));
@@ -511,6 +514,7 @@ impl World {
 
     /// Blocks the traffic of each `(from, to)` pair until [`World::mend`] or [`World::heal`].
     pub fn cut(&mut self, ways: &[(usize, usize)]) {
+        self.copies = None;
         let mut later = Later::new();
         for (from, to) in ways {
             self.network.cut(self.at, *from, *to, &mut later);

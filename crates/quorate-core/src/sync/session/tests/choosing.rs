@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::rig::Rig;
 use crate::{
-    event::{GroupEvent, Refusal},
+    event::GroupEvent,
     id::SessionId,
     limits,
     profile::GroupProfile,
@@ -105,7 +105,7 @@ fn a_digest_counts_when_a_majority_of_voters_states_it() {
         peer: member(3).peer,
     };
     assert!(events(&rig.out).contains(&&diverged));
-    let asked = rig.asked();
+    let asked = rig.serve(10, |_| true);
     assert!(asked.iter().any(|a| a.to == member(6)), "learners serve");
     assert!(asked.iter().all(|a| a.to != member(3)));
 }
@@ -144,7 +144,7 @@ fn the_leaders_word_alone_counts_while_its_snapshot_is_still_kept() {
     });
     rig.authorize(20);
     rig.offer(0, 20, 1);
-    rig.pass(149);
+    rig.pass(99);
     assert!(rig.started().is_empty());
     rig.pass(1);
     assert_eq!(rig.started(), vec![(at(20), false)]);
@@ -246,9 +246,7 @@ fn progress_is_not_thrown_away_for_a_newer_offer() {
     assert!(rig.started().is_empty());
     assert_eq!(rig.session.anchor(), Some(at(20)));
     // The session leaves the anchor only when no provider serves it.
-    for a in asked.iter().skip(1).chain(&rig.asked()) {
-        rig.refuse(*a, Refusal::UnknownAnchor);
-    }
+    rig.refuse_all(asked[1..].to_vec());
     assert_eq!(rig.started(), vec![(at(90), true)]);
 }
 

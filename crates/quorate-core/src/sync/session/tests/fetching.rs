@@ -6,31 +6,36 @@ use super::rig::{Asked, ITEMS, Rig};
 use crate::{
     cursor::Term,
     event::Refusal,
-    limits,
+    id::SessionId,
     profile::GroupProfile,
     state_op::{StateOp, Verdict},
     sync::{
-        Phase, SyncOut,
+        Arrival, Phase, SyncOut,
         testing::{at, marked, member, ops},
     },
 };
 
 #[test]
-fn ranges_are_asked_of_everybody_within_the_credit_and_never_twice() {
+fn the_window_starts_small_and_the_ranges_come_from_everybody_and_never_twice() {
     let mut rig = Rig::fetching(5);
-    let asked = rig.asked();
-    let count = |n: u8| asked.iter().filter(|a| a.to == member(n)).count();
-    assert_eq!(
-        [count(1), count(2), count(3), count(4)],
-        [limits::FETCHES_IN_FLIGHT; 4]
+    let asked = rig.serve(0, |_| true);
+    let bytes: u64 = asked.iter().map(|a| 100 * (a.end - a.start)).sum();
+    assert!(bytes <= 32 << 10, "{asked:?}");
+    assert!(
+        asked.iter().all(|a| a.to != member(0)),
+        "the leader is last"
     );
-    assert_eq!(count(0), 1, "the leader comes last");
+    let mut rig = Rig::fetching(5);
+    let asked = rig.serve(1_000, |_| true);
+    assert!((0..5).all(|n| asked.iter().any(|a| a.to == member(n))));
     let mut ranges: Vec<(u64, u64)> = asked.iter().map(|a| (a.start, a.end)).collect();
     ranges.sort_unstable();
     assert!(
         ranges.windows(2).all(|pair| pair[0].1 == pair[1].0),
         "{ranges:?}"
     );
+    let mut rig = Rig::fetching(5);
+    let asked = rig.asked();
     rig.finish(asked);
     assert!(matches!(
         ops(&rig.out).last(),
@@ -45,7 +50,7 @@ fn ranges_are_asked_of_everybody_within_the_credit_and_never_twice() {
 #[test]
 fn the_leader_alone_is_asked_like_anybody() {
     let mut rig = Rig::fetching(1);
-    assert_eq!(rig.asked().len(), limits::FETCHES_IN_FLIGHT);
+    assert_eq!(rig.asked().len(), Rig::fetching(5).asked().len());
 }
 
 #[test]
@@ -60,12 +65,17 @@ fn what_is_asked_for_in_any_time_keeps_to_the_rate() {
     }
     let mut bytes = 0;
     for tenth in 1..=3 {
-        rig.pass(100);
-        bytes += rig
-            .asked()
-            .iter()
-            .map(|a| 100 * (a.end - a.start))
-            .sum::<u64>();
+        for _ in 0..100 {
+            rig.pass(1);
+            for asked in rig.asked() {
+                let size = 100 * (asked.end - asked.start);
+                let (now, named) = (rig.now, (SessionId(7), asked.fetch, at(20)));
+                let chunk = vec![0; size as usize].into();
+                (rig.session).on_chunk(now, asked.to, named, chunk, &mut rig.out);
+                rig.keep(asked, asked.end);
+                bytes += size;
+            }
+        }
         let due = tenth * 100_000;
         assert!(
             (due..due + 25_000).contains(&bytes),
@@ -77,12 +87,9 @@ fn what_is_asked_for_in_any_time_keeps_to_the_rate() {
 #[test]
 fn offers_for_the_chosen_anchor_add_providers_at_any_time() {
     let mut rig = Rig::fetching(2);
-    rig.asked();
     rig.offer(4, 20, 1);
     assert!(marked(&rig.out, "session.provider_joined"));
-    let asked = rig.asked();
-    assert_eq!(asked.len(), limits::FETCHES_IN_FLIGHT);
-    assert!(asked.iter().all(|a| a.to == member(4)));
+    assert!(rig.serve(3, |_| true).iter().any(|a| a.to == member(4)));
 }
 
 #[test]
@@ -232,11 +239,7 @@ fn when_no_source_remains_it_asks_again_under_the_same_name() {
     let mut rig = Rig::fetching(3);
     let asked = rig.asked();
     rig.answer(asked[0], asked[0].end);
-    let mut open = asked[1..].to_vec();
-    open.extend(rig.asked());
-    for a in open {
-        rig.refuse(a, Refusal::UnknownAnchor);
-    }
+    rig.refuse_all(asked[1..].to_vec());
     assert_eq!(rig.requests(), vec![member(0)]);
     assert!(marked(&rig.out, "session.no_source_remains"));
     rig.pass(15_000);
@@ -252,35 +255,38 @@ fn when_no_source_remains_it_asks_again_under_the_same_name() {
 }
 
 #[test]
-fn what_a_slow_provider_owes_is_asked_of_an_idle_one() {
+fn what_a_stalled_provider_owes_is_cancelled_and_asked_of_an_idle_one() {
     let mut rig = Rig::fetching(3);
-    let mut asked = rig.asked();
-    let owed: Vec<Asked> = asked
-        .iter()
-        .filter(|a| a.to == member(1))
-        .copied()
-        .collect();
-    asked.retain(|a| a.to == member(2));
-    while let Some(next) = asked.pop() {
-        rig.pass(10);
-        rig.answer(next, next.end);
-        asked.extend(rig.asked().into_iter().filter(|a| a.to == member(2)));
+    let asked = rig.serve(1_000, |a| a.to != member(1));
+    let owed = *asked.iter().find(|a| a.to == member(1)).unwrap();
+    let mut again = Vec::new();
+    while !again.iter().any(|a: &Asked| a.start == owed.start) {
+        rig.pass(100);
+        assert!(rig.backoffs().is_empty(), "it was not stolen in time");
+        again = rig.serve(1_000, |a| a.to != member(1) && a.start != owed.start);
     }
-    let stolen = |a: &Asked| owed.iter().any(|o| (o.start, o.end) == (a.start, a.end));
-    rig.pass(200);
-    let taken = rig.asked();
-    assert!(
-        taken.iter().any(|a| a.to == member(2) && stolen(a)),
-        "{taken:?}"
-    );
-    // The slow provider answers after all. Its duplicate changes nothing.
-    rig.answer(owed[0], owed[0].end);
-    let double = taken.iter().find(|a| a.start == owed[0].start).copied();
-    if let Some(double) = double {
-        rig.chunk(double, 20);
-        rig.verdict(double, Verdict::Known);
+    let cancelled = rig.session.take_cancelled();
+    assert!(cancelled.contains(&(member(1), owed.fetch)));
+    // The stalled provider answers after all, and its answer is kept.
+    let before = rig.session.progress().verified;
+    rig.answer(owed, owed.end);
+    let gained = rig.session.progress().verified - before;
+    assert_eq!(gained, owed.end - owed.start);
+}
+
+#[test]
+fn a_fetch_does_not_time_out_while_bytes_arrive() {
+    for (arrival, seconds) in [(Arrival::Chunks, 600), (Arrival::Entries, 19)] {
+        let mut rig = Rig::fetching(1);
+        rig.asked();
+        for _ in 0..seconds {
+            rig.session.on_arrival(rig.now, member(0), arrival);
+            rig.pass(1_000);
+        }
+        assert!(rig.backoffs().is_empty() && rig.asked().is_empty());
+        rig.pass(4_000);
+        assert_eq!(rig.backoffs(), vec![(member(0), Refusal::TimedOut)]);
     }
-    assert!(rig.session.progress().verified < ITEMS);
 }
 
 #[test]
@@ -340,32 +346,23 @@ fn parts_that_do_not_make_the_digest_begin_all_again_without_those_who_stated_it
     assert_eq!(rig.started(), vec![(at(30), true)], "suspicion ends");
 }
 
-/// Two slow providers must not be asked in turn for a range whose first half has already arrived,
-/// or its second half would stay in flight for ever.
 #[test]
-fn a_double_is_asked_only_for_what_is_still_missing() {
+fn a_range_moves_between_silent_providers_ever_more_rarely() {
     let mut rig = Rig::new();
     rig.authorize(20);
     for n in [1, 2, 3] {
         rig.offer_items(n, 20, 1, 60);
     }
-    let [first] = rig.asked()[..] else {
-        panic!("one range is all there is");
-    };
-    assert_eq!((first.start, first.end), (0, 60));
-    rig.pass(1_250);
-    let [second] = rig.asked()[..] else {
-        panic!("somebody idle is asked too");
-    };
-    assert_eq!((second.start, second.end), (0, 60));
-    rig.answer(first, 40);
-    assert!(rig.asked().is_empty(), "the rest is still owed");
-    rig.pass(2_500);
-    let [third] = rig.asked()[..] else {
-        panic!("and asked of somebody idle after a while");
-    };
-    assert_eq!((third.start, third.end), (40, 60));
-    rig.answer(third, 60);
+    rig.pass(6_000);
+    let asked = rig.asked();
+    assert_eq!(asked.len(), 3, "after 0, 0.4 and 1.2 s: {asked:?}");
+    assert!(asked.iter().all(|a| (a.start, a.end) == (0, 60)));
+    // A short answer to the first request leaves only the rest to ask for.
+    rig.answer(asked[0], 40);
+    rig.pass(1_000);
+    let rest = rig.asked()[0];
+    assert_eq!((rest.start, rest.end), (40, 60));
+    rig.answer(rest, 60);
     assert_eq!(rig.session.phase(), Phase::Installing);
 }
 

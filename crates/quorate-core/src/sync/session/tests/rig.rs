@@ -159,6 +159,11 @@ impl Rig {
     /// Answers a fetch with the items from its start to `end`.
     pub(super) fn answer(&mut self, asked: Asked, end: u64) {
         self.chunk(asked, 20);
+        self.keep(asked, end);
+    }
+
+    /// Reports that the answer to a fetch has the items from its start to `end`.
+    pub(super) fn keep(&mut self, asked: Asked, end: u64) {
         let kept = Verdict::Kept {
             items: (asked.start, end),
             unfinished: None,
@@ -172,6 +177,32 @@ impl Rig {
         let (now, named) = (self.now, (SessionId(7), asked.fetch));
         self.session
             .on_fetch_refused(now, asked.to, named, reason, &mut self.out);
+    }
+
+    /// Answers the fetches that `answers` selects, up to `most` of them, each after a millisecond.
+    /// Returns all fetches that were sent.
+    pub(super) fn serve(&mut self, most: usize, answers: impl Fn(&Asked) -> bool) -> Vec<Asked> {
+        let (mut all, mut next) = (self.asked(), 0);
+        for _ in 0..most {
+            let Some(skipped) = all[next..].iter().position(&answers) else {
+                break;
+            };
+            next += skipped + 1;
+            self.pass(1);
+            self.answer(all[next - 1], all[next - 1].end);
+            all.extend(self.asked());
+        }
+        all
+    }
+
+    /// Refuses `open` and all further fetches, because the snapshot has expired. The outputs of the
+    /// last refusal remain.
+    pub(super) fn refuse_all(&mut self, mut open: Vec<Asked>) {
+        let anchor = self.session.anchor();
+        while self.session.anchor() == anchor && self.requests().is_empty() {
+            open.extend(self.asked());
+            self.refuse(open.remove(0), Refusal::UnknownAnchor);
+        }
     }
 
     /// Answers all fetches until the session installs.

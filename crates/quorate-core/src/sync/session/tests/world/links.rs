@@ -19,6 +19,9 @@ use crate::{
 
 impl World {
     pub(super) fn do_own(&mut self, out: Vec<SyncOut>) {
+        for (to, fetch) in self.session.take_cancelled() {
+            self.owed.entry(to).or_default().remove(&fetch);
+        }
         for out in out {
             match out {
                 SyncOut::State(op) => {

@@ -1,0 +1,387 @@
+//! The fetch scheduler, which decides what to request from which provider, and when.
+//!
+//! The session's [`Window`](crate::sync::window::Window) limits the bytes in flight. Each request
+//! goes to the provider that should answer it soonest, judging by its response time and its load.
+//! The leader counts as slower than it is, because it must order writes. So does any full provider
+//! for ranks that the swarm can supply.
+//!
+//! | A provider that | is | and |
+//! |---|---|---|
+//! | owes an answer for two target delays | *late* | gets no further request |
+//! | has sent nothing for four | *stalled* | no longer occupies the window |
+//! | has sent nothing for `fetch_timeout` | timed out | loses its requests, and goes into backoff |
+//!
+//! When no work can be assigned, an idle provider *steals* the requests of a stalled or much slower
+//! one, so that the slowest link does not delay the end.
+
+use std::time::Duration;
+
+use super::{Fetch, Restore};
+use crate::{
+    id::{Member, SessionId},
+    limits,
+    state_op::Part,
+    sync::{
+        SyncOut,
+        ranges::Ranges,
+        sources::{Source, Sources},
+        swarm::SwarmView,
+    },
+    time::Time,
+    wire::Message,
+};
+
+/// The factor by which the leader counts as slower. It also has only one fetch in flight while
+/// other providers work.
+const LEADER_WEIGHT: u64 = 2;
+
+/// The most bytes in flight to one provider: half of a connection's send window.
+const PROVIDER_BYTES: u64 = 4 * limits::FETCH_BYTES;
+
+/// The number of fetches that may be in flight, whatever their size, while all of them are late.
+/// One more request shows whether the providers are slow or the link is.
+const LATE_FETCHES: usize = 3;
+
+/// The distance between two runs of small fetches. The checkpoint is written in order while chunks
+/// arrive, so the runs stay close to each other.
+const RUN_BYTES: u64 = 1 << 20;
+
+/// The mean number of items in a leaf. An answer has at least one leaf.
+const LEAF_ITEMS: u64 = 24;
+
+/// The number of leaves in a fetch above which it does not matter that two fetches share one.
+const NEGLIGIBLE_LEAF: u64 = 64;
+
+/// The session's inputs to the scheduler.
+pub(in crate::sync) struct ScheduleContext<'a> {
+    pub(in crate::sync) session: SessionId,
+    pub(in crate::sync) leader: Option<Member>,
+    pub(in crate::sync) me: Member,
+    /// The providers of the whole snapshot, and the swarm peers.
+    pub(in crate::sync) providers: &'a [Member],
+    pub(in crate::sync) fetch_timeout: Duration,
+}
+
+/// A fetch that is about to be sent.
+struct Request {
+    to: Member,
+    part: Part,
+    /// The most items in the answer.
+    items: u64,
+    /// The most bytes in the answer.
+    bytes: u64,
+}
+
+/// The fetches in flight to one provider.
+#[derive(Clone, Copy)]
+struct Load<'a> {
+    member: Member,
+    source: &'a Source,
+    /// Whether the provider has the whole snapshot.
+    is_full: bool,
+    fetches: usize,
+    bytes: u64,
+    /// When the oldest unanswered fetch was sent.
+    oldest: Option<Time>,
+}
+
+impl Restore {
+    /// Assigns work until the window is full, all providers are busy or no work is left.
+    pub(in crate::sync) fn schedule(
+        &mut self,
+        now: Time,
+        around: &ScheduleContext<'_>,
+        sources: &mut Sources,
+        next: &mut u64,
+        out: &mut Vec<SyncOut>,
+    ) {
+        self.wake_at = None;
+        let unspent = std::mem::take(&mut self.unspent);
+        sources.limiter.settle(now, unspent, 0);
+        loop {
+            let opens = sources.limiter.opens().max(sources.window.opens());
+            if opens > now {
+                return self.wake(now, opens);
+            }
+            let loads = self.loads(around, sources);
+            let has_room = self.has_room(now, around, sources, &loads);
+            let has_work = self.missing.has_work();
+            if has_room
+                && has_work
+                && let Some(request) = self.next_work(now, around, sources, &loads)
+            {
+                *next += 1;
+                self.ask(now, (request, *next), around, sources, out);
+                continue;
+            }
+            for load in loads.iter().filter(|_| has_work) {
+                let changes = [load.late_at(), load.stalled_at(around)];
+                (changes.into_iter().flatten()).for_each(|at| self.wake(now, at));
+            }
+            if (has_work && !has_room) || !self.steal(now, around, sources, out) {
+                return;
+            }
+        }
+    }
+
+    /// Makes the scheduler run again at `at`, if that is in the future.
+    fn wake(&mut self, now: Time, at: Time) {
+        if at > now {
+            self.wake_at = Some(self.wake_at.map_or(at, |other| other.min(at)));
+        }
+    }
+
+    fn loads<'s>(&self, around: &ScheduleContext<'_>, sources: &'s Sources) -> Vec<Load<'s>> {
+        let load = |member: &Member| {
+            let fetches = || self.under_way.values().filter(|it| it.from == *member);
+            let unanswered = fetches().filter(|it| !it.is_answered());
+            Some(Load {
+                member: *member,
+                source: sources.get(*member)?,
+                is_full: self.swarm.holds(*member).is_none(),
+                fetches: fetches().count(),
+                bytes: fetches().map(|it| it.expected).sum(),
+                oldest: unanswered.map(|it| it.asked).min(),
+            })
+        };
+        around.providers.iter().filter_map(load).collect()
+    }
+
+    /// Returns true if the window has room for another fetch.
+    fn has_room(
+        &self,
+        now: Time,
+        around: &ScheduleContext<'_>,
+        sources: &Sources,
+        loads: &[Load<'_>],
+    ) -> bool {
+        let window = &sources.window;
+        let active = || (loads.iter()).filter(|it| it.fetches > 0 && !it.is_stalled(now, around));
+        let fetches: usize = active().map(|it| it.fetches).sum();
+        let bytes: u64 = active().map(|it| it.bytes).sum();
+        let fits = bytes + window.fetch_bytes() / 2 <= window.size();
+        let are_late = fetches < LATE_FETCHES && active().all(|it| it.is_late(now));
+        // One fetch may be larger than the window, and a second one keeps a fast link busy.
+        let has_room = fits || are_late || (fetches < 2 && window.has_grown());
+        has_room && self.under_way.values().map(|it| it.bytes).sum::<u64>() < limits::ASKED_BYTES
+    }
+
+    /// Returns the next request, for the best free provider that has a missing part.
+    fn next_work(
+        &mut self,
+        now: Time,
+        around: &ScheduleContext<'_>,
+        sources: &Sources,
+        loads: &[Load<'_>],
+    ) -> Option<Request> {
+        let swarm = self.swarm.view(now, around.me, sources);
+        let are_small = sources.window.fetch_bytes() / NEGLIGIBLE_LEAF < self.leaf_bytes();
+        let reserved = are_small.then(|| self.missing.near(&self.elsewhere()));
+        let reserved = reserved.unwrap_or_default();
+        let wanted = swarm.as_ref().map(|_| self.missing.wanted(&reserved));
+        let in_swarm = swarm.as_ref().zip(wanted.as_ref());
+        let stripe = in_swarm.map(|(swarm, wanted)| swarm.stripe(wanted, self.meta.items));
+        let stripe = stripe.filter(|it| !it.is_empty());
+        let weight = swarm.as_ref().filter(|_| stripe.is_none());
+        let weight = weight.map_or(1, SwarmView::size);
+        let average = self.average();
+        free(now, around, loads, weight)
+            .into_iter()
+            .find_map(|load| {
+                if load.is_full
+                    && let Some(outline) = self.missing.take_outline()
+                {
+                    return Some(Request {
+                        to: load.member,
+                        part: outline.part,
+                        items: outline.max_nodes,
+                        bytes: outline.max_bytes,
+                    });
+                }
+                let ranks = match (in_swarm, &stripe) {
+                    (_, Some(stripe)) if load.is_full => stripe.clone(),
+                    (Some((swarm, wanted)), _) => {
+                        swarm.rarest(load.member, wanted, self.missing.verified_ranks())
+                    }
+                    (None, _) => Ranges::of(0, u64::MAX),
+                };
+                let (items, bytes) = load.source.batch;
+                let bytes = sources
+                    .limiter
+                    .portion(bytes.min(sources.window.fetch_bytes()));
+                let items = items.min((bytes / average).max(1));
+                let size = (items, RUN_BYTES / average);
+                Some(Request {
+                    to: load.member,
+                    part: self.missing.take_within(&ranks, size, &reserved)?,
+                    items,
+                    bytes,
+                })
+            })
+    }
+
+    /// Sends a fetch with the id `fetch`.
+    fn ask(
+        &mut self,
+        now: Time,
+        (request, fetch): (Request, u64),
+        around: &ScheduleContext<'_>,
+        sources: &mut Sources,
+        out: &mut Vec<SyncOut>,
+    ) {
+        let Request {
+            to, part, bytes, ..
+        } = request;
+        let (max_items, expected) = match part {
+            Part::Items { start, end, offset } => {
+                let items = request.items.min(end.saturating_sub(start));
+                let leaf = match offset {
+                    0 => self.leaf_bytes().min(limits::PIECE),
+                    _ => limits::PIECE,
+                };
+                let size = items.saturating_mul(self.average()).min(bytes);
+                (items, size.max(leaf))
+            }
+            Part::Outline { .. } => (request.items, self.outline_bytes),
+            Part::Piece { .. } => (1, self.piece_bytes),
+        };
+        let in_flight = self.under_way.values().map(|it| it.expected).sum::<u64>() + expected;
+        let asked = Fetch {
+            from: to,
+            part,
+            bytes,
+            expected,
+            asked: now,
+            delivered_before: sources.window.delivered(),
+            was_used: in_flight >= sources.window.size() / 2,
+            received: None,
+        };
+        self.under_way.insert(fetch, asked);
+        sources.on_request(now, to, expected);
+        out.push(SyncOut::Send {
+            to,
+            message: Message::Fetch {
+                session: around.session,
+                fetch,
+                anchor: self.anchor,
+                part,
+                max_items,
+                max_bytes: bytes,
+            },
+        });
+    }
+
+    /// Returns how many bytes an item has on average.
+    fn average(&self) -> u64 {
+        (self.meta.bytes / self.meta.items.max(1)).max(1)
+    }
+
+    /// Returns how many bytes a leaf has on average, if its values are stored in it.
+    fn leaf_bytes(&self) -> u64 {
+        self.average().saturating_mul(LEAF_ITEMS)
+    }
+
+    /// Takes the requests of stalled and slow providers back, if a full provider is idle. Returns
+    /// true if there were any.
+    ///
+    /// A provider is slow if it needs twice as long as the session's link would for everything in
+    /// flight. The wait doubles with each steal that brings no answer.
+    fn steal(
+        &mut self,
+        now: Time,
+        around: &ScheduleContext<'_>,
+        sources: &mut Sources,
+        out: &mut Vec<SyncOut>,
+    ) -> bool {
+        let loads = self.loads(around, sources);
+        let idle = loads.iter().filter(|it| it.is_full && it.fetches == 0);
+        let idle = idle.filter(|it| it.source.is_open(now));
+        let Some(thief) = idle.map(|it| it.source.missed()).min() else {
+            return false;
+        };
+        let in_flight = loads.iter().map(|it| it.bytes).sum::<u64>();
+        let needed = sources.window.time_for(in_flight.max(limits::PIECE));
+        let (mut victims, backoff) = (Vec::new(), 1 << self.steals.min(16));
+        for load in loads.iter().filter(|it| it.source.missed() >= thief) {
+            let Some(oldest) = load.oldest else { continue };
+            let stalled = (oldest.max(load.source.heard), load.stall_time(around));
+            let slow =
+                needed.map(|it| (oldest.max(self.answered_at), load.source.target() + it * 2));
+            let due = |(since, wait): (Time, Duration)| since.after(wait.saturating_mul(backoff));
+            match slow.into_iter().chain([stalled]).map(due).min() {
+                Some(at) if at <= now => victims.push(load.member),
+                Some(at) => self.wake(now, at),
+                None => {}
+            }
+        }
+        self.steals = self.steals.saturating_add(u32::from(!victims.is_empty()));
+        for &victim in &victims {
+            out.push(SyncOut::Mark("session.stole_work"));
+            self.release(victim);
+            if let Some(source) = sources.get_mut(victim) {
+                source.miss(now);
+            }
+        }
+        !victims.is_empty()
+    }
+}
+
+/// Returns the providers that can take a fetch, best first. A full provider counts as `weight`
+/// times slower than it is.
+fn free<'s>(
+    now: Time,
+    around: &ScheduleContext<'_>,
+    loads: &[Load<'s>],
+    weight: u64,
+) -> Vec<Load<'s>> {
+    let leads = |load: &Load<'_>| around.leader == Some(load.member);
+    let is_suspect = |load: &Load<'_>| load.source.has_missed_within(now, around.fetch_timeout);
+    let works = |load: &Load<'_>| load.source.is_open(now) && !load.is_late(now);
+    let helps = |it: &Load<'_>| it.is_full && !leads(it) && works(it) && it.source.missed() == 0;
+    let has_help = loads.iter().any(helps);
+    let mut free: Vec<_> = (0_u64..)
+        .zip(loads)
+        .filter(|(_, load)| {
+            let is_limited = load.source.missed() > 0 || (leads(load) && has_help);
+            let credit = if is_limited {
+                1
+            } else {
+                limits::FETCHES_IN_FLIGHT
+            };
+            works(load) && load.fetches < credit && load.bytes < PROVIDER_BYTES
+        })
+        .map(|(at, load)| {
+            let weight = if load.is_full { weight } else { 1 };
+            let weight = weight * if leads(load) { LEADER_WEIGHT } else { 1 };
+            let cost = load.source.cost(now, load.fetches as u64, weight);
+            // Sessions start with different providers.
+            let turn = at.wrapping_add(around.session.0) % loads.len() as u64;
+            ((is_suspect(load), cost, leads(load), turn), *load)
+        })
+        .collect();
+    free.sort_by_key(|(order, _)| *order);
+    free.into_iter().map(|(_, load)| load).collect()
+}
+
+impl Load<'_> {
+    fn late_at(&self) -> Option<Time> {
+        Some(self.oldest?.after(self.source.target() * 2))
+    }
+
+    fn is_late(&self, now: Time) -> bool {
+        self.late_at().is_some_and(|at| at <= now)
+    }
+
+    fn stall_time(&self, around: &ScheduleContext<'_>) -> Duration {
+        (self.source.target() * 4).min(around.fetch_timeout / 2)
+    }
+
+    fn stalled_at(&self, around: &ScheduleContext<'_>) -> Option<Time> {
+        let silent_since = self.oldest?.max(self.source.heard);
+        Some(silent_since.after(self.stall_time(around)))
+    }
+
+    fn is_stalled(&self, now: Time, around: &ScheduleContext<'_>) -> bool {
+        self.stalled_at(around).is_some_and(|at| at <= now)
+    }
+}
