@@ -1,4 +1,5 @@
-//! The messages about the quota, upgrade holds and digest mismatches, for the status and the log.
+//! The messages about the quota, lag, upgrade holds and digest mismatches, for the status and the
+//! log.
 
 use quorate::{GroupStatus, PeerId};
 use quorate_api::text::size;
@@ -19,6 +20,13 @@ pub fn quota_warning(status: &GroupStatus) -> Option<String> {
              no limit is enforced; add memory, or restart the voters with --max-state-bytes"
         )
     })
+}
+
+/// Describes a peer that cannot keep up with the group's writes.
+pub fn lag_warning(status: &GroupStatus) -> Option<String> {
+    let text = "the group writes faster than this peer receives, so the peer falls further behind; \
+                write less, or give the peer a faster link or disk";
+    status.is_outrun.then(|| text.to_owned())
 }
 
 /// Names the members that hold upgrades.

@@ -94,6 +94,7 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
         max_state_bytes: status.max_state_bytes,
         enforces_quota: status.enforces_quota,
         quota_warning: safeguards::quota_warning(&status),
+        lag_warning: safeguards::lag_warning(&status),
         upgrade_hold: safeguards::upgrade_hold(&status),
         digests_compared: status.digests_compared.map(cursor_body),
         digest_mismatch: safeguards::digest_mismatch(&status),

@@ -18,7 +18,7 @@ pub use crate::{
     notice::{Notice, Notify, trace},
     peers::{CatalogGroup, CatalogPeer, PeersBody},
     routes::{method, service},
-    safeguards::{digest_mismatch, quota_warning, upgrade_hold},
+    safeguards::{digest_mismatch, lag_warning, quota_warning, upgrade_hold},
     server::serve,
     service::Service,
     socket::end_of_input,

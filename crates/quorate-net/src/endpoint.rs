@@ -20,7 +20,7 @@ use iroh::{
 pub use self::{lookup::Lookup, relay::Relay};
 use crate::{
     limits::PORT_ATTEMPTS,
-    presets::{BindError, Lan, Tuning, bind_with},
+    presets::{BindError, CongestionControl, Lan, Tuning, bind_with},
 };
 
 /// The options of an endpoint that serves only Quorate.
@@ -32,6 +32,8 @@ pub struct EndpointOptions {
     pub listen: SocketAddr,
     /// QUIC parameters of the links.
     pub tuning: Tuning,
+    /// The congestion controller of incoming links.
+    pub congestion_control: CongestionControl,
     /// Relay servers. The endpoint stays connected to the nearest one.
     pub relays: Vec<Relay>,
     /// The bearer token for the relays that are given by URL. The public relays never get it.
@@ -57,6 +59,7 @@ impl EndpointOptions {
         Self {
             listen,
             tuning,
+            congestion_control: CongestionControl::default(),
             relays: Vec::new(),
             relay_token: None,
             lookups: Vec::new(),
@@ -91,7 +94,7 @@ impl EndpointOptions {
     async fn bind_port(&self, port: u16, secret_key: &[u8; 32]) -> Result<Endpoint, BindError> {
         let mut builder = self
             .sockets(port)?
-            .transport_config(self.tuning.exclusive_quic());
+            .transport_config(self.tuning.exclusive_quic(self.congestion_control));
         for address in &self.advertise {
             builder = builder.external_addr(*address);
         }

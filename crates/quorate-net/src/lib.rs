@@ -30,6 +30,8 @@ mod causes;
 pub mod clients;
 mod codes;
 mod compat;
+#[cfg(feature = "compression")]
+mod compression;
 mod deframer;
 mod endpoint;
 mod inbox;

@@ -9,6 +9,7 @@
 //! entries   2, group id (16 bytes), then frames
 //! bulk      3, then one frame
 //! introduction 4, then one frame
+//! compressed bulk 5, then one frame; only if both ends have announced it
 //! ```
 //!
 //! A link starts unauthenticated. Until the driver reports that the peer has authenticated, only
@@ -23,7 +24,7 @@ use std::{
     future::Future,
     sync::{
         Arc, Mutex, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -63,6 +64,8 @@ pub(crate) const CONTROL_TAG: u8 = 1;
 pub(crate) const ENTRIES_TAG: u8 = 2;
 pub(crate) const BULK_TAG: u8 = 3;
 pub(crate) const INTRODUCTION_TAG: u8 = 4;
+#[cfg(feature = "compression")]
+pub(crate) const COMPRESSED_TAG: u8 = 5;
 
 /// Separates the keying material of links from any other use of the TLS session.
 const EXPORTER_LABEL: &[u8] = b"quorate link 1";
@@ -106,12 +109,22 @@ pub(crate) struct Link {
     introductions: Outlet,
     entries: Mutex<BTreeMap<GroupId, Arc<StreamLane>>>,
     proven: AtomicBool,
+    /// Whether both ends read compressed bulk messages.
+    pub(crate) compresses: AtomicBool,
+    pub(crate) arrived: Arc<Arrived>,
     /// Tells the link's task that the peer has authenticated.
     gate: Mutex<Option<oneshot::Sender<()>>>,
     /// The first reason for which this side closed the link.
     closing: OnceLock<(Closing, String)>,
     /// The code with which the link is closed once its control lane is written.
     parting: OnceLock<CloseCode>,
+}
+
+/// The bytes that a link's readers have taken, also of frames that are still incomplete.
+#[derive(Debug, Default)]
+pub(crate) struct Arrived {
+    pub(crate) entries: AtomicU64,
+    pub(crate) bulk: AtomicU64,
 }
 
 /// The statistics of one link.
@@ -130,6 +143,10 @@ pub struct LinkStats {
     pub queued: usize,
     /// Bytes of UDP packets received so far; 0 for a link within the process.
     pub received: u64,
+    /// Bytes received on entries lanes, also of incomplete frames; 0 for a link within the process.
+    pub received_entries: u64,
+    /// Like [`Self::received_entries`], for the bulk lane. Compressed bytes count as they arrive.
+    pub received_bulk: u64,
 }
 
 /// The network path that an authenticated link uses.
@@ -174,6 +191,8 @@ impl Link {
             introductions: Outlet::new(Framing::Bare, INTRODUCTION_QUEUE),
             entries: Mutex::default(),
             proven: AtomicBool::new(false),
+            compresses: AtomicBool::new(false),
+            arrived: Arc::default(),
             gate: Mutex::new(Some(open)),
             closing: OnceLock::new(),
             parting: OnceLock::new(),
@@ -267,7 +286,22 @@ impl Link {
             round_trip: path.map(|path| path.rtt()),
             queued: self.control.bytes() + self.bulk.bytes() + entries,
             received: self.connection.stats().udp_rx.bytes,
+            received_entries: self.arrived.entries.load(Ordering::Relaxed),
+            received_bulk: self.arrived.bulk.load(Ordering::Relaxed),
         }
+    }
+
+    /// Returns the estimated bytes per second that the link can send, if its bulk messages may be
+    /// compressed. No link within one machine is slower than zstd.
+    #[cfg(feature = "compression")]
+    pub(crate) fn compressible_rate(&self) -> Option<u64> {
+        if !self.compresses.load(Ordering::Acquire) || self.is_near() {
+            return None;
+        }
+        let paths = self.connection.paths();
+        let stats = paths.iter().max_by_key(|path| path.is_selected())?.stats();
+        let rate = u128::from(stats.cwnd) * 1_000_000 / stats.rtt.as_micros().max(1);
+        Some(u64::try_from(rate).unwrap_or(u64::MAX))
     }
 
     /// Returns the path in use, once the peer has authenticated.
@@ -444,7 +478,7 @@ async fn serve(link: &Arc<Link>, startup: Startup) -> Result<(), Fault> {
     link.connection
         .set_max_concurrent_uni_streams(Tuning::streams());
     let (bulk, in_flight) = (Arc::clone(link), tuning.bulk_in_flight);
-    link.spawn(async move { writer::bulk(bulk.connection.clone(), &bulk.bulk, in_flight).await });
+    link.spawn(async move { writer::bulk(&bulk, &bulk.bulk, in_flight).await });
     let introducing = Arc::clone(link);
     link.spawn(async move {
         let link = introducing;

@@ -421,6 +421,8 @@ impl LinkEnd {
             proven: self.mine().proven.load(Ordering::Acquire),
             round_trip: None,
             received: 0,
+            received_entries: 0,
+            received_bulk: 0,
             queued: self.other().lock().bytes(),
         }
     }

@@ -38,7 +38,7 @@ use iroh::{
         presets::{Minimal, Preset},
     },
 };
-use noq_proto::congestion::CubicConfig;
+use noq_proto::congestion::{Bbr3Config, ControllerFactory, CubicConfig};
 
 use crate::limits::{BULK_STREAMS, ENTRIES_LANES, HANDSHAKE_WINDOW, STREAM_WINDOW};
 
@@ -64,6 +64,19 @@ pub struct Tuning {
     pub initial_mtu: u16,
     /// The initial congestion window, in bytes.
     pub initial_window: u64,
+}
+
+/// The congestion controller, which decides how fast a peer sends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum CongestionControl {
+    /// CUBIC (RFC 9438), which shares a link evenly with most TCP. It takes every lost packet for
+    /// congestion, so random loss leaves most of a long link idle.
+    #[default]
+    Cubic,
+    /// BBRv3, which follows the measured rate and tolerates about 2 % of loss. The QUIC library
+    /// calls it experimental.
+    Bbr,
 }
 
 impl Tuning {
@@ -102,13 +115,14 @@ impl Tuning {
     /// the endpoint buffer up to [`Self::link_window`] bytes until its link is closed.
     pub fn quic(&self) -> QuicTransportConfig {
         let window = VarInt::from_u32(self.link_window);
-        self.builder().receive_window(window).build()
+        let builder = self.builder(CongestionControl::default());
+        builder.receive_window(window).build()
     }
 
     /// Returns the parameters of a connection that is known to be Quorate's: an unauthenticated
     /// peer gets one stream, a small window and no datagrams.
-    pub(crate) fn exclusive_quic(&self) -> QuicTransportConfig {
-        self.builder()
+    pub(crate) fn exclusive_quic(&self, controller: CongestionControl) -> QuicTransportConfig {
+        self.builder(controller)
             .receive_window(VarInt::from_u32(HANDSHAKE_WINDOW))
             .max_concurrent_bidi_streams(VarInt::from_u32(1))
             .max_concurrent_uni_streams(VarInt::from_u32(0))
@@ -116,9 +130,19 @@ impl Tuning {
             .build()
     }
 
-    fn builder(&self) -> QuicTransportConfigBuilder {
-        let mut congestion = CubicConfig::default();
-        congestion.initial_window(self.initial_window);
+    fn builder(&self, controller: CongestionControl) -> QuicTransportConfigBuilder {
+        let congestion: Arc<dyn ControllerFactory + Send + Sync> = match controller {
+            CongestionControl::Cubic => {
+                let mut cubic = CubicConfig::default();
+                cubic.initial_window(self.initial_window);
+                Arc::new(cubic)
+            }
+            CongestionControl::Bbr => {
+                let mut bbr = Bbr3Config::default();
+                bbr.initial_window(self.initial_window);
+                Arc::new(bbr)
+            }
+        };
         let idle = self.idle.min(Duration::from_secs(3_600));
         let idle = idle
             .try_into()
@@ -128,7 +152,7 @@ impl Tuning {
             .send_window(self.send_window)
             .initial_mtu(self.initial_mtu)
             .initial_rtt(self.initial_rtt)
-            .congestion_controller_factory(Arc::new(congestion))
+            .congestion_controller_factory(congestion)
             .keep_alive_interval(self.keep_alive)
             .max_idle_timeout(Some(idle))
             .default_path_keep_alive_interval(self.keep_alive.min(PATH_KEEP_ALIVE))
@@ -235,7 +259,7 @@ pub async fn bind(preset: impl Preset, secret_key: &[u8; 32]) -> Result<Endpoint
 /// # Errors
 /// As for [`bind`].
 pub async fn bind_exclusive(preset: Lan, secret_key: &[u8; 32]) -> Result<Endpoint, BindError> {
-    let quic = preset.tuning.exclusive_quic();
+    let quic = preset.tuning.exclusive_quic(CongestionControl::default());
     bind_with(Endpoint::builder(preset).transport_config(quic), secret_key).await
 }
 

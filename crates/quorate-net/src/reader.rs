@@ -7,7 +7,10 @@
 use std::{
     collections::BTreeSet,
     pin::pin,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -27,7 +30,7 @@ use crate::{
     limits::{
         BULK_READERS, ENTRIES_LANES, HANDSHAKE, HELLO_FRAME, INTRODUCTION, LANE_END, READ_CHUNKS,
     },
-    link::{BULK_TAG, ENTRIES_TAG, INTRODUCTION_TAG, Link, frame_limit},
+    link::{Arrived, BULK_TAG, ENTRIES_TAG, INTRODUCTION_TAG, Link, frame_limit},
 };
 
 /// The reason why a lane ended early.
@@ -48,6 +51,10 @@ struct Shared {
     /// Notified when an entries lane ends.
     ended: Notify,
     bulk: Semaphore,
+    arrived: Arc<Arrived>,
+    /// Whether the peer may send compressed bulk messages.
+    #[cfg(feature = "compression")]
+    expands: bool,
 }
 
 /// The reader of the control lane while the peer is unauthenticated. It reads at most [`HANDSHAKE`]
@@ -108,11 +115,14 @@ pub(crate) async fn read_all(link: &Link, control: Handshake, inlet: Inlet, data
         lanes: Mutex::default(),
         ended: Notify::new(),
         bulk: Semaphore::new(BULK_READERS),
+        arrived: Arc::clone(&link.arrived),
+        #[cfg(feature = "compression")]
+        expands: link.compresses.load(Ordering::Acquire),
     });
     let mut readers = JoinSet::new();
     readers.spawn(async move {
         let Handshake { recv, deframer, .. } = control;
-        read_lane(recv, deframer, Lane::Control, &inlet).await
+        read_lane(recv, deframer, Lane::Control, (&inlet, None)).await
     });
     loop {
         tokio::select! {
@@ -146,6 +156,8 @@ async fn read_stream(mut recv: RecvStream, shared: Arc<Shared>) -> Result<(), Fa
     match tag {
         [ENTRIES_TAG] => read_entries(recv, &shared).await,
         [BULK_TAG] => read_bulk(recv, &shared).await,
+        #[cfg(feature = "compression")]
+        [crate::link::COMPRESSED_TAG] if shared.expands => read_compressed(recv, &shared).await,
         [INTRODUCTION_TAG] => read_introduction(recv, &shared).await,
         [tag] => Err(Fault::code(
             CloseCode::BadFrame,
@@ -159,7 +171,8 @@ async fn read_entries(mut recv: RecvStream, shared: &Shared) -> Result<(), Fault
     recv.read_exact(&mut group.0).await?;
     shared.open(group).await?;
     let lane = Lane::Entries(group);
-    let read = read_lane(recv, Deframer::new(frame_limit(lane)), lane, &shared.data).await;
+    let to = (&shared.data, Some(&shared.arrived.entries));
+    let read = read_lane(recv, Deframer::new(frame_limit(lane)), lane, to).await;
     shared.lanes().remove(&group);
     shared.ended.notify_waiters();
     read
@@ -170,14 +183,29 @@ async fn read_entries(mut recv: RecvStream, shared: &Shared) -> Result<(), Fault
 async fn read_bulk(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
     let deframer = Deframer::new(frame_limit(Lane::Bulk)).reserving_whole_frames();
-    let frame = read_message(recv, deframer).await?;
+    let frame = read_message(recv, deframer, Some(&shared.arrived.bulk)).await?;
+    Ok(shared.data.deliver(Lane::Bulk, vec![frame]).await?)
+}
+
+/// Reads one compressed bulk message, like [`read_bulk`]. The link is charged its expanded size.
+#[cfg(feature = "compression")]
+async fn read_compressed(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
+    let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
+    let deframer = Deframer::new(frame_limit(Lane::Bulk));
+    let packed = read_message(recv, deframer, Some(&shared.arrived.bulk)).await?;
+    let frame = tokio::task::spawn_blocking(move || crate::compression::expand(&packed)).await;
+    let frame = frame.map_err(|_| Fault::internal("decompression failed"))?;
+    let frame = frame.map_err(|why| {
+        let reason = format!("malformed compressed message: {why}");
+        Fault::code(CloseCode::BadFrame, reason)
+    })?;
     Ok(shared.data.deliver(Lane::Bulk, vec![frame]).await?)
 }
 
 /// Reads one introduction.
 async fn read_introduction(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
-    let list = read_message(recv, Deframer::new(INTRODUCTION)).await?;
+    let list = read_message(recv, Deframer::new(INTRODUCTION), None).await?;
     let peers = introduction::decode(&list).ok_or_else(|| {
         let reason = "malformed introduction".to_owned();
         Fault::code(CloseCode::BadFrame, reason)
@@ -185,10 +213,23 @@ async fn read_introduction(recv: RecvStream, shared: &Shared) -> Result<(), Faul
     Ok(shared.data.introduce(peers, list.len()).await?)
 }
 
+/// Adds the size of `chunks` to `arrived`.
+fn note_arrival(arrived: Option<&AtomicU64>, chunks: &[Bytes]) {
+    if let Some(arrived) = arrived {
+        let bytes: usize = chunks.iter().map(Bytes::len).sum();
+        arrived.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
 /// Reads the one frame of a stream.
-async fn read_message(mut recv: RecvStream, mut deframer: Deframer) -> Result<Bytes, Fault> {
+async fn read_message(
+    mut recv: RecvStream,
+    mut deframer: Deframer,
+    arrived: Option<&AtomicU64>,
+) -> Result<Bytes, Fault> {
     let (mut chunks, mut frames) = (vec![Bytes::new(); READ_CHUNKS], Vec::new());
     while let Some(count) = recv.read_many_chunks(&mut chunks).await? {
+        note_arrival(arrived, &chunks[..count]);
         for chunk in &mut chunks[..count] {
             deframer.push(std::mem::take(chunk), &mut frames)?;
         }
@@ -211,10 +252,11 @@ async fn read_lane(
     mut recv: RecvStream,
     mut deframer: Deframer,
     lane: Lane,
-    inlet: &Inlet,
+    (inlet, arrived): (&Inlet, Option<&AtomicU64>),
 ) -> Result<(), Fault> {
     let mut chunks = vec![Bytes::new(); READ_CHUNKS];
     while let Some(count) = recv.read_many_chunks(&mut chunks).await? {
+        note_arrival(arrived, &chunks[..count]);
         let mut frames = Vec::new();
         for chunk in &mut chunks[..count] {
             deframer.push(std::mem::take(chunk), &mut frames)?;

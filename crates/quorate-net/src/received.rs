@@ -33,3 +33,19 @@ pub fn introduction(message: &[u8]) -> Option<Vec<(PeerId, Vec<Address>)>> {
 pub fn introduce(peers: &[(PeerId, Vec<Address>)]) -> Vec<u8> {
     introduction::encode(peers)
 }
+
+/// Expands a compressed bulk message.
+///
+/// # Errors
+///
+/// Says why the message is malformed.
+#[cfg(feature = "compression")]
+pub fn expand(frame: &[u8]) -> Result<Bytes, String> {
+    crate::compression::expand(frame)
+}
+
+/// Compresses a bulk message, if that saves a tenth.
+#[cfg(feature = "compression")]
+pub fn compress(message: &[u8]) -> Option<Bytes> {
+    crate::compression::compress(message)
+}

@@ -43,7 +43,7 @@ use crate::{
     introduction,
     limits::{DIAL_TIME, DIALS, FLUSH_TIME, HANDSHAKE_TIMEOUT, LINKS, UNAUTHENTICATED_LINKS},
     link::{self, CONTROL_TAG, Link, LinkPath, LinkStats, SendError, Startup},
-    presets::Tuning,
+    presets::{CongestionControl, Tuning},
     writer::StreamLane,
 };
 
@@ -102,10 +102,21 @@ impl Transport {
     /// # Panics
     /// Outside a tokio runtime.
     pub fn new(endpoint: Endpoint, tuning: Tuning) -> (Self, Events) {
+        Self::with_congestion_control(endpoint, tuning, CongestionControl::default())
+    }
+
+    /// Like [`Self::new`], with another congestion controller for outgoing links. The function has
+    /// no stable API.
+    #[doc(hidden)]
+    pub fn with_congestion_control(
+        endpoint: Endpoint,
+        tuning: Tuning,
+        controller: CongestionControl,
+    ) -> (Self, Events) {
         let (inbox, events) = Inbox::new();
         let inner = Inner {
             endpoint,
-            quic: tuning.exclusive_quic(),
+            quic: tuning.exclusive_quic(controller),
             tuning,
             runtime: Handle::current(),
             inbox,
@@ -256,6 +267,15 @@ impl Transport {
     pub fn authenticate(&self, link: LinkId) {
         if let Some(link) = self.inner.links.get(&link) {
             link.authenticate();
+        }
+    }
+
+    /// Allows compressed bulk messages on a link, in both directions. Call this before
+    /// [`Self::authenticate`]. The method has no stable API.
+    #[doc(hidden)]
+    pub fn allow_compression(&self, link: LinkId) {
+        if let Some(link) = self.inner.links.get(&link) {
+            link.compresses.store(true, Ordering::Release);
         }
     }
 

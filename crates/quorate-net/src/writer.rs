@@ -20,9 +20,14 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use iroh::endpoint::{Connection, SendStream, StoppedError, VarInt, WriteError};
 
+#[cfg(feature = "compression")]
+use crate::{
+    compression::{self, Policy},
+    link::COMPRESSED_TAG,
+};
 use crate::{
     limits::WRITE_BATCH,
-    link::{BULK_TAG, INTRODUCTION_TAG},
+    link::{BULK_TAG, INTRODUCTION_TAG, Link},
     outlet::{Framing, Outlet, Refused},
     reader::Fault,
 };
@@ -178,31 +183,35 @@ pub(crate) async fn entries(connection: Connection, lane: &StreamLane) -> Result
 
 /// Writes bulk messages until the lane ends, each on a stream of its own.
 ///
-/// Messages are written one after another. They share the bandwidth anyway, and this way the first
-/// one is complete sooner.
+/// Each message has a lower priority than the unacknowledged ones before it. QUIC interleaves
+/// streams of equal priority, so that none would be complete before the last.
 ///
 /// At most `in_flight` bytes, or one message, are unacknowledged at a time. Data in flight cannot
 /// be overtaken at any priority, so this limit bounds the delay of a control frame. It also leaves
 /// room in the send window, without which control frames could not be written at all.
-pub(crate) async fn bulk(
-    connection: Connection,
-    outlet: &Outlet,
-    in_flight: usize,
-) -> Result<(), Fault> {
+pub(crate) async fn bulk(link: &Link, outlet: &Outlet, in_flight: usize) -> Result<(), Fault> {
     let mut frames = Vec::new();
     let mut unacked = VecDeque::new();
     let mut unacked_bytes = 0;
+    // The messages after a wrap-around overtake a few others, once in two billion.
+    let mut priorities = (i32::MIN..BULK_PRIORITY).rev().cycle();
+    #[cfg(feature = "compression")]
+    let mut policy = Policy::default();
     while poll_fn(|cx| outlet.poll_ready(cx)).await {
         let bytes = outlet.drain(&mut frames, 0);
         for frame in frames.drain(..) {
-            let len = frame.len();
+            let message = (BULK_TAG, frame);
+            #[cfg(feature = "compression")]
+            let message = compressed(link, &mut policy, message).await?;
+            let len = message.1.len();
             while unacked_bytes + len > in_flight
                 && let Some((acked, len)) = unacked.pop_front()
             {
                 received(acked).await?;
                 unacked_bytes -= len;
             }
-            let written = write_message(&connection, BULK_TAG, frame).await?;
+            let priority = priorities.next().unwrap_or(BULK_PRIORITY);
+            let written = write_message(&link.connection, priority, message).await?;
             unacked.push_back((written.stopped(), len));
             unacked_bytes += len;
         }
@@ -211,13 +220,31 @@ pub(crate) async fn bulk(
     Ok(())
 }
 
+/// Returns a bulk message's tag and frame, compressed if that is worth its time.
+#[cfg(feature = "compression")]
+async fn compressed(
+    link: &Link,
+    policy: &mut Policy,
+    message: (u8, Bytes),
+) -> Result<(u8, Bytes), Fault> {
+    let (now, frame) = (tokio::time::Instant::now(), message.1.clone());
+    let rate = link.compressible_rate();
+    if !rate.is_some_and(|rate| policy.wants(now, frame.len(), rate)) {
+        return Ok(message);
+    }
+    let packed = tokio::task::spawn_blocking(move || compression::compress(&frame)).await;
+    let packed = packed.map_err(|_| Fault::internal("compression failed"))?;
+    policy.note(packed.is_some());
+    Ok(packed.map_or(message, |packed| (COMPRESSED_TAG, packed)))
+}
+
 /// Writes introductions until the lane ends, each on a stream of its own.
 pub(crate) async fn introductions(connection: Connection, outlet: &Outlet) -> Result<(), Fault> {
     let mut frames = Vec::new();
     while poll_fn(|cx| outlet.poll_ready(cx)).await {
         let bytes = outlet.drain(&mut frames, 0);
         for frame in frames.drain(..) {
-            write_message(&connection, INTRODUCTION_TAG, frame).await?;
+            write_message(&connection, BULK_PRIORITY, (INTRODUCTION_TAG, frame)).await?;
         }
         outlet.written(bytes);
     }
@@ -226,13 +253,11 @@ pub(crate) async fn introductions(connection: Connection, outlet: &Outlet) -> Re
 
 async fn write_message(
     connection: &Connection,
-    tag: u8,
-    frame: Bytes,
+    priority: i32,
+    (tag, frame): (u8, Bytes),
 ) -> Result<SendStream, Fault> {
     let mut stream = connection.open_uni().await?;
-    stream
-        .set_priority(BULK_PRIORITY)
-        .map_err(|_| Fault::Lost)?;
+    stream.set_priority(priority).map_err(|_| Fault::Lost)?;
     let len = u32::try_from(frame.len()).expect("a lane's limit fits its length field");
     let mut head = BytesMut::with_capacity(5);
     head.put_u8(tag);

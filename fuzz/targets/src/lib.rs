@@ -70,7 +70,7 @@ impl Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 19] = [
     new("control", wire::control, wire::control_samples),
     new("entries", wire::entries, wire::entries_samples),
     new("bulk", wire::bulk, wire::bulk_samples),
@@ -80,6 +80,7 @@ pub const TARGETS: [Target; 18] = [
         link::introduction,
         link::introduction_samples,
     ),
+    new("compressed", link::compressed, link::compressed_samples),
     new("call", call::call, call::call_samples),
     new(
         "subscription",

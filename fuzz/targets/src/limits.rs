@@ -56,6 +56,12 @@ pub(crate) const INTRODUCTION: Room = Room {
     constant: 4 << 10,
 };
 
+/// A compressed bulk message: a few bytes may expand to the largest frame, and no further.
+pub(crate) const COMPRESSED: Room = Room {
+    times: 0,
+    constant: quorate_core::limits::BULK_FRAME + (4 << 10),
+};
+
 /// A command: the smallest operation is two bytes.
 pub(crate) const COMMAND: Room = Room {
     times: 200,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_core::{PeerId, limits::HELLO_FRAME};
 use quorate_net::{Address, received};
 
-use crate::limits::{INTRODUCTION, STREAM};
+use crate::limits::{COMPRESSED, INTRODUCTION, STREAM};
 
 /// Cuts a stream into frames. The first byte says how long its chunks are: however packets ended,
 /// the frames are the same, or none are.
@@ -29,6 +29,27 @@ pub(crate) fn introduction(message: &[u8]) -> bool {
     let again = received::introduction(&received::introduce(&peers));
     assert_eq!(again.as_ref(), Some(&peers));
     true
+}
+
+/// Expands a compressed bulk message. The result survives another round of compression.
+pub(crate) fn compressed(frame: &[u8]) -> bool {
+    let Ok(message) = COMPRESSED.hold(frame.len(), || received::expand(frame)) else {
+        return false;
+    };
+    if let Some(again) = received::compress(&message) {
+        assert_eq!(received::expand(&again), Ok(message));
+    }
+    true
+}
+
+pub(crate) fn compressed_samples() -> Vec<(String, Vec<u8>)> {
+    let records: String = (0..60).map(|n| format!("{{\"id\":{}}}", n * n)).collect();
+    let sample = |(name, message): (&str, &[u8])| {
+        let frame = received::compress(message).expect("the samples are redundant");
+        (name.to_owned(), frame.to_vec())
+    };
+    let messages = [("records", records.as_bytes()), ("zeros", &[0; 4_000])];
+    messages.map(sample).to_vec()
 }
 
 pub(crate) fn stream_samples() -> Vec<(String, Vec<u8>)> {

@@ -226,11 +226,12 @@ fn the_client_compiles_no_peer_server_or_command() {
 
 #[test]
 fn a_feature_that_is_off_compiles_none_of_its_dependencies() {
-    const OPTIONAL: [(&str, &str, &[&str]); 7] = [
+    const OPTIONAL: [(&str, &str, &[&str]); 8] = [
         ("quorate", "mesh", &["iroh-gossip", "quorate-mesh"]),
         ("quorate", "cbor", &["ciborium"]),
         ("quorate", "dht-lookup", &["n0-mainline"]),
         ("quorate", "backup", &["chacha20poly1305", "zstd-sys"]),
+        ("quorate", "compression", &["zstd-sys"]),
         ("quorate", "backup-cloud", &["h2", "quick-xml"]),
         ("quorate", "outbox", &["redb"]),
         ("quorate-client", "offline", &["redb"]),

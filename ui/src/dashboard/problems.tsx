@@ -31,6 +31,7 @@ export function Problems({
     ["States have diverged", status.diverged],
     ["States differ", status.digest_mismatch],
     ["The state is near its limit", status.quota_warning],
+    ["This peer cannot keep up", status.lag_warning],
     ["Disk problem", status.disk],
     ["The backup is failing", status.backup?.error],
     ["The backup is off", status.backup_warning],

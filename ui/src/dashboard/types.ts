@@ -29,6 +29,7 @@ export interface Status {
   backup?: Backup;
   backup_warning?: string;
   quota_warning?: string;
+  lag_warning?: string;
   digest_mismatch?: string;
 }
 

@@ -75,6 +75,9 @@ pub struct StatusBody {
     /// Present once the state has reached 80 % of the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota_warning: Option<String>,
+    /// Present while the group writes faster than this peer receives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_warning: Option<String>,
     /// Present while a member holds upgrades.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade_hold: Option<String>,

@@ -266,7 +266,11 @@ async fn build(args: &UpArgs, inputs: &Inputs) -> Result<Network, Failure> {
     let builder = |data_dir: Option<&Path>| {
         let mut builder = Network::builder(name)
             .tuning(args.profile.tuning())
+            .congestion_control(args.congestion_control.into())
             .note(GROUP_NOTE, &args.group);
+        if args.no_compression {
+            builder = builder.without_compression();
+        }
         if is_isolated {
             builder = builder.without_rendezvous();
         }

@@ -1,7 +1,7 @@
-//! The option `--profile`.
+//! The options `--profile` and `--congestion-control`.
 
 use clap::ValueEnum;
-use quorate::{GroupProfile, Tuning};
+use quorate::{GroupProfile, Tuning, presets::CongestionControl};
 
 /// The kind of network between the peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -10,6 +10,24 @@ pub(crate) enum Profile {
     Lan,
     /// Start with long timeouts: fewer heartbeats, slower failover.
     Wan,
+}
+
+/// A congestion controller.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Controller {
+    /// Share a link evenly with TCP, and slow down at every lost packet.
+    Cubic,
+    /// Follow the measured rate, for links that lose packets at random.
+    Bbr,
+}
+
+impl From<Controller> for CongestionControl {
+    fn from(controller: Controller) -> Self {
+        match controller {
+            Controller::Cubic => Self::Cubic,
+            Controller::Bbr => Self::Bbr,
+        }
+    }
 }
 
 impl Profile {

@@ -1,9 +1,10 @@
-//! Reports what QUIC knows of each link to the core, which adapts election timeouts to it.
+//! Reports what QUIC knows of each link to the core, which adapts its timeouts to it.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_core::{LinkId, Now, Peer, PeerInput, PeerOutput, Time};
-use quorate_net::AnyTransport;
+use quorate_core::{LinkId, Now, PeerInput, Time};
+
+use crate::driver::Driver;
 
 /// The shortest time between two reports.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -19,8 +20,8 @@ const BULK_BYTES: u64 = 2_400;
 #[derive(Debug, Default)]
 pub(super) struct LinkReports {
     at: Time,
-    /// The bytes that each link had received.
-    received: BTreeMap<LinkId, u64>,
+    /// The bytes that each link had received: in all, of entries, and of bulk messages.
+    received: BTreeMap<LinkId, [u64; 3]>,
     /// Whether any link had received bytes since the report before.
     active: bool,
 }
@@ -31,41 +32,41 @@ impl LinkReports {
     pub(super) fn deadline(&self) -> Option<Time> {
         self.active.then(|| self.at.after(BUSY_INTERVAL))
     }
+}
 
+impl Driver {
     /// Reports every link, unless the last report is recent.
-    pub(super) fn report(
-        &mut self,
-        now: Now,
-        transport: &AnyTransport,
-        peer: &mut Peer,
-        output: &mut PeerOutput,
-    ) {
-        if now.time.since(self.at) < INTERVAL {
+    pub(super) fn report_links(&mut self, now: Now) {
+        if now.time.since(self.link_reports.at) < INTERVAL {
             return;
         }
-        let before = std::mem::take(self);
-        self.at = now.time;
-        for stats in transport.link_stats() {
-            let (link, Some(sample)) = (stats.link, stats.round_trip) else {
-                continue;
-            };
-            peer.handle(now, PeerInput::RoundTrip { link, sample }, output);
-            let earlier = before.received.get(&stats.link).copied().unwrap_or(0);
-            let arrived = stats.received.saturating_sub(earlier);
-            if arrived >= BULK_BYTES {
-                // The bytes may have arrived right after the last report. Assuming so keeps the
-                // failover after a crash as fast as on an idle link.
-                peer.handle(
-                    now,
-                    PeerInput::BulkTraffic {
-                        link,
-                        at: before.at,
-                    },
-                    output,
-                );
+        let before = std::mem::take(&mut self.link_reports);
+        self.link_reports.at = now.time;
+        for stats in self.transport.link_stats() {
+            let link = stats.link;
+            let counts = [stats.received, stats.received_entries, stats.received_bulk];
+            let earlier = before.received.get(&link).copied().unwrap_or_default();
+            let [arrived, entries, bulk] =
+                [0, 1, 2].map(|it| counts[it].saturating_sub(earlier[it]));
+            let round_trip = (stats.round_trip).map(|sample| PeerInput::RoundTrip { link, sample });
+            // The bytes may have arrived right after the last report. Assuming so keeps the
+            // failover after a crash as fast as on an idle link.
+            let at = before.at;
+            let traffic = (arrived >= BULK_BYTES).then_some(PeerInput::BulkTraffic { link, at });
+            let (entries, bulk) = (entries > 0, bulk > 0);
+            let arriving = (entries || bulk).then_some(PeerInput::Arriving {
+                link,
+                entries,
+                bulk,
+            });
+            for input in [round_trip, traffic, arriving].into_iter().flatten() {
+                self.peer.handle(now, input, &mut self.output);
             }
-            self.active |= arrived > 0;
-            self.received.insert(stats.link, stats.received);
+            if bulk {
+                self.log_fetches.on_arriving(link);
+            }
+            self.link_reports.active |= arrived > 0;
+            self.link_reports.received.insert(link, counts);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The core decides who may read and what is returned. This module only matches replies to
 //! requests. Timeouts and retries belong to the requester.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{
@@ -11,7 +11,7 @@ use quorate_core::{
     peer::LogFetchLimiter,
     wire::{Capabilities, LogFetch, LogReply},
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::{
     driver::Driver,
@@ -22,7 +22,7 @@ use crate::{
 /// The requests that wait for another peer's reply, and the limit on serving.
 #[derive(Debug, Default)]
 pub(super) struct LogFetches {
-    pending: BTreeMap<(LinkId, u64), oneshot::Sender<Fetched>>,
+    pending: BTreeMap<(LinkId, u64), (oneshot::Sender<Fetched>, Arc<Notify>)>,
     last_id: u64,
     limiter: LogFetchLimiter,
 }
@@ -31,6 +31,13 @@ impl LogFetches {
     /// Fails the requests that were sent on `link`.
     pub(super) fn link_down(&mut self, link: LinkId) {
         self.pending.retain(|(sent_on, _), _| *sent_on != link);
+    }
+
+    /// Tells the requests on `link` that bulk data is arriving there.
+    pub(super) fn on_arriving(&self, link: LinkId) {
+        for (_, (_, arriving)) in self.pending.range((link, 0)..=(link, u64::MAX)) {
+            arriving.notify_one();
+        }
     }
 }
 
@@ -41,6 +48,7 @@ impl Driver {
             peer,
             request,
             reply,
+            arriving,
         } = fetch;
         if peer == self.shared.peer {
             return drop(reply.send(Fetched::Reply(self.peer.read_log(&request))));
@@ -53,14 +61,16 @@ impl Driver {
             return;
         };
         let fetches = &mut self.log_fetches;
-        fetches.pending.retain(|_, reply| !reply.is_closed());
+        fetches.pending.retain(|_, (reply, _)| !reply.is_closed());
         if fetches.pending.len() >= PENDING_LOG_FETCHES {
             return drop(reply.send(Fetched::Reply(LogReply::Busy)));
         }
         fetches.last_id += 1;
         let (lane, frame) = LogFetch::Request(fetches.last_id, request).encode();
         if self.transport.send(link, lane, frame).is_ok() {
-            fetches.pending.insert((link, fetches.last_id), reply);
+            fetches
+                .pending
+                .insert((link, fetches.last_id), (reply, arriving));
         }
     }
 
@@ -80,7 +90,7 @@ impl Driver {
                 }
             }
             Ok(LogFetch::Reply(id, reply)) => {
-                if let Some(requester) = self.log_fetches.pending.remove(&(link, id)) {
+                if let Some((requester, _)) = self.log_fetches.pending.remove(&(link, id)) {
                     drop(requester.send(Fetched::Reply(reply)));
                 }
             }

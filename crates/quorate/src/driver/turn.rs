@@ -50,8 +50,7 @@ impl Driver {
         while let Ok(outcome) = self.outcomes.1.try_recv() {
             self.take_outcome(outcome);
         }
-        self.link_reports
-            .report(now, &self.transport, &mut self.peer, &mut self.output);
+        self.report_links(now);
         if self.peer.deadline().is_some_and(|due| due <= now.time) {
             self.step(now, Input::Wake);
         }
@@ -218,6 +217,10 @@ impl Driver {
                 }
             }
             Effect::Authenticated(link) => {
+                let quic = self.transport.transport();
+                if let Some(quic) = quic.filter(|_| self.peer.compresses(link)) {
+                    quic.allow_compression(link);
+                }
                 self.transport.authenticate(link);
                 self.discovery.on_authenticated(link);
             }

@@ -14,7 +14,7 @@ use quorate_core::{
     wire::{LogReply, LogRequest},
 };
 use tokio::{
-    sync::oneshot,
+    sync::{Notify, oneshot},
     time::{Instant, timeout},
 };
 
@@ -181,7 +181,8 @@ impl Peers {
         others
     }
 
-    /// Returns the peer's answer, or the reason why there is none.
+    /// Returns the peer's answer, or the reason why there is none. `limit` bounds the peer's
+    /// silence, and not the transfer.
     async fn ask(
         &self,
         peer: PeerId,
@@ -189,14 +190,16 @@ impl Peers {
         limit: Duration,
     ) -> Result<Result<Fetched, &'static str>, RecoveryError> {
         let (reply, answer) = oneshot::channel();
+        let arriving = Arc::new(Notify::new());
         let fetch = Request::FetchLog(Box::new(FetchLog {
             peer,
             request,
             reply,
+            arriving: Arc::clone(&arriving),
         }));
         let entered = self.group.shared.mailbox.enter(fetch);
         entered.map_err(|_| RecoveryError::Closed)?;
-        let Ok(answer) = timeout(limit, answer).await else {
+        let Some(answer) = unless_silent(limit, &arriving, answer).await else {
             let mut silent = self.silent();
             silent.retain(|_, since| since.elapsed() < SILENT_PEER);
             silent.insert(peer, Instant::now());
@@ -212,5 +215,38 @@ impl Peers {
 
     fn silent(&self) -> MutexGuard<'_, BTreeMap<PeerId, Instant>> {
         self.silent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Awaits `answer`. Returns `None` once `arriving` has not been notified for `limit`.
+async fn unless_silent<F: Future>(
+    limit: Duration,
+    arriving: &Notify,
+    answer: F,
+) -> Option<F::Output> {
+    let silence = async { while timeout(limit, arriving.notified()).await.is_ok() {} };
+    tokio::select! {
+        biased;
+        answer = answer => Some(answer),
+        () = silence => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_times_out_on_silence_and_not_on_its_duration() {
+        let (limit, arriving) = (Duration::from_secs(10), Notify::new());
+        let pause = |time| timeout(time, std::future::pending::<()>());
+        let slow_answer = async {
+            for _ in 0..100 {
+                pause(limit / 2).await.unwrap_err();
+                arriving.notify_one();
+            }
+        };
+        assert!(unless_silent(limit, &arriving, slow_answer).await.is_some());
+        assert!((unless_silent(limit, &arriving, pause(limit * 2)).await).is_none());
     }
 }

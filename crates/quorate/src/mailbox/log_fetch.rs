@@ -1,10 +1,12 @@
 //! The request for committed entries from the log of this peer or of another peer.
 
+use std::sync::Arc;
+
 use quorate_core::{
     PeerId,
     wire::{LogReply, LogRequest},
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 /// Asks the driver to pass `request` to `peer`, which may be this peer.
 #[derive(Debug)]
@@ -13,6 +15,8 @@ pub(crate) struct FetchLog {
     pub(crate) request: LogRequest,
     /// Dropped without a value if the peer has no link, or if the link goes down.
     pub(crate) reply: oneshot::Sender<Fetched>,
+    /// Notified while the reply, or a bulk message before it, is arriving.
+    pub(crate) arriving: Arc<Notify>,
 }
 
 /// The outcome of a [`FetchLog`].

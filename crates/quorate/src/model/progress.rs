@@ -31,7 +31,8 @@ pub struct SessionProgress {
     pub sources: Vec<SourceProgress>,
     /// Bytes per second since the snapshot was chosen.
     pub rate: u64,
-    /// The estimated remaining time, or `None` if there is no estimate.
+    /// The remaining time at the pace of the last 5 to 10 seconds, or `None` if there is no
+    /// estimate.
     pub left: Option<Duration>,
     ranges: Arc<Vec<RestoredRange>>,
 }
@@ -89,7 +90,21 @@ struct Following {
     chosen: Time,
     /// The number of the snapshot's items that this peer already had. Known after the first chunk.
     before: Option<u64>,
+    /// Two earlier moments, at least [`PACE_INTERVAL`] apart. The pace counts from the first.
+    marks: [Mark; 2],
 }
+
+/// The progress at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+struct Mark {
+    time: Time,
+    bytes: u64,
+    /// The verified items, without those that this peer already had.
+    items: u64,
+}
+
+/// The least time over which the pace is measured. A link's rate may change during a catch-up.
+const PACE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Sessions {
     /// Updates the progress from an event.
@@ -99,6 +114,7 @@ impl Sessions {
                 progress: SessionProgress::new(*session, wall),
                 chosen: time,
                 before: None,
+                marks: Default::default(),
             });
         }
         let Some(following) = &mut self.now else {
@@ -108,6 +124,7 @@ impl Sessions {
             progress,
             chosen,
             before,
+            marks,
         } = following;
         match event {
             GroupEvent::RestoreStarted {
@@ -124,6 +141,8 @@ impl Sessions {
                 progress.sources.clear();
                 progress.ranges = Arc::default();
                 (*chosen, *before) = (time, None);
+                let (bytes, items) = (0, 0);
+                *marks = [Mark { time, bytes, items }; 2];
             }
             GroupEvent::RestoreProgress {
                 from,
@@ -135,7 +154,8 @@ impl Sessions {
                 progress.brought(*from, *items, *bytes);
                 progress.items = *verified;
                 let before = before.get_or_insert(verified.saturating_sub(*items));
-                progress.pace(time.since(*chosen), *before);
+                progress.measure_rates(time.since(*chosen));
+                progress.estimate(time, *before, marks);
             }
             &GroupEvent::RangeRestored { from, start, end } => {
                 let range = RestoredRange {
@@ -243,9 +263,8 @@ impl SessionProgress {
         source.bytes = source.bytes.saturating_add(bytes);
     }
 
-    /// Computes the rates and the remaining time from the progress during `taken`, which began with
-    /// `before` items.
-    fn pace(&mut self, taken: Duration, before: u64) {
+    /// Computes the rates from the progress during `taken`.
+    fn measure_rates(&mut self, taken: Duration) {
         let nanos = taken.as_nanos().max(1);
         let per_second = |bytes: u64| {
             let rate = u128::from(bytes) * 1_000_000_000 / nanos;
@@ -255,17 +274,24 @@ impl SessionProgress {
         for source in &mut self.sources {
             source.rate = per_second(source.bytes);
         }
-        // Bytes give the better estimate, because large values arrive in pieces after their items.
-        // But if items were reused, their bytes are unknown, so the estimate uses items.
-        let (done, rest) = if before == 0 {
-            (self.bytes, self.bytes_total.saturating_sub(self.bytes))
-        } else {
-            let rest = self.items_total.saturating_sub(self.items);
-            (self.items.saturating_sub(before), rest)
-        };
-        self.left = (u128::from(rest) * nanos)
-            .checked_div(done.into())
-            .map(|nanos| Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)));
+    }
+
+    /// Estimates the remaining time of a restore that began with `before` items.
+    fn estimate(&mut self, time: Time, before: u64, marks: &mut [Mark; 2]) {
+        let (bytes, items) = (self.bytes, self.items.saturating_sub(before));
+        if time.since(marks[1].time) >= PACE_INTERVAL {
+            *marks = [marks[1], Mark { time, bytes, items }];
+        }
+        let taken = time.since(marks[0].time).as_nanos();
+        let left = |rest: u64, done: u64| (u128::from(rest) * taken).checked_div(done.into());
+        let rest = self.items_total.saturating_sub(self.items);
+        let by_items = left(rest, items.saturating_sub(marks[0].items));
+        // Large values arrive in pieces after their items. But if items were reused, their bytes
+        // are unknown.
+        let rest = self.bytes_total.saturating_sub(bytes);
+        let by_bytes = left(rest, bytes - marks[0].bytes).filter(|_| before == 0);
+        let nanos = by_items.max(by_bytes);
+        self.left = nanos.map(|it| Duration::from_nanos(u64::try_from(it).unwrap_or(u64::MAX)));
     }
 }
 
@@ -348,6 +374,15 @@ mod tests {
         let sources = progress.sources.iter();
         let sources = sources.map(|it| (it.peer.0[0], it.items, it.rate));
         assert_eq!(sources.collect::<Vec<_>>(), [(1, 100, 250), (2, 300, 750)]);
+    }
+
+    #[test]
+    fn the_remaining_time_follows_a_rate_that_has_dropped() {
+        let mut events = vec![(0, started(1_000))];
+        events.extend((1..=5).map(|second| (second, brought(1, 100, 100 * second))));
+        events.extend((1..=20).map(|second| (5 + second, brought(1, 10, 500 + 10 * second))));
+        let left = follow(&events).progress().unwrap().left;
+        assert_eq!(left, Some(Duration::from_secs(30)));
     }
 
     #[test]

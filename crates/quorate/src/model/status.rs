@@ -73,6 +73,9 @@ pub struct GroupStatus {
     /// The members whose states differed from this peer's at their last comparison. A peer that
     /// names most other members is the one that is wrong.
     pub digest_mismatches: Vec<PeerId>,
+    /// Whether, for several seconds, the group has committed writes faster than this peer receives
+    /// them. The peer cannot catch up while that lasts.
+    pub is_outrun: bool,
     /// The catch-up in progress on this peer, if any.
     pub session: Option<SessionView>,
     /// The progress of that catch-up.
@@ -203,6 +206,7 @@ impl GroupStatus {
             upgrade_holds: Vec::new(),
             digests_compared: None,
             digest_mismatches: Vec::new(),
+            is_outrun: false,
             session: None,
             progress: None,
             peers: Arc::default(),
@@ -357,6 +361,7 @@ impl GroupStatus {
             upgrade_holds: view.upgrade_holds(),
             digests_compared: view.digests_compared(),
             digest_mismatches: view.digest_mismatches().collect(),
+            is_outrun: view.is_outrun(),
             session: view.session(),
             progress: shown.progress.cloned(),
             peers: Arc::clone(shown.peers),

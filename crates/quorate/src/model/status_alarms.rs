@@ -1,4 +1,5 @@
-//! The log lines and metrics for a state that nears its size limit or differs from other members'.
+//! The log lines and metrics for a state that nears its size limit, falls behind the writes, or
+//! differs from other members'.
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub(crate) struct StatusAlarms {
     /// Whether the log has a warning about the size. It is repeated only after the state has been
     /// below 70 % of the limit, so that a size that hovers at 80 % does not fill the log.
     has_warned: bool,
+    is_outrun: bool,
     differing: Vec<PeerId>,
 }
 
@@ -37,6 +39,7 @@ impl StatusAlarms {
             mismatches: meters.group.digest_mismatches.get_or_create(&of),
             group: of.group,
             has_warned: false,
+            is_outrun: false,
             differing: Vec::new(),
         }
     }
@@ -51,6 +54,10 @@ impl StatusAlarms {
             warn!(target: TARGET, group, bytes, limit, enforced, "{what}");
         }
         self.has_warned = is_near || (self.has_warned && bytes > limit / 10 * 7);
+        if status.is_outrun && !self.is_outrun {
+            warn!(target: TARGET, group, "the group writes faster than this peer receives");
+        }
+        self.is_outrun = status.is_outrun;
         if self.differing == status.digest_mismatches {
             return;
         }

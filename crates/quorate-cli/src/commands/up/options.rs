@@ -15,7 +15,7 @@ use crate::{
     peer::{
         discovery::{self, DiscoveryArgs},
         network_name,
-        profile::Profile,
+        profile::{Controller, Profile},
         tags::TagArgs,
     },
 };
@@ -71,6 +71,15 @@ pub(crate) struct UpArgs {
         ignore_case = true
     )]
     pub(crate) profile: Profile,
+    /// The congestion controller of the data that this peer sends.
+    #[arg(long, value_name = "NAME", default_value = "cubic", ignore_case = true)]
+    pub(crate) congestion_control: Controller,
+    /// Never compress the snapshots that this peer sends or receives.
+    ///
+    /// Slow links compress them by default. The size of a compressed message reveals something
+    /// about the values in it.
+    #[arg(long)]
+    pub(crate) no_compression: bool,
     /// The file that holds the network's secret, such as DIR/key of another peer's data directory.
     ///
     /// A missing file is created, with the ticket's secret or else with a new secret. The

@@ -12,6 +12,7 @@ use quorate_core::{Incarnation, NetworkId, Peer, PeerConfig, PeerId, Planted, Re
 use quorate_net::{
     Address, AnyTransport, Lookup, MemoryNetwork, Relay, Transport, Tuning,
     iroh::{Endpoint, SecretKey, protocol::Router},
+    presets::CongestionControl,
     rendezvous::{PeerRecord, Rendezvous, RendezvousError},
 };
 use quorate_store::{MemoryStore, Opened, StoreOptions};
@@ -51,6 +52,8 @@ pub struct NetworkBuilder {
     notes: Vec<(String, String)>,
     timeout: Duration,
     tuning: Tuning,
+    controller: CongestionControl,
+    compresses: bool,
     data_dir: Option<PathBuf>,
 }
 
@@ -77,6 +80,8 @@ impl NetworkBuilder {
             notes: Vec::new(),
             timeout: OPERATION_TIMEOUT,
             tuning: Tuning::lan(),
+            controller: CongestionControl::default(),
+            compresses: cfg!(feature = "compression"),
             data_dir: None,
         }
     }
@@ -296,6 +301,23 @@ impl NetworkBuilder {
         self
     }
 
+    /// Sets the congestion controller of the data that this peer sends. The default is CUBIC.
+    ///
+    /// After [`Self::mount`], it applies only to the links that this peer dials.
+    pub fn congestion_control(mut self, controller: CongestionControl) -> Self {
+        self.controller = controller;
+        self
+    }
+
+    /// Turns off the compression of snapshots that this peer sends or receives.
+    ///
+    /// With the feature `compression`, a slow link compresses them if both of its peers allow that.
+    /// The size of a compressed message reveals something about the values in it.
+    pub fn without_compression(mut self) -> Self {
+        self.compresses = false;
+        self
+    }
+
     /// Starts the peer on its own endpoint and router. Must be called in a tokio runtime.
     ///
     /// Returns once the socket is open and the log is recovered. Does not wait for a relay or for
@@ -345,13 +367,13 @@ impl NetworkBuilder {
             }
             let saved = self.data_dir.as_deref().map(DiscoveryOptions::load);
             let restored = saved.clone().map(|saved| self.restore(saved));
-            let binding =
-                endpoint::bind(&self.options, self.relay_token.take(), &self.tuning, &key);
+            let quic = (&self.tuning, self.controller);
+            let binding = endpoint::bind(&self.options, self.relay_token.take(), quic, &key);
             let (endpoint, advertised) = binding.await?;
             self.options.port = endpoint.bound_sockets().first().map(SocketAddr::port);
             let changed = saved.is_some_and(|saved| saved != self.options);
             let changed = changed.then(|| self.options.clone());
-            let (transport, events) = Transport::new(endpoint, self.tuning.clone());
+            let (transport, events) = self.transport(endpoint);
             let bound = Bound {
                 router: Some(transport.serve()),
                 advertised,
@@ -366,6 +388,10 @@ impl NetworkBuilder {
             }
             Ok(network)
         })
+    }
+
+    fn transport(&self, endpoint: Endpoint) -> (Transport, quorate_net::Events) {
+        Transport::with_congestion_control(endpoint, self.tuning.clone(), self.controller)
     }
 
     /// Applies the `saved` options that should be restored, and returns them as flags.
@@ -390,7 +416,7 @@ impl NetworkBuilder {
             self.check()?;
             let key = endpoint.secret_key().to_bytes();
             let directory = self.open_data_dir(Some(key)).await?;
-            let (transport, events) = Transport::new(endpoint, self.tuning.clone());
+            let (transport, events) = self.transport(endpoint);
             let any = transport.clone().into();
             self.options.relays.clear();
             let network = self.start(any, events, Bound::default(), directory).await?;
@@ -524,7 +550,7 @@ impl NetworkBuilder {
         });
         let driver = Driver::new(Parts {
             shared: Arc::clone(&shared),
-            peer: Peer::new(config, started.recovered).with_distinct_terms(),
+            peer: new_peer(config, started.recovered, self.compresses),
             log: started.log,
             transport: transport.clone(),
             events,
@@ -561,6 +587,15 @@ struct Bound {
     advertised: Vec<SocketAddr>,
     /// The options that were taken from the data directory.
     restored: Vec<String>,
+}
+
+fn new_peer(config: PeerConfig, recovered: Recovered, compresses: bool) -> Peer {
+    let peer = Peer::new(config, recovered).with_distinct_terms();
+    if compresses {
+        peer.with_compression()
+    } else {
+        peer
+    }
 }
 
 fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use quorate_net::{BindError, EndpointOptions, Tuning, iroh::Endpoint};
+use quorate_net::{BindError, EndpointOptions, Tuning, iroh::Endpoint, presets::CongestionControl};
 
 use crate::{data_dir::DiscoveryOptions, driver::resolve_all, limits::RESOLVE_TIME};
 
@@ -13,12 +13,13 @@ use crate::{data_dir::DiscoveryOptions, driver::resolve_all, limits::RESOLVE_TIM
 pub(super) async fn bind(
     options: &DiscoveryOptions,
     relay_token: Option<String>,
-    tuning: &Tuning,
+    (tuning, controller): (&Tuning, CongestionControl),
     key: &[u8; 32],
 ) -> Result<(Endpoint, Vec<SocketAddr>), BindError> {
     let listen = options.listen_address();
     let mut endpoint = EndpointOptions::new(listen, tuning.clone());
     endpoint.relays.clone_from(&options.relays);
+    endpoint.congestion_control = controller;
     endpoint.relay_token = relay_token;
     endpoint.lookups.clone_from(&options.lookups);
     // Discovery reports and retries a name that does not resolve.
