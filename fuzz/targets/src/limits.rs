@@ -59,7 +59,7 @@ pub(crate) const INTRODUCTION: Room = Room {
 /// A compressed bulk message: a few bytes may expand to the largest frame, and no further.
 pub(crate) const COMPRESSED: Room = Room {
     times: 0,
-    constant: quorate_core::limits::BULK_FRAME + (4 << 10),
+    constant: quorate_core::limits::BULK_FRAME as u64 + (4 << 10),
 };
 
 /// A command: the smallest operation is two bytes.

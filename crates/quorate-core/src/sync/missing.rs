@@ -136,6 +136,12 @@ impl Missing {
         &self.verified
     }
 
+    /// Returns the ranks that are verified with all their pieces.
+    pub(super) fn complete(&self) -> Ranges {
+        let unfinished = self.wanted.keys().map(|rank| (*rank, rank + 1));
+        self.verified.difference(&unfinished.collect())
+    }
+
     /// Returns the number of ranks that can be served to others.
     pub(super) fn held_count(&self) -> u64 {
         self.held.count()

@@ -9,8 +9,8 @@
 //! swarm unless a full provider is much faster. A swarm peer's chunks are verified like any other,
 //! and its announcement does not confirm a digest.
 //!
-//! A swarm peer may be slow, see a different swarm, or lie. The peers agree on nothing and never
-//! wait for each other, so nothing needs repair. A peer that is in backoff or has lost its link has
+//! A swarm peer may be slow, see a different swarm, or lie. The peers agree on nothing and wait for
+//! each other only once, briefly, so nothing needs repair. A peer that is in backoff or has lost its link has
 //! no stripe.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -32,6 +32,8 @@ pub(super) struct SwarmPeers {
     announced: u64,
     /// When the ranks that were gained since then must be announced.
     announce_at: Option<Time>,
+    /// Until when only the swarm is asked, once this session has its stripe; zero before that.
+    pub(super) waits_until: Time,
 }
 
 /// The usable peers of a swarm at one moment, and this session's place among them.
@@ -118,13 +120,14 @@ impl SwarmView<'_> {
         self.holds.len() as u64 + 1
     }
 
-    /// Returns the ranks of `wanted` that are in this session's stripe and that no peer holds.
-    pub(super) fn stripe(&self, wanted: &Ranges, total: u64) -> Ranges {
+    /// Returns the ranks of this session's stripe that are not `complete` here and that no peer
+    /// holds.
+    pub(super) fn stripe(&self, complete: &Ranges, total: u64) -> Ranges {
         let edges = (
             self.edge(total, self.place),
             self.edge(total, self.place + 1),
         );
-        let stripe = wanted.intersection(&Ranges::of(edges.0, edges.1));
+        let stripe = Ranges::of(edges.0, edges.1).difference(complete);
         let others = self.holds.iter();
         others.fold(stripe, |rest, (_, holds)| rest.difference(holds))
     }

@@ -29,8 +29,8 @@ const LEAST: u64 = 16 << 10;
 pub(super) const EFFICIENT_FETCH: u64 = 32 << 10;
 
 /// The delay that the window may add to two round trips. It covers the time to read and verify a
-/// chunk, and is well below an election timeout.
-const QUEUE_DELAY: Duration = Duration::from_millis(100);
+/// chunk, and is below an election timeout.
+const QUEUE_DELAY: Duration = Duration::from_millis(150);
 
 /// Shorter pauses between requests are skipped, because a timer would be no more precise.
 const LEAST_PAUSE: Duration = Duration::from_millis(2);

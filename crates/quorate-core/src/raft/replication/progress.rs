@@ -7,7 +7,7 @@
 //! | replicate | appends, while the window allows | reject or timeout: probe |
 //! | delegate | delegated appends | all acked: replicate; reject or timeout: probe |
 //! | behind | only `Behind` | `StageFrom`: stage; ack of a restore: replicate |
-//! | stage | appends after the anchor, not acked | ack: replicate; long silence or reject: behind |
+//! | stage | appends after the anchor, not acked | ack: probe; long silence or reject: behind |
 //!
 //! A follower is *behind* if it needs compacted entries, or more entries than a snapshot costs. A
 //! follower that turns out to need no snapshot is probed again.
@@ -65,6 +65,8 @@ pub(crate) struct Progress {
     pub(crate) probed: Cursor,
     /// The last index that the follower has staged.
     staged: Index,
+    /// The stream in which the follower last asked to stage.
+    staged_in: u64,
     /// Whether the next append is an empty one that checks for lost entries.
     check_due: bool,
     /// The last index that such a check has asked about while the follower stages.
@@ -118,6 +120,7 @@ impl Progress {
             told_commit: Index(0),
             probed: Cursor::ZERO,
             staged: Index(0),
+            staged_in: 0,
             check_due: false,
             checked: Index(0),
             told_behind: Time(0),
@@ -244,6 +247,10 @@ impl Progress {
         if proven && !restored && self.matched.next() < self.next {
             // The answer to a heartbeat has proven the match. The probe's entries are in flight.
             self.mode = Mode::Replicate;
+        } else if proven && matches!(self.mode, Mode::Stage(_)) && self.matched.next() < self.next {
+            // The follower is still writing the staged entries, and more may be in flight.
+            self.restart(Mode::Probe, self.next);
+            self.check_due = true;
         } else if proven {
             self.inflights.proven(now, append_timeout);
             self.restart(Mode::Replicate, self.matched.next());
@@ -297,7 +304,14 @@ impl Progress {
     }
 
     /// Starts streaming the entries after `anchor`, for staging.
+    ///
+    /// The follower repeats its request for each `Behind` that was still on its way. The first
+    /// entries are then in flight, and the check for lost entries covers them.
     pub(crate) fn stage(&mut self, anchor: Cursor) {
+        let has_begun = (self.mode, self.staged) == (Mode::Stage(anchor), anchor.index);
+        if std::mem::replace(&mut self.staged_in, self.stream_id) == self.stream_id && has_begun {
+            return;
+        }
         self.staged = anchor.index;
         self.restart(Mode::Stage(anchor), anchor.index.next());
     }

@@ -159,7 +159,7 @@ impl Restore {
         let active = || (loads.iter()).filter(|it| it.fetches > 0 && !it.is_stalled(now, around));
         let fetches: usize = active().map(|it| it.fetches).sum();
         let bytes: u64 = active().map(|it| it.bytes).sum();
-        let fits = bytes + window.fetch_bytes() / 2 <= window.size();
+        let fits = bytes < window.size();
         let are_late = fetches < LATE_FETCHES && active().all(|it| it.is_late(now));
         // One fetch may be larger than the window, and a second one keeps a fast link busy.
         let has_room = fits || are_late || (fetches < 2 && window.has_grown());
@@ -174,50 +174,73 @@ impl Restore {
         sources: &Sources,
         loads: &[Load<'_>],
     ) -> Option<Request> {
+        let stripe = self.open_stripe(now, around, sources);
         let swarm = self.swarm.view(now, around.me, sources);
         let are_small = sources.window.fetch_bytes() / NEGLIGIBLE_LEAF < self.leaf_bytes();
         let reserved = are_small.then(|| self.missing.near(&self.elsewhere()));
         let reserved = reserved.unwrap_or_default();
         let wanted = swarm.as_ref().map(|_| self.missing.wanted(&reserved));
-        let in_swarm = swarm.as_ref().zip(wanted.as_ref());
-        let stripe = in_swarm.map(|(swarm, wanted)| swarm.stripe(wanted, self.meta.items));
-        let stripe = stripe.filter(|it| !it.is_empty());
         let weight = swarm.as_ref().filter(|_| stripe.is_none());
         let weight = weight.map_or(1, SwarmView::size);
         let average = self.average();
-        free(now, around, loads, weight)
-            .into_iter()
-            .find_map(|load| {
-                if load.is_full
-                    && let Some(outline) = self.missing.take_outline()
-                {
-                    return Some(Request {
-                        to: load.member,
-                        part: outline.part,
-                        items: outline.max_nodes,
-                        bytes: outline.max_bytes,
-                    });
-                }
-                let ranks = match (in_swarm, &stripe) {
-                    (_, Some(stripe)) if load.is_full => stripe.clone(),
-                    (Some((swarm, wanted)), _) => {
-                        swarm.rarest(load.member, wanted, self.missing.verified_ranks())
-                    }
-                    (None, _) => Ranges::of(0, u64::MAX),
-                };
-                let (items, bytes) = load.source.batch;
-                let bytes = sources
-                    .limiter
-                    .portion(bytes.min(sources.window.fetch_bytes()));
-                let items = items.min((bytes / average).max(1));
-                let size = (items, RUN_BYTES / average);
-                Some(Request {
+        for load in free(now, around, loads, weight) {
+            if load.is_full
+                && let Some(outline) = self.missing.take_outline()
+            {
+                return Some(Request {
                     to: load.member,
-                    part: self.missing.take_within(&ranks, size, &reserved)?,
+                    part: outline.part,
+                    items: outline.max_nodes,
+                    bytes: outline.max_bytes,
+                });
+            }
+            let ranks = match (swarm.as_ref().zip(wanted.as_ref()), &stripe) {
+                (_, Some(stripe)) if load.is_full => stripe.clone(),
+                (Some(_), _) if load.is_full && now < self.swarm.waits_until => continue,
+                (Some((swarm, wanted)), _) => {
+                    swarm.rarest(load.member, wanted, self.missing.verified_ranks())
+                }
+                (None, _) => Ranges::of(0, u64::MAX),
+            };
+            let (items, bytes) = load.source.batch;
+            let bytes = bytes.min(sources.window.fetch_bytes());
+            let bytes = sources.limiter.portion(bytes);
+            let items = items.min((bytes / average).max(1));
+            let size = (items, RUN_BYTES / average);
+            if let Some(part) = self.missing.take_within(&ranks, size, &reserved) {
+                let to = load.member;
+                return Some(Request {
+                    to,
+                    part,
                     items,
                     bytes,
-                })
-            })
+                });
+            }
+        }
+        None
+    }
+
+    /// Returns what the full providers still have to send of this session's stripe, if anything.
+    ///
+    /// After the stripe, they are left alone for one target delay. The other peers' stripes are
+    /// probably about to be announced.
+    fn open_stripe(
+        &mut self,
+        now: Time,
+        around: &ScheduleContext<'_>,
+        sources: &Sources,
+    ) -> Option<Ranges> {
+        let swarm = self.swarm.view(now, around.me, sources)?;
+        let stripe = swarm.stripe(&self.missing.complete(), self.meta.items);
+        if !stripe.is_empty() {
+            return Some(stripe);
+        }
+        if self.swarm.waits_until == Time(0) {
+            let delay = sources.iter().map(|(_, it)| it.target()).min();
+            self.swarm.waits_until = now.after(delay.unwrap_or_default());
+        }
+        self.wake(now, self.swarm.waits_until);
+        None
     }
 
     /// Sends a fetch with the id `fetch`.
@@ -239,8 +262,9 @@ impl Restore {
                     0 => self.leaf_bytes().min(limits::PIECE),
                     _ => limits::PIECE,
                 };
-                let size = items.saturating_mul(self.average()).min(bytes);
-                (items, size.max(leaf))
+                // The provider rounds the range outwards to whole leaves.
+                let size = items.saturating_mul(self.average()).saturating_add(leaf);
+                (items, size.min(bytes).max(leaf))
             }
             Part::Outline { .. } => (request.items, self.outline_bytes),
             Part::Piece { .. } => (1, self.piece_bytes),

@@ -20,7 +20,7 @@ fn the_window_starts_small_and_the_ranges_come_from_everybody_and_never_twice() 
     let mut rig = Rig::fetching(5);
     let asked = rig.serve(0, |_| true);
     let bytes: u64 = asked.iter().map(|a| 100 * (a.end - a.start)).sum();
-    assert!(bytes <= 32 << 10, "{asked:?}");
+    assert!(bytes <= 48 << 10, "{asked:?}");
     assert!(
         asked.iter().all(|a| a.to != member(0)),
         "the leader is last"
@@ -259,12 +259,10 @@ fn what_a_stalled_provider_owes_is_cancelled_and_asked_of_an_idle_one() {
     let mut rig = Rig::fetching(3);
     let asked = rig.serve(1_000, |a| a.to != member(1));
     let owed = *asked.iter().find(|a| a.to == member(1)).unwrap();
-    let mut again = Vec::new();
-    while !again.iter().any(|a: &Asked| a.start == owed.start) {
-        rig.pass(100);
-        assert!(rig.backoffs().is_empty(), "it was not stolen in time");
-        again = rig.serve(1_000, |a| a.to != member(1) && a.start != owed.start);
-    }
+    rig.pass(600);
+    assert!(rig.backoffs().is_empty(), "it has not timed out");
+    let again = rig.asked();
+    assert!(!again.is_empty() && again.iter().all(|a| a.to != member(1)));
     let cancelled = rig.session.take_cancelled();
     assert!(cancelled.contains(&(member(1), owed.fetch)));
     // The stalled provider answers after all, and its answer is kept.
@@ -355,7 +353,7 @@ fn a_range_moves_between_silent_providers_ever_more_rarely() {
     }
     rig.pass(6_000);
     let asked = rig.asked();
-    assert_eq!(asked.len(), 3, "after 0, 0.4 and 1.2 s: {asked:?}");
+    assert_eq!(asked.len(), 3, "after 0, 0.6 and 1.8 s: {asked:?}");
     assert!(asked.iter().all(|a| (a.start, a.end) == (0, 60)));
     // A short answer to the first request leaves only the rest to ask for.
     rig.answer(asked[0], 40);
