@@ -34,7 +34,7 @@
 //! | renewal of the snapshot in use | session | a fifth of `snapshot_ttl` |
 //! | retry of a snapshot request | session | `request_timeout` |
 //! | retry of an `Authorize` request | session | the longest election timeout |
-//! | wait to confirm the leader's digest | session | two election timeouts, at most a third of a TTL |
+//! | wait to confirm a digest | session | two election timeouts, at most a third of a TTL |
 //! | retry of hashing the local state | session | `fetch_timeout` |
 //! | rate limit | session, provider | until the transferred bytes fit the rate |
 //! | fetch timeout | session | `fetch_timeout` after the provider's last bytes |

@@ -175,8 +175,8 @@ impl Missing {
         todo.chain(begun).collect()
     }
 
-    /// Returns the unverified ranks that may share a leaf with a request in flight, or are in a leaf
-    /// that is partly received.
+    /// Returns the unverified ranks that may share a leaf with a request in flight, or are in a
+    /// leaf that is partly received.
     ///
     /// An answer is rounded outwards to whole leaves, so it may bring them.
     pub(super) fn near(&self, in_flight: &[Part]) -> Ranges {
@@ -221,8 +221,8 @@ impl Missing {
     /// Assigns work within `ranks` other than an outline. Partial leaves come first, then pieces
     /// (which keeps their list short), then up to `max_items` ranks.
     ///
-    /// No `reserved` items are assigned. Small requests therefore form *runs*: each request continues
-    /// where an answer has ended, and a new run begins up to `apart` ranks further on.
+    /// No `reserved` items are assigned. Small requests therefore form *runs*: each request
+    /// continues where an answer has ended, and a new run begins up to `apart` ranks further on.
     pub(super) fn take_within(
         &mut self,
         ranks: &Ranges,

@@ -143,8 +143,8 @@ impl Restore {
         }
     }
 
-    /// Matches a chunk of `bytes` to its fetch. Returns the requested part and its expected size, or
-    /// `None` if the chunk is unsolicited or a duplicate.
+    /// Matches a chunk of `bytes` to its fetch. Returns the requested part and its expected size,
+    /// or `None` if the chunk is unsolicited or a duplicate.
     pub(super) fn on_chunk(
         &mut self,
         now: Time,

@@ -528,7 +528,7 @@ impl Session {
 ///
 /// Other voters learn of the commit within a heartbeat, and hash the state in about the same time
 /// as the leader. The wait must end well before the snapshot may be evicted, after half a TTL.
-/// Otherwise several sessions can evict each other's snapshots for ever, each with its next request.
+/// Otherwise sessions can evict each other's snapshots for ever, each with its next request.
 fn confirm_timeout(profile: &GroupProfile) -> Duration {
     if profile.one_source {
         // Digests are not comparable, so no confirmation will come.

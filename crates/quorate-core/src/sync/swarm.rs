@@ -10,8 +10,8 @@
 //! and its announcement does not confirm a digest.
 //!
 //! A swarm peer may be slow, see a different swarm, or lie. The peers agree on nothing and wait for
-//! each other only once, briefly, so nothing needs repair. A peer that is in backoff or has lost its link has
-//! no stripe.
+//! each other only once, briefly, so nothing needs repair. A peer that is in backoff or has lost
+//! its link has no stripe.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -395,7 +395,7 @@ impl Network {
         })
     }
 
-    /// Returns whether entries, and whether chunks, were arriving at `side` of a link after `since`.
+    /// Returns whether entries and whether chunks were arriving at `side` of a link after `since`.
     pub(crate) fn arriving(&self, since: u64, link: u64, side: usize) -> [bool; 2] {
         self.links.get(&link).map_or([false; 2], |link| {
             let (from, to) = (link.ends[1 - side], link.ends[side]);

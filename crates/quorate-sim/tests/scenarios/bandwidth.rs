@@ -271,7 +271,13 @@ fn a_replay_over_a_thin_link_receives_each_entry_once() {
         for first in (10_000..10_150).step_by(30) {
             write(&mut world, 0, first..first + 30, 10_000);
         }
-        world.mend(&ways);
+        // The other members must be linked before the leader delegates to them.
+        let leader = world.leader().expect("it leads");
+        let (last, first): (Vec<_>, Vec<_>) =
+            (ways.iter()).partition(|(from, to)| *from == leader || *to == leader);
+        world.mend(&first);
+        world.run_for(Duration::from_secs(10));
+        world.mend(&last);
         let join = setup.catch_up(&mut world, kbit * MBIT / 1_000, |_| ());
         eprintln!("{kbit} kbit/s: {join:.2?}");
         let from_members = events(&world, 5, |event| match event {
@@ -279,7 +285,9 @@ fn a_replay_over_a_thin_link_receives_each_entry_once() {
             _ => None,
         });
         assert_eq!(restores(&world, 5), restored);
-        assert!(from_members.iter().sum::<u64>() > 1_500_000, "{join:?}");
+        // The leader's probes carry the first entries.
+        let delegated: u64 = from_members.iter().sum();
+        assert!(delegated > 1_400_000, "the leader took over at {delegated}");
         assert!(join.copies < 1.3, "{join:?}");
     }
 }

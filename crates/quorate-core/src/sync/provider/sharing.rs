@@ -1,4 +1,4 @@
-//! The provider's part in a swarm: snapshots stay while they are restored, and later peers get them.
+//! The provider's part in a swarm: a snapshot stays while it is restored, and later peers get it.
 
 use super::{Origin, Provider};
 use crate::{
