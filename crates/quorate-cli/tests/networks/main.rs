@@ -6,6 +6,7 @@ mod common;
 
 #[cfg(feature = "mdns")]
 mod avahi;
+mod catch_up;
 mod lan;
 #[cfg(all(feature = "dns-lookup", feature = "dht-lookup"))]
 mod lookups;
