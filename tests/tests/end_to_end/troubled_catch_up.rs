@@ -9,16 +9,19 @@ use std::time::Duration;
 use crate::{
     catch_up::{assert_held, write_through},
     common::{assert_equal, fill, report_bytes, served, small_reserve, soon, wait_restored},
-    insider::{Conduct, HONEST, Insider, Lie},
+    insider::{Conduct, HONEST, Insider, Lie, Seen},
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{GroupEvent, GroupKey, GroupProfile, GroupStatus, Map, Refusal, testing::Cluster};
-use tokio::{sync::oneshot, task::JoinHandle};
+use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 const ITEMS: u64 = 10_000;
 
 /// For something that a busy machine does in its time.
 const LONG: Duration = Duration::from_secs(60);
+
+/// The pace of a restore that waits for a provider to take part.
+const CHUNK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Restores come in many small parts, and those who come late do not vote.
 fn small_parts() -> GroupProfile {
@@ -50,8 +53,23 @@ async fn halfway(cluster: &Cluster, profile: &GroupProfile) -> Insider {
     let providers = cluster.living().len();
     late.hears(|event| matches!(event, GroupEvent::RestoreProgress { .. }))
         .await;
-    late.sees(|seen| seen.served_by.len() == providers).await;
+    verify_until(&late, |seen| seen.served_by.len() == providers).await;
     late
+}
+
+/// Lets `late` verify one chunk after another until `holds` is true. Unverified chunks occupy the
+/// window, so a peer that verifies nothing never asks the providers whose offers came last.
+async fn verify_until(late: &Insider, holds: impl Fn(&Seen) -> bool) {
+    for verifies in 1.. {
+        if timeout(CHUNK_INTERVAL, late.sees(&holds)).await.is_ok() {
+            return;
+        }
+        assert!(
+            verifies < ITEMS / 100,
+            "the restore needed no other provider"
+        );
+        late.conduct(Conduct { verifies, ..HONEST });
+    }
 }
 
 /// Writes through one peer until it is stopped.
@@ -281,6 +299,12 @@ async fn whatever_a_provider_sends_instead_the_state_is_the_right_one() {
             lie: Some(lie),
             ..HONEST
         });
+        // The late peer must not share an earlier snapshot, which the liar may not have cut.
+        for i in 0..3 {
+            let forgotten = |status: &GroupStatus| status.snapshots.is_empty();
+            let group = &cluster.peer(i).group;
+            soon(group.when().holds(forgotten)).await.unwrap();
+        }
         let waits = Conduct {
             verifies: 0,
             ..HONEST
@@ -288,11 +312,12 @@ async fn whatever_a_provider_sends_instead_the_state_is_the_right_one() {
         let late = Insider::join(&cluster, &profile, waits).await;
         let diverged =
             |event: &GroupEvent| matches!(event, GroupEvent::Diverged { peer, .. } if *peer == id);
-        late.sees(|seen| match lie {
-            Lie::OtherDigest => seen.events.iter().any(diverged),
-            _ => seen.served_by.contains(&id),
-        })
-        .await;
+        if lie == Lie::OtherDigest {
+            late.sees(|seen| seen.events.iter().any(diverged)).await;
+        } else {
+            eprintln!("the liar sends {lie:?}");
+            verify_until(&late, |seen| seen.served_by.contains(&id)).await;
+        }
         late.conduct(HONEST);
         let seen = late
             .hears(|event| matches!(event, GroupEvent::CaughtUp { .. }))
