@@ -55,11 +55,7 @@ use crate::{
         clock::Clock,
     },
     limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
-    mailbox::{
-        call::CallError,
-        request::{Request, WriteRequest},
-        shared::Shared,
-    },
+    mailbox::{call::CallError, request::Request, shared::Shared},
     model::{
         peers::PeerStatus,
         query::{Answer, Query},
@@ -126,8 +122,8 @@ enum Waiter {
         since: Time,
         reply: oneshot::Sender<Result<Reply, CallError>>,
     },
-    /// A write beyond this limit, which is refused unless it proves to be a retry.
-    OverQuota(u64, Box<WriteRequest>),
+    /// A write that seems to exceed the limit on the state's size.
+    OverQuota(Box<quota::Held>),
     /// A caller that gets the reply unchanged.
     Told(oneshot::Sender<Reply>),
     Member(members::MemberWaiter),

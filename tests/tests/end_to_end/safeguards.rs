@@ -106,6 +106,21 @@ async fn the_smallest_limit_of_the_voters_refuses_only_growth() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_makes_room_for_the_next_write_through_the_same_follower() {
+    let place = meeting_place();
+    let alone = |it: GroupBuilder| it.bootstrap(Bootstrap::Alone).max_state_bytes(LIMIT);
+    let _leader = open(place.path(), alone).await;
+    let (_net, follower) = open(place.path(), GroupBuilder::reader).await;
+    until(&follower, |it| it.max_state_bytes == Some(LIMIT)).await;
+    let map = follower.map::<u8, Vec<u8>>("m");
+    for key in 0..100 {
+        soon(map.insert(key, vec![key; 90_000])).await.unwrap();
+        soon(map.get(&key, Read::Linearizable)).await.unwrap();
+        soon(map.remove(key)).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_custom_machine_says_which_commands_pass() {
     let place = meeting_place();
     let (_net, group) = open(place.path(), |it| {

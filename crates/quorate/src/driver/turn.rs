@@ -241,13 +241,14 @@ impl Driver {
                 since,
                 reply: waiting,
             } => {
-                if let (Reply::Committed { .. }, Some(host)) = (&reply, self.hosts.get_mut(&group))
-                {
+                let host = self.hosts.get_mut(&group);
+                if let (Reply::Committed { cursor, .. }, Some(host)) = (&reply, host) {
+                    host.writes.acknowledged = cursor.index.max(host.writes.acknowledged);
                     host.committed(self.now.time.since(since));
                 }
                 waiting.send(Ok(reply)).unwrap_or_default();
             }
-            Waiter::OverQuota(limit, write) => self.finish_over_quota(limit, *write, &reply),
+            Waiter::OverQuota(held) => self.finish_over_quota(*held, &reply),
             Waiter::Told(waiting) => waiting.send(reply).unwrap_or_default(),
             Waiter::Submit {
                 taken: Some(taken), ..
@@ -433,7 +434,7 @@ impl Driver {
     }
 
     fn take_write(&mut self, now: Now, write: WriteRequest) {
-        if let Some(limit) = self.exceeded_limit(write.group, &write.command) {
+        if let Some(limit) = self.admit_write(now, write.group, &write.command) {
             return self.refuse_over_quota(now, limit, write);
         }
         let WriteRequest {
@@ -466,7 +467,7 @@ impl Driver {
             room,
             taken,
         } = feed;
-        if let Some(limit) = self.exceeded_limit(group, &command) {
+        if let Some(limit) = self.admit_write(now, group, &command) {
             let refusal = Err(CallError::QuotaExceeded(limit));
             return taken.send(refusal).unwrap_or_default();
         }

@@ -50,6 +50,7 @@ use crate::{
             background,
             task::{CheckpointTask, Counted, Outcome},
         },
+        quota::Writes,
         trace,
     },
     limits::{SUBMITTED_COMMANDS, SUBSCRIBER_EVENTS},
@@ -103,6 +104,7 @@ pub(in crate::driver) struct Host {
     /// The limit on `data_bytes` as of the last turn.
     enforced_limit: Option<u64>,
     data_bytes: u64,
+    pub(in crate::driver) writes: Writes,
     alarms: StatusAlarms,
     /// The number of commands that led to the state. `None` after a snapshot from other peers,
     /// which does not carry the number.
@@ -186,6 +188,7 @@ impl Host {
             bytes: 0,
             enforced_limit: None,
             data_bytes: 0,
+            writes: Writes::default(),
             alarms: StatusAlarms::new(&shared.meters, label),
             commands: Some(0),
             pruned: false,
