@@ -218,6 +218,8 @@ impl Session {
             Phase::Fetching | Phase::Installing => {
                 out.push(SyncOut::Mark("session.leader_changed"));
                 out.extend(self.anchor().map(SyncOut::StageFrom));
+                // This leader has seen no earlier request, so the next one need not wait.
+                self.ask_at = None;
                 if !self.can_progress() {
                     self.ask(out);
                 }
@@ -388,6 +390,7 @@ impl Session {
         // Requests and chunks may have been lost with the previous link.
         if let Some(restore) = self.restore.as_mut() {
             restore.release(member);
+            self.ask_at = self.ask_at.filter(|_| self.leader != Some(member));
         }
         if let Some(restore) = self.restore.as_ref()
             && self.is_worth_sharing(restore.meta)

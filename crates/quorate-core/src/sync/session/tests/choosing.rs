@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::rig::Rig;
 use crate::{
+    cursor::Term,
     event::GroupEvent,
     id::SessionId,
     limits,
@@ -40,6 +41,26 @@ fn it_asks_the_leader_and_again_whenever_nothing_comes_of_it() {
     assert_eq!(rig.requests().len(), 1);
     rig.pass(1);
     assert_eq!(rig.requests().len(), 2);
+}
+
+#[test]
+fn a_request_that_was_lost_with_the_links_does_not_delay_the_next_one() {
+    for forgets_leader in [false, true] {
+        let mut rig = Rig::fetching(3);
+        let (now, out) = (rig.now, &mut rig.out);
+        (0..3).for_each(|n| rig.session.on_peer_down(now, member(n), out));
+        if forgets_leader {
+            rig.session.on_leader(now, None, Term(2), out);
+        }
+        out.clear();
+        (0..3).for_each(|n| rig.session.on_peer_up(now, member(n), out));
+        rig.lead(0, 2);
+        rig.pass(10);
+        let open = rig.asked();
+        assert!(rig.requests().is_empty() && !open.is_empty());
+        rig.refuse_all(open);
+        assert_eq!(rig.requests(), [member(0)]);
+    }
 }
 
 #[test]
