@@ -337,6 +337,9 @@ impl Group {
         );
         let followed =
             is_followed(raft, &self.applier) && self.state_sync.divergence.doubt.is_none();
+        // Entries that were on their way must not end a restore, or it would start again after each
+        // of them. A released leader sends such entries even after `Behind`.
+        let needed = session.anchor().map_or(Index(0), |it| it.index);
         match session.phase() {
             Phase::Following if followed => {
                 let session = session.id();
@@ -345,7 +348,7 @@ impl Group {
                 self.state_sync.session = None;
             }
             Phase::Asking | Phase::Choosing | Phase::Fetching
-                if followed && raft.matched() > *matched =>
+                if followed && raft.matched() > *matched && raft.matched() >= needed =>
             {
                 out.mark("session.overtaken_by_replay");
                 if let Some(CatchUp { session, .. }) = self.state_sync.session.take() {

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Bootstrap, ClientOp, ClientSequence, Command, Reply, RequestId, Versions, limits, wire::Message,
+    Bootstrap, ClientOp, ClientSequence, Command, Cursor, Digest, Index, Reply, RequestId,
+    Versions, limits, wire::Message,
 };
 
-use crate::common::{Wire, assert_committed};
+use crate::common::{Wire, assert_committed, member};
 
 fn led(wire: &mut Wire) -> usize {
     assert!(wire.run(Duration::from_secs(3), |wire| wire.leader().is_some()));
@@ -21,6 +22,61 @@ fn hand_to(wire: &mut Wire, target: usize) {
     let deadline = wire.now.time.after(Duration::from_secs(5));
     let request = wire.ask(leader, ClientOp::Transfer { to, deadline });
     assert_eq!(wire.answer(leader, request), Reply::Done);
+}
+
+/// A released leader has entries on their way when it sends `Behind`, and sends more after an ack.
+#[test]
+fn entries_end_a_restore_only_once_they_reach_its_anchor() {
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
+    let leader = led(&mut wire);
+    assert_committed(&wire.write(leader, "first"), "first");
+    let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    wire.lost_control = |message| {
+        use Message::{Authorize, Fetch, SnapshotRequest, StageFrom};
+        matches!(
+            message,
+            SnapshotRequest { .. } | Authorize { .. } | StageFrom { .. } | Fetch { .. }
+        )
+    };
+    let session_of = |wire: &Wire| wire.nodes[late].peer.view(wire.group).unwrap().session();
+    let view = wire.nodes[leader].peer.view(wire.group).unwrap();
+    let (term, commit) = (view.ballot.term, view.commit);
+    let behind = Message::Behind {
+        term,
+        run: 1,
+        first: Index(1),
+        commit,
+    };
+    wire.inject(leader, late, behind);
+    wire.quiet();
+    let session = session_of(&wire).unwrap().session;
+    let anchor = Cursor::new(term, Index(commit.0 + 3));
+    for from in [leader, other] {
+        let offer = Message::Offer {
+            session,
+            anchor,
+            items: 1,
+            bytes: 1,
+            digest: Digest([1; 32]),
+        };
+        wire.inject(from, late, offer);
+    }
+    let authorized = Message::Authorized {
+        term,
+        session,
+        anchor,
+        good: true,
+        voters: (0..3).map(member).collect(),
+    };
+    wire.inject(leader, late, authorized);
+    for index in commit.0 + 1..=anchor.index.0 {
+        wire.quiet();
+        assert_eq!(session_of(&wire).unwrap().anchor, Some(anchor));
+        assert_committed(&wire.write(leader, "more"), "more");
+        let is_applied = |wire: &Wire| wire.nodes[late].applied == index;
+        assert!(wire.run(Duration::from_secs(3), is_applied));
+    }
+    assert!(session_of(&wire).is_none());
 }
 
 #[test]
