@@ -236,6 +236,22 @@ fn a_peer_reports_writes_that_outrun_its_link_and_no_others() {
 }
 
 #[test]
+fn a_replay_of_large_values_beside_small_writes_is_not_reported_as_outrun() {
+    let setup = Setup::new(3, 50, (3, 300_000));
+    let mut world = setup.build_with(|_| ());
+    let mut steps = 0;
+    setup.join(&mut world, MBIT / 4, |world| {
+        steps += 1;
+        if steps % 30 == 0 {
+            let (key, size) = (100_000, 100);
+            world.ask(0, Action::Insert { key, size }, Duration::from_secs(4));
+        }
+        assert!(world.view(3).is_none_or(|it| !it.is_outrun()));
+    });
+    assert_eq!(restores(&world, 3), 0);
+}
+
+#[test]
 fn a_snapshot_outlives_its_ttl_while_it_is_received_and_then_expires() {
     let setup = Setup::new(5, 50, (3, 1_000_000));
     let mut world = setup.build();

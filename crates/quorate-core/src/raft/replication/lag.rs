@@ -3,6 +3,10 @@
 //! Such a follower never catches up, although nothing fails. A follower that restores a snapshot
 //! also lags more and more while chunks use its link, but catches up afterwards. So the committed
 //! bytes are compared with all bytes that have arrived, those of chunks included.
+//!
+//! A follower knows only the number of the entries that it lacks, and estimates their size from
+//! those that arrive. Entries from before the lag do not count, because their size says nothing
+//! about the current writes.
 
 use std::time::Duration;
 
@@ -20,6 +24,8 @@ pub(in crate::raft) struct Lag {
     /// When the measurement began, with the leader's commit index and the last index received. It
     /// is `None` while the follower has all committed entries.
     start: Option<(Time, Index, Index)>,
+    /// The leader's commit index when the lag began.
+    backlog_end: Option<Index>,
     entry_bytes: u64,
     chunk_bytes: u64,
     outrun: u8,
@@ -36,7 +42,7 @@ impl Lag {
             *self = Self::default();
             return;
         }
-        let mut outrun = 0;
+        let (mut outrun, backlog_end) = (0, self.backlog_end.unwrap_or(commit));
         if let Some((since, committed_before, received_before)) = self.start {
             let arrived = u128::from(received.since(received_before));
             // One large entry may take longer than the interval.
@@ -45,12 +51,13 @@ impl Lag {
             }
             let written = u128::from(commit.since(committed_before)) * u128::from(self.entry_bytes);
             let carried = u128::from(self.entry_bytes + self.chunk_bytes);
-            if written / arrived > carried + carried / 16 {
+            if received > backlog_end && written / arrived > carried + carried / 16 {
                 outrun = self.outrun.saturating_add(1);
             }
         }
         *self = Self {
             start: Some((now, commit, received)),
+            backlog_end: Some(backlog_end),
             outrun,
             ..Self::default()
         };
