@@ -90,6 +90,8 @@ struct Following {
     chosen: Time,
     /// The number of the snapshot's items that this peer already had. Known after the first chunk.
     before: Option<u64>,
+    /// The number of items that outlines have since shown to be here already.
+    reused: u64,
     /// Two earlier moments, at least [`PACE_INTERVAL`] apart. The pace counts from the first.
     marks: [Mark; 2],
 }
@@ -114,6 +116,7 @@ impl Sessions {
                 progress: SessionProgress::new(*session, wall),
                 chosen: time,
                 before: None,
+                reused: 0,
                 marks: Default::default(),
             });
         }
@@ -124,6 +127,7 @@ impl Sessions {
             progress,
             chosen,
             before,
+            reused,
             marks,
         } = following;
         match event {
@@ -140,7 +144,7 @@ impl Sessions {
                 (progress.rate, progress.left) = (0, None);
                 progress.sources.clear();
                 progress.ranges = Arc::default();
-                (*chosen, *before) = (time, None);
+                (*chosen, *before, *reused) = (time, None, 0);
                 let (bytes, items) = (0, 0);
                 *marks = [Mark { time, bytes, items }; 2];
             }
@@ -154,8 +158,9 @@ impl Sessions {
                 progress.brought(*from, *items, *bytes);
                 progress.items = *verified;
                 let before = before.get_or_insert(verified.saturating_sub(*items));
+                *reused += if *bytes == 0 { *items } else { 0 };
                 progress.measure_rates(time.since(*chosen));
-                progress.estimate(time, *before, marks);
+                progress.estimate(time, *before, *reused, marks);
             }
             &GroupEvent::RangeRestored { from, start, end } => {
                 let range = RestoredRange {
@@ -276,8 +281,9 @@ impl SessionProgress {
         }
     }
 
-    /// Estimates the remaining time of a restore that began with `before` items.
-    fn estimate(&mut self, time: Time, before: u64, marks: &mut [Mark; 2]) {
+    /// Estimates the remaining time of a restore that began with `before` items, and has found
+    /// `reused` more in its own state.
+    fn estimate(&mut self, time: Time, before: u64, reused: u64, marks: &mut [Mark; 2]) {
         let (bytes, items) = (self.bytes, self.items.saturating_sub(before));
         if time.since(marks[1].time) >= PACE_INTERVAL {
             *marks = [marks[1], Mark { time, bytes, items }];
@@ -286,10 +292,12 @@ impl SessionProgress {
         let left = |rest: u64, done: u64| (u128::from(rest) * taken).checked_div(done.into());
         let rest = self.items_total.saturating_sub(self.items);
         let by_items = left(rest, items.saturating_sub(marks[0].items));
-        // Large values arrive in pieces after their items. But if items were reused, their bytes
-        // are unknown.
-        let rest = self.bytes_total.saturating_sub(bytes);
-        let by_bytes = left(rest, bytes - marks[0].bytes).filter(|_| before == 0);
+        // Large values arrive in pieces after their items. The size of the items that were here is
+        // unknown, so they count as average ones.
+        let average = self.bytes_total / self.items_total.max(1);
+        let here = average.saturating_mul(before + reused);
+        let rest = self.bytes_total.saturating_sub(bytes).saturating_sub(here);
+        let by_bytes = left(rest, bytes - marks[0].bytes);
         let nanos = by_items.max(by_bytes);
         self.left = nanos.map(|it| Duration::from_nanos(u64::try_from(it).unwrap_or(u64::MAX)));
     }
@@ -383,6 +391,17 @@ mod tests {
         events.extend((1..=20).map(|second| (5 + second, brought(1, 10, 500 + 10 * second))));
         let left = follow(&events).progress().unwrap().left;
         assert_eq!(left, Some(Duration::from_secs(30)));
+    }
+
+    #[test]
+    fn the_remaining_time_of_a_delta_sync_leaves_out_reused_items() {
+        let mut outline = brought(1, 900, 900);
+        if let GroupEvent::RestoreProgress { bytes, .. } = &mut outline {
+            *bytes = 0;
+        }
+        let events = [(0, started(1_000)), (1, outline), (2, brought(1, 50, 950))];
+        let left = follow(&events).progress().unwrap().left;
+        assert_eq!(left, Some(Duration::from_secs(2)));
     }
 
     #[test]
