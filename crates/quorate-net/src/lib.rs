@@ -25,6 +25,7 @@
 mod address;
 mod any_transport;
 mod blocked;
+mod burst_limit;
 mod causes;
 #[doc(hidden)]
 pub mod clients;

@@ -40,7 +40,10 @@ use iroh::{
 };
 use noq_proto::congestion::{Bbr3Config, ControllerFactory, CubicConfig};
 
-use crate::limits::{BULK_STREAMS, ENTRIES_LANES, HANDSHAKE_WINDOW, STREAM_WINDOW};
+use crate::{
+    burst_limit::BurstLimit,
+    limits::{BULK_STREAMS, ENTRIES_LANES, HANDSHAKE_WINDOW, STREAM_WINDOW},
+};
 
 /// QUIC parameters of links.
 #[derive(Clone, Debug)]
@@ -62,7 +65,8 @@ pub struct Tuning {
     /// The UDP payload size before path MTU discovery raises it. A value that does not fit the path
     /// stalls the link for seconds.
     pub initial_mtu: u16,
-    /// The initial congestion window, in bytes.
+    /// The initial congestion window, in bytes. With CUBIC, a new link approaches it as in slow
+    /// start, because a burst on a thin uplink would delay the heartbeats of other links.
     pub initial_window: u64,
 }
 
@@ -135,7 +139,7 @@ impl Tuning {
             CongestionControl::Cubic => {
                 let mut cubic = CubicConfig::default();
                 cubic.initial_window(self.initial_window);
-                Arc::new(cubic)
+                Arc::new(BurstLimit(Arc::new(cubic)))
             }
             CongestionControl::Bbr => {
                 let mut bbr = Bbr3Config::default();
