@@ -62,6 +62,8 @@ mod status;
 mod task;
 pub mod testing;
 mod timeline;
+#[doc(hidden)]
+pub mod unstable;
 mod verify;
 mod writer;
 

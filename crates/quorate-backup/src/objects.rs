@@ -6,14 +6,16 @@ use std::{
     fmt::Display,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
 use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
+use object_store::{
+    Error, GetResult, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode, path::Path,
+};
 use quorate_vault::{is_denied, is_out_of_space};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -38,6 +40,8 @@ pub(crate) struct Client {
     directory: Option<Arc<Directory>>,
     /// Whether a reply had a version id. `None` if that would say nothing about the store.
     versioned: Option<Arc<AtomicBool>>,
+    /// The bytes that downloads have received over the network.
+    pub(crate) received: Arc<AtomicU64>,
 }
 
 impl Client {
@@ -48,6 +52,7 @@ impl Client {
             store: store?,
             directory: directory.map(Arc::new),
             versioned: config.reports_versioning().then(Arc::default),
+            received: Arc::default(),
             location: config.location().into(),
             retries: config.retries,
         })
@@ -124,7 +129,7 @@ impl Client {
                 Ok(found) if found.meta.size > limit => Ok(Some(None)),
                 Ok(found) => {
                     self.note_version(found.meta.version.as_deref());
-                    Ok(Some(Some(found.bytes().await?)))
+                    Ok(Some(Some(self.download(found).await?)))
                 }
                 Err(Error::NotFound { .. }) => Ok(None),
                 Err(error) => Err(error),
@@ -132,6 +137,18 @@ impl Client {
         });
         let too_large = || self.damaged(name, "it exceeds the size limit");
         found.await?.map(|it| it.ok_or_else(too_large)).transpose()
+    }
+
+    /// Reads a reply's body, and counts its bytes as they arrive.
+    async fn download(&self, mut found: GetResult) -> Result<Bytes, Error> {
+        if let GetResultPayload::Stream(body) = found.payload {
+            let received = Arc::clone(&self.received);
+            let counted = body.inspect_ok(move |bytes| {
+                received.fetch_add(bytes.len() as u64, Relaxed);
+            });
+            found.payload = GetResultPayload::Stream(counted.boxed());
+        }
+        found.bytes().await
     }
 
     pub(crate) async fn exists(&self, name: &str) -> Result<bool> {

@@ -106,11 +106,11 @@ async fn download(
     snapshot: &StoredSnapshot,
 ) -> Result<Tree, RecoveryError> {
     let (retry, anchor) = (&sources.options.retry, snapshot.about.cursor);
-    let parts = retry.run(|limit| ask_backup(limit, reader.part_list(snapshot)));
+    let parts = retry.run(|limit| ask_backup(reader, limit, reader.part_list(snapshot)));
     let downloads = stream::iter(parts.await?).map(|part| {
         let (retry, reader) = (retry.clone(), reader.clone());
         let download = async move {
-            let attempt = |limit| ask_backup(limit, reader.read_part(&part));
+            let attempt = |limit| ask_backup(&reader, limit, reader.read_part(&part));
             retry.run(attempt).await
         };
         Task::spawn(download).join()

@@ -19,7 +19,7 @@ pub const SNAPSHOT_PARTS: usize = 16;
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The factor by which the timeout of a fetch may grow. It doubles after each timeout, so that a
-/// large segment also arrives over a slow link.
+/// source that is slow to begin its answer is still used.
 pub const TIMEOUT_GROWTH: u32 = 16;
 
 /// The first delay before a retry.

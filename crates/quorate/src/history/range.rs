@@ -116,7 +116,7 @@ impl Range {
                 found
             }
             (None, Some(reader)) => {
-                let refresh = |limit| ask_backup(limit, reader.refresh());
+                let refresh = |limit| ask_backup(reader, limit, reader.refresh());
                 options.retry.run(refresh).await?;
                 reader.catalog().history(self.history)?.info.id
             }

@@ -139,7 +139,7 @@ impl Recovery {
     }
 
     /// Sets the timeout of one request, to at least 1 ms. The default is [`FETCH_TIMEOUT`]. A
-    /// request to a peer times out only after so long a silence.
+    /// request times out only after so long a silence.
     pub fn fetch_timeout(mut self, timeout: Duration) -> Self {
         self.options.retry.timeout = timeout.max(Duration::from_millis(1));
         self

@@ -1,9 +1,9 @@
 //! Timeouts, retries with jittered backoff, and tasks that end with their owner.
 
-use std::{future::Future, panic::resume_unwind, time::Duration};
+use std::{future::Future, panic::resume_unwind, pin::pin, time::Duration};
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
-use quorate_backup::StoreError;
+use quorate_backup::{Reader, StoreError, unstable::received_bytes};
 use quorate_net::with_causes;
 use tokio::{
     task::{JoinHandle, spawn_blocking},
@@ -124,12 +124,22 @@ fn delays() -> ExponentialBackoff {
     builder.with_max_delay(MAX_BACKOFF / 2).build()
 }
 
-/// Waits for a request to the backup, for at most `limit`.
+/// Waits for a request to the backup, until no download of `reader` has progressed for `limit`.
+/// The downloads share a link, so a request may wait behind the bytes of the others.
 pub(super) async fn ask_backup<T>(
+    reader: &Reader,
     limit: Duration,
     request: impl Future<Output = Result<T, StoreError>>,
 ) -> Result<T, Failure> {
-    match timeout(limit, request).await {
+    let mut request = pin!(request);
+    let answer = loop {
+        let before = received_bytes(reader);
+        let answer = timeout(limit, &mut request).await;
+        if answer.is_ok() || received_bytes(reader) == before {
+            break answer;
+        }
+    };
+    match answer {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(error)) if error.is_transient() => Err(Failure::Transient(with_causes(&error))),
         Ok(Err(error)) => Err(Failure::Fatal(error.into())),

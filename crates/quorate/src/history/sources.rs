@@ -59,7 +59,7 @@ impl Options {
     /// lacks, and a fetch that they cannot serve tries again.
     pub(super) async fn refresh_backup(&self) {
         if let Some(reader) = &self.backup
-            && let Err(failure) = ask_backup(self.retry.timeout, reader.refresh()).await
+            && let Err(failure) = ask_backup(reader, self.retry.timeout, reader.refresh()).await
         {
             tracing::warn!(target: "quorate::history", %failure, "cannot read the backup");
         }
@@ -147,10 +147,16 @@ impl Sources {
         last: Index,
         limit: Duration,
     ) -> Result<Vec<Span>, Failure> {
-        let list = || ask_backup(limit, reader.segment_list(self.genesis, first, last));
+        let list = || {
+            ask_backup(
+                reader,
+                limit,
+                reader.segment_list(self.genesis, first, last),
+            )
+        };
         match list().await {
             // A compaction of the backup may have replaced the page that lists the segments.
-            Err(Failure::Fatal(_)) => ask_backup(limit, reader.refresh()).await?,
+            Err(Failure::Fatal(_)) => ask_backup(reader, limit, reader.refresh()).await?,
             listed => return listed,
         }
         self.check_stored(first.previous(), last)?;
@@ -193,7 +199,7 @@ impl Sources {
         limit: Duration,
     ) -> Result<Batch, Failure> {
         if let Some(span) = &fetch.span {
-            match ask_backup(limit, reader.read_segment(span)).await {
+            match ask_backup(reader, limit, reader.read_segment(span)).await {
                 Ok(segment) => return fetch.trim(segment.first, segment.entries.into()),
                 // A compaction of the backup may have replaced the segment.
                 Err(Failure::Fatal(_)) => {}
@@ -202,14 +208,14 @@ impl Sources {
         }
         let first = fetch.after.next();
         if fetch.span.is_some() || self.check_stored(fetch.after, first).is_err() {
-            ask_backup(limit, reader.refresh()).await?;
+            ask_backup(reader, limit, reader.refresh()).await?;
         }
         self.check_stored(fetch.after, first)?;
         let spans = self.list_range(reader, first, first, limit).await?;
         let span = spans
             .first()
             .ok_or_else(|| fetch.mismatch("is not listed"))?;
-        let segment = ask_backup(limit, reader.read_segment(span)).await?;
+        let segment = ask_backup(reader, limit, reader.read_segment(span)).await?;
         fetch.trim(segment.first, segment.entries.into())
     }
 

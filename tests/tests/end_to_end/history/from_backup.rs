@@ -1,11 +1,19 @@
 //! What a recovery delivers from a backup, and how it deals with a failing or damaged backup.
 
-use std::{fs, time::Duration};
+use std::{fs, sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use quorate::{
     Cursor, GenesisId, GroupId, Index, Position, Term,
-    backup::store::{BackupKey, Reader, StoreConfig, testing::Faults},
+    backup::store::{
+        BackupKey, Reader, StoreConfig,
+        object_store::{
+            chunked::ChunkedStore,
+            memory::InMemory,
+            throttle::{ThrottleConfig, ThrottledStore},
+        },
+        testing::Faults,
+    },
     history::{
         BoxError, Command, Handler, MemoryStore, MemoryTransaction, Phase, Recovery, RecoveryError,
         Start,
@@ -40,6 +48,21 @@ async fn every_kind_of_start_delivers_exactly_its_changes_from_a_directory() {
     }
     let until = recover(docs(&reader).until(Index(45))).await.unwrap();
     assert_eq!(until, log.changes_in(1..=45));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_download_that_takes_longer_than_the_timeout_is_not_repeated() {
+    let chunked = ChunkedStore::new(Arc::new(InMemory::new()), 8);
+    let store = Arc::new(ThrottledStore::new(chunked, ThrottleConfig::default()));
+    let config = StoreConfig::custom(store.clone(), "slow").plaintext();
+    let log = StoredLog::generate(1, 60);
+    log.store(&config, &[30]).await;
+    let reader = Reader::open(&config).await.unwrap();
+    store.config_mut(|it| it.wait_get_per_byte = Duration::from_millis(500));
+    let (began, recovery) = (Instant::now(), docs(&reader).max_attempts(1));
+    let seen = recover(recovery.start(Start::Snapshot)).await.unwrap();
+    assert_eq!(seen, log.items_and_changes(30));
+    assert!(began.elapsed() > Duration::from_secs(60));
 }
 
 /// Records the index and the number of changes of each command.
