@@ -16,11 +16,11 @@ use std::{
 
 use noq_proto::{
     RttEstimator,
-    congestion::{Controller, ControllerFactory, CubicConfig},
+    congestion::{Controller, ControllerFactory, ControllerMetrics, CubicConfig},
 };
 
 /// The time that a burst may occupy the link: well below the shortest default election timeout.
-/// A longer round trip replaces it, because the library paces a window over the round trip.
+/// A longer round trip replaces it, because the election timeouts grow with the round trip.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The burst on a new path: four packets, as in RFC 3390, or 150 ms of a 256 kbit/s link.
@@ -126,6 +126,11 @@ impl Controller for Limited {
 
     fn window(&self) -> u64 {
         self.cubic.window().min(self.limit.window)
+    }
+
+    /// The pacer follows CUBIC's own window. With the limited one, slow start would be much slower.
+    fn metrics(&self) -> ControllerMetrics {
+        self.cubic.metrics()
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
