@@ -172,8 +172,8 @@ impl Session {
         match reason {
             Refusal::UnknownAnchor => {
                 self.offers.withdraw(restore.anchor, from);
+                // The other fetches stay, because this refusal may have overtaken their chunks.
                 restore.swarm.pause(from);
-                restore.release(from);
                 out.push(SyncOut::Mark("session.provider_lost_anchor"));
             }
             Refusal::Busy => back_off(now, from, reason, &mut self.sources, out),
