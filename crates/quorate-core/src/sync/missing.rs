@@ -18,9 +18,6 @@ use crate::{limits, state_op::Part};
 /// The most ranges among which a swarm's rarest ranks are sought. Delta sync may have many more.
 const WANTED_RANGES: usize = 256;
 
-/// The number of items that one leaf in twenty exceeds.
-const LONG_LEAF: u64 = 72;
-
 /// The parts of one snapshot that are not verified yet.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Missing {
@@ -42,6 +39,8 @@ pub(super) struct Missing {
     /// The partly received leaves, by first rank: (end of the range that waits for it, next
     /// offset).
     resume: BTreeMap<u64, (u64, u64)>,
+    /// The unverified ranks that answers have shown to be in partly received leaves.
+    begun: Ranges,
     /// The missing pieces of large values, by rank.
     wanted: BTreeMap<u64, Ranges>,
     /// The missing pieces that are unassigned, by rank.
@@ -114,6 +113,7 @@ impl Missing {
             outlined: BTreeSet::new(),
             sketched: BTreeMap::new(),
             resume: BTreeMap::new(),
+            begun: Ranges::default(),
             wanted: BTreeMap::new(),
             pieces: BTreeMap::new(),
         }
@@ -175,20 +175,27 @@ impl Missing {
         todo.chain(begun).collect()
     }
 
+    /// Returns the first ranks of the leaves whose next part is unassigned.
+    pub(super) fn resumable(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.resume.keys().map(|rank| (*rank, rank + 1))
+    }
+
     /// Returns the unverified ranks that may share a leaf with a request in flight, or are in a
     /// leaf that is partly received.
     ///
-    /// An answer is rounded outwards to whole leaves, so it may bring them.
-    pub(super) fn near(&self, in_flight: &[Part]) -> Ranges {
+    /// An answer is rounded outwards to whole leaves, so it may bring them. A leaf is taken to
+    /// extend at most `long_leaf` ranks beyond what is known of it.
+    pub(super) fn near(&self, in_flight: &[Part], long_leaf: u64) -> Ranges {
         let requested = in_flight.iter().filter_map(|part| match *part {
             Part::Items { start, end, .. } => Some((start, end)),
             Part::Outline { .. } | Part::Piece { .. } => None,
         });
         let begun = self.resume.iter().map(|(start, (end, _))| (*start, *end));
+        let begun = begun.chain(self.begun.iter());
         let around = |(start, end): (u64, u64)| {
             let reach = (
-                start.saturating_sub(LONG_LEAF),
-                end.saturating_add(LONG_LEAF),
+                start.saturating_sub(long_leaf),
+                end.saturating_add(long_leaf),
             );
             let gaps = self.verified.gaps(reach.0, reach.1).into_iter();
             gaps.filter(move |(first, after)| *first < end && start < *after)
@@ -305,6 +312,7 @@ impl Missing {
         }
         self.verified.insert(start, end);
         self.todo.remove(start, end);
+        self.begun.remove(start, end);
         self.close_leaves(start, end, elsewhere);
         if let Part::Piece { rank, piece } = part {
             self.keep_piece(rank, piece);
@@ -312,7 +320,12 @@ impl Missing {
         }
         if let Some((rank, offset)) = kept.unfinished {
             let end = match part {
-                Part::Items { end, .. } => end,
+                Part::Items { start, end, .. } => {
+                    if !self.verified.contains(rank) {
+                        self.begun.insert(rank, start.saturating_add(1));
+                    }
+                    end
+                }
                 Part::Outline { .. } | Part::Piece { .. } => 0,
             };
             self.begin_leaf(rank, end, offset, elsewhere);
@@ -537,7 +550,11 @@ mod tests {
     fn small_requests_continue_at_the_end_of_an_answer_and_not_of_a_request() {
         let mut missing = Missing::new(10_000);
         let take = |missing: &mut Missing, end, in_flight: &[Part]| {
-            missing.take_within(&Ranges::of(0, end), (20, 1_000), &missing.near(in_flight))
+            missing.take_within(
+                &Ranges::of(0, end),
+                (20, 1_000),
+                &missing.near(in_flight, 72),
+            )
         };
         let first = take(&mut missing, 10_000, &[]).unwrap();
         assert_eq!(take(&mut missing, 90, &[first]), None, "it may be one leaf");
@@ -545,6 +562,24 @@ mod tests {
         assert_eq!((first, second), (items(0, 20), items(1_092, 1_112)));
         missing.keep(first, &kept(0, 31), &[second]);
         assert_eq!(take(&mut missing, 10_000, &[second]), Some(items(31, 51)));
+    }
+
+    #[test]
+    fn a_leaf_that_an_answer_shows_to_be_long_is_not_requested_twice() {
+        let mut missing = Missing::new(130);
+        let begun = Kept {
+            unfinished: Some((0, 4_096)),
+            ..kept(0, 0)
+        };
+        let first = missing.take(1).unwrap();
+        missing.keep(first, &begun, &[]);
+        let rest = missing.take(1).unwrap();
+        let take = |missing: &mut Missing| {
+            missing.take_within(&Ranges::of(0, 130), (1, 1_000), &missing.near(&[rest], 72))
+        };
+        let inside = take(&mut missing).unwrap();
+        missing.keep(inside, &begun, &[rest]);
+        assert_eq!(take(&mut missing), None);
     }
 
     #[test]

@@ -46,6 +46,8 @@ pub(super) struct Restore {
     answered_at: Time,
     /// The number of steals since then.
     steals: u32,
+    /// The expected bytes of all stolen fetches, which may arrive twice.
+    stolen: u64,
     /// The smoothed size of an outline, which a request cannot know.
     outline_bytes: u64,
     /// The smoothed size of a piece.
@@ -85,6 +87,7 @@ impl Restore {
             wake_at: None,
             answered_at: now,
             steals: 0,
+            stolen: 0,
             outline_bytes: FIRST_OUTLINE_BYTES,
             piece_bytes: limits::PIECE,
             unspent: 0,

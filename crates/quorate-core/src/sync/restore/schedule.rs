@@ -42,12 +42,21 @@ const PROVIDER_BYTES: u64 = 4 * limits::FETCH_BYTES;
 /// One more request shows whether the providers are slow or the link is.
 const LATE_FETCHES: usize = 3;
 
+/// Steals from providers that still send may cost one byte in this many.
+const STEAL_SHARE: u64 = 8;
+
+/// The factor by which such a steal waits longer if it costs more.
+const COSTLY_STEAL: u32 = 4;
+
 /// The distance between two runs of small fetches. The checkpoint is written in order while chunks
 /// arrive, so the runs stay close to each other.
 const RUN_BYTES: u64 = 1 << 20;
 
 /// The mean number of items in a leaf. An answer has at least one leaf.
 const LEAF_ITEMS: u64 = 24;
+
+/// The number of items that one leaf in twenty exceeds.
+const LONG_LEAF: u64 = 72;
 
 /// The number of leaves in a fetch above which it does not matter that two fetches share one.
 const NEGLIGIBLE_LEAF: u64 = 64;
@@ -177,7 +186,9 @@ impl Restore {
         let stripe = self.open_stripe(now, around, sources);
         let swarm = self.swarm.view(now, around.me, sources);
         let are_small = sources.window.fetch_bytes() / NEGLIGIBLE_LEAF < self.leaf_bytes();
-        let reserved = are_small.then(|| self.missing.near(&self.elsewhere()));
+        // Two fetches in one large leaf waste a whole piece, so they keep twice the distance.
+        let long_leaf = LONG_LEAF << u32::from(self.leaf_bytes() >= limits::PIECE);
+        let reserved = are_small.then(|| self.missing.near(&self.elsewhere(), long_leaf));
         let reserved = reserved.unwrap_or_default();
         let wanted = swarm.as_ref().map(|_| self.missing.wanted(&reserved));
         let weight = swarm.as_ref().filter(|_| stripe.is_none());
@@ -233,7 +244,8 @@ impl Restore {
         let swarm = self.swarm.view(now, around.me, sources)?;
         let stripe = swarm.stripe(&self.missing.complete(), self.meta.items);
         if !stripe.is_empty() {
-            return Some(stripe);
+            // A begun leaf may start outside the stripe, and the ranks near it wait for it.
+            return Some(stripe.iter().chain(self.missing.resumable()).collect());
         }
         if self.swarm.waits_until == Time(0) {
             let delay = sources.iter().map(|(_, it)| it.target()).min();
@@ -309,7 +321,8 @@ impl Restore {
     /// true if there were any.
     ///
     /// A provider is slow if it needs twice as long as the session's link would for everything in
-    /// flight. The wait doubles with each steal that brings no answer.
+    /// flight. The wait doubles with each steal that brings no answer. It is also longer for
+    /// a steal beyond [`STEAL_SHARE`], because in a crowd every provider is slow at times.
     fn steal(
         &mut self,
         now: Time,
@@ -326,14 +339,20 @@ impl Restore {
         let in_flight = loads.iter().map(|it| it.bytes).sum::<u64>();
         let needed = sources.window.time_for(in_flight.max(limits::PIECE));
         let (mut victims, backoff) = (Vec::new(), 1 << self.steals.min(16));
+        let budget = sources.window.delivered() / STEAL_SHARE;
         for load in loads.iter().filter(|it| it.source.missed() >= thief) {
             let Some(oldest) = load.oldest else { continue };
             let stalled = (oldest.max(load.source.heard), load.stall_time(around));
-            let slow =
-                needed.map(|it| (oldest.max(self.answered_at), load.source.target() + it * 2));
+            let is_cheap = self.stolen + load.bytes <= budget;
+            let factor = if is_cheap { 1 } else { COSTLY_STEAL };
+            let slow = needed.map(|it| (load.source.target() + it * 2).saturating_mul(factor));
+            let slow = slow.map(|wait| (oldest.max(self.answered_at), wait));
             let due = |(since, wait): (Time, Duration)| since.after(wait.saturating_mul(backoff));
             match slow.into_iter().chain([stalled]).map(due).min() {
-                Some(at) if at <= now => victims.push(load.member),
+                Some(at) if at <= now => {
+                    self.stolen += load.bytes;
+                    victims.push(load.member);
+                }
                 Some(at) => self.wake(now, at),
                 None => {}
             }
