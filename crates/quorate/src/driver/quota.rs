@@ -12,8 +12,8 @@ use crate::mailbox::{call::CallError, request::WriteRequest};
 /// The record of one group's writes on this peer.
 #[derive(Debug, Default)]
 pub(super) struct Writes {
-    /// The highest acknowledged index. A follower may learn a write's outcome from the leader before
-    /// it applies the write.
+    /// The highest acknowledged index. A follower may learn a write's outcome from the leader
+    /// before it applies the write.
     pub(super) acknowledged: Index,
     /// The number of writes that have arrived.
     arrived: u64,
@@ -84,8 +84,8 @@ impl Driver {
         self.step(now, Input::Client { group, request, op });
     }
 
-    /// Ends the wait of [`Self::refuse_over_quota`]. A retry is proposed. So is a write that fits by
-    /// now, unless a later write has overtaken it.
+    /// Ends the wait of [`Self::refuse_over_quota`]. A retry is proposed. So is a write that fits
+    /// by now, unless a later write has overtaken it.
     pub(super) fn finish_over_quota(&mut self, held: Held, read: &Reply) {
         let (limit, number, write) = (held.limit, held.number, held.write);
         let fits = self.exceeded_limit(write.group, &write.command).is_none();

@@ -71,6 +71,12 @@ use crate::{
     },
 };
 
+/// The events that may wait for one subscriber.
+const FEED_LIMIT: Limit = Limit {
+    items: SUBSCRIBER_EVENTS,
+    bytes: usize::MAX,
+};
+
 /// The driver's state for one group.
 #[derive(Debug)]
 pub(in crate::driver) struct Host {
@@ -173,10 +179,7 @@ impl Host {
             idle_hashing: IdleHashing::default(),
             checkpoint_task,
             staging: shared.data_dir().map(|dir| Staging::new(dir.join(STAGING))),
-            feed: Broadcast::new(Limit {
-                items: SUBSCRIBER_EVENTS,
-                bytes: usize::MAX,
-            }),
+            feed: Broadcast::new(FEED_LIMIT),
             change_log: ChangeLog::default(),
             replays,
             readiness: Readiness::default(),
