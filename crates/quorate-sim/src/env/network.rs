@@ -704,7 +704,7 @@ pub(super) fn transmission(bytes: u64, rate: u64) -> u64 {
 }
 
 /// Returns true if a frame contains a message that is sent only once per link.
-fn is_said_once(lane: Lane, frame: &[u8]) -> bool {
+pub(crate) fn is_said_once(lane: Lane, frame: &[u8]) -> bool {
     let once = |message: &Control| match message {
         Control::Prove(_) => true,
         Control::Group(envelope) => matches!(envelope.message, Message::Standing(_)),

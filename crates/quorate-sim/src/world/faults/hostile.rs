@@ -20,7 +20,7 @@ use quorate_core::{
 
 use crate::{
     check::bounds,
-    env::network::Sent,
+    env::network::{Sent, is_said_once},
     util::{rng::Rng, text::text},
     world::{World, turn::IDLE_TURNS},
 };
@@ -245,7 +245,11 @@ impl World {
             Altered::Goes(sent) => sent,
             Altered::Readable(other) => {
                 self.try_out(link, side, lane, other);
-                return None;
+                // The receiver sees a loss, and QUIC loses nothing on a link that stays open.
+                if !is_said_once(lane, &frame) {
+                    return None;
+                }
+                frame.clone()
             }
         };
         let garbled = sent != frame;
