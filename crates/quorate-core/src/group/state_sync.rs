@@ -35,6 +35,8 @@ pub(crate) struct StateSync {
     /// more.
     started_commit: Index,
     pub(super) was_leader: bool,
+    /// Whether this peer holds a members' secret that its admission policy does not name yet.
+    has_stale_policy: bool,
     /// The components' outputs, until the group turns them into its own effects.
     pub(super) effects: Vec<SyncOut>,
 }
@@ -49,6 +51,7 @@ impl StateSync {
             comparison: DigestComparison::default(),
             started_commit: Index(0),
             was_leader: false,
+            has_stale_policy: false,
             effects: Vec::new(),
         }
     }
@@ -111,7 +114,8 @@ impl StateSync {
 
     fn on_fetch(&mut self, now: Time, request: FetchRequest) {
         let session = self.session.as_ref().map(|catch_up| &catch_up.session);
-        let session = session.filter(|it| it.phase() == Phase::Fetching);
+        // A restoring peer applies no revocation, so it cannot tell which peer has been revoked.
+        let session = session.filter(|it| it.phase() == Phase::Fetching && !self.has_stale_policy);
         let restoring = session.and_then(|it| Some((it.anchor()?, it.snapshot_meta()?.items)));
         self.provider.note_restoring(restoring);
         self.provider.on_fetch(now, request, &mut self.effects);
@@ -125,6 +129,11 @@ impl StateSync {
 }
 
 impl Group {
+    /// Records whether this peer may have missed a revocation.
+    pub(crate) fn set_stale_policy(&mut self, is_stale: bool) {
+        self.state_sync.has_stale_policy = is_stale;
+    }
+
     /// Handles a state sync message that is not a response to the local session.
     pub(super) fn on_sync_message(
         &mut self,

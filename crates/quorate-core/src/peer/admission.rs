@@ -88,6 +88,9 @@ impl Peer {
         };
         if let Some(group) = self.groups.get_mut(&group) {
             group.set_uses_access(state.admission.policy.revision > 0);
+            // Every revocation brings a new secret, which arrives ahead of its entry.
+            let named = state.admission.named_secrets().count();
+            group.set_stale_policy(named < state.admission.secrets.len());
         }
         if let Some(raft) = self.groups.get_mut(&group).and_then(|it| it.raft.as_mut()) {
             let (index, configuration) = raft.configuration();

@@ -22,6 +22,10 @@
 //! anyway, and can replace it. Of two voters, neither can end the other. With fewer reports the
 //! peer waits and says who refused it, and its operator may empty the directory.
 //!
+//! A directory that was copied during its first catch-up does not know of its membership. It is
+//! judged by the voters that it knows. If it knows none, it has no log to lose, and one report is
+//! enough.
+//!
 //! **Limits**, in addition to those in [`crate::boot`]. No peer waits until a boot is taken and
 //! stored, which takes two writes and a message. A voter that never met the later boot believes the
 //! copy. This is only detection, so copying the directory of a peer that keeps running remains
@@ -39,7 +43,6 @@ use crate::{
     event::Event,
     id::{GroupId, LinkId, Member},
     limits,
-    raft::Raft,
     time::Now,
     wire::Control,
 };
@@ -189,33 +192,36 @@ impl Peer {
             incarnation,
         };
         effects.push(Effect::Mark("boots.disowned"));
+        // The link was authenticated on this side, which has reset the backoff.
+        self.links.back_off(from.peer);
         self.refuse(now, id, CloseCode::Disowned, effects);
         let members = self.groups.values().filter_map(|group| group.raft.as_ref());
         let mut members = members.map(|raft| raft.configuration().1);
         if members.any(|configuration| configuration.is_voter(from)) {
             self.boots.reports.insert(from, known);
-            self.end_if_disowned(effects);
+        }
+        if self.is_disowned() {
+            self.end_incarnation(effects);
         }
         Ok(())
     }
 
-    /// Ends this incarnation if enough voters have reported it.
-    fn end_if_disowned(&mut self, effects: &mut Effects) {
-        let me = self.me;
-        let of_mine = |raft: &Raft| {
-            let configuration = raft.configuration().1;
-            let mine = configuration.contains(me);
-            mine.then(|| self.boots.is_disowned_in(me, configuration))
-        };
+    /// Returns true if the reports, of which one has just arrived, end this incarnation.
+    fn is_disowned(&self) -> bool {
         let rafts = self.groups.values().filter_map(|group| group.raft.as_ref());
-        let mut judged: Vec<bool> = rafts.filter_map(of_mine).collect();
+        let mut known = Vec::from_iter(rafts.map(|raft| raft.configuration().1.clone()));
         // Ending the incarnation also discards the groups that are not open.
-        let closed = self.recovered.values().map(RecoveredGroup::members);
-        let closed = closed.filter(|members| members.contains(me));
-        judged.extend(closed.map(|members| self.boots.is_disowned_in(me, &members)));
-        if judged.is_empty() || !judged.into_iter().all(|disowned| disowned) {
-            return;
+        known.extend(self.recovered.values().map(RecoveredGroup::members));
+        known.retain(|it| !it.voters.is_empty());
+        if known.iter().any(|it| it.contains(self.me)) {
+            known.retain(|it| it.contains(self.me));
         }
+        known
+            .iter()
+            .all(|it| self.boots.is_disowned_in(self.me, it))
+    }
+
+    fn end_incarnation(&mut self, effects: &mut Effects) {
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.close(&mut self.out);

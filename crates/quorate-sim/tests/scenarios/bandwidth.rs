@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, GroupEvent, GroupProfile};
-use quorate_sim::{Action, AnyFamily, DurationRange, FaultKind, Keep, PeerPlan, World};
+use quorate_core::{Bootstrap, CheckpointPolicy, GroupEvent, GroupProfile};
+use quorate_sim::{
+    Action, AnyFamily, DurationRange, FaultKind, Keep, Operation, PeerPlan, Scenario, Storage,
+    World,
+};
 
 use crate::cluster::{events, restores, settle, sound, wait, world, write, write_at_last};
 
@@ -43,14 +46,13 @@ impl Setup {
 
     /// Builds the group with the default profile, and a log too short for a replay.
     fn build(&self) -> World {
-        self.build_with(|profile| profile.reserve_entries = 64)
+        self.build_with(|scenario| scenario.profile.reserve_entries = 64)
     }
 
-    fn build_with(&self, change: impl FnOnce(&mut GroupProfile)) -> World {
+    fn build_with(&self, change: impl FnOnce(&mut Scenario)) -> World {
         let forms = vec![Bootstrap::Expect(self.members); self.members];
         let mut world = world(1, &forms, |scenario| {
             scenario.profile = GroupProfile::lan();
-            change(&mut scenario.profile);
             let one_way = (self.round_trip_ms * 500).max(50);
             scenario.network.delay = DurationRange::micros(one_way, one_way + 50);
             scenario.network.rate = 10_000 * MBIT;
@@ -59,6 +61,7 @@ impl Setup {
                 reader: true,
                 ..PeerPlan::calm(Bootstrap::Join)
             }));
+            change(scenario);
         });
         wait(&mut world, 60, "leader", |world| world.leader().is_some());
         world.run_for(Duration::from_secs(10));
@@ -381,6 +384,75 @@ fn joiners_that_die_stall_or_lie_delay_a_thin_crowd_only_briefly() {
     });
     eprintln!("{seconds:.1?}");
     assert!(seconds[1] < seconds[0] + 2.0, "{seconds:?}");
+}
+
+#[test]
+fn a_directory_that_was_copied_during_its_first_restore_joins_as_a_new_member() {
+    let setup = Setup::new(4, 10, (1_200, 1_000));
+    let mut world = setup.build_with(|scenario| {
+        scenario.storage = Storage::Disk;
+        scenario.peers[4].reader = false;
+        scenario.profile.keep_log = true;
+        scenario.profile.checkpoints = Some(CheckpointPolicy::default());
+    });
+    setup.fill(&mut world, 0);
+    world.set_bandwidth(4, None, Some(4 * MBIT));
+    world.start(4);
+    wait(&mut world, 10, "restore", |it| it.traffic(4).1 > 500_000);
+    assert!(
+        world
+            .view(4)
+            .is_some_and(|it| it.configuration.voters.is_empty())
+    );
+    let original = world.member(4);
+    world.copy_directory(4, Duration::from_millis(100), Duration::from_secs(10), None);
+    // The first boot was never taken, so only a third one has a higher number than the copy's.
+    world.run_for(Duration::from_secs(7));
+    assert!(world.crash(4, Duration::from_millis(100)));
+    wait(&mut world, 30, "new member", |world| {
+        is_current(world, 4) && world.member(4) != original
+    });
+    settle(&mut world);
+}
+
+#[test]
+fn a_swarm_stops_serving_a_revoked_joiner() {
+    let mut setup = Setup::new(3, 10, (3_000, 1_000));
+    setup.joiners = 3;
+    let mut world = setup.build_with(|scenario| {
+        scenario.profile.reserve_entries = 64;
+        for (seconds, request) in [
+            (20, "close"),
+            (21, "invite 3 60000"),
+            (22, "invite 4 60000"),
+            (23, "invite 5 60000"),
+            (24, "redeem 3 3"),
+            (25, "redeem 4 4"),
+            (26, "redeem 5 5"),
+            (30, "revoke 5"),
+        ] {
+            scenario.operations.push(Operation {
+                at: Duration::from_secs(seconds),
+                peer: 0,
+                action: Action::Command {
+                    hex: format!("access {request}").into(),
+                    text: format!("operator: access {request}"),
+                },
+                patience: Duration::from_secs(4),
+                client: None,
+            });
+        }
+    });
+    (3..6).for_each(|joiner| world.set_bandwidth(joiner, None, Some(MBIT)));
+    world.run_for(Duration::from_secs(32) - world.now());
+    let before = world.traffic(5).1;
+    assert!((300_000..1_000_000).contains(&before), "{before} bytes");
+    wait(&mut world, 60, "restored joiners", |world| {
+        is_current(world, 3) && is_current(world, 4)
+    });
+    let later = world.traffic(5).1 - before;
+    assert!(later < 100_000, "{later} bytes after the revocation");
+    sound(&world);
 }
 
 #[test]

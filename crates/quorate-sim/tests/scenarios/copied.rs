@@ -120,6 +120,15 @@ fn copy_at_large(world: &mut World) -> (usize, Vec<(usize, usize)>) {
 }
 
 #[test]
+fn a_refused_copy_dials_with_backoff() {
+    let mut world = cluster(3);
+    copy_at_large(&mut world);
+    world.run_for(Duration::from_secs(10));
+    let refusals = reached(&world, "boots.link_barred");
+    assert!((1..25).contains(&refusals), "{refusals} refusals");
+}
+
+#[test]
 fn nobody_forgets_a_later_start_while_a_copy_is_at_large() {
     const LEFT_OUT: &str = "fault left out: not survivable";
     let mut world = cluster(3);

@@ -250,7 +250,8 @@ impl World {
             let voters = log.configuration.all_voters();
             let ends = Some((number, with_log));
             let brings = |genesis| self.has_source(genesis, &voters, &self.healed, ends);
-            log.genesis.is_none_or(brings)
+            // A peer in its first restore knows no voters, and is nobody's only source.
+            voters.is_empty() || log.genesis.is_none_or(brings)
         })
     }
 

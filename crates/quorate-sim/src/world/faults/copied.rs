@@ -128,7 +128,7 @@ impl World {
             && self.live_clone.is_none()
             && !self.is_shrinking()
             && known.into_iter().all(|known| known == Some(boot))
-            && replaceable(&image.configuration)
+            && (image.configuration.voters.is_empty() || replaceable(&image.configuration))
             && self.checkers.configuration().is_some_and(replaceable)
             && views
                 .filter(|view| view.genesis.is_some())
