@@ -4,6 +4,9 @@
 //! the peers that it knows of, but does not hear from through gossip. A join evicts neighbors
 //! elsewhere, so joins are rate-limited, and the backoff grows with the time that a candidate has
 //! been missing. A partition therefore heals within a quarter of its duration.
+//!
+//! The peers of an overlay share one rate of joins. Under overload, all of them miss the same
+//! records, and a rate per peer would let their handshakes sustain that overload.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,9 +18,11 @@ use tokio::time::Instant;
 
 use crate::limits::{CATALOG_TICK, JOIN_BACKOFF, JOINS_PER_TICK};
 
-/// The spread of the first attempt per peer in the overlay. All of them discover a new peer at the
-/// same moment, and usually its record arrives before any has to dial it.
-const SPREAD_PER_PEER: Duration = Duration::from_millis(50);
+/// The size up to which an overlay's joins are too few to need a shared rate.
+const SMALL_OVERLAY: usize = 4;
+
+/// The mean time between two joins of a larger overlay, by any of its peers.
+const OVERLAY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct Contacts {
@@ -52,12 +57,15 @@ impl Contacts {
         mut random: impl FnMut() -> u64,
     ) -> Vec<PeerId> {
         self.attempts.retain(|peer, _| candidates.contains(peer));
+        let others = reached.saturating_sub(SMALL_OVERLAY) as u32;
+        let interval = (CATALOG_TICK + OVERLAY_INTERVAL * others).min(JOIN_BACKOFF);
         for peer in candidates {
             self.attempts.entry(*peer).or_insert_with(|| {
-                let spread = SPREAD_PER_PEER * reached as u32;
+                // All peers discover a new one at the same moment, and usually its record arrives
+                // before any has to dial it.
                 let delay = match reached {
                     0 => Duration::ZERO,
-                    _ => CATALOG_TICK + spread * (random() % 1_000) as u32 / 1_000,
+                    _ => CATALOG_TICK + interval * (random() % 1_000) as u32 / 1_000,
                 };
                 Attempt {
                     since: now,
@@ -66,14 +74,16 @@ impl Contacts {
                 }
             });
         }
-        if now >= self.window.0 + CATALOG_TICK {
+        if self.window.1 == 0 || now >= self.window.0 + interval {
             self.window = (now, 0);
         }
         let due = self.attempts.iter_mut().filter(|(_, it)| it.due <= now);
         let mut due: Vec<_> = due.collect();
         // New candidates go first, so that many dead ones do not delay a live one.
         due.sort_by_cached_key(|(_, attempt)| (attempt.count, random()));
-        due.truncate(JOINS_PER_TICK.saturating_sub(self.window.1.max(pending)));
+        let most = if others == 0 { JOINS_PER_TICK } else { 1 };
+        due.truncate(most.saturating_sub(self.window.1));
+        due.truncate(JOINS_PER_TICK.saturating_sub(pending));
         self.window.1 += due.len();
         let start = |(peer, attempt): (&PeerId, &mut Attempt)| {
             attempt.count = attempt.count.saturating_add(1);
@@ -108,10 +118,22 @@ mod tests {
     fn a_peer_in_an_overlay_waits_for_a_new_peer_to_join_by_itself() {
         let now = Instant::now();
         let mut contacts = Contacts::new(now);
-        let mut select = |after| contacts.select(&peers([1]), 100, 0, now + after, || 500);
+        let mut select = |after| contacts.select(&peers([1]), 14, 0, now + after, || 500);
         assert_eq!(select(Duration::ZERO), []);
         assert_eq!(select(Duration::from_secs(2)), []);
         assert_eq!(select(Duration::from_secs(3)).len(), 1);
+    }
+
+    #[test]
+    fn the_joins_of_an_overlay_do_not_grow_with_its_size() {
+        for size in [12, 25, 50] {
+            let start = Instant::now();
+            let mut contacts = Contacts::new(start);
+            let ticks = (0..400).map(|tick| start + CATALOG_TICK * tick);
+            let joins = ticks.map(|now| contacts.select(&peers(0..20), size, 0, now, || 0).len());
+            let in_100_seconds = joins.sum::<usize>() * size;
+            assert!((100..=300).contains(&in_100_seconds), "{in_100_seconds}");
+        }
     }
 
     #[test]
