@@ -108,6 +108,9 @@ struct Mark {
 /// The least time over which the pace is measured. A link's rate may change during a catch-up.
 const PACE_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The bytes after which a large restore has a pace. A smaller answer measures only the round trip.
+const PACE_BYTES: u64 = 4 << 10;
+
 impl Sessions {
     /// Updates the progress from an event.
     pub(crate) fn on_event(&mut self, event: &GroupEvent, time: Time, wall: DateTime<Utc>) {
@@ -298,7 +301,8 @@ impl SessionProgress {
         let here = average.saturating_mul(before + reused);
         let rest = self.bytes_total.saturating_sub(bytes).saturating_sub(here);
         let by_bytes = left(rest, bytes - marks[0].bytes);
-        let nanos = by_items.max(by_bytes);
+        let is_measured = bytes >= PACE_BYTES.min(rest / 20);
+        let nanos = by_items.max(by_bytes).filter(|_| is_measured);
         self.left = nanos.map(|it| Duration::from_nanos(u64::try_from(it).unwrap_or(u64::MAX)));
     }
 }
@@ -382,6 +386,12 @@ mod tests {
         let sources = progress.sources.iter();
         let sources = sources.map(|it| (it.peer.0[0], it.items, it.rate));
         assert_eq!(sources.collect::<Vec<_>>(), [(1, 100, 250), (2, 300, 750)]);
+    }
+
+    #[test]
+    fn a_small_first_answer_gives_no_remaining_time() {
+        let sessions = follow(&[(0, started(1_000)), (2, brought(1, 1, 1))]);
+        assert_eq!(sessions.progress().unwrap().left, None);
     }
 
     #[test]
