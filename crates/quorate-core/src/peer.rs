@@ -362,7 +362,7 @@ impl Peer {
         touched.append(&mut self.touched);
         self.touched = touched;
         if !self.groups.is_empty() && self.links.deadline() <= now.time {
-            effects.extend(self.links.due(now.time).into_iter().map(Effect::Dial));
+            effects.extend(self.due_dials(now.time).into_iter().map(Effect::Dial));
         }
         self.remember_boots(effects);
         self.flush_control(effects);

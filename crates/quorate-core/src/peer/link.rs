@@ -13,6 +13,8 @@
 //! only once, and its loss makes the write's result unknown. That link is therefore *superseded*.
 //! Nothing more is sent on it, but it is read until earlier messages have had time to arrive.
 
+mod dialing;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -163,8 +165,13 @@ impl Link {
 /// A peer that can be dialed.
 #[derive(Clone, Hash, Debug)]
 struct Known {
-    dialing: bool,
+    /// The start of the dial in progress.
+    dialed_at: Option<Time>,
     dial_at: Time,
+    /// Whether the dial is due, and waits for others to end.
+    is_queued: bool,
+    /// Until when this peer leaves the dial to the other side.
+    waits_until: Option<Time>,
     pause: Duration,
     /// Whether the peer has sent a `Hello`, or a dial has failed, since its address became known.
     answered: bool,
@@ -183,6 +190,8 @@ pub(crate) struct Links {
     /// reads them and links rarely change.
     dial_at: Time,
     overdue_at: Time,
+    /// When a queued dial may start.
+    dequeue_at: Time,
     /// Whether any link has queued messages. Cached, because every settle reads it.
     has_queued: bool,
 }
@@ -220,6 +229,7 @@ impl Links {
             known: BTreeMap::new(),
             dial_at: Time::NEVER,
             overdue_at: Time::NEVER,
+            dequeue_at: Time(0),
             has_queued: false,
         }
     }
@@ -235,8 +245,11 @@ impl Links {
         let dials = self
             .known
             .iter()
-            .filter(|(peer, known)| !known.dialing && !linked.contains(*peer))
-            .map(|(_, known)| known.dial_at);
+            .filter(|(peer, known)| known.dialed_at.is_none() && !linked.contains(*peer))
+            .map(|(_, known)| match known.is_queued {
+                true => known.dial_at.max(self.dequeue_at),
+                false => known.dial_at,
+            });
         self.dial_at = dials.min().unwrap_or(Time::NEVER);
         let ends = self.links.values().filter_map(Link::overdue_at);
         self.overdue_at = ends.map(|(at, _)| at).min().unwrap_or(Time::NEVER);
@@ -251,8 +264,11 @@ impl Links {
             invited,
             exporter,
         } = new;
-        if let Some(known) = self.known.get_mut(&peer).filter(|_| dialed) {
-            known.dialing = false;
+        if let Some(known) = self.known.get_mut(&peer) {
+            (known.is_queued, known.waits_until) = (false, None);
+        }
+        if dialed {
+            self.end_dial(peer, now);
         }
         let unbound = self.identity.planted.has(Canary::UnboundProof);
         let exporter = if unbound { [0; 32] } else { exporter };
@@ -483,7 +499,9 @@ impl Links {
         let greeted = |link: &Link| link.peer == peer && link.incarnation.is_some();
         let answered = self.links.values().any(greeted);
         self.known.entry(peer).or_insert(Known {
-            dialing: false,
+            dialed_at: None,
+            is_queued: false,
+            waits_until: None,
             dial_at: now.after(wait),
             pause: FIRST_BACKOFF,
             answered,
@@ -506,9 +524,7 @@ impl Links {
 
     /// Schedules another attempt after a failed dial.
     pub(crate) fn dial_failed(&mut self, peer: PeerId, now: Time, random: &mut Random) {
-        if let Some(known) = self.known.get_mut(&peer) {
-            known.dialing = false;
-        }
+        self.end_dial(peer, now);
         self.dial_later(peer, now, MAX_BACKOFF, random);
         self.refresh();
     }
@@ -535,23 +551,6 @@ impl Links {
         let links = self.links.values();
         let links = links.filter(|link| link.superseded.is_none());
         links.map(|link| link.peer).collect()
-    }
-
-    /// Returns the peers to dial now.
-    pub(crate) fn due(&mut self, now: Time) -> Vec<PeerId> {
-        if now < self.dial_at {
-            return Vec::new();
-        }
-        let linked = self.linked();
-        let mut due = Vec::new();
-        for (peer, known) in &mut self.known {
-            if !known.dialing && known.dial_at <= now && !linked.contains(peer) {
-                known.dialing = true;
-                due.push(*peer);
-            }
-        }
-        self.refresh();
-        due
     }
 
     /// Returns the links to close, and why: the other side has not proven a key in time or is

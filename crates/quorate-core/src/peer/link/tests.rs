@@ -1,6 +1,6 @@
 //! Tests of the handshake, message by message.
 
-use super::*;
+use super::{dialing::Pacing, *};
 use crate::{
     canary::Planted,
     id::{GroupKey, NetworkId},
@@ -201,9 +201,9 @@ fn a_superseded_link_is_no_link_for_whoever_dials() {
     one.links.found(peer, Time(1));
     one.meet(LinkId(1), &mut other, false, Time(2));
     one.meet(LinkId(2), &mut other, true, Time(3));
-    assert!(one.links.due(Time(1 << 40)).is_empty());
+    assert!(one.links.due(Time(1 << 40), None, &mut random).is_empty());
     assert!(one.links.down(LinkId(2), Time(4), &mut random).is_some());
-    assert_eq!(one.links.due(Time(1 << 40)), [peer]);
+    assert_eq!(one.links.due(Time(1 << 40), None, &mut random), [peer]);
     // Closing that link removes no route.
     assert!(one.links.down(LinkId(1), Time(5), &mut random).is_none());
 }
@@ -233,4 +233,54 @@ fn capabilities_are_those_that_the_other_side_has_announced() {
         assert_eq!(one.hear(said), Ok(1));
         assert_eq!(one.links.get(LINK).unwrap().capabilities, expected);
     }
+}
+
+/// Returns the links of a peer that knows peers 2 to 11, of which the last one votes.
+fn among_ten(is_following: bool) -> (Links, Pacing, Random) {
+    let mut links = Side::new(1, &[]).links;
+    (2..12).for_each(|peer| links.found(PeerId([peer; 32]), Time(0)));
+    let voters = BTreeSet::from([PeerId([11; 32])]);
+    let pacing = Pacing {
+        voters,
+        is_following,
+    };
+    (links, pacing, Random::new(1, PeerId([1; 32])))
+}
+
+#[test]
+fn a_joiner_dials_voters_at_once_and_other_peers_two_at_a_time() {
+    let (mut links, pacing, mut random) = among_ten(false);
+    let first = links.due(Time(0), Some(&pacing), &mut random);
+    assert_eq!(first, [2, 3, 11].map(|it| PeerId([it; 32])));
+    links.dial_failed(first[0], Time(5), &mut random);
+    assert_eq!(links.deadline(), Time(5));
+    assert_eq!(
+        links.due(Time(5), Some(&pacing), &mut random),
+        [PeerId([4; 32])]
+    );
+    // A dial without an answer holds its turn only briefly, and a retry comes last.
+    let later = Time(0).after(Duration::from_millis(250));
+    assert_eq!(
+        links.due(later, Some(&pacing), &mut random),
+        [PeerId([5; 32])]
+    );
+    assert!(links.deadline() > later);
+    assert_eq!(links.due(later, None, &mut random).len(), 6);
+}
+
+#[test]
+fn a_following_learner_dials_other_learners_late_but_dials_them_all() {
+    let (mut links, pacing, mut random) = among_ten(true);
+    let mut seconds = Vec::new();
+    while links.deadline() != Time::NEVER {
+        let now = links.deadline();
+        let due = links.due(now, Some(&pacing), &mut random);
+        seconds.extend(due.iter().map(|_| now.since(Time(0)).as_secs()));
+        assert!(links.deadline() > now);
+    }
+    assert_eq!((seconds.len(), seconds[0]), (10, 0));
+    assert!(
+        seconds[1..].iter().all(|it| (20..=41).contains(it)),
+        "{seconds:?}"
+    );
 }
