@@ -170,6 +170,16 @@ impl Admission {
         Self::new(self.genesis, policy, self.named_secrets().collect())
     }
 
+    /// Returns [`Self::for_joiner`], unless `joiner` is revoked. A revocation can commit between
+    /// the listing of a key and the reply to it, which would then contain the new secret.
+    pub fn unless_revoked(
+        &self,
+        joiner: PeerId,
+        voters: impl Iterator<Item = PeerId>,
+    ) -> Option<Self> {
+        (!self.policy.revoked.contains_key(&joiner)).then(|| self.for_joiner(voters))
+    }
+
     /// Adopts the secrets of `other`, and its policy if that is newer. Revisions of two histories
     /// cannot be compared, so another history's policy must be `is_current`. Returns true if
     /// anything has changed.

@@ -237,7 +237,7 @@ impl World {
                 let known = view.configuration.all_voters().into_iter().chain([view.me]);
                 let admission = self
                     .admission(job.peer)?
-                    .for_joiner(known.map(|it| it.peer));
+                    .unless_revoked(self.nodes[joiner].peer, known.map(|it| it.peer))?;
                 self.mark("access: a joiner is admitted");
                 self.restart_with(joiner, admission);
                 Vec::new()

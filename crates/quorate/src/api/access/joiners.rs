@@ -102,7 +102,7 @@ impl Access {
                     }
                 };
                 let answer = match timeout(quorate_net::limits::HANDSHAKE_TIMEOUT, deciding).await {
-                    Ok(Ok(_)) => access.admitted(secret),
+                    Ok(Ok(_)) => access.admitted(peer, secret),
                     // The link times out, and the joiner asks again.
                     Err(_) | Ok(Err(AccessError::Unavailable | AccessError::Closed)) => return,
                     Ok(Err(error)) => Redemption::Refused(error.to_string()),
@@ -115,17 +115,20 @@ impl Access {
         tokio::spawn(joiners.for_each_concurrent(JOINERS, answer));
     }
 
-    fn admitted(&self, secret: [u8; 32]) -> Redemption {
+    fn admitted(&self, joiner: PeerId, secret: [u8; 32]) -> Redemption {
         let configuration = self.group.status.borrow().configuration.clone();
         let voters = configuration.voters.iter().chain(&configuration.outgoing);
         let admission = &self.view().admission;
         // The status may be older than the admission, and the joiner gets no revoked keys.
         let voters = voters.filter(|it| !admission.policy.revoked.contains_key(&it.peer));
         let known = voters.map(|it| it.peer).chain([self.shared.peer]);
-        Redemption::Admitted {
-            secret,
-            group: self.group.group,
-            admission: admission.for_joiner(known),
+        match admission.unless_revoked(joiner, known) {
+            Some(admission) => Redemption::Admitted {
+                secret,
+                group: self.group.group,
+                admission,
+            },
+            None => Redemption::Refused(AccessError::Refused(Refusal::Revoked).to_string()),
         }
     }
 }
