@@ -60,8 +60,8 @@ book:
 
 # Regenerate the pages that are made from program output
 reference:
-    QUORATE_WRITE_BOOK=1 cargo test -p quorate-cli --test book
-    QUORATE_WRITE_BOOK=1 cargo test -p bank --test run
+    QUORATE_WRITE_BOOK=1 cargo test --workspace --test cli book::
+    QUORATE_WRITE_BOOK=1 cargo test --workspace --test transcripts bank::
 
 # Rebuild the web pages that the crates embed (needs Node.js)
 ui:
@@ -71,15 +71,15 @@ ui:
 
 # Run the demo: five peers replicate, and a sixth catches up
 demo *ARGS:
-    cargo run --release --bin quorate -- demo {{ARGS}}
+    cargo run --release -p quorate-cli -- demo {{ARGS}}
 
 # Start a key-value peer; three terminals make a group
 up *ARGS:
-    cargo run --release --bin quorate -- up {{ARGS}}
+    cargo run --release -p quorate-cli -- up {{ARGS}}
 
 # Run a client command: put, get, watch, status, ...
 ask *ARGS:
-    cargo run --release --bin quorate -- {{ARGS}}
+    cargo run --release -p quorate-cli -- {{ARGS}}
 
 # Start the chat example: `just chat ada`
 chat NAME *ARGS:
@@ -87,11 +87,11 @@ chat NAME *ARGS:
 
 # Simulate clusters with faults, from a seed
 simulate *ARGS:
-    cargo run --release --bin quorate -- simulate {{ARGS}}
+    cargo run --release -p quorate-cli -- simulate {{ARGS}}
 
 # Kill and restart durable peers under load: `just torture CYCLES=1000`
 torture $QUORATE_TORTURE="CYCLES=25":
-    cargo test --release -p quorate-cli --test torture -- restarts
+    cargo test --release -p quorate-cli --test cli torture::restarts
 
 # Plant each known bug and measure how many seeds it takes to find
 canaries *ARGS:
@@ -107,6 +107,10 @@ fuzz TARGET SECONDS="60":
 # Run the benchmarks
 bench *ARGS:
     cargo run --release --manifest-path bench/Cargo.toml -- {{ARGS}}
+
+# Measure one component: `just bench-component tree_costs`
+bench-component NAME *ARGS:
+    cargo run --release --manifest-path bench/components/Cargo.toml --example {{NAME}} -- {{ARGS}}
 
 # Measure each client's writes per second beside a plain HTTP loop (needs Python and Node.js)
 bench-clients:

@@ -26,8 +26,11 @@ defaults:
     shell: bash
 
 jobs:
-  # The tests in network namespaces need root, so they do not run here.
   linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        stages: [lints benchmarks, tests, clients]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
@@ -36,7 +39,8 @@ jobs:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal -c clippy,rustfmt
-      - run: .ci/run
+      # Many tests need root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ matrix.stages }}
 
   # Most integration tests need Linux. The four crates without I/O are tested here, and the demo
   # runs real peers.

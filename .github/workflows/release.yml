@@ -20,6 +20,9 @@ defaults:
     shell: bash
 
 jobs:
+  slow:
+    uses: ./.github/workflows/slow.yml
+
   build:
     strategy:
       matrix:
@@ -57,7 +60,7 @@ jobs:
 
   # The only job that may write runs none of the repository's code.
   draft:
-    needs: build
+    needs: [build, slow]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -49,6 +49,8 @@ mod start;
 mod summing;
 mod sums;
 mod table;
+#[cfg(test)]
+mod tests;
 mod tls;
 mod tokens;
 mod version;

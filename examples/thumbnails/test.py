@@ -187,7 +187,7 @@ def time_out(*_: object) -> None:
 
 if len(sys.argv) != 4:
     sys.exit(__doc__)
-quorate, example, package = (Path(it).resolve() for it in sys.argv[1:])
+quorate, example, package = (Path(it).absolute() for it in sys.argv[1:])
 signal.signal(signal.SIGALRM, time_out)
 signal.alarm(PATIENCE)
 with tempfile.TemporaryDirectory(prefix="thumbnails-") as home, contextlib.ExitStack() as cleanup:

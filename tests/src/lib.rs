@@ -1,9 +1,26 @@
-//! Helpers shared by the end-to-end tests and by the tests of the examples.
+//! The harness that the tests of all packages share.
 
 #![forbid(unsafe_code)]
+#![allow(missing_docs, clippy::exhaustive_structs, clippy::unwrap_used)] // Only tests use it.
 
-pub mod terminal;
-pub mod transcript;
-
+mod dice;
+pub mod http;
+#[cfg(unix)]
+mod process;
+mod selection;
 #[cfg(doctest)]
 mod snippets;
+#[cfg(unix)]
+pub mod terminal;
+pub mod transcript;
+mod wait;
+
+pub use dice::Dice;
+pub use http::{Request, Response, Stream};
+#[cfg(unix)]
+pub use process::{Ran, Up, World, finish, mode, signal};
+pub use selection::{rounds, skip};
+pub use wait::{PATIENCE, eventually, pause, settles};
+// A dev-dependency cannot be optional, so the tests in network namespaces get it from here.
+#[cfg(feature = "networks")]
+pub use iroh_relay;

@@ -1,7 +1,7 @@
-//! Programs in pseudo-terminals, as people use them.
+//! Runs programs in pseudo-terminals.
 //!
-//! A test types a line, waits until the screen shows what it led to, and types the next. So what a
-//! screen shows in the end does not depend on timing, and can be compared with a page.
+//! A test waits for the effect of each line before it types the next. The final screen therefore
+//! does not depend on timing, and can be compared with the documentation.
 
 use std::{
     fmt,
@@ -10,7 +10,7 @@ use std::{
     process::{Child, ExitStatus},
     sync::{Arc, Condvar, Mutex, PoisonError},
     thread::JoinHandle,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use pty_process::{
@@ -18,10 +18,7 @@ use pty_process::{
     blocking::{Command, Pty, open},
 };
 
-use crate::transcript::Transcript;
-
-/// Longer than anything takes, so that what hangs fails and shows its screen.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::{PATIENCE, transcript::Transcript};
 
 /// A program in a pseudo-terminal, with the screen it has written so far.
 ///
@@ -31,7 +28,7 @@ pub struct Terminal {
     program: Child,
     screen: Arc<Screen>,
     reader: Option<JoinHandle<()>>,
-    /// How much of the screen has been waited for.
+    /// The position on the screen at which the next wait starts to search.
     seen: usize,
 }
 
@@ -42,7 +39,7 @@ struct Screen {
 }
 
 impl Terminal {
-    /// Runs `program` in a new terminal; peers that it starts meet others in `place`.
+    /// Runs `program` in a new terminal. Its peers discover others through `place`.
     ///
     /// # Panics
     /// If the program cannot be run.
@@ -92,10 +89,10 @@ impl Terminal {
             .expect("the terminal is open");
     }
 
-    /// Waits until the screen shows a line with `text` below all that was waited for before.
+    /// Waits for a line that contains `text`, after the previous match.
     ///
     /// # Panics
-    /// If it does not within a minute: with what it shows.
+    /// If no such line appears within [`PATIENCE`]. The message includes the screen.
     #[track_caller]
     pub fn sees(&mut self, text: &str) {
         let deadline = Instant::now() + PATIENCE;
@@ -114,10 +111,10 @@ impl Terminal {
         }
     }
 
-    /// Waits until the program has ended; returns how, and all that its screen showed.
+    /// Waits until the program exits, and returns its status and its screen.
     ///
     /// # Panics
-    /// If the program cannot be waited for.
+    /// If waiting for the process fails.
     #[track_caller]
     pub fn ends(mut self) -> (ExitStatus, String) {
         let reader = self.reader.take().expect("it is taken once");
@@ -127,10 +124,10 @@ impl Terminal {
         (status, screen)
     }
 
-    /// Waits until the program has ended well, and compares all that it showed with a page.
+    /// Waits until the program exits, and compares its screen with a transcript.
     ///
     /// # Panics
-    /// If it ended otherwise, or showed something else.
+    /// If the program fails, or the screen differs.
     #[track_caller]
     pub fn ends_as(self, shown: &Transcript) {
         let (status, screen) = self.ends();
@@ -151,7 +148,7 @@ impl fmt::Debug for Terminal {
 impl Drop for Terminal {
     fn drop(&mut self) {
         if self.reader.is_some() {
-            // A test failed: what it started must not outlive it. It may have ended meanwhile.
+            // The program must not outlive its test. It may already have exited.
             drop(self.program.kill());
             drop(self.program.wait());
         }
@@ -163,7 +160,7 @@ impl Screen {
         self.text.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes over what the program writes until it has ended.
+    /// Copies the program's output to the screen until the terminal closes.
     fn fill(&self, mut pty: &Pty) {
         let mut bytes = [0; 4096];
         // When the last process has closed the terminal, reading fails.
@@ -186,10 +183,10 @@ pub fn all_see<const N: usize>(terminals: [&mut Terminal; N], text: &str) {
     }
 }
 
-/// Makes a directory where peers meet, for this user alone.
+/// Creates a private rendezvous directory.
 ///
 /// # Panics
-/// If the system has no place for it.
+/// If the directory cannot be created.
 #[track_caller]
 pub fn meeting_place() -> tempfile::TempDir {
     let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);

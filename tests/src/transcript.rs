@@ -1,29 +1,26 @@
-//! Transcripts: what documentation shows of a terminal, compared with what happens.
+//! Compares the terminal sessions in the documentation with real output.
 //!
-//! A page shows terminals as blocks with the info string `console`. The first line is the command,
-//! after a dollar sign; the rest is what the screen shows, as typed or as printed. What differs
-//! from run to run (times of day, durations, the ids of peers, ports) is the same after
-//! [`normal`], and everything else must agree to the letter: a page that shows what the program
-//! does not print fails its test.
+//! A transcript is a `console` code block. Its first line is the command, after a dollar sign, and
+//! the rest is the screen. [`normal`] masks times of day, durations, peer ids and ports. Everything
+//! else must match exactly.
 
-/// One terminal, as a page shows it.
+/// A terminal session in a page.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Transcript {
-    /// The line of the page on which it begins, counted from one.
+    /// The line number at which the transcript starts, counted from one.
     pub line: usize,
     /// The command that was typed, without the dollar sign.
     pub command: String,
-    /// The lines that followed.
+    /// The lines after the command.
     pub screen: Vec<String>,
 }
 
 impl Transcript {
-    /// Returns the arguments that the command gives to the program `package`, run by cargo: what
-    /// follows the two dashes.
+    /// Returns the arguments after `--` in a `cargo run` command for `package`.
     ///
     /// # Panics
-    /// If it runs something else.
+    /// If the command runs another program.
     #[track_caller]
     pub fn arguments_of(&self, package: &str) -> Vec<&str> {
         let run = format!("cargo run {package}");
@@ -39,10 +36,10 @@ impl Transcript {
         arguments.split_whitespace().collect()
     }
 
-    /// Checks that a screen shows what the page says it does.
+    /// Compares a screen with the transcript.
     ///
     /// # Panics
-    /// If it does not: with both.
+    /// If they differ. The message includes both.
     #[track_caller]
     pub fn assert_shown(&self, screen: &str) {
         let wanted: Vec<String> = self.screen.iter().map(|line| normal(line)).collect();
@@ -80,8 +77,8 @@ pub fn transcripts(page: &str) -> Vec<Transcript> {
     found
 }
 
-/// Returns every command that a page tells people to type, with its line, counted from one: what
-/// follows a dollar sign in its `console` blocks, continued lines put together.
+/// Returns each command in a page's `console` blocks with its line number, counted from one.
+/// Continuation lines are joined.
 pub fn commands(page: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut shown = false;
@@ -108,8 +105,8 @@ pub fn commands(page: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Returns a line with everything replaced that differs from run to run: times of day by `HH:MM`,
-/// durations by `DURATION`, ids of peers by `PEER`, ports of this machine by `PORT`.
+/// Masks the values that differ between runs: times of day as `HH:MM`, durations as `DURATION`,
+/// peer ids as `PEER` and local ports as `PORT`.
 pub fn normal(line: &str) -> String {
     let mut normal = String::with_capacity(line.len());
     let mut rest = line;
@@ -125,7 +122,7 @@ pub fn normal(line: &str) -> String {
     normal
 }
 
-/// Returns how long what differs from run to run at the front of `rest` is, and what stands for it.
+/// Returns the length and the placeholder of the value to mask at the start of `rest`, if any.
 fn fleeting(rest: &str) -> Option<(usize, &'static str)> {
     let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let word = rest
@@ -165,7 +162,7 @@ mod tests {
     use super::{commands, normal, transcripts};
 
     #[test]
-    fn what_differs_from_run_to_run_is_the_same_and_nothing_else_is() {
+    fn only_values_that_differ_between_runs_are_masked() {
         let line = "12:04 peer 0123456789 took 17 ms or 0.25 s at 127.0.0.1:4711 and 3 steps";
         assert_eq!(
             normal(line),
@@ -184,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_shows_commands_and_screens() {
+    fn a_page_is_parsed_into_commands_and_screens() {
         let page = "# A\n```console\n$ cargo run -p a -- b c\nd\n\ne\n```\n```text\n$ f\n```\n";
         let found = transcripts(page);
         assert_eq!(found.len(), 1);
@@ -194,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_typed_is_found_and_nothing_else() {
+    fn only_commands_are_extracted() {
         let page = "$ no\n```console\n$ a b   # and\nc\n$ d \\\n    e\n```\n```text\n$ f\n```\n";
         let found = commands(page);
         assert_eq!(found, [(3, "a b".to_owned()), (5, "d e".to_owned())]);
@@ -202,7 +199,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "as the page should have it")]
-    fn a_page_that_is_not_true_fails() {
+    fn a_screen_that_differs_from_the_page_fails() {
         transcripts("```console\n$ a\nb\n```\n")[0].assert_shown("c\n");
     }
 }

@@ -109,6 +109,7 @@ export async function stop(child: ChildProcess, signal: NodeJS.Signals): Promise
 /** Defines a test that also fails on any console error. */
 export function browserTest(name: string, body: (world: World) => Promise<void>): void {
   const skip = CHROMIUM ? false : "Chromium is not installed; install it or set CHROMIUM";
+  if (skip && process.env.QUORATE_REQUIRE?.split(",").includes("chromium")) throw new Error(skip);
   test(name, { skip, timeout: 4 * PATIENCE_MS }, async (context) => {
     const world = new World();
     context.after(() => world.close());

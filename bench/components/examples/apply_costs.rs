@@ -1,6 +1,6 @@
 //! Measures what one replica needs to apply a command, without a log or a network.
 //!
-//! `cargo run --release -p quorate-bench-components --example apply_costs [NAME]`
+//! `just bench-component apply_costs [NAME]`
 //!
 //! The replica computes outcomes and collects changes, as a leader does. Each figure is from the
 //! best round. The digest shows whether two builds have computed the same state.

@@ -1,6 +1,6 @@
 //! Measures the latency of a function call in round trips of plain iroh, in one run.
 //!
-//! `cargo run --release -p quorate-bench-components --example call_latency -- [CALLS]`
+//! `just bench-component call_latency [CALLS]`
 //!
 //! Both sides exchange 100 bytes between two endpoints on loopback. Plain iroh echoes them on one
 //! open stream. Rounds alternate, so that a change in the machine's speed affects both.

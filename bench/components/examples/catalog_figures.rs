@@ -1,6 +1,6 @@
 //! Measures how fast catalogs become complete, and what an idle mesh sends.
 //!
-//! `cargo run --release -p quorate-bench-components --example catalog_figures -- [PEERS] [SECONDS]`
+//! `just bench-component catalog_figures [PEERS] [SECONDS]`
 //!
 //! PEERS (100) peers run in this process, each on its own loopback QUIC endpoint. All join at once,
 //! and each is given the address of only one other. The idle traffic is the UDP payload that a peer

@@ -1,6 +1,6 @@
 //! Measures the collections' writes relative to a map insert, and the removal of many keys.
 //!
-//! `cargo run --release -p quorate-bench-components --example collections [WRITES [KEYS]]`
+//! `just bench-component collections [WRITES [KEYS]]`
 //!
 //! Three peers in this process keep their logs in memory and talk QUIC on loopback. Each ratio is
 //! the median of several rounds, and each round measures its own map insert. Fails if a removal

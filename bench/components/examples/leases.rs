@@ -1,6 +1,6 @@
 //! The latency of a lock relative to a write, and how long after its TTL a key expires.
 //!
-//! `cargo run --release -p quorate-bench-components --example leases [ROUNDS [KEYS]]`
+//! `just bench-component leases [ROUNDS [KEYS]]`
 //!
 //! Three peers run in this process, over QUIC on loopback, with their logs in memory.
 #![allow(clippy::print_stdout)] // A benchmark prints its results.

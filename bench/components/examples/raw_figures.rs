@@ -1,6 +1,6 @@
 //! Measures the overhead of Quorate's transport over plain iroh, in one run.
 //!
-//! `cargo run --release -p quorate-bench-components --example raw_figures`
+//! `just bench-component raw_figures`
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 

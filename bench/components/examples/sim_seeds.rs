@@ -3,7 +3,7 @@
 //! MODE 1, the default, stops at the first failure, and 0 continues. A larger MODE runs only seed A
 //! and prints that many events of each peer.
 //!
-//! `cargo run --release -p quorate-bench-components --example sim_seeds`
+//! `just bench-component sim_seeds`
 //!
 //! Arguments: `A B NODES SECONDS [MODE]`
 

@@ -6,7 +6,7 @@
 //! also run with an idempotency key on a third of the writes, which costs more because clients
 //! retry those writes through other peers.
 //!
-//! `cargo run --release -p quorate-bench-components --example sim_speed`
+//! `just bench-component sim_speed`
 //!
 //! Arguments: `[SEEDS] [LOAD]`
 

@@ -1,6 +1,6 @@
 //! Measures the append throughput of the log store, with its files in memory.
 //!
-//! `cargo run --release -p quorate-bench-components --example store_figures`
+//! `just bench-component store_figures`
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 

@@ -1,6 +1,6 @@
 //! Measures the throughput of a stream beside plain iroh, and optionally mosaik, in one run.
 //!
-//! `cargo run --release -p quorate-bench-components --example stream_figures -- [--quick] [MOSAIK]`
+//! `just bench-component stream_figures [--quick] [MOSAIK]`
 //!
 //! `MOSAIK` is the path of the program in `bench/mosaik`. `--quick` sends a hundredth of the items.
 

@@ -1,7 +1,7 @@
 //! Prints the tables of the book's page on the tree: changes after a snapshot, large values,
 //! adversarial keys and sequences. Times are the thread's CPU time.
 //!
-//! `cargo run --release -p quorate-bench-components --example tree_costs`
+//! `just bench-component tree_costs`
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 

@@ -4,7 +4,7 @@
 //! Times are the thread's CPU time where the operating system reports it, so that other load
 //! disturbs them less. Memory is RSS, which includes the allocator's overhead.
 //!
-//! `cargo run --release -p quorate-bench-components --example tree_figures`
+//! `just bench-component tree_figures`
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 

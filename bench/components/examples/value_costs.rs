@@ -1,6 +1,6 @@
 //! Measures the read-back check against plain encoding, and prints a Markdown table.
 //!
-//! `cargo run --release -p quorate-bench-components --example value_costs`
+//! `just bench-component value_costs`
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 

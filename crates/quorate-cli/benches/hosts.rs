@@ -4,8 +4,6 @@
 //! round, so that a change in the machine's load affects all of them alike.
 #![allow(clippy::unwrap_used, clippy::print_stdout)] // A failed measurement ends the run.
 
-#[path = "../tests/common/mod.rs"]
-mod common;
 #[expect(dead_code, reason = "the tests use the rest")]
 #[path = "../tests/networks/lan.rs"]
 mod lan;
@@ -20,8 +18,8 @@ use std::{
 };
 
 use clap::Parser;
-use common::{PATIENCE, Request};
 use lan::{Host, Lan};
+use quorate_tests::{PATIENCE, Request, pause};
 
 #[derive(Parser)]
 #[command(ignore_errors = true)] // cargo passes on the options of its test harness.
@@ -86,12 +84,12 @@ fn failover(lan: &Lan) -> Duration {
     let mut peers = lan.group_with("--listen 0.0.0.0:7000");
     lan.hosts.iter().for_each(write);
     // The followers connect to each other only after the leader has introduced them.
-    std::thread::park_timeout(Duration::from_secs(1));
+    pause(Duration::from_secs(1));
     let leads = |host: &Host| {
         let status = host.get("/v1/status");
         status["leader"] == status["peer"]
     };
-    let leader = common::eventually("a leader", || lan.hosts.iter().position(leads));
+    let leader = quorate_tests::eventually("a leader", || lan.hosts.iter().position(leads));
     let began = Instant::now();
     peers[leader].kill();
     write(&lan.hosts[(leader + 1) % 3]);
@@ -103,6 +101,6 @@ fn write(host: &Host) {
     let (request, deadline) = (Request::put("/v1/kv/key", "v"), Instant::now() + PATIENCE);
     while host.send(&request).is_none_or(|it| it.status != 200) {
         assert!(Instant::now() < deadline, "no write was acknowledged");
-        std::thread::park_timeout(Duration::from_millis(1));
+        pause(Duration::from_millis(1));
     }
 }

@@ -1,23 +1,13 @@
-//! What the book says of the command and of its HTTP interface, compared with the program.
+//! Checks the book's pages on the command and the HTTP API against the program.
 //!
-//! The page on the command line is made from the program's own help: with `QUORATE_WRITE_BOOK` in
-//! the environment it is written, without it is compared. The exchanges on the page on HTTP are
-//! played against a peer, and the quick start is followed to the letter.
-#![allow(clippy::unwrap_used)] // All of it is tests.
+//! The command reference is generated from the help. The test writes it if `QUORATE_WRITE_BOOK` is
+//! set, and compares it otherwise. The HTTP examples and the quick start run against real peers.
 
-#[path = "book/exchange.rs"]
 mod exchange;
-#[path = "book/first_programs.rs"]
 mod first_programs;
-#[path = "book/openapi.rs"]
 mod openapi;
-#[path = "book/program.rs"]
-mod program;
-#[path = "book/quick_start_program.rs"]
 mod quick_start_program;
-#[path = "book/readme_program.rs"]
 mod readme_program;
-#[path = "book/reference.rs"]
 mod reference;
 
 use std::{
@@ -26,10 +16,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use program::{Home, quorate};
-use quorate_tests::transcript::{commands, transcripts};
+use quorate_tests::{
+    Up, World,
+    transcript::{commands, transcripts},
+};
 
-/// Behind this line, the page on the command line is the program's own words.
+/// The command reference is generated from this line on.
 const WRITTEN: &str = "<!-- written by the program from here on -->";
 
 fn root() -> PathBuf {
@@ -41,12 +33,12 @@ fn page(name: &str) -> String {
 }
 
 #[test]
-fn the_page_on_the_command_line_is_what_the_program_says() {
+fn the_command_reference_matches_the_help() {
     let page = page("command-line.md");
     let (head, _) = page.split_once(WRITTEN).unwrap();
     let with_help = |name: String| {
         let arguments: Vec<&str> = name.split_whitespace().chain(["--help"]).collect();
-        let help = quorate(&arguments).out();
+        let help = World::new().run(&arguments).code(0).out;
         (name, help)
     };
     let names = std::iter::once(String::new()).chain(subcommands());
@@ -68,10 +60,10 @@ fn subcommands() -> Vec<String> {
     names
 }
 
-/// Returns the commands that `command` has, and those that they have.
+/// Returns the subcommands of `command`, recursively.
 fn subcommands_of(command: &str) -> Vec<String> {
     let arguments: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
-    let help = quorate(&arguments).out();
+    let help = World::new().run(&arguments).code(0).out;
     let Some((_, listed)) = help.split_once("Commands:\n") else {
         return Vec::new();
     };
@@ -91,7 +83,7 @@ fn subcommands_of(command: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_commands_that_pages_tell_to_type_are_understood() {
+fn every_documented_command_line_parses() {
     let known: BTreeSet<String> = subcommands().into_iter().collect();
     let mut seen = 0;
     for path in pages() {
@@ -110,7 +102,7 @@ fn the_commands_that_pages_tell_to_type_are_understood() {
             let words = words.split_whitespace().take_while(|word| *word != "--");
             let words: Vec<&str> = words.collect();
             assert!(known.contains(words[0]), "{place}: no such command");
-            let help = quorate(&[words[0], "--help"]).out();
+            let help = World::new().run(&[words[0], "--help"]).code(0).out;
             for option in words.iter().filter(|word| word.starts_with("--")) {
                 let option = option.split('=').next().unwrap();
                 let listed = help.split([' ', ',', '\n', '=']).any(|word| word == option);
@@ -121,7 +113,7 @@ fn the_commands_that_pages_tell_to_type_are_understood() {
     assert!(seen >= 10, "only {seen} commands were found");
 }
 
-/// Returns the pages that people read.
+/// Returns the paths of the documentation pages.
 fn pages() -> Vec<PathBuf> {
     let mut found = vec![root().join("README.md"), root().join("CONTRIBUTING.md")];
     for entry in fs::read_dir(root().join("book/src")).unwrap() {
@@ -150,7 +142,7 @@ fn routes() -> BTreeSet<(String, String)> {
         } else if path.ends_with("{operation}") {
             routes.insert((path.to_owned(), "GET, POST".to_owned()));
         } else if path != "/v1/kv/" {
-            // The address without a key is there to say that the key is missing.
+            // `/v1/kv/` is left out, because it only reports that the key is missing.
             routes.insert((path.replace("{*", "{"), methods));
         }
     }
@@ -158,7 +150,7 @@ fn routes() -> BTreeSet<(String, String)> {
 }
 
 #[test]
-fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
+fn the_http_page_lists_every_route_and_status_code() {
     let page = page("http.md");
     let row = |(path, methods)| format!("| `{path}` | {methods} |");
     let routes: BTreeSet<String> = routes().into_iter().map(row).collect();
@@ -189,21 +181,20 @@ fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
 }
 
 #[test]
-fn the_exchanges_of_the_page_on_http_happen() {
-    let home = Home::new();
-    let peer = home.up(&["--bootstrap", "alone", "--memory"]);
-    peer.ready();
+fn the_http_examples_match_a_real_peer() {
+    let world = World::new();
+    let peer = world.alone();
     let page = page("http.md");
     let exchanges = exchange::of(&page);
     assert!(exchanges.len() >= 8);
     let mut seen = exchange::Seen::default();
-    let api = openapi::Api::of(&peer.http);
+    let api = openapi::Api::of(&peer.http.to_string());
     for exchange in exchanges {
-        let answer = exchange.play(&peer.http, &mut seen);
+        let answer = exchange.play(&peer.http.to_string(), &mut seen);
         api.check(&exchange, &answer);
     }
     // Every field of the status is explained, and no other.
-    let status = exchange::ask(&peer.http, "GET", "/v1/status").body;
+    let status = exchange::ask(&peer.http.to_string(), "GET", "/v1/status").body;
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     let fields: BTreeSet<String> = status.as_object().unwrap().keys().cloned().collect();
     let (_, table) = page.split_once("<!-- fields of the status -->\n").unwrap();
@@ -225,14 +216,16 @@ fn the_exchanges_of_the_page_on_http_happen() {
 }
 
 #[test]
-fn the_page_on_collections_has_the_operations_and_its_exchanges_happen() {
-    let home = Home::new();
-    let peer = home.up(&["--bootstrap", "alone", "--memory"]);
-    peer.ready();
-    let (page, api) = (page("http-collections.md"), openapi::Api::of(&peer.http));
+fn the_collections_page_lists_the_operations_and_its_examples_match_a_real_peer() {
+    let world = World::new();
+    let peer = world.alone();
+    let (page, api) = (
+        page("http-collections.md"),
+        openapi::Api::of(&peer.http.to_string()),
+    );
     let mut seen = exchange::Seen::default();
     for exchange in exchange::of(&page) {
-        api.check(&exchange, &exchange.play(&peer.http, &mut seen));
+        api.check(&exchange, &exchange.play(&peer.http.to_string(), &mut seen));
     }
     let quoted = |cell: &str| Vec::from_iter(cell.split('`').skip(1).step_by(2).map(str::to_owned));
     let all = "`map` `set` `list` `cell` `once` `counter` `priority_queue` `queue`";
@@ -263,13 +256,17 @@ fn the_page_on_collections_has_the_operations_and_its_exchanges_happen() {
 
 #[test]
 fn the_quick_start_can_be_followed() {
-    let home = Home::new();
-    let peers = [home.up(&[]), home.up(&[]), home.up(&[])];
+    let world = World::new();
+    let peers = [
+        Up::start(world.command(&["up"])),
+        Up::start(world.command(&["up"])),
+        Up::start(world.command(&["up"])),
+    ];
     let page = page("quick-start.md");
     for peer in &peers {
-        peer.ready();
+        peer.wait_ready();
     }
-    // What a peer says of itself has the lines that the page shows.
+    // The peer's output has the lines that the page shows.
     let shown = block(&page, "peer  ");
     let first_words = |text: &str| -> Vec<String> {
         let words = text
@@ -277,28 +274,30 @@ fn the_quick_start_can_be_followed() {
             .filter_map(|line| line.split_whitespace().next());
         words.map(str::to_owned).collect()
     };
-    assert_eq!(first_words(&peers[0].head), first_words(&shown));
+    let banner = peers[0].stdout().join("\n");
+    let (banner, _) = banner.split_once("http://").unwrap();
+    assert_eq!(first_words(banner), first_words(&shown));
 
-    let status = home.quorate(&["status"]).out();
+    let status = world.run(&["status"]).code(0).out;
     let shown = block(&page, "peer        500df8d660, follower");
     let until_peers = |text: &str| first_words(text.split("\n\n").next().unwrap());
     let mut found = until_peers(&status);
-    // There are learners as long as the group grows.
+    // Learners are listed only while the group grows.
     found.retain(|word| word != "learners");
     assert_eq!(found, until_peers(&shown));
 
-    run_in_order(&home, &page);
+    run_in_order(&world, &page);
 }
 
 #[test]
 fn the_commands_of_the_quick_start_work_with_one_peer() {
-    let home = Home::new();
-    let peer = home.up(&[]);
-    peer.ready();
-    run_in_order(&home, &page("quick-start.md"));
+    let world = World::new();
+    let peer = Up::start(world.command(&["up"]));
+    peer.wait_ready();
+    run_in_order(&world, &page("quick-start.md"));
 }
 
-fn run_in_order(home: &Home, page: &str) {
+fn run_in_order(world: &World, page: &str) {
     let (_, run) = page.split_once("<!-- run in order -->\n").unwrap();
     let all = &transcripts(run)[0];
     let mut lines = vec![format!("$ {}", all.command)];
@@ -307,7 +306,7 @@ fn run_in_order(home: &Home, page: &str) {
     for step in steps.split("$ quorate ").skip(1) {
         let (command, answer) = step.split_once('\n').unwrap();
         let words: Vec<&str> = command.split_whitespace().collect();
-        let mut said = home.quorate(&words).out();
+        let mut said = world.run(&words).code(0).out;
         if !said.ends_with('\n') {
             said.push('\n');
         }

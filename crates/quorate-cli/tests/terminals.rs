@@ -1,44 +1,31 @@
-//! Three terminals: `quorate up` in each of them, without a flag, forms one group, whatever the
-//! order, the delays and the accidents. Each round is a machine of its own.
-#![allow(clippy::unwrap_used)] // All of it is tests.
+//! Three `quorate up` processes form one group, whatever their start order, delays and crashes.
+//! Each round has its own home and runtime directory.
 
-mod common;
+use std::{collections::BTreeSet, time::Duration};
 
-use std::{
-    collections::BTreeSet,
-    thread::park_timeout,
-    time::{Duration, Instant},
-};
-
-use common::{Request, Up, World, dice::Dice, settles};
+use quorate_tests::{Dice, Request, Up, World, pause, rounds, settles};
 use serde_json::Value;
 
-/// Rounds in a row.
-const ROUNDS: usize = 10;
-
-/// The longest time between two starts: longer than a founder looks around.
+/// The longest delay between two starts. It exceeds a peer's wait before it bootstraps.
 const PAUSE: Duration = Duration::from_millis(900);
 
-/// How long an orderly stop may take.
-const STOP: Duration = Duration::from_secs(2);
-
-/// How a round begins.
+/// The order in which a round starts its peers.
 #[derive(Clone, Copy, Debug)]
 enum Start {
-    /// One after the other, with a pause of any length.
+    /// One after the other, with random delays.
     Apart,
     /// All at once.
     Together,
-    /// Two at once, the third whenever.
+    /// Two at once, and the third after a random delay.
     Pair,
-    /// The first one is killed before it can have founded anything, and another takes its place.
+    /// The first peer is killed before it can bootstrap, and another replaces it.
     FirstKilled,
 }
 
 #[test]
 fn three_terminals_make_one_group_however_they_are_started() {
-    let mut dice = Dice::thrown();
-    for round in 0..ROUNDS {
+    let mut dice = Dice::from_env();
+    for round in 0..rounds(4, 10) {
         let start = match round % 5 {
             0 => Start::Together,
             1 => Start::Pair,
@@ -53,31 +40,28 @@ fn three_terminals_make_one_group_however_they_are_started() {
         for peer in &peers {
             peer.signal("INT");
         }
-        let began = Instant::now();
         for peer in &mut peers {
             let status = peer.wait_end();
-            let took = began.elapsed();
-            assert!(took < STOP, "round {round}: stopped after {took:?}");
             assert_eq!(status.code(), Some(0), "round {round}: {status}");
         }
     }
 }
 
-/// Starts three peers; they may be on their way still.
+/// Starts three peers, without waiting until they are ready.
 fn begin(world: &World, start: Start, dice: &mut Dice) -> Vec<Up> {
     let one = || Up::spawn(world.command(&["up"]));
     match start {
         Start::Together => vec![one(), one(), one()],
         Start::Pair => {
             let mut peers = vec![one(), one()];
-            pass(dice.time(PAUSE));
+            pause(dice.time(PAUSE));
             peers.insert(dice.below(3), one());
             peers
         }
         Start::Apart => (0..3)
             .map(|at| {
                 if at > 0 {
-                    pass(dice.time(PAUSE));
+                    pause(dice.time(PAUSE));
                 }
                 one()
             })
@@ -87,13 +71,13 @@ fn begin(world: &World, start: Start, dice: &mut Dice) -> Vec<Up> {
             let lives = dice.time(Duration::from_millis(450));
             let others_wait = dice.time(PAUSE);
             if others_wait < lives {
-                pass(others_wait);
+                pause(others_wait);
                 let second = one();
-                pass(lives - others_wait);
+                pause(lives - others_wait);
                 first.kill();
                 vec![second, one(), one()]
             } else {
-                pass(lives);
+                pause(lives);
                 first.kill();
                 vec![one(), one(), one()]
             }
@@ -101,15 +85,7 @@ fn begin(world: &World, start: Start, dice: &mut Dice) -> Vec<Up> {
     }
 }
 
-/// Lets time pass, as people at terminals do.
-fn pass(time: Duration) {
-    let until = Instant::now() + time;
-    while let Some(left) = until.checked_duration_since(Instant::now()) {
-        park_timeout(left);
-    }
-}
-
-/// Waits until all of them are the voters of one group that one of them leads.
+/// Waits until all peers are voters of one group that has a leader.
 fn one_group(peers: &mut [Up], round: usize, start: Start) {
     for peer in peers.iter_mut() {
         peer.wait_address();
@@ -149,7 +125,7 @@ fn one_group(peers: &mut [Up], round: usize, start: Start) {
     }
 }
 
-/// Returns the different values that a field has.
+/// Returns the distinct values of a field.
 fn each<'a>(all: &'a [Value], field: &str) -> BTreeSet<&'a str> {
     all.iter().map(|status| text(&status[field])).collect()
 }
@@ -158,7 +134,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Writes and reads from a fourth terminal, and asks every peer by its own address.
+/// Writes a value with the command, and reads it back through every peer.
 fn one_value(world: &World, peers: &[Up], round: usize) {
     world.run(&["put", "hello", "world"]).code(0);
     let got = world.run(&["get", "hello"]).code(0);

@@ -72,7 +72,7 @@ async fn start_member(issuer: DecodingKey) -> Result<(Network, Group)> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let installed = eddsa::PROVIDER.install_default().ok();
     installed.context("another JWT backend is installed")?;
     let (issuer, forger) = (SecretKey::generate(), SecretKey::generate());

@@ -2,7 +2,7 @@
 
 use quorate_state::{ApplyContext, ItemError, StateMachine, View};
 
-use crate::bank::{BALANCES, Bank, Refusal, Transfer, balance};
+use super::bank::{BALANCES, Bank, Refusal, Transfer, balance};
 
 /// Accounts whose total must stay constant.
 pub(crate) struct Fixed;

@@ -11,13 +11,13 @@ use std::{fmt, fs};
 use quorate_sim::{Simulation, Subject};
 use quorate_state::{StateMachine, View};
 
-use crate::{
+use self::{
     bank::{ACCOUNTS, Bank, START, Transfer, balance},
     fixed::Fixed,
     numbered::Numbered,
 };
 
-fn main() -> anyhow::Result<()> {
+pub(crate) fn main() -> anyhow::Result<()> {
     let simulation = match std::env::args().nth(1).as_deref() {
         None => simulation(|| Bank),
         Some("fixed") => simulation(|| Fixed),

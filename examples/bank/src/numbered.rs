@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_state::{ApplyContext, ItemError, StateMachine, View};
 
-use crate::{
+use super::{
     bank::{Bank, Refusal, Transfer, balance},
     fixed::Fixed,
 };

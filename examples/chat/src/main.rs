@@ -27,7 +27,7 @@ use clap::Parser;
 use quorate::prelude::*;
 use tokio::sync::mpsc;
 
-use crate::{
+use self::{
     room::{News, Room, What},
     terminal::{Line, note, show},
 };
@@ -51,7 +51,7 @@ struct Arguments {
 }
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     // Starts a peer of the network "chat". It generates a key, listens on a free port of 127.0.0.1,
     // and discovers the other peers on this machine.

@@ -8,7 +8,7 @@ use std::io::BufRead as _;
 use chrono::{DateTime, Local};
 use tokio::sync::mpsc;
 
-use crate::room::{Person, Said, What};
+use super::room::{Person, Said, What};
 
 /// The most input lines that are buffered.
 const TYPED: usize = 16;

@@ -11,7 +11,7 @@ use quorate_client::{Change, Client, Condition, Lock, Operation};
 const APPLES: &str = "stock/apple";
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     let addresses = std::env::args().skip(1);
     let client = Client::builder().addresses(addresses).build()?;
     let kv = client.kv();

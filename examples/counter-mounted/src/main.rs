@@ -25,7 +25,7 @@ use quorate::{
     presets::Loopback,
 };
 
-use crate::echo::Echo;
+use self::echo::Echo;
 
 /// How many times each node increments the counter.
 const COUNTS: u64 = 100;
@@ -38,7 +38,7 @@ struct Node {
 }
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     let nodes = try_join_all((0..3).map(|_| start())).await?;
     println!("3 nodes, each with one endpoint for two protocols");
 

@@ -6,7 +6,7 @@
 use quorate::prelude::*;
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     // Binds a free port of 127.0.0.1.
     let http = quorate_http::Server::builder().bind().await?;
     // The peer's rendezvous record gets the port, so that `quorate status` finds this program.

@@ -9,12 +9,12 @@ use std::{error::Error, ops::Range};
 
 use quorate::{prelude::*, testing::Cluster};
 
-use crate::worker::{FINISHED, JOBS, RESULTS, TTL};
+use self::worker::{FINISHED, JOBS, RESULTS, TTL};
 
 const NUMBERS: Range<u64> = 1_000_001..1_000_101;
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let mut cluster = Cluster::local(3).await?;
     let (leader, _) = cluster.leader().await?;
     let group = cluster.peer((leader + 1) % 3).group.clone();

@@ -7,7 +7,7 @@ mod book;
 
 use quorate::testing::Cluster;
 
-use crate::book::{Book, Order, Side};
+use self::book::{Book, Order, Side};
 
 /// The orders: trader, side, quantity and price.
 const ORDERS: [(&str, Side, u16, u32); 6] = [
@@ -23,7 +23,7 @@ const ORDERS: [(&str, Side, u16, u32); 6] = [
 const BEFORE_KILL: u64 = 3;
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     // A real deployment starts one `Network` per process. The book's code is the same.
     let mut cluster = Cluster::local(3).await?;
     for (id, (trader, side, quantity, price)) in (0..).zip(ORDERS) {

@@ -22,7 +22,7 @@ const NUMBERS: Topic<u32> = Topic::new("numbers");
 const FACTOR: Function<u32, Vec<u32>> = Function::new("factor").idempotent().concurrency(4);
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["source"] => source::run().await,

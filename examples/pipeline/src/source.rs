@@ -3,7 +3,7 @@
 use quorate::Network;
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
-use crate::{NETWORK, NUMBERS, SECRET};
+use super::{NETWORK, NUMBERS, SECRET};
 
 pub(crate) async fn run() -> anyhow::Result<()> {
     let net = Network::builder(NETWORK).mesh_only().build().await?;

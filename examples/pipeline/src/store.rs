@@ -12,7 +12,7 @@ use quorate::{
     mesh::{Caller, Consumer, PeerFilter},
 };
 
-use crate::{FACTOR, NETWORK, NUMBERS, SECRET};
+use super::{FACTOR, NETWORK, NUMBERS, SECRET};
 
 type Results = Map<u32, Vec<u32>>;
 

@@ -2,7 +2,7 @@
 
 use quorate::Network;
 
-use crate::{FACTOR, NETWORK, SECRET};
+use super::{FACTOR, NETWORK, SECRET};
 
 pub(crate) async fn run() -> anyhow::Result<()> {
     let net = Network::builder(NETWORK).mesh_only().build().await?;

@@ -8,7 +8,7 @@ use redb::{
     ReadableTableMetadata as _, TableDefinition, WriteTransaction,
 };
 
-use crate::database::Database;
+use super::database::Database;
 
 /// The text of each document, which says what to remove from [`WORDS`] when the document changes.
 const DOCUMENTS: TableDefinition<'_, &str, &str> = TableDefinition::new("documents");

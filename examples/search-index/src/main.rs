@@ -17,7 +17,7 @@ use quorate::{
     with_causes,
 };
 
-use crate::{database::Database, index::Indexer};
+use self::{database::Database, index::Indexer};
 
 /// The map that `quorate up` serves, so that its backups can be indexed too.
 const MAP: &str = "kv";
@@ -61,7 +61,7 @@ struct BuildArgs {
 }
 
 #[tokio::main]
-async fn main() -> ExitCode {
+pub(crate) async fn main() -> ExitCode {
     match Box::pin(run(Command::parse())).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

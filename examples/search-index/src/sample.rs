@@ -25,7 +25,7 @@ pub(crate) async fn write(directory: &Path, count: usize) -> Result<(), BoxError
     let backup = Box::pin(Backup::start(&group, options.segment(100))).await?;
     backup.flush().await?;
 
-    let documents = group.map::<Vec<u8>, Vec<u8>>(crate::MAP);
+    let documents = group.map::<Vec<u8>, Vec<u8>>(super::MAP);
     let name = |number: usize| format!("item-{number:03}").into_bytes();
     for number in 0..count {
         let text = format!("{} {}", COLOURS[number % 5], THINGS[number % 7]);

@@ -8,7 +8,7 @@ use quorate_client::{
     offline::{Mirror, Offline, WriteState},
 };
 
-use crate::LIST;
+use super::LIST;
 
 /// The file with the connection string, which holds the device's token.
 const CONNECTION: &str = "connection";

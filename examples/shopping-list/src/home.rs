@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use quorate::{access::Grant, discovery::Relay, prelude::*};
 use quorate_http::Server;
 
-use crate::{LIST, device};
+use super::{LIST, device};
 
 pub(crate) async fn run(directory: &Path, devices: &[PathBuf], relay: bool) -> anyhow::Result<()> {
     let net = Network::builder("shopping-list").without_rendezvous();

@@ -38,7 +38,7 @@ enum Command {
 }
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     match Command::parse() {
         Command::Home {
             directory,

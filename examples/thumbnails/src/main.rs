@@ -30,7 +30,7 @@ const DONE: Named<Counter> = Named::new("done");
 const PUSHED: Named<Set<String>> = Named::new("pushed");
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     let [_, directory, port, origin] = &std::env::args().collect::<Vec<_>>()[..] else {
         bail!("usage: example-thumbnails DATA_DIR HTTP_PORT PAGE_ORIGIN");
     };

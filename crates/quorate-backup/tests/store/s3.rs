@@ -1,19 +1,17 @@
 //! A real S3 server on loopback; see `.ci/s3`. Without the server, those tests are skipped.
 
-use std::{io::Write, net::TcpListener};
+use std::net::TcpListener;
 
 use quorate_backup::{Reader, Role, StoreConfig, StoreError, Target, Writer, testing};
 use quorate_core::Index;
+use quorate_tests::skip;
 
 use crate::{maintenance::keep_last, model::*};
 
 fn server(test: &str) -> Option<StoreConfig> {
     let config = testing::s3(test);
     if config.is_none() {
-        // The test harness would hide the output of `eprintln!`.
-        let message = "no S3 server; run the tests through .ci/s3";
-        let mut stderr = std::io::stderr();
-        writeln!(stderr, "skipped s3::{test}: {message}").unwrap();
+        skip("s3", "no S3 server; run the tests through .ci/s3");
     }
     config
 }

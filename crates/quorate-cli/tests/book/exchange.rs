@@ -1,17 +1,16 @@
-//! Exchanges over HTTP, as a page shows them.
+//! Parses the book's HTTP examples, and replays them against a peer.
 //!
 //! ```text
 //! PUT /v1/kv/hello        the request: its line, its headers, its body
 //! world
-//! = 200                   the code of the answer
-//! Quorate-Cursor: ...     headers that it must have, among others
+//! = 200                   the status of the response
+//! Quorate-Cursor: ...     headers that the response must include
 //! {"existed":false}       its body
 //! ```
 //!
-//! What differs from run to run, cursors, is the same after [`normal`]; in a request the cursor
-//! stands for that of the page's first answer, and `CLIENT` for the client that the page has
-//! registered. A stream of events is read until it has shown what
-//! the page shows.
+//! [`normal`] masks cursors, which differ between runs. In a request, a cursor stands for the
+//! cursor of the page's first response, and `CLIENT` for the client that the page has registered.
+//! An event stream is read until it has delivered the events on the page.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-/// One request and its answer, as a page shows them.
+/// A request and its response, as a page shows them.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) method: String,
@@ -32,7 +31,6 @@ pub(crate) struct Exchange {
     shown_body: String,
 }
 
-/// An answer.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) code: u16,
@@ -66,13 +64,13 @@ fn parse(block: &str) -> Exchange {
     }
 }
 
-/// Tells headers from the body behind them.
+/// Splits a message into its headers and its body.
 fn split(text: &str) -> (Vec<(String, String)>, String) {
     let mut headers = Vec::new();
     let mut lines = text.lines().peekable();
     while let Some((name, value)) = lines.peek().and_then(|line| line.split_once(": ")) {
         let header = |c: char| c.is_ascii_alphabetic() || c == '-';
-        // Lines of events and of JSON begin otherwise.
+        // Lines of events and of JSON do not start with a capitalized header name.
         if !name.starts_with(|c: char| c.is_ascii_uppercase()) || !name.chars().all(header) {
             break;
         }
@@ -83,9 +81,7 @@ fn split(text: &str) -> (Vec<(String, String)>, String) {
 }
 
 impl Exchange {
-    /// Plays it against a peer and compares the answer with the page.
-    ///
-    /// `seen` is what the page's answers have said so far.
+    /// Sends the request to a peer, and compares the response with the page.
     #[track_caller]
     pub(crate) fn play(&self, http: &str, seen: &mut Seen) -> Answer {
         let here = |text: &str| {
@@ -142,7 +138,7 @@ impl Exchange {
 const CURSOR: &str = "GENESIS/TERM/INDEX";
 const CLIENT: &str = "CLIENT";
 
-/// What the answers of a page have said, for later requests.
+/// Values from a page's earlier responses, for use in its later requests.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     cursor: Option<String>,
@@ -180,15 +176,15 @@ impl Seen {
     }
 }
 
-/// Longer than any answer takes.
+/// The timeout for a response.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Asks a peer, and reads its whole answer.
+/// Sends a request, and reads the whole response.
 pub(crate) fn ask(http: &str, method: &str, path: &str) -> Answer {
     ask_until(http, method, path, &[], "", &mut |_| false)
 }
 
-/// Asks a peer, and reads until the answer ends or its body is `enough`.
+/// Sends a request, and reads until the response ends or `enough` accepts its body.
 fn ask_until(
     http: &str,
     method: &str,
@@ -231,7 +227,7 @@ fn ask_until(
     }
 }
 
-/// Puts the chunks of a body together, as far as they are there.
+/// Decodes a chunked body, which may be incomplete.
 fn joined(mut rest: &str) -> String {
     let mut body = String::new();
     while let Some((size, chunk)) = rest.split_once("\r\n") {
@@ -245,7 +241,7 @@ fn joined(mut rest: &str) -> String {
     body
 }
 
-/// Returns a text with all cursors replaced by one.
+/// Replaces each cursor with a placeholder.
 pub(crate) fn normal(text: &str) -> String {
     let mut normal = String::new();
     let mut rest = text;
@@ -260,7 +256,7 @@ pub(crate) fn normal(text: &str) -> String {
     normal
 }
 
-/// Returns how long the cursor at the front of `rest` is, if there is one, and what stands for it.
+/// Returns the length and the placeholder of the cursor at the start of `rest`, if any.
 fn cursor(rest: &str) -> Option<(usize, &'static str)> {
     let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let hex = rest.bytes().take_while(u8::is_ascii_hexdigit).count();

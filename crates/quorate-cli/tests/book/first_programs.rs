@@ -11,7 +11,7 @@ use quorate_tests::{
     transcript::commands,
 };
 
-use crate::{quick_start_program, readme_program, root};
+use crate::book::{quick_start_program, readme_program, root};
 
 const VARIABLE: &str = "FIRST_PROGRAM";
 

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use quorate_tests::World;
 use serde_json::Value;
 
-use crate::{
-    exchange::{self, Answer, Exchange},
-    program::Home,
-};
+use crate::book::exchange::{self, Answer, Exchange};
 
 /// The description that a peer serves.
 #[derive(Debug)]
@@ -109,13 +107,15 @@ impl Api {
 
 #[test]
 fn every_route_is_described_with_its_parameters_and_its_response() {
-    let home = Home::new();
-    let peer = home.up(&["--bootstrap", "alone", "--memory"]);
-    peer.ready();
-    let api = Api::of(&peer.http);
+    let world = World::new();
+    let peer = world.alone();
+    let api = Api::of(&peer.http.to_string());
     let is_api = |path: &str| path != "/" && !path.starts_with("/ui");
     let mut served = BTreeSet::new();
-    for (path, methods) in crate::routes().iter().filter(|(path, _)| is_api(path)) {
+    for (path, methods) in crate::book::routes()
+        .iter()
+        .filter(|(path, _)| is_api(path))
+    {
         served.extend(methods.split(", ").map(|method| format!("{method} {path}")));
     }
     let described = api
@@ -137,7 +137,11 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
             .replace(['{', '}'], "")
             .replace("leases/lease", "leases/0123456789abcdef");
         // The refusal of an unknown parameter lists the known ones.
-        let refused = exchange::ask(&peer.http, &method, &format!("{path}?unknown=1"));
+        let refused = exchange::ask(
+            &peer.http.to_string(),
+            &method,
+            &format!("{path}?unknown=1"),
+        );
         let refusal: Value = serde_json::from_str(&refused.body).unwrap();
         let hint = refusal["hint"].as_str().unwrap_or_default();
         let known = hint.strip_prefix("this route accepts: ");
@@ -150,7 +154,10 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
         if method == "GET"
             && operation["responses"]["200"]["content"]["application/json"].is_object()
         {
-            api.check_response(operation, &exchange::ask(&peer.http, "GET", &path));
+            api.check_response(
+                operation,
+                &exchange::ask(&peer.http.to_string(), "GET", &path),
+            );
         }
     }
     for reference in api.0.to_string().split("\"$ref\":\"#").skip(1) {
@@ -161,10 +168,9 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
 
 #[test]
 fn bounds_are_those_that_the_peer_enforces_and_bodies_suit_generators() {
-    let home = Home::new();
-    let peer = home.up(&["--bootstrap", "alone", "--memory"]);
-    peer.ready();
-    let api = Api::of(&peer.http);
+    let world = World::new();
+    let peer = world.alone();
+    let api = Api::of(&peer.http.to_string());
     for (_, path, operation) in api.operations() {
         if let Some(types) = operation["requestBody"]["content"].as_object() {
             let known = ["application/json", "application/octet-stream"];
@@ -178,7 +184,11 @@ fn bounds_are_those_that_the_peer_enforces_and_bodies_suit_generators() {
         let most = schema["maximum"].as_u64().unwrap();
         assert_eq!(schema["minimum"], 1);
         for (value, is_refused) in [(0, true), (1, false), (most, false), (most + 1, true)] {
-            let answer = exchange::ask(&peer.http, "GET", &format!("/v1/kv?{name}={value}"));
+            let answer = exchange::ask(
+                &peer.http.to_string(),
+                "GET",
+                &format!("/v1/kv?{name}={value}"),
+            );
             assert_eq!(answer.code == 400, is_refused, "{name}={value}");
         }
     }

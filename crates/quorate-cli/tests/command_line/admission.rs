@@ -8,9 +8,8 @@ mod stolen_laptop;
 
 use std::process::Command;
 
+use quorate_tests::{Ran, Up, World, eventually, settles};
 use serde_json::Value;
-
-use crate::common::{Ran, Up, World, eventually, settles};
 
 /// What a peer logs when a member refuses it.
 const NOT_ADMITTED: &str = "this peer is not admitted";

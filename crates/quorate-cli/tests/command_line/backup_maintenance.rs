@@ -7,9 +7,8 @@ use quorate::backup::store::{
     About, BackupKey, ConfigRecord, HistoryInfo, Part, StoreConfig, Time, Writer, limits,
 };
 use quorate::{Cursor, GenesisId, GroupId, Index};
+use quorate_tests::{Ran, World};
 use serde_json::json;
-
-use crate::common::{Ran, World};
 
 struct Stored {
     world: World,

@@ -3,7 +3,6 @@
 
 use std::{
     fs,
-    io::Write as _,
     os::unix::{
         fs::{MetadataExt, lchown},
         process::CommandExt as _,
@@ -18,8 +17,7 @@ use quorate::{
         About, ConfigRecord, HistoryInfo, Part, StoreConfig, StoreError, Time, Writer, limits,
     },
 };
-
-use crate::common::{Ran, Up, World, eventually, finish, mode};
+use quorate_tests::{Ran, Up, World, eventually, finish, mode, skip};
 
 const USER: u32 = 65_534;
 const TEAM: u32 = 65_000;
@@ -55,24 +53,15 @@ pub(crate) async fn snapshot(
 
 fn root_world() -> Option<World> {
     if !rustix::process::geteuid().is_root() {
-        // The test harness would hide the output of `eprintln!`.
-        let mut stderr = std::io::stderr();
-        writeln!(stderr, "skipped: a second user needs root").unwrap();
+        skip("root", "a second user needs root");
         return None;
     }
     Some(World::new())
 }
 
 fn with_umask(world: &World, umask: &str, arguments: &[&str]) -> Command {
-    let (plain, mut command) = (world.command(arguments), Command::new("sh"));
-    for (name, value) in plain.get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
-    command.args(["-c", &format!("umask {umask}; exec \"$0\" \"$@\"")]);
-    command.arg(plain.get_program()).args(arguments);
+    let script = format!("umask {umask}; exec \"$0\" \"$@\"");
+    let mut command = world.under(&["sh", "-c", &script], arguments);
     command.current_dir(world.path("."));
     command
 }
@@ -169,13 +158,7 @@ fn members_under_different_users_share_a_group_writable_store() {
     let store = back_up(&world, 0o770, "022");
     give(&store, TEAM);
     mode(&world.path("."), 0o755);
-    // Other users may be unable to reach the build directory.
-    let program = world.path("quorate");
-    let original = env!("CARGO_BIN_EXE_quorate");
-    let linked = fs::hard_link(original, &program);
-    linked
-        .or_else(|_| fs::copy(original, &program).map(drop))
-        .unwrap();
+    world.install_program();
     for user in [USER - 1, USER - 2, USER] {
         let mut command = Command::new("sh");
         command.args(["-c", "umask 077; ./quorate backup prune store --no-cache"]);

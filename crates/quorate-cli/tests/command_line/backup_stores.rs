@@ -11,13 +11,11 @@ use quorate::{
     backup::store::{Reader, StoreConfig, StoreError, Target},
     with_causes,
 };
+use quorate_tests::{Ran, Up, World, eventually, finish};
 use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
 
 use self::mock::{Mock, Reply};
-use crate::{
-    backup_owners::{snapshot, writer},
-    common::{Ran, Up, World, eventually, finish},
-};
+use crate::command_line::backup_owners::{snapshot, writer};
 
 const URL: &str = "s3://bucket/shop";
 const KEYS: [(&str, &str); 2] = [
@@ -155,7 +153,7 @@ async fn a_download_that_hangs_is_retried_once() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn an_upload_that_hangs_fails_whatever_its_size() {
-    for reply in [Reply::Silence, Reply::Deafness] {
+    for reply in [Reply::Silence, Reply::NeverReads] {
         let store = Mock::start();
         let config = config(&store).option("read_timeout", "500ms");
         let writer = writer(&config).await.unwrap();

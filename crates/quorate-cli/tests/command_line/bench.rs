@@ -1,10 +1,9 @@
 //! `quorate bench`.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
+use quorate_tests::{Request, Up, World, eventually, signal};
 use serde_json::Value;
-
-use crate::common::{Request, Up, World, eventually};
 
 fn keys(world: &World) -> usize {
     world.run(&["export"]).code(0).out.lines().count()
@@ -21,9 +20,7 @@ fn endless(world: &World, more: &[&str]) -> Child {
 }
 
 fn interrupt(bench: Child) -> (Option<i32>, Value) {
-    let pid = bench.id().to_string();
-    let sent = Command::new("kill").args(["-TERM", &pid]).status().unwrap();
-    assert!(sent.success());
+    signal(bench.id(), "TERM");
     let output = bench.wait_with_output().unwrap();
     let report = serde_json::from_slice(&output.stdout);
     let report = report.unwrap_or_else(|error| panic!("{error}: {output:?}"));

@@ -6,9 +6,8 @@ mod proxy;
 
 use quorate_api::connection_string::ConnectionString;
 use quorate_client::Client;
+use quorate_tests::{Ran, Up, World, finish, settles};
 use serde_json::Value;
-
-use crate::common::{Ran, Up, World, finish, settles};
 
 /// Runs a command line whose arguments are separated by spaces.
 fn run(world: &World, line: &str) -> Ran {
@@ -26,7 +25,7 @@ fn create(world: &World, grants: &str) -> String {
 
 fn client(string: &str) -> Client {
     let builder = Client::builder().connection_string(string);
-    builder.timeout(crate::common::PATIENCE).build().unwrap()
+    builder.timeout(quorate_tests::PATIENCE).build().unwrap()
 }
 
 #[test]
@@ -59,13 +58,13 @@ fn a_device_writes_and_watches_until_its_token_is_revoked() {
 }
 
 #[test]
-fn mistakes_are_explained_without_the_string() {
+fn errors_do_not_repeat_the_connection_string() {
     let (home, device) = (World::new(), World::new());
     let directory = home.path("data");
     let directory = directory.to_str().unwrap();
     let peer = home.up(&["--bootstrap=alone", "--data-dir", directory]);
     peer.wait_ready();
-    let listed = crate::common::Request::get("/v1/addresses").send(peer.http);
+    let listed = quorate_tests::Request::get("/v1/addresses").send(peer.http);
     let listed = serde_json::from_value(listed.unwrap().json()).unwrap();
     let early = ConnectionString::new("guess".to_owned(), listed).encode();
     run(&device, &format!("get k --connect {early}")).fails(1, "no stored token", "hint: ");

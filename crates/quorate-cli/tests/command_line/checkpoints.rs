@@ -1,5 +1,7 @@
-//! `checkpoint`, `up --checkpoint` and what HTTP says of them: kept while a peer runs, seen at any
-//! time, and changed only while none does.
+//! `quorate checkpoint`, `up --checkpoint` and the checkpoint routes.
+//!
+//! A running peer writes checkpoints. The commands can read them at any time, but change them only
+//! while the peer is stopped.
 
 use std::{
     collections::BTreeSet,
@@ -9,17 +11,16 @@ use std::{
 };
 
 use quorate::checkpoints::{About, Checkpointer};
+use quorate_tests::{Ran, Request, Up, World, eventually, settles};
 use serde_json::Value;
 
-use crate::common::{Ran, Request, Up, World, eventually, settles};
-
-/// A peer that is a group of its own, and its data directory.
-struct Ground {
+/// The machine and the data directory of a single-voter group.
+struct Setup {
     world: World,
     data: String,
 }
 
-impl Ground {
+impl Setup {
     fn new() -> Self {
         let world = World::new();
         let data = world.path("data").to_str().unwrap().to_owned();
@@ -35,27 +36,27 @@ impl Ground {
         up
     }
 
-    /// Runs `quorate checkpoint` with the data directory behind the first word.
+    /// Runs `quorate checkpoint`, with the data directory inserted after the subcommand.
     fn checkpoint(&self, arguments: &[&str]) -> Ran {
         let (command, rest) = arguments.split_first().unwrap();
         let words = [&["checkpoint", command, &self.data], rest].concat();
         self.world.run(&words)
     }
 
-    /// Returns the numbers of the checkpoints, oldest first.
+    /// Returns the checkpoint ids, oldest first.
     fn ids(&self) -> Vec<u64> {
         let listed = self.checkpoint(&["list", "--json"]).code(0).json();
         let listed = listed["checkpoints"].as_array().unwrap().iter();
         listed.map(|one| one["id"].as_u64().unwrap()).collect()
     }
 
-    /// Where the checkpoints of the one history lie.
+    /// Returns the checkpoint directory of the only history.
     fn vault(&self) -> PathBuf {
         let mut found = fs::read_dir(self.world.path("data/checkpoints")).unwrap();
         found.next().unwrap().unwrap().path()
     }
 
-    /// The files that hold parts of states.
+    /// Returns the paths of the chunk files.
     fn chunks(&self) -> BTreeSet<PathBuf> {
         let chunks = fs::read_dir(self.vault().join("chunk")).unwrap();
         chunks.map(|chunk| chunk.unwrap().path()).collect()
@@ -67,7 +68,7 @@ fn put(up: &Up, key: &str, value: Vec<u8>) {
     assert_eq!(put.send(up.http).unwrap().status, 200);
 }
 
-/// Writes more than the log keeps for others to catch up, and has it kept.
+/// Writes more than the log retains for catch-up, and then requests a checkpoint.
 fn fill(up: &Up, round: u8) {
     for n in 0..12 {
         put(up, &n.to_string(), vec![round; 1_000_000]);
@@ -91,22 +92,22 @@ fn ask(up: &Up, path: &str) -> Value {
 }
 
 #[test]
-fn a_running_peer_keeps_its_state_when_asked_and_says_so() {
-    let ground = Ground::new();
-    let mut up = ground.start();
-    let none = ground.checkpoint(&["list"]).code(0);
+fn a_running_peer_writes_a_checkpoint_on_request_and_reports_it() {
+    let setup = Setup::new();
+    let mut up = setup.start();
+    let none = setup.checkpoint(&["list"]).code(0);
     assert!(none.out.contains("no checkpoints in"), "{}", none.out);
     put(&up, "k", b"v".to_vec());
-    let kept = ground.world.run(&["checkpoint", "create", "--json"]);
+    let kept = setup.world.run(&["checkpoint", "create", "--json"]);
     let cursor = kept.code(0).json()["cursor"].clone();
     assert!(cursor["index"].as_u64().unwrap() > 1, "{cursor}");
-    // Nothing was written since, so that is what another wish comes to.
-    let shown = ground.world.run(&["checkpoint", "create"]).code(0).out;
+    // Nothing was written since, so a second request returns the same checkpoint.
+    let shown = setup.world.run(&["checkpoint", "create"]).code(0).out;
     let place = format!("cursor ({}, {})", cursor["term"], cursor["index"]);
-    let kept = format!("checkpoint 1 in {}", ground.data);
+    let kept = format!("checkpoint 1 in {}", setup.data);
     assert_eq!(shown, format!("{kept} covers the log up to {place}\n"));
 
-    let listed = ground.checkpoint(&["list", "--json"]).code(0).json();
+    let listed = setup.checkpoint(&["list", "--json"]).code(0).json();
     assert_eq!(listed["checkpoints"][0]["cursor"], cursor);
     assert_eq!(ask(&up, "/v1/checkpoints"), listed);
     let status = ask(&up, "/v1/checkpoint_status");
@@ -116,13 +117,13 @@ fn a_running_peer_keeps_its_state_when_asked_and_says_so() {
         (&status["failure"], &status["started_from"]),
         (&Value::Null, &Value::Null)
     );
-    let status = ground.world.run(&["status"]).code(0).out;
+    let status = setup.world.run(&["status"]).code(0).out;
     assert!(
         status.contains(&format!("checkpoint  at {place}")),
         "{status}"
     );
     assert_eq!(
-        ground.checkpoint(&["verify"]).code(0).out,
+        setup.checkpoint(&["verify"]).code(0).out,
         "ok       1 checkpoint\n"
     );
 
@@ -134,31 +135,29 @@ fn a_running_peer_keeps_its_state_when_asked_and_says_so() {
         &["rollback", "1"],
         &["rebuild-catalog"],
     ] {
-        ground
-            .checkpoint(command)
-            .fails(7, &in_use, "stop the peer");
+        setup.checkpoint(command).fails(7, &in_use, "stop the peer");
     }
     up.stop("TERM");
-    assert_eq!(ground.checkpoint(&["list", "--json"]).json(), listed);
+    assert_eq!(setup.checkpoint(&["list", "--json"]).json(), listed);
 }
 
 #[test]
-fn a_checkpoint_can_have_a_name_and_says_how_much_led_to_it() {
-    let ground = Ground::new();
-    let mut up = ground.start();
+fn a_checkpoint_records_its_name_command_count_and_size() {
+    let setup = Setup::new();
+    let mut up = setup.start();
     for n in 0..30 {
         put(&up, &n.to_string(), b"v".to_vec());
     }
     let create = |name: &str| {
         let command = ["checkpoint", "create", "--identifier", name];
-        ground.world.run(&command)
+        setup.world.run(&command)
     };
     let said = create("before & after").code(0).out;
     assert!(
         said.starts_with("checkpoint 1 (before & after) in "),
         "{said}"
     );
-    // Nothing was written since: it is the same one, and has one name.
+    // Nothing was written since, so this is the same checkpoint, which cannot be renamed.
     create("before & after").code(0);
     create("another").fails(1, "is already named \"before & after\"", "after a write");
     for (name, why) in [
@@ -174,17 +173,17 @@ fn a_checkpoint_can_have_a_name_and_says_how_much_led_to_it() {
         assert_eq!(refused.error(400), "malformed");
     }
     up.stop("TERM");
-    let up = ground.start();
+    let up = setup.start();
     put(&up, "k", b"v".to_vec());
-    ground.world.run(&["checkpoint", "create"]).code(0);
-    let listed = ground.checkpoint(&["list", "--json"]).code(0).json();
+    setup.world.run(&["checkpoint", "create"]).code(0);
+    let listed = setup.checkpoint(&["list", "--json"]).code(0).json();
     assert_eq!(ask(&up, "/v1/checkpoints"), listed);
     let of = |field: &str| [0, 1].map(|at| listed["checkpoints"][at][field].clone());
     assert_eq!(of("identifier"), ["before & after".into(), Value::Null]);
     assert_eq!(of("commands"), [30, 31]);
     let bytes = of("state_bytes").map(|bytes| bytes.as_u64().unwrap());
     assert!(0 < bytes[0] && bytes[0] < bytes[1], "{bytes:?}");
-    let table = ground.checkpoint(&["list"]).code(0).out;
+    let table = setup.checkpoint(&["list"]).code(0).out;
     for words in [
         "COMMANDS",
         "STATE BYTES",
@@ -196,32 +195,32 @@ fn a_checkpoint_can_have_a_name_and_says_how_much_led_to_it() {
 }
 
 #[test]
-fn a_damaged_list_is_whole_again_after_a_start() {
-    let ground = Ground::new();
-    let mut up = ground.start();
+fn a_damaged_catalog_is_repaired_at_startup() {
+    let setup = Setup::new();
+    let mut up = setup.start();
     put(&up, "k", b"v".to_vec());
-    ground.world.run(&["checkpoint", "create"]).code(0);
+    setup.world.run(&["checkpoint", "create"]).code(0);
     up.stop("TERM");
-    let catalogs = fs::read_dir(ground.vault().join("catalog")).unwrap();
+    let catalogs = fs::read_dir(setup.vault().join("catalog")).unwrap();
     let newest = catalogs.map(|entry| entry.unwrap().path()).max().unwrap();
     fs::write(&newest, "nonsense").unwrap();
-    let found = ground.checkpoint(&["verify"]).code(6);
+    let found = setup.checkpoint(&["verify"]).code(6);
     assert!(
         found.err.contains("hint: start or restart the peer"),
         "{}",
         found.err
     );
-    let mut up = ground.start();
+    let mut up = setup.start();
     up.wait_line(|line| line.contains("ALARM: checkpoints: ") && line.contains("pinned"));
     up.stop("TERM");
-    let whole = ground.checkpoint(&["verify", "--deep"]).code(0);
+    let whole = setup.checkpoint(&["verify", "--deep"]).code(0);
     assert_eq!(whole.out, "ok       1 checkpoint\n");
 }
 
 #[test]
-fn a_peer_keeps_its_state_by_itself_as_it_was_told() {
-    let ground = Ground::new();
-    let up = ground.start();
+fn a_peer_writes_checkpoints_automatically_as_configured() {
+    let setup = Setup::new();
+    let up = setup.start();
     for n in 0..220 {
         put(&up, "k", vec![n as u8]);
     }
@@ -244,7 +243,7 @@ fn a_peer_keeps_its_state_by_itself_as_it_was_told() {
 }
 
 #[test]
-fn a_peer_in_memory_keeps_no_checkpoints_and_says_how_one_would() {
+fn a_peer_in_memory_refuses_a_checkpoint_with_a_hint() {
     let world = World::new();
     let up = world.alone();
     let refused = Request::new("POST", "/v1/checkpoint")
@@ -264,26 +263,26 @@ fn a_peer_in_memory_keeps_no_checkpoints_and_says_how_one_would() {
 }
 
 #[test]
-fn a_checkpoint_that_cannot_be_written_says_why_and_comes_about_later() {
-    let ground = Ground::new();
-    let up = ground.start();
+fn a_failed_checkpoint_reports_its_cause_and_succeeds_later() {
+    let setup = Setup::new();
+    let up = setup.start();
     put(&up, "k", b"v".to_vec());
-    ground.world.run(&["checkpoint", "create"]).code(0);
-    // Somebody's file stands where the parts go.
-    let chunk = ground.vault().join("chunk");
+    setup.world.run(&["checkpoint", "create"]).code(0);
+    // A regular file takes the place of the chunk directory.
+    let chunk = setup.vault().join("chunk");
     let away = chunk.with_extension("away");
     fs::rename(&chunk, &away).unwrap();
     fs::write(&chunk, "in the way").unwrap();
     put(&up, "k", b"w".to_vec());
     let create = ["checkpoint", "create", "--timeout-ms", "1000"];
-    let refused = ground.world.run(&create);
+    let refused = setup.world.run(&create);
     refused.fails(1, "the checkpoint failed", "fix the cause");
     let activity = &ask(&up, "/v1/checkpoint_status")["activity"];
     assert_eq!(activity["state"], "delayed", "{activity}");
     assert!(activity["since"].is_string() && activity["reason"].is_string());
     fs::remove_file(&chunk).unwrap();
     fs::rename(&away, &chunk).unwrap();
-    ground.world.run(&["checkpoint", "create"]).code(0);
+    setup.world.run(&["checkpoint", "create"]).code(0);
     assert_eq!(
         ask(&up, "/v1/checkpoint_status")["activity"]["state"],
         "idle"
@@ -291,11 +290,11 @@ fn a_checkpoint_that_cannot_be_written_says_why_and_comes_about_later() {
 }
 
 #[test]
-fn what_is_damaged_is_named_and_the_peer_starts_from_the_one_before() {
-    let ground = Ground::new();
-    let mut up = ground.start();
+fn a_damaged_checkpoint_is_reported_and_the_peer_starts_from_the_previous_one() {
+    let setup = Setup::new();
+    let mut up = setup.start();
     fill(&up, 1);
-    let before = ground.chunks();
+    let before = setup.chunks();
     fill(&up, 2);
     let base = eventually("the log is pruned", || {
         up.status()["base"].as_u64().filter(|base| *base > 0)
@@ -307,16 +306,16 @@ fn what_is_damaged_is_named_and_the_peer_starts_from_the_one_before() {
             .starts_with("disk")
     );
     up.kill();
-    let ids = ground.ids();
+    let ids = setup.ids();
     assert_eq!(ids.len(), 2);
-    let damaged = ground.chunks().difference(&before).next().unwrap().clone();
+    let damaged = setup.chunks().difference(&before).next().unwrap().clone();
     let mut bytes = fs::read(&damaged).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 4;
     fs::write(&damaged, &bytes).unwrap();
-    // All parts are there, with their lengths.
-    ground.checkpoint(&["verify"]).code(0);
-    let found = ground.checkpoint(&["verify", "--deep"]).code(6);
+    // Without `--deep`, it is enough that each chunk exists and has the right length.
+    setup.checkpoint(&["verify"]).code(0);
+    let found = setup.checkpoint(&["verify", "--deep"]).code(6);
     let name = damaged.file_name().unwrap().to_str().unwrap();
     let hurts = format!("affects checkpoint {}\n", ids[1]);
     assert!(
@@ -329,54 +328,52 @@ fn what_is_damaged_is_named_and_the_peer_starts_from_the_one_before() {
         "{}",
         found.err
     );
-    let found = ground
+    let found = setup
         .checkpoint(&["verify", "--deep", "--json"])
         .code(6)
         .json();
     assert_eq!(found["problems"][0]["hurts"][0], ids[1]);
-    ground.checkpoint(&["rollback", &ids[1].to_string()]).fails(
+    setup.checkpoint(&["rollback", &ids[1].to_string()]).fails(
         6,
         "cannot be used",
         "choose another checkpoint",
     );
 
-    let up = ground.start();
+    let up = setup.start();
     up.wait_line(|line| line.contains("ALARM: skipped a damaged checkpoint"));
     up.wait_line(|line| line.contains("loaded the checkpoint at cursor") && line.contains("B in "));
     holds(&up, 2);
     let from = &ask(&up, "/v1/checkpoint_status")["started_from"];
     assert!(from["cursor"]["index"].as_u64().unwrap() >= base, "{from}");
     assert_eq!(from["skipped"].as_array().unwrap().len(), 1);
-    // A sound one takes its place, though nobody writes.
+    // An intact checkpoint replaces the damaged one, even without writes.
     settles("no checkpoint is damaged", || {
-        ground.checkpoint(&["verify", "--deep"]).well()
+        setup.checkpoint(&["verify", "--deep"]).success()
     });
-    // The new parts heal the old checkpoint before the new one is listed.
+    // The new chunks repair the old checkpoint before the new one is listed.
     eventually("the new checkpoint is listed", || {
-        (ground.ids().last() == Some(&(ids[1] + 1))).then_some(())
+        (setup.ids().last() == Some(&(ids[1] + 1))).then_some(())
     });
 }
 
 #[test]
-fn an_older_checkpoint_and_the_log_make_the_same_state() {
-    let ground = Ground::new();
-    let mut up = ground.start();
+fn an_older_checkpoint_replays_to_the_same_state() {
+    let setup = Setup::new();
+    let mut up = setup.start();
     fill(&up, 1);
     fill(&up, 2);
     up.stop("TERM");
-    assert_eq!(ground.ids(), [1, 2]);
-    ground
+    assert_eq!(setup.ids(), [1, 2]);
+    setup
         .checkpoint(&["rollback", "7"])
         .fails(3, "there is no checkpoint 7", "checkpoint list");
-    let back = ground.checkpoint(&["rollback", "1", "--json"]).code(0);
+    let back = setup.checkpoint(&["rollback", "1", "--json"]).code(0);
     assert_eq!(back.json()["removed"], serde_json::json!([2]));
-    assert_eq!(ground.ids(), [1]);
-    let pinned = ground
-        .checkpoint(&["pin", "1", "--reason", "audit"])
-        .code(0);
+    assert_eq!(setup.ids(), [1]);
+    let pinned = setup.checkpoint(&["pin", "1", "--reason", "audit"]).code(0);
     assert_eq!(pinned.out, "pinned checkpoint 1: audit\n");
 
-    let mut up = ground.start();
+    let mut up = setup.start();
     let from = &ask(&up, "/v1/checkpoint_status")["started_from"];
     let listed = ask(&up, "/v1/checkpoints");
     assert_eq!(from["cursor"], listed["checkpoints"][0]["cursor"]);
@@ -389,27 +386,27 @@ fn an_older_checkpoint_and_the_log_make_the_same_state() {
         up.status()["base"].as_u64().filter(|base| *base > 20)
     });
     up.stop("TERM");
-    // The pinned one has stayed, and the log has gone on without it.
-    assert_eq!(ground.ids(), [1, 4, 5]);
-    ground.checkpoint(&["rollback", "1"]).fails(
+    // The pinned checkpoint remains, but has not held back log compaction.
+    assert_eq!(setup.ids(), [1, 4, 5]);
+    setup.checkpoint(&["rollback", "1"]).fails(
         6,
         "too old: the log begins after index",
         "choose a newer checkpoint",
     );
-    ground
+    setup
         .checkpoint(&["gc", "--keep", "9"])
         .fails(3, "no checkpoint 9", "list");
-    ground.checkpoint(&["unpin", "1"]).code(0);
-    let kept = ground.checkpoint(&["gc", "--keep", "1", "--json"]).code(0);
+    setup.checkpoint(&["unpin", "1"]).code(0);
+    let kept = setup.checkpoint(&["gc", "--keep", "1", "--json"]).code(0);
     assert_eq!(kept.json()["removed"], serde_json::json!([]));
-    let gone = ground.checkpoint(&["gc"]).code(0).out;
+    let gone = setup.checkpoint(&["gc"]).code(0).out;
     assert!(gone.starts_with("removed checkpoint 1; "), "{gone}");
-    holds(&ground.start(), 5);
+    holds(&setup.start(), 5);
 }
 
-/// Runs a peer until its log does not go back to the beginning any more.
-fn leave_a_pruned_log(ground: &Ground) {
-    let mut up = ground.start();
+/// Runs a peer until its log has been compacted.
+fn leave_a_pruned_log(setup: &Setup) {
+    let mut up = setup.start();
     for round in 1..4 {
         fill(&up, round);
     }
@@ -420,25 +417,25 @@ fn leave_a_pruned_log(ground: &Ground) {
 }
 
 #[test]
-fn a_lost_list_is_restored_and_nothing_starts_fresh_meanwhile() {
-    let ground = Ground::new();
-    leave_a_pruned_log(&ground);
-    let ids = ground.ids();
-    fs::remove_dir_all(ground.vault().join("catalog")).unwrap();
-    let command = format!("`quorate checkpoint rebuild-catalog {}`", ground.data);
+fn a_peer_without_its_catalog_does_not_serve_until_the_catalog_is_restored() {
+    let setup = Setup::new();
+    leave_a_pruned_log(&setup);
+    let ids = setup.ids();
+    fs::remove_dir_all(setup.vault().join("catalog")).unwrap();
+    let command = format!("`quorate checkpoint rebuild-catalog {}`", setup.data);
     let way_out = format!("stop the peer, run {command}, and start it again");
-    ground
+    setup
         .checkpoint(&["list"])
         .fails(6, "is missing or damaged", &way_out);
-    let found = ground.checkpoint(&["verify"]).code(6);
+    let found = setup.checkpoint(&["verify"]).code(6);
     assert!(
         found.out.contains("DAMAGED  the checkpoint catalog"),
         "{}",
         found.out
     );
     assert!(found.err.contains(&way_out), "{}", found.err);
-    // Without its state it serves nothing, and says why.
-    let mut up = ground.world.up(&["--data-dir", &ground.data]);
+    // Without its state, the peer serves nothing and reports why.
+    let mut up = setup.world.up(&["--data-dir", &setup.data]);
     eventually("it says what is wrong", || {
         let status = up.status();
         let said = status["checkpoint"].as_str()?;
@@ -447,53 +444,53 @@ fn a_lost_list_is_restored_and_nothing_starts_fresh_meanwhile() {
     up.wait_line(|line| line.contains("ALARM: ") && line.ends_with(&way_out));
     up.stop("TERM");
 
-    let rebuilt = ground.checkpoint(&["rebuild-catalog", "--json"]).code(0);
+    let rebuilt = setup.checkpoint(&["rebuild-catalog", "--json"]).code(0);
     assert_eq!(rebuilt.json()["was_good"], false);
-    assert_eq!(ground.ids(), ids);
-    let again = ground.checkpoint(&["rebuild-catalog"]).code(0).out;
+    assert_eq!(setup.ids(), ids);
+    let again = setup.checkpoint(&["rebuild-catalog"]).code(0).out;
     assert!(again.starts_with("the catalog is intact"), "{again}");
-    holds(&ground.start(), 3);
+    holds(&setup.start(), 3);
 }
 
 #[test]
-fn where_there_are_several_histories_one_must_be_named() {
-    let ground = Ground::new();
-    let mut up = ground.start();
+fn a_command_must_select_one_of_several_histories() {
+    let setup = Setup::new();
+    let mut up = setup.start();
     put(&up, "k", b"v".to_vec());
-    ground.world.run(&["checkpoint", "create"]).code(0);
+    setup.world.run(&["checkpoint", "create"]).code(0);
     up.stop("TERM");
     let other = "0123456789abcdef0123456789abcdef";
-    fs::create_dir(ground.world.path("data/checkpoints").join(other)).unwrap();
-    let refused = ground.checkpoint(&["pin", "1"]);
+    fs::create_dir(setup.world.path("data/checkpoints").join(other)).unwrap();
+    let refused = setup.checkpoint(&["pin", "1"]);
     refused.fails(2, other, "--history GENESIS");
-    let listed = ground.checkpoint(&["list", "--json"]).json();
+    let listed = setup.checkpoint(&["list", "--json"]).json();
     let first = &listed["checkpoints"][0];
-    // A peer names the kind of its state, and gives its checkpoints no names.
+    // A peer records its state machine's fingerprint, but does not name its checkpoints.
     let kind = first["fingerprint"].as_str().unwrap();
     assert!(kind.ends_with(", tree 2"), "{kind}");
     assert!(first["identifier"].is_null(), "{first}");
     let history = first["history"].as_str().unwrap();
-    ground
+    setup
         .checkpoint(&["pin", "1", "--history", &history[..8]])
         .code(0);
-    ground.checkpoint(&["pin", "1", "--history", other]).fails(
+    setup.checkpoint(&["pin", "1", "--history", other]).fails(
         3,
         "there is no checkpoint 1",
         "checkpoint list",
     );
-    let none = ground.checkpoint(&["pin", "1", "--history", "zz"]);
+    let none = setup.checkpoint(&["pin", "1", "--history", "zz"]);
     none.fails(3, "no checkpoints of history zz", other);
-    let nowhere = ground.world.run(&["checkpoint", "list", "nowhere"]);
+    let nowhere = setup.world.run(&["checkpoint", "list", "nowhere"]);
     nowhere.fails(3, "nowhere", "check the path of the directory");
 }
 
 #[test]
-fn checkpoints_that_are_gone_are_missed_where_the_log_does_not_go_back_to_the_beginning() {
-    let ground = Ground::new();
-    leave_a_pruned_log(&ground);
-    ground.checkpoint(&["verify"]).code(0);
-    fs::remove_dir_all(ground.vault()).unwrap();
-    let found = ground.checkpoint(&["verify"]).code(6);
+fn verify_reports_missing_checkpoints_if_the_log_is_compacted() {
+    let setup = Setup::new();
+    leave_a_pruned_log(&setup);
+    setup.checkpoint(&["verify"]).code(0);
+    fs::remove_dir_all(setup.vault()).unwrap();
+    let found = setup.checkpoint(&["verify"]).code(6);
     assert!(
         found.out.contains("no checkpoint reaches that index"),
         "{}",
@@ -502,16 +499,16 @@ fn checkpoints_that_are_gone_are_missed_where_the_log_does_not_go_back_to_the_be
 }
 
 #[test]
-fn a_state_of_another_kind_is_stepped_over_only_if_that_is_accepted() {
-    let ground = Ground::new();
-    let mut up = ground.start();
+fn a_checkpoint_of_another_state_machine_is_skipped_only_with_accept_older() {
+    let setup = Setup::new();
+    let mut up = setup.start();
     fill(&up, 1);
     up.stop("TERM");
-    // As another program would have left it.
+    // Writes a checkpoint as a program with another state machine would.
     let runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = { runtime }.enable_all().build().unwrap();
     runtime.block_on(async {
-        let (mut vault, _) = Checkpointer::open_local(&ground.vault()).await.unwrap();
+        let (mut vault, _) = Checkpointer::open_local(&setup.vault()).await.unwrap();
         let latest = vault.list().last().unwrap().about.clone();
         let about = About {
             fingerprint: "chess, format 9".to_owned(),
@@ -520,11 +517,11 @@ fn a_state_of_another_kind_is_stepped_over_only_if_that_is_accepted() {
         let kept = vault.create(about, std::iter::empty(), |_| ControlFlow::Continue(()));
         kept.await.unwrap();
     });
-    let mut up = ground.world.up(&["--data-dir", &ground.data]);
+    let mut up = setup.world.up(&["--data-dir", &setup.data]);
     let refused = up.wait_line(|line| line.contains("chess, format 9"));
     assert!(refused.contains("--accept-older"), "{refused}");
-    // As long as it has no state, that is what there is to be said of its checkpoints.
-    let status = ground.world.run(&["status"]).code(0).out;
+    // While the peer has no state, the status gives the reason in its checkpoint row.
+    let status = setup.world.run(&["status"]).code(0).out;
     let row = |name: &str| status.lines().find(|line| line.starts_with(name));
     let kept = row("checkpoint  ").unwrap();
     for words in ["no state", "chess, format 9", "--accept-older"] {
@@ -532,14 +529,14 @@ fn a_state_of_another_kind_is_stepped_over_only_if_that_is_accepted() {
     }
     assert!(!status.contains("checkpoint verify"), "{status}");
     up.stop("TERM");
-    let up = ground
+    let up = setup
         .world
-        .up(&["--data-dir", &ground.data, "--accept-older"]);
+        .up(&["--data-dir", &setup.data, "--accept-older"]);
     up.wait_ready();
     holds(&up, 1);
 }
 
-/// Returns the bytes of all files below a directory.
+/// Returns the total size of the files below a directory.
 fn size_of(directory: &Path) -> u64 {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let sizes = entries.map(|entry| match entry.metadata() {
@@ -551,11 +548,11 @@ fn size_of(directory: &Path) -> u64 {
 }
 
 /// Writes 12 MB and one small item, and deletes the 12 MB.
-fn fill_and_delete(ground: &Ground, up: &Up) {
+fn fill_and_delete(setup: &Setup, up: &Up) {
     put(up, "stays", b"here".to_vec());
     fill(up, 1);
-    assert!(size_of(&ground.world.path("data/log")) > 12_000_000);
-    assert!(size_of(&ground.vault()) > 5 << 20);
+    assert!(size_of(&setup.world.path("data/log")) > 12_000_000);
+    assert!(size_of(&setup.vault()) > 5 << 20);
     for n in 0..12 {
         let deleted = Request::delete(format!("/v1/kv/{n}")).send(up.http);
         assert_eq!(deleted.unwrap().status, 200);
@@ -563,8 +560,8 @@ fn fill_and_delete(ground: &Ground, up: &Up) {
 }
 
 #[track_caller]
-fn wait_for_space(ground: &Ground) {
-    let (log, vault) = (ground.world.path("data/log"), ground.vault());
+fn wait_for_space(setup: &Setup) {
+    let (log, vault) = (setup.world.path("data/log"), setup.vault());
     settles("the space comes back", || {
         // The last segment stays, and a remainder under 4 MiB is not worth a compaction.
         let sizes = (size_of(&log), size_of(&vault));
@@ -575,33 +572,33 @@ fn wait_for_space(ground: &Ground) {
 
 #[test]
 fn deletes_give_space_back_without_further_writes() {
-    let ground = Ground::new();
-    let mut up = ground.start();
-    fill_and_delete(&ground, &up);
-    wait_for_space(&ground);
+    let setup = Setup::new();
+    let mut up = setup.start();
+    fill_and_delete(&setup, &up);
+    wait_for_space(&setup);
     up.kill();
-    let up = ground.start();
+    let up = setup.start();
     let read = Request::get("/v1/kv/stays").send(up.http).unwrap();
     assert_eq!(read.body, b"here");
 }
 
 #[test]
 fn a_requested_compaction_leaves_two_checkpoints_that_share_no_file() {
-    let ground = Ground::new();
-    let manual = ["--data-dir", &ground.data, "--checkpoint", "manual"];
-    let mut up = ground
+    let setup = Setup::new();
+    let manual = ["--data-dir", &setup.data, "--checkpoint", "manual"];
+    let mut up = setup
         .world
         .up(&[&["--bootstrap", "alone"], &manual[..]].concat());
     up.wait_ready();
-    fill_and_delete(&ground, &up);
-    ground.world.run(&["checkpoint", "create"]).code(0);
-    wait_for_space(&ground);
+    fill_and_delete(&setup, &up);
+    setup.world.run(&["checkpoint", "create"]).code(0);
+    wait_for_space(&setup);
     up.stop("TERM");
-    for chunk in ground.chunks() {
-        let copy = Ground::new();
+    for chunk in setup.chunks() {
+        let copy = Setup::new();
         let mut cp = std::process::Command::new("cp");
         assert!(
-            cp.args(["-a", &ground.data, &copy.data])
+            cp.args(["-a", &setup.data, &copy.data])
                 .status()
                 .unwrap()
                 .success()

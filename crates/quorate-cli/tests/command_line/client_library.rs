@@ -11,14 +11,13 @@ use std::{
 
 use futures::future::try_join_all;
 use quorate_client::{Change, Client, Condition, Cursor, ErrorKind, Expiry, Operation, Watch};
+use quorate_tests::{Request, Up, World, eventually};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
     task::spawn_blocking,
     time::timeout,
 };
-
-use crate::common::{Request, Up, World, eventually};
 
 mod collections;
 

@@ -2,12 +2,10 @@
 
 use std::{io::Write as _, process::Stdio};
 
+use quorate_tests::{Request, Up, World, eventually};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{Request, Up, World, eventually},
-    locks::{runs, said},
-};
+use crate::command_line::locks::{runs, said};
 
 /// Runs a command whose words are separated by spaces, and returns its stdout.
 #[track_caller]

@@ -1,4 +1,4 @@
-//! The commands as people and scripts use them, against running peers.
+//! The basic commands, against running peers.
 
 use std::{
     fs,
@@ -6,12 +6,11 @@ use std::{
     process::Stdio,
 };
 
+use quorate_tests::{Request, Up, World, eventually};
 use serde_json::json;
 
-use crate::common::{Request, Up, World, eventually};
-
 #[test]
-fn what_is_put_is_what_is_got() {
+fn get_returns_the_value_that_put_wrote() {
     let world = World::new();
     let up = world.alone();
     let http = up.http.to_string();
@@ -34,7 +33,7 @@ fn what_is_put_is_what_is_got() {
     let put = ["put", "in", "-", "--http", &http];
     world.run_with(&put, b"from stdin\n").code(0);
     assert_eq!(run(&["get", "in"]).code(0).bytes, b"from stdin\n");
-    // What it prints of a key cannot move anything on a screen.
+    // Control characters in a key are escaped in the output.
     let odd = run(&["put", "two\nlines\u{1b}[2J", "v"]).code(0);
     let shown = "two\\nlines\\u{1b}[2J written";
     assert!(odd.out.starts_with(shown), "{}", odd.out);
@@ -47,7 +46,7 @@ fn what_is_put_is_what_is_got() {
 }
 
 #[test]
-fn programs_get_one_object_on_one_line() {
+fn json_output_is_one_object_on_one_line() {
     let world = World::new();
     let up = world.alone();
     let http = up.http.to_string();
@@ -92,7 +91,7 @@ fn a_value_above_the_limit_is_refused() {
     let world = World::new();
     let up = world.alone();
     let http = up.http.to_string();
-    // A command holds the key as well, and 15 bytes more.
+    // The limit also covers the key and 15 bytes of overhead.
     for key in ["key", &"k".repeat(200)] {
         let put = ["put", key, "-", "--http", &http];
         let most = (1 << 20) - 15 - key.len();
@@ -104,7 +103,7 @@ fn a_value_above_the_limit_is_refused() {
 }
 
 #[test]
-fn a_watch_prints_changes_until_it_has_enough() {
+fn a_watch_prints_the_requested_number_of_changes() {
     let world = World::new();
     let up = world.alone();
     let http = up.http.to_string();
@@ -125,7 +124,7 @@ fn a_watch_prints_changes_until_it_has_enough() {
 }
 
 #[test]
-fn a_watch_goes_on_with_another_peer() {
+fn a_watch_fails_over_to_another_peer() {
     let world = World::new();
     let mut peers = world.group(3);
     let client = Request::new("POST", "/v1/clients")
@@ -133,7 +132,7 @@ fn a_watch_goes_on_with_another_peer() {
         .unwrap();
     let cursor = client.cursor().to_owned();
     let client = client.json()["client"].as_str().unwrap().to_owned();
-    // Named, so that asking again does not write again.
+    // The idempotency key makes retries safe.
     let put = |peers: &[Up], number: u64, key: &str| {
         let request = Request::put(format!("/v1/kv/{key}?timeout_ms=1000"), "1")
             .header("Quorate-Request", &format!("{client}/{number}"));
@@ -153,7 +152,7 @@ fn a_watch_goes_on_with_another_peer() {
     let mut line = || lines.next().unwrap().unwrap();
     put(&peers, 1, "a");
     assert_eq!(line(), "a = 1");
-    // Clients ask the peer of the lowest id first.
+    // Clients try the peer with the lowest id first.
     peers.sort_by_key(|peer| peer.status()["peer"].as_str().unwrap().to_owned());
     peers.remove(0).kill();
     put(&peers, 2, "b");
@@ -170,7 +169,7 @@ fn a_watch_goes_on_with_another_peer() {
 }
 
 #[test]
-fn without_a_quorum_the_commands_say_so_and_who_is_missing() {
+fn commands_report_a_lost_quorum_and_the_missing_voters() {
     let world = World::new();
     let mut peers = world.group(3);
     let left = peers.pop().unwrap();
@@ -203,7 +202,7 @@ fn without_a_quorum_the_commands_say_so_and_who_is_missing() {
 }
 
 #[test]
-fn a_status_that_is_watched_is_printed_again_when_it_changes() {
+fn a_watched_status_is_printed_again_when_it_changes() {
     let world = World::new();
     let up = world.alone();
     let http = up.http.to_string();
@@ -225,7 +224,7 @@ fn a_status_that_is_watched_is_printed_again_when_it_changes() {
 }
 
 #[test]
-fn completions_know_the_commands() {
+fn completions_include_the_subcommands() {
     let world = World::new();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let ran = world.run(&["completions", shell]).code(0);
@@ -259,7 +258,7 @@ fn every_command_has_a_man_page() {
 }
 
 #[test]
-fn a_peer_says_who_it_is_and_stops_in_good_order() {
+fn a_peer_prints_its_identity_and_shuts_down_cleanly() {
     let world = World::new();
     for signal in ["INT", "TERM"] {
         let mut up = world.up(&["--bootstrap", "alone", "--json"]);

@@ -1,4 +1,4 @@
-//! `up --data-dir` and `log`: a peer that comes back as itself, and directories that are refused.
+//! `up --data-dir` and `quorate log`: restarts, damaged files and refused directories.
 
 use std::{
     ffi::OsStr,
@@ -10,10 +10,9 @@ use std::{
 };
 
 use quorate::data_dir::hold;
+use quorate_tests::{Request, Up, World, eventually, skip};
 
-use crate::common::{Request, Up, World, eventually};
-
-/// Starts a peer that is a group of its own, with its log in `directory`.
+/// Starts a single-voter group with its log in `directory`.
 fn alone(world: &World, directory: &str) -> Up {
     let up = world.up(&["--bootstrap", "alone", "--data-dir", directory]);
     up.wait_ready();
@@ -25,7 +24,7 @@ fn directory(world: &World, name: &str) -> String {
 }
 
 #[test]
-fn a_peer_comes_back_as_itself_with_all_it_had() {
+fn a_restarted_peer_keeps_its_identity_and_data() {
     let world = World::new();
     let data = directory(&world, "data");
     let mut up = alone(&world, &data);
@@ -40,7 +39,7 @@ fn a_peer_comes_back_as_itself_with_all_it_had() {
     let before = up.status()["peer"].clone();
     world.run(&["put", "k", "v"]).code(0);
     up.kill();
-    // Without a word on the form: it has a history, and goes on with it.
+    // The peer continues its stored history, so it needs no `--bootstrap`.
     let mut up = world.up(&["--data-dir", &data]);
     up.wait_ready();
     assert_eq!(up.status()["peer"], before);
@@ -55,13 +54,13 @@ fn a_peer_comes_back_as_itself_with_all_it_had() {
         .code(0)
         .json();
     assert_eq!((&found["peer"], &found["in_use"]), (&before, &false.into()));
-    // No member has ever talked to it.
+    // The boot counter has not advanced, because no other member has contacted the peer.
     assert_eq!(found["boot"], 1);
     assert_eq!(found["groups"].as_array().unwrap().len(), 1);
 }
 
 #[test]
-fn a_directory_in_use_can_be_looked_into_and_not_opened() {
+fn a_directory_in_use_can_be_inspected_but_not_opened() {
     let world = World::new();
     let data = directory(&world, "data");
     let up = alone(&world, &data);
@@ -73,7 +72,7 @@ fn a_directory_in_use_can_be_looked_into_and_not_opened() {
 }
 
 #[test]
-fn a_directory_of_something_else_is_refused_and_left_alone() {
+fn a_foreign_directory_is_refused_and_left_unchanged() {
     let world = World::new();
     let data = directory(&world, "data");
     alone(&world, &data).stop("TERM");
@@ -94,7 +93,7 @@ fn a_directory_of_something_else_is_refused_and_left_alone() {
         .run(&["up", "--key-file", &key, "--data-dir", &data])
         .fails(6, "a different secret", "--key-file");
     assert_eq!(count(&data), files);
-    // What is refused has not changed whose it is.
+    // The directory still works for its own peer after the refusals.
     alone(&world, &data).stop("TERM");
 
     let mine = directory(&world, "mine");
@@ -112,7 +111,7 @@ fn a_directory_of_something_else_is_refused_and_left_alone() {
         .fails(1, &file, "the path is a file");
     let (none, empty) = (directory(&world, "none"), directory(&world, "empty"));
     fs::create_dir(&empty).unwrap();
-    // Nothing is damaged where nothing was, and these commands have no --data-dir.
+    // A path without a log is not damage. The hints omit `--data-dir`, which these commands lack.
     for (place, hint) in [
         (&mine, "hint: pass a peer's data directory"),
         (&empty, "hint: pass a peer's data directory"),
@@ -132,7 +131,7 @@ fn a_directory_of_something_else_is_refused_and_left_alone() {
 }
 
 #[test]
-fn damage_is_named_and_the_exit_code_says_so() {
+fn log_damage_is_reported_with_its_own_exit_code() {
     let world = World::new();
     let data = directory(&world, "data");
     let mut up = alone(&world, &data);
@@ -145,7 +144,7 @@ fn damage_is_named_and_the_exit_code_says_so() {
     up.stop("TERM");
     let segment = world.path("data/log/log-0000000001");
     let whole = fs::read(&segment).unwrap();
-    // What follows, in zeros, is room for more.
+    // The rest of the segment is preallocated zeros.
     let seen = world.run(&["log", "inspect", &data, "--json"]).json();
     let end = seen["segments"][0]["bytes"].as_u64().unwrap() as usize;
     let mut bytes = whole.clone();
@@ -162,7 +161,7 @@ fn damage_is_named_and_the_exit_code_says_so() {
             ran.err
         );
     }
-    // Bytes behind the last sync are nobody's.
+    // Bytes after the last fsync do not count as damage.
     let mut bytes = whole;
     bytes[end..end + 50].fill(7);
     fs::write(&segment, &bytes).unwrap();
@@ -171,7 +170,7 @@ fn damage_is_named_and_the_exit_code_says_so() {
     let mut up = alone(&world, &data);
     up.wait_line(|line| line.contains("truncated a torn tail of 50 bytes"));
     assert_eq!(world.run(&["get", "39"]).code(0).out, "v");
-    // The start mends the log, so it is the last one to see where it was damaged.
+    // Startup repairs the log, so no later command can report the damage.
     up.stop("TERM");
     let mut bytes = fs::read(&segment).unwrap();
     bytes[end / 2] ^= 4;
@@ -182,11 +181,11 @@ fn damage_is_named_and_the_exit_code_says_so() {
 }
 
 #[test]
-fn a_file_of_the_log_that_cannot_be_used_is_named_with_the_reason() {
+fn an_unusable_log_file_is_reported_with_the_reason() {
     let world = World::new();
     let data = directory(&world, "data");
     alone(&world, &data).stop("TERM");
-    // Nobody can read that, whatever this user may do.
+    // An oversized segment is unreadable even for root.
     let file = fs::File::create(world.path("data/log/log-0000000002")).unwrap();
     file.set_len(1 << 40).unwrap();
     for command in [
@@ -200,7 +199,7 @@ fn a_file_of_the_log_that_cannot_be_used_is_named_with_the_reason() {
 }
 
 #[test]
-fn an_identity_is_kept_twice_and_without_it_nothing_starts_fresh() {
+fn the_identity_is_stored_twice_and_losing_both_copies_prevents_a_start() {
     let world = World::new();
     let data = directory(&world, "data");
     let mut up = alone(&world, &data);
@@ -228,7 +227,7 @@ fn an_identity_is_kept_twice_and_without_it_nothing_starts_fresh() {
 }
 
 #[test]
-fn a_log_that_was_emptied_begins_no_new_group() {
+fn a_peer_with_an_emptied_log_does_not_bootstrap() {
     let world = World::new();
     let data = directory(&world, "data");
     let mut up = alone(&world, &data);
@@ -244,14 +243,14 @@ fn a_log_that_was_emptied_begins_no_new_group() {
         let told = ran.out.contains("the next start joins as a new member");
         assert!(told, "{}", ran.out);
     }
-    // Not even if it is told to be a group of its own.
+    // This holds even with `--bootstrap alone`.
     let mut up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
     up.wait_line(|line| line.contains("this peer joins as a new member"));
     up.wait_line(|line| line.contains("has ended, and no peer to join has been discovered"));
     up.stop("TERM");
 }
 
-/// Makes a copy of the superblock one of a later format, whole as its checksum says.
+/// Rewrites one copy of the superblock with a newer format version and a valid checksum.
 fn make_newer(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     let length = usize::try_from(u64::from_le_bytes(bytes[16..24].try_into().unwrap())).unwrap();
@@ -268,7 +267,7 @@ fn make_newer(path: &Path) {
 }
 
 #[test]
-fn a_log_of_a_newer_version_is_refused_and_left_as_it_is() {
+fn a_log_of_a_newer_version_is_refused_and_left_unchanged() {
     let world = World::new();
     let data = directory(&world, "data");
     drop(alone(&world, &data));
@@ -291,7 +290,7 @@ fn a_log_of_a_newer_version_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_damaged_secret_is_made_good_and_costs_no_peer_its_directory() {
+fn a_damaged_secret_is_repaired_and_the_peer_keeps_its_directory() {
     let world = World::new();
     let up = Up::start(world.command(&["up", "--bootstrap", "alone"]));
     up.wait_ready();
@@ -315,7 +314,7 @@ fn a_damaged_secret_is_made_good_and_costs_no_peer_its_directory() {
 }
 
 #[test]
-fn without_a_flag_each_peer_takes_a_free_directory_and_comes_back_to_it() {
+fn by_default_each_peer_takes_a_free_directory_and_reuses_it() {
     let world = World::new();
     let start = |arguments: &[&str]| {
         let up = Up::start(world.command(&[&["up"], arguments].concat()));
@@ -340,7 +339,7 @@ fn without_a_flag_each_peer_takes_a_free_directory_and_comes_back_to_it() {
     for peer in &mut peers {
         peer.kill();
     }
-    // No majority is there before the second one.
+    // There is no quorum until the second peer starts.
     let again = || Up::start(world.command(&["up"]));
     let peers = [again(), again()];
     for (at, peer) in peers.iter().enumerate() {
@@ -349,13 +348,13 @@ fn without_a_flag_each_peer_takes_a_free_directory_and_comes_back_to_it() {
     }
     assert_eq!(world.run(&["get", "k"]).code(0).out, "v");
     drop(peers);
-    // While a command works on its checkpoints, nobody starts as somebody else instead.
+    // While a command has locked the checkpoints, `up` fails instead of taking another directory.
     let first = world.home().join(".local/share/quorate/default/kv/1");
     let held = hold(&first).unwrap();
     let mut refused = Up::spawn(world.command(&["up"]));
     assert_eq!(refused.wait_end().code(), Some(7), "{:#?}", refused.lines());
     drop(held);
-    // What was used with one's own secret is nothing for a ticket's network of the same name.
+    // A ticket's network has the same name but another secret, so it gets a new directory.
     let elsewhere = World::new();
     let other = elsewhere.up(&["--bootstrap", "alone", "--json"]);
     let head = other.wait_line(|line| line.starts_with('{'));
@@ -391,7 +390,7 @@ fn a_new_peer_names_the_directory_that_has_the_group_and_waits_for_its_peer() {
 }
 
 #[test]
-fn a_running_peers_directory_stays_its_own_when_somebody_removes_the_lock_file() {
+fn a_directory_stays_locked_after_its_lock_file_is_deleted() {
     let world = World::new();
     let data = directory(&world, "data");
     let _up = alone(&world, &data);
@@ -401,7 +400,7 @@ fn a_running_peers_directory_stays_its_own_when_somebody_removes_the_lock_file()
 }
 
 #[test]
-fn a_peer_takes_a_directory_that_is_there_before_it_makes_another() {
+fn a_peer_prefers_an_existing_directory_to_a_new_one() {
     let world = World::new();
     let up = |how: &[&str]| Up::start(world.command(&[&["up"], how].concat()));
     let mut peers: Vec<Up> = (0..3).map(|_| up(&["--expect", "3"])).collect();
@@ -412,14 +411,14 @@ fn a_peer_takes_a_directory_that_is_there_before_it_makes_another() {
     }
     let place = world.home().join(".local/share/quorate/default/kv");
     fs::rename(place.join("1"), world.path("moved")).unwrap();
-    // Each finds one of those that are left, and a majority of the old group is one.
+    // The peers take the two remaining directories, and form a quorum of the old group.
     let peers = [(); 2].map(|()| up(&[]));
     peers.iter().for_each(Up::wait_ready);
     assert_eq!(world.run(&["get", "k"]).code(0).out, "v");
     assert!(!place.join("1").exists());
 }
 
-/// Leaves what desktops, file servers and tools leave, in a directory and all below it.
+/// Adds the stray files of desktops, file servers and tools to a directory tree.
 fn litter(directory: &Path) {
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
         if entry.file_type().unwrap().is_dir() && entry.file_name() != "lost+found" {
@@ -480,25 +479,14 @@ fn a_peer_writes_checkpoints_where_hard_links_fail() {
         &data,
     ];
     // strace makes the system call fail as it does on FAT. With -D the peer stays our child.
-    let strace = || {
-        let mut strace = Command::new("strace");
-        strace.args(["-D", "-f", "-o", "/dev/null", "-e", "trace=/^link"]);
-        strace.args(["-e", "inject=/^link:error=EPERM"]);
-        strace
-    };
-    let traces = strace().arg("true").output();
+    let strace = "strace -D -f -o /dev/null -e trace=/^link -e inject=/^link:error=EPERM";
+    let strace = Vec::from_iter(strace.split(' '));
+    let traces = world.under(&strace, &["--version"]).output();
     if !traces.is_ok_and(|ran| ran.status.success()) {
-        writeln!(io::stderr(), "skipped: strace cannot be used here").unwrap();
+        skip("strace", "strace is missing, or may not trace");
         return;
     }
-    let (plain, mut traced) = (world.command(&arguments), strace());
-    traced.arg(plain.get_program()).args(arguments);
-    traced.envs(
-        plain
-            .get_envs()
-            .filter_map(|(name, value)| Some((name, value?))),
-    );
-    let mut up = Up::start(traced);
+    let mut up = Up::start(world.under(&strace, &arguments));
     up.wait_ready();
     for key in ["a", "b", "c"] {
         assert_eq!(

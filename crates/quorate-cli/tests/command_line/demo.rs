@@ -1,4 +1,4 @@
-//! The demonstration as a user runs it.
+//! `quorate demo`.
 
 use std::{
     collections::BTreeSet,
@@ -34,7 +34,7 @@ fn number(report: &Value, field: &str) -> u64 {
 }
 
 #[test]
-fn the_report_has_exactly_the_promised_fields_and_they_agree() {
+fn the_report_has_exactly_the_documented_fields_with_consistent_values() {
     let report = demo(&["--entries", "3000", "--seed", "7"]);
     let fields: BTreeSet<&str> = report
         .as_object()
@@ -88,7 +88,7 @@ fn the_report_has_exactly_the_promised_fields_and_they_agree() {
 }
 
 #[test]
-fn keys_and_entries_follow_from_the_seed() {
+fn the_seed_determines_the_keys_and_entries() {
     let run = || demo(&["--peers", "1", "--entries", "50", "--seed", "9"]);
     let peers = |report: &Value| -> BTreeSet<String> {
         report["digests"]
@@ -148,7 +148,7 @@ fn a_single_entry_is_restored_too() {
 }
 
 #[test]
-fn the_story_is_told_with_figures() {
+fn the_text_output_includes_the_measurements() {
     let output = quorate(&["demo", "--peers", "3", "--entries", "500"]);
     let story = text(&output.stdout);
     assert!(output.status.success(), "{story}{}", text(&output.stderr));
@@ -176,7 +176,7 @@ fn the_story_is_told_with_figures() {
 }
 
 #[test]
-fn whoever_calls_it_the_wrong_way_is_told_what_to_do() {
+fn bad_arguments_are_refused_with_a_hint() {
     let empty = tempfile::NamedTempFile::new().unwrap();
     let empty = empty.path().to_str().unwrap();
     let directory = tempfile::tempdir().unwrap();

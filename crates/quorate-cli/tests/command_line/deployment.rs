@@ -1,12 +1,9 @@
 //! The procedures of the book's pages on deployment, discovery and operations, and the files in
 //! `deploy/`.
 
-use std::process::Command;
-
 use quorate::{Bootstrap, Network};
+use quorate_tests::{Request, Up, World, eventually, finish, settles, skip};
 use serde_json::Value;
-
-use crate::common::{Request, Up, World, eventually, finish, settles};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -16,17 +13,10 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Returns each part of `text` that stands between `open` and the next `close`.
+/// Returns each part of `text` between `open` and the next `close`.
 fn between<'a>(text: &'a str, open: &'a str, close: &'a str) -> impl Iterator<Item = &'a str> {
     let parts = text.split(open).skip(1);
     parts.map(move |it| it.split_once(close).unwrap().0)
-}
-
-fn in_world(world: &World, program: &str, arguments: &[&str]) -> Command {
-    let mut command = Command::new(program);
-    command.args(arguments).env("XDG_DATA_HOME", world.home());
-    command.env("XDG_RUNTIME_DIR", world.runtime());
-    command
 }
 
 #[test]
@@ -35,13 +25,13 @@ fn a_peer_with_a_data_directory_starts_on_a_read_only_root() {
     let read_only = |arguments: &[&str]| {
         let script = "mount -t tmpfs -o ro none \"$XDG_RUNTIME_DIR\" && exec \"$@\"";
         let unshare = ["--mount", "--map-root-user", "sh", "-c", script, "sh"];
-        in_world(&world, "unshare", &[&unshare, arguments].concat())
+        world.command_of("unshare", &[&unshare, arguments].concat())
     };
     if !read_only(&["true"])
         .output()
         .is_ok_and(|it| it.status.success())
     {
-        eprintln!("skipped: this user cannot create a mount namespace");
+        skip("root", "this user cannot create a mount namespace");
         return;
     }
     let inside = world.runtime().join("data");
@@ -75,7 +65,7 @@ fn the_systemd_unit_reads_its_credential_in_the_main_command() {
     assert!(!unit.contains("%d") && !unit.contains("ExecStartPre"));
     let start = between(&unit, "\nExecStart=", "\n").next().unwrap();
     assert!(!start.contains("--lan"), "the test must stay on loopback");
-    let mut command = in_world(&world, "sh", &["-c", &format!("exec {start}")]);
+    let mut command = world.command_of("sh", &["-c", &format!("exec {start}")]);
     let defaults = unit
         .lines()
         .filter_map(|it| it.strip_prefix("Environment="));
@@ -86,7 +76,7 @@ fn the_systemd_unit_reads_its_credential_in_the_main_command() {
     std::fs::create_dir(world.path("credentials")).unwrap();
     let secret = "ab".repeat(32);
     let credential = world.secret("credentials/secret", &secret);
-    crate::common::mode(credential.as_ref(), 0o440);
+    quorate_tests::mode(credential.as_ref(), 0o440);
     command.env("CREDENTIALS_DIRECTORY", world.path("credentials"));
     let up = Up::start(command);
     up.wait_ready();
@@ -108,13 +98,13 @@ fn the_containers_start_with_secrets_that_others_can_read() {
         };
         std::fs::create_dir(world.path("mount")).unwrap();
         for name in ["mount/secret", "mount/token"] {
-            crate::common::mode(world.secret(name, &"ab".repeat(32)).as_ref(), 0o644);
+            quorate_tests::mode(world.secret(name, &"ab".repeat(32)).as_ref(), 0o644);
         }
         let script = between(&text, "[sh, -ec, '", "', sh]").next().unwrap();
         let script = inside(script)
             .replace("$$", "$")
             .replace("exec quorate", &format!("exec {PROGRAM}"));
-        let mut command = in_world(&world, "sh", &["-ec", &script, "sh", "up"]);
+        let mut command = world.command_of("sh", &["-ec", &script, "sh", "up"]);
         for option in between(&text, "- --", "\n") {
             command.arg(match option.split('=').next().unwrap() {
                 "listen" => "--listen=127.0.0.1:0".to_owned(),
@@ -229,7 +219,7 @@ fn a_scale_down_leaves_no_member_behind_although_the_pod_restarts() {
     let http = first.http.to_string();
     let remove = || {
         let remove = ["member", "remove", "quorate-2", "--http", &http];
-        settles("the removal", || world.run(&remove).well());
+        settles("the removal", || world.run(&remove).success());
     };
     let has = |voters: usize, learners: usize| {
         eventually("the members", || {
@@ -242,6 +232,17 @@ fn a_scale_down_leaves_no_member_behind_although_the_pod_restarts() {
     remove();
     last.stop("TERM");
     let mut last = pod("quorate-2");
+    // A new link has no name until the peer has announced it.
+    last.wait_ready();
+    eventually("the restarted pod is linked under its name", || {
+        let list = Request::get("/v1/members").send(first.http)?.json();
+        let is_linked = |it: &Value| it["name"] == "quorate-2" && it["rtt_us"].is_u64();
+        list["members"]
+            .as_array()?
+            .iter()
+            .any(is_linked)
+            .then_some(())
+    });
     has(2, 1);
     last.stop("TERM");
     remove();

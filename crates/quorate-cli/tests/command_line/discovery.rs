@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use crate::common::{Request, Up, World, eventually};
+use quorate_tests::{Request, Up, World, eventually};
 
 fn field(up: &Up, name: &str) -> String {
     let line = up.wait_line(|line| line.starts_with(name));

@@ -3,8 +3,7 @@
 use quorate::{ApplyContext, Bootstrap, GroupKey, Network, Read, StateMachine, View};
 use quorate_client::Client;
 use quorate_http::{Error, Listener, Server};
-
-use crate::common::{Request, World};
+use quorate_tests::{Request, World};
 
 /// A state machine that is not the built-in collections.
 struct Echo;

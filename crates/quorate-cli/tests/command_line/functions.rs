@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::common::{Up, World, eventually};
+use quorate_tests::{Up, World, eventually};
 
 fn serve(world: &World, arguments: &[&str]) -> Up {
     let server = Up::spawn(world.command(&[&["serve"], arguments].concat()));

@@ -1,10 +1,9 @@
-//! Groups of processes that form by themselves, grow, and are left.
+//! Bootstrapping, joining and leaving a group, with real processes.
 
 use std::fs;
 
+use quorate_tests::{Request, Up, World, eventually};
 use serde_json::{Value, json};
-
-use crate::common::{Request, Up, World, eventually};
 
 fn voters(up: &Up) -> Vec<String> {
     let status = up.status();
@@ -16,7 +15,7 @@ fn voters(up: &Up) -> Vec<String> {
 }
 
 #[test]
-fn three_peers_without_a_word_are_one_group() {
+fn three_peers_without_options_form_one_group() {
     let world = World::new();
     let peers = [world.up(&[]), world.up(&[]), world.up(&[])];
     world.run(&["put", "hello", "world"]).code(0);
@@ -42,7 +41,7 @@ fn three_peers_without_a_word_are_one_group() {
 }
 
 #[test]
-fn a_seat_is_given_up_and_the_rest_goes_on() {
+fn a_group_stays_available_after_a_voter_leaves() {
     let world = World::new();
     let mut peers = world.group(3);
     let mut leaver = peers.remove(0);
@@ -61,7 +60,7 @@ fn a_seat_is_given_up_and_the_rest_goes_on() {
         eventually("two voters", || (!voters(peer).contains(&id)).then_some(()));
         peer.wait_ready();
     }
-    // An orderly stop gives the seat up too: one is left, and decides alone.
+    // A peer in memory also leaves on SIGTERM, so the last voter is a quorum by itself.
     let (status, took) = peers[0].stop("TERM");
     assert_eq!(status.code(), Some(0));
     assert!(took.as_secs() < 3, "{took:?}");
@@ -84,7 +83,7 @@ fn a_seat_is_given_up_and_the_rest_goes_on() {
 }
 
 #[test]
-fn the_lead_is_handed_over_from_any_peer_to_any_voter() {
+fn any_peer_can_transfer_leadership_to_any_voter() {
     let world = World::new();
     let peers = world.group(3);
     eventually("three voters", || {
@@ -118,7 +117,7 @@ fn the_lead_is_handed_over_from_any_peer_to_any_voter() {
 }
 
 #[test]
-fn a_ticket_lets_a_peer_of_another_machine_in() {
+fn a_peer_on_another_machine_joins_with_a_ticket() {
     let (here, there) = (World::new(), World::new());
     let first = here.up(&[
         "--network",
@@ -153,7 +152,7 @@ fn a_ticket_lets_a_peer_of_another_machine_in() {
 }
 
 #[test]
-fn whoever_finds_no_group_says_what_it_waits_for() {
+fn a_peer_without_a_group_reports_what_it_waits_for() {
     let world = World::new();
     let join = world.up(&["--bootstrap", "join"]);
     let says = "waiting for a group to join: start one with `quorate up`,";
@@ -170,7 +169,7 @@ fn whoever_finds_no_group_says_what_it_waits_for() {
         "{}",
         status.out
     );
-    // Who does as it says starts a peer of the same group.
+    // The command in the hint starts a peer of the same group.
     let founders = world.up(&["--network", "n", "--group", "other", "--expect", "2"]);
     let others = "`quorate up --network n --group other --expect 2`";
     founders.wait_line(|line| {
@@ -187,7 +186,7 @@ fn whoever_finds_no_group_says_what_it_waits_for() {
 }
 
 #[test]
-fn what_dead_peers_left_behind_is_in_nobodys_way() {
+fn leftovers_of_dead_peers_do_not_block_new_peers() {
     let world = World::new();
     let mut dead = world.alone();
     let id = dead.status()["peer"].as_str().unwrap().to_owned();
@@ -223,7 +222,7 @@ fn what_dead_peers_left_behind_is_in_nobodys_way() {
 fn a_second_interrupt_ends_a_peer_at_once() {
     let world = World::new();
     let mut peers = world.group(3);
-    // The others hang, so that nothing can be handed over.
+    // The other peers are paused, so a graceful shutdown cannot finish.
     peers[1].signal("STOP");
     peers[2].signal("STOP");
     peers[0].signal("INT");
@@ -234,14 +233,13 @@ fn a_second_interrupt_ends_a_peer_at_once() {
 }
 
 #[test]
-fn a_write_without_a_name_outlives_the_leader_it_was_sent_to() {
+fn a_write_without_an_idempotency_key_survives_the_loss_of_the_leader() {
     let world = World::new();
     let mut peers = world.group(3);
     let leader = peers[0].status()["leader"].clone();
     let leads = |peer: &Up| peer.status()["peer"] == leader;
     let at = peers.iter().position(leads).unwrap();
-    // A follower notices at the earliest when nobody answers any more: what it takes until then
-    // is on its way to nobody.
+    // A follower forwards writes to the dead leader until it detects the failure.
     peers.remove(at).kill();
     for peer in &peers {
         let put = Request::put("/v1/kv/k?timeout_ms=60000", "v");

@@ -13,8 +13,7 @@ use quorate::{
     backup::{Backup, BackupOptions, store::StoreConfig},
     testing::Cluster,
 };
-
-use crate::common::{Ran, World};
+use quorate_tests::{Ran, World};
 
 type Kv = Map<Vec<u8>, Vec<u8>>;
 

@@ -1,8 +1,7 @@
-//! Named requests: sent twice, through any peer, and applied once.
+//! Idempotency keys, which make a retry through any peer safe, and the metrics format.
 
+use quorate_tests::{Request, Response, Up, World};
 use serde_json::json;
-
-use crate::common::{Request, Response, Up, World};
 
 fn register(up: &Up) -> String {
     let request = Request::new("POST", "/v1/clients").body("");
@@ -38,7 +37,7 @@ fn a_request_that_is_repeated_through_any_peer_is_applied_once() {
         &peers[0],
     );
     assert_eq!(first.json(), json!({"swapped": true, "current": "MQ=="}));
-    // What another has written meanwhile is not overwritten by the repetition.
+    // The retry does not overwrite a later write by another client.
     let other = Request::put("/v1/kv/k", "2").send(peers[1].http).unwrap();
     assert_eq!(other.status, 200);
     for peer in &peers {
@@ -59,7 +58,7 @@ fn a_request_that_is_repeated_through_any_peer_is_applied_once() {
     let third = delete(&format!("{client}/3/3"), &peers[2]);
     assert_eq!(third.json()["existed"], true);
     assert_eq!(delete(&format!("{client}/3/3"), &peers[0]).body, third.body);
-    // The client has said that it would not ask for these again.
+    // The client has declared that it will not retry these requests.
     let dropped = put(&format!("{client}/2/2"), &peers[0]);
     assert_eq!(dropped.error(410), "answer_dropped");
     let read = Request::get("/v1/kv/k").send(peers[0].http).unwrap();
@@ -67,7 +66,7 @@ fn a_request_that_is_repeated_through_any_peer_is_applied_once() {
 }
 
 #[test]
-fn an_unknown_client_or_a_name_that_is_none_is_refused() {
+fn an_unknown_client_or_a_malformed_idempotency_key_is_refused() {
     let world = World::new();
     let up = world.alone();
     let client = register(&up);
@@ -106,7 +105,7 @@ fn an_unknown_client_or_a_name_that_is_none_is_refused() {
 }
 
 #[test]
-fn metrics_are_in_the_text_form_of_openmetrics() {
+fn metrics_use_the_openmetrics_text_format() {
     let world = World::new();
     let up = world.alone();
     let metrics = Request::get("/metrics").send(up.http).unwrap();

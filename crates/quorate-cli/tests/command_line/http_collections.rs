@@ -9,10 +9,9 @@ use quorate::{
     Since, WriteError,
 };
 use quorate_http::Server;
+use quorate_tests::{Request, Response, World};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use crate::common::{Request, Response, World};
 
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 struct Order {
@@ -86,7 +85,7 @@ fn refused(response: &Response, status: u16, error: &str, says: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rust_shares_json_and_exposed_types_and_keeps_the_rest_to_itself() {
+async fn only_json_and_exposed_rust_types_are_shared_over_http() {
     let shop = Shop::start(|it| it).await;
     let order = || Order {
         lines: vec![("apple".to_owned(), 2)],

@@ -1,6 +1,6 @@
 //! Entity tags, revisions and conditional requests.
 
-use crate::common::{Request, Response, Up, World};
+use quorate_tests::{Request, Response, Up, World};
 
 fn send(up: &Up, request: &Request) -> Response {
     request.send(up.http).unwrap()

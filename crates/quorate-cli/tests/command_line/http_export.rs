@@ -6,7 +6,7 @@ use std::{
     process::{Child, ChildStdout, Stdio},
 };
 
-use crate::common::{Ran, Request, Up, World, eventually};
+use quorate_tests::{Ran, Request, Up, World, eventually};
 
 fn put(up: &Up, key: &str, value: impl Into<Vec<u8>>) {
     let put = Request::put(format!("/v1/kv/{key}"), value);

@@ -1,12 +1,10 @@
-//! The HTTP interface of one peer, as any program sees it: values, and what is refused.
+//! The key-value routes of one peer, with their validation and access checks.
 
 use std::time::{Duration, Instant};
 
+use quorate_tests::{Request, World};
 use serde_json::json;
 
-use crate::common::{Request, World};
-
-/// The index of a cursor.
 fn index(cursor: &str) -> u64 {
     let parts: Vec<&str> = cursor.split('/').collect();
     assert_eq!(parts.len(), 3, "{cursor}");
@@ -20,7 +18,7 @@ fn index(cursor: &str) -> u64 {
 }
 
 #[test]
-fn values_are_any_bytes_under_any_key() {
+fn keys_and_values_may_be_arbitrary_bytes() {
     let world = World::new();
     let up = world.alone();
     let values: [&[u8]; 4] = [b"world", b"", b"\0\xff\r\n", &[7; 100_000]];
@@ -49,7 +47,7 @@ fn values_are_any_bytes_under_any_key() {
 }
 
 #[test]
-fn removing_is_well_also_for_an_absent_key() {
+fn deleting_succeeds_even_if_the_key_is_absent() {
     let world = World::new();
     let up = world.alone();
     let absent = Request::get("/v1/kv/x").send(up.http).unwrap();
@@ -99,7 +97,7 @@ fn a_value_is_replaced_only_if_it_is_the_expected_one() {
 }
 
 #[test]
-fn what_is_malformed_is_refused_and_changes_nothing() {
+fn a_malformed_request_is_refused_and_changes_nothing() {
     let world = World::new();
     let up = world.alone();
     let genesis = up.status()["genesis"].as_str().unwrap().to_owned();
@@ -151,7 +149,7 @@ fn what_is_malformed_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn other_addresses_and_methods_are_said_not_to_be_there() {
+fn unknown_paths_and_methods_are_refused() {
     let world = World::new();
     let up = world.alone();
     for path in ["/", "/v1", "/v2/kv/k", "/v1/status/x"] {
@@ -176,12 +174,12 @@ fn other_addresses_and_methods_are_said_not_to_be_there() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_before_it_is_read() {
+fn an_oversized_body_is_refused_before_it_is_read() {
     let world = World::new();
     let up = world.alone();
-    // With the key.
+    // The key and the overhead take 16 bytes.
     let limit = (1 << 20) - 16;
-    // Says what it will send, and sends nothing: nobody may wait for it.
+    // The client announces a large body and sends none. The server must not wait for it.
     let began = Instant::now();
     let announced = Request::put("/v1/kv/k", "").header("Content-Length", "999999999999");
     assert_eq!(announced.send(up.http).unwrap().error(413), "too_large");
@@ -190,7 +188,7 @@ fn what_is_too_large_is_refused_before_it_is_read() {
         .header("Content-Length", "999999999999");
     assert_eq!(announced.send(up.http).unwrap().error(413), "too_large");
     assert!(began.elapsed() < Duration::from_secs(20));
-    // Sends all of it before it listens, and is answered nevertheless.
+    // The client sends the whole body before it reads, and still gets the response.
     for size in [limit + 1, 3 * limit] {
         let answer = Request::put("/v1/kv/k", vec![b'x'; size])
             .send(up.http)
@@ -198,7 +196,7 @@ fn what_is_too_large_is_refused_before_it_is_read() {
         assert_eq!(answer.error(413), "too_large", "{size}");
         index(answer.cursor());
     }
-    // Does not say how much it sends.
+    // The client sends no `Content-Length`.
     let mut body = Vec::new();
     for _ in 0..40 {
         body.extend_from_slice(b"10000\r\n");
@@ -219,7 +217,7 @@ fn what_is_too_large_is_refused_before_it_is_read() {
 }
 
 #[test]
-fn reads_are_as_fresh_as_they_are_asked_to_be() {
+fn reads_have_the_requested_consistency() {
     let world = World::new();
     let up = world.alone();
     let put = Request::put("/v1/kv/k", "1").send(up.http).unwrap();
@@ -253,7 +251,7 @@ fn reads_are_as_fresh_as_they_are_asked_to_be() {
 }
 
 #[test]
-fn pages_of_foreign_sites_are_kept_out() {
+fn requests_from_other_websites_are_refused() {
     let world = World::new();
     let up = world.alone();
     let foreign = [
@@ -280,7 +278,7 @@ fn pages_of_foreign_sites_are_kept_out() {
 }
 
 #[test]
-fn beyond_the_machine_a_token_is_needed() {
+fn serving_beyond_loopback_needs_a_token() {
     let world = World::new();
     let token = world.secret("token", "s3cret\n");
     let up = world.up(&["--bootstrap", "alone", "--http-token-file", &token]);
@@ -416,7 +414,7 @@ fn a_precondition_is_honoured_or_fails_with_412() {
 }
 
 #[test]
-fn no_answer_may_be_cached_or_sniffed() {
+fn no_response_may_be_cached_or_sniffed() {
     let world = World::new();
     let up = world.alone();
     for request in [

@@ -2,23 +2,14 @@
 
 use std::{net::TcpStream, process::Command};
 
-use crate::common::{Request, Stream, Up, World, eventually};
+use quorate_tests::{Request, Stream, Up, World, eventually};
 
 #[test]
 fn connections_over_the_limit_are_refused_at_once() {
     let world = World::new();
     // With 256 open files a peer serves 64 connections, so this test needs few files itself.
-    let up = world.command(&["up", "--memory", "--bootstrap", "alone"]);
-    let mut limited = Command::new("sh");
-    limited.args(["-c", "ulimit -n 256 && exec \"$@\"", "sh"]);
-    limited.arg(up.get_program()).args(up.get_args());
-    for (name, value) in up.get_envs() {
-        match value {
-            Some(value) => limited.env(name, value),
-            None => limited.env_remove(name),
-        };
-    }
-    let up = Up::start(limited);
+    let limited = ["sh", "-c", "ulimit -n 256 && exec \"$@\"", "sh"];
+    let up = Up::start(world.under(&limited, &["up", "--memory", "--bootstrap", "alone"]));
     up.wait_ready();
     let connect = |_| TcpStream::connect(up.http).unwrap();
     let idle: Vec<TcpStream> = (0..150).map(connect).collect();
@@ -52,7 +43,7 @@ fn exports_are_limited_in_number() {
     refused.fails(1, "limit of 8 running exports", "try again");
     drop(running);
     eventually("there is room again", || {
-        world.run(&["export", "none"]).well().ok()
+        world.run(&["export", "none"]).success().ok()
     });
 }
 

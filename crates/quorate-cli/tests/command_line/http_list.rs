@@ -1,8 +1,7 @@
 //! Listing keys over HTTP and with `quorate list`.
 
+use quorate_tests::{Request, Up, World};
 use serde_json::{Value, json};
-
-use crate::common::{Request, Up, World};
 
 fn put(up: &Up, key: &str, value: impl Into<Vec<u8>>) {
     let put = Request::put(format!("/v1/kv/{key}"), value);

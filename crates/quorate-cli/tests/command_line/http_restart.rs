@@ -1,6 +1,6 @@
 //! What clients see after a peer with a data directory restarts.
 
-use crate::common::{Request, Up, World};
+use quorate_tests::{Request, Up, World};
 
 fn start(world: &World, number: usize, flags: &[&str]) -> Up {
     let directory = world.path(&format!("peer{number}"));

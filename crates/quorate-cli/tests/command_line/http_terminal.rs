@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_tests::terminal::Terminal;
-
-use crate::common::{Request, Up, World};
+use quorate_tests::{Request, Up, World, terminal::Terminal};
 
 /// Runs a command in a terminal and returns everything that it wrote there.
 fn screen(world: &World, up: &Up, arguments: &[&str]) -> String {

@@ -1,8 +1,7 @@
 //! Transactions and the deletion of prefixes, over HTTP and on the command line.
 
+use quorate_tests::{Request, Up, World};
 use serde_json::{Value, json};
-
-use crate::common::{Request, Up, World};
 
 fn puts(prefix: &str, count: usize) -> Value {
     let put = |n| json!({"op": "put", "key": format!("{prefix}{n}"), "value": "v"});

@@ -1,9 +1,8 @@
-//! Watching over HTTP: every change once and in order, also after coming back, also through a peer
-//! that was handed a snapshot.
+//! Watches over HTTP deliver each change once and in order, across reconnects. After a snapshot
+//! they deliver the difference.
 
+use quorate_tests::{Request, Stream, Up, World, eventually, http::Event};
 use serde_json::{Value, json};
-
-use crate::common::{Request, Stream, Up, World, eventually, http::Event};
 
 fn watch(up: &Up, parameters: &str) -> Stream {
     let stream = Request::get(format!("/v1/watch{parameters}"))
@@ -38,7 +37,7 @@ fn event(cursor: &str, kind: &str, data: Value) -> Event {
 }
 
 #[test]
-fn every_change_comes_once_with_its_cursor() {
+fn every_change_is_delivered_once_with_its_cursor() {
     let world = World::new();
     let up = world.alone();
     let mut stream = watch(&up, "");
@@ -60,7 +59,7 @@ fn every_change_comes_once_with_its_cursor() {
     for wanted in [&one, &two, &three] {
         assert_eq!(stream.change().as_ref(), Some(wanted));
     }
-    // Comes back, in both ways.
+    // Resumes with `from`, and with `Last-Event-ID`.
     let mut resumed = watch(&up, &format!("?from={first}"));
     assert_eq!(resumed.header("quorate-cursor"), Some(first.as_str()));
     assert_eq!(resumed.change().as_ref(), Some(&two));
@@ -69,7 +68,7 @@ fn every_change_comes_once_with_its_cursor() {
         .open(up.http)
         .unwrap();
     assert_eq!(resumed.change().as_ref(), Some(&three));
-    // Only what was asked for.
+    // A prefix filters the changes.
     let mut some = watch(&up, &format!("?prefix=us%65rs%2F&from={third}"));
     put(&up, "other", "1");
     let last = put(&up, "users%2Fbo", "3");
@@ -78,7 +77,7 @@ fn every_change_comes_once_with_its_cursor() {
 }
 
 #[test]
-fn what_is_no_longer_remembered_is_gone() {
+fn a_watch_from_an_expired_cursor_fails_with_410() {
     let world = World::new();
     let up = world.alone();
     let old = put(&up, "first", "1");
@@ -98,7 +97,7 @@ fn what_is_no_longer_remembered_is_gone() {
 }
 
 #[test]
-fn a_watch_from_the_future_is_not_begun() {
+fn a_watch_from_a_future_cursor_times_out() {
     let world = World::new();
     let up = world.alone();
     let now = put(&up, "k", "1");
@@ -234,8 +233,7 @@ fn watchers_that_do_not_read_share_their_events() {
     assert!(grown < 120, "{grown} MB");
 }
 
-/// Waits until `peer` misses the one called `id`: as long as it seems to follow, the log is kept
-/// for it.
+/// Waits until `peer` reports `id` as missing. Until then, the log is retained for that follower.
 fn wait_missed(peer: &Up, id: &Value) {
     eventually("it is missed", || {
         let status = peer.status();
@@ -262,7 +260,7 @@ fn wait_pruned(peers: &[&Up], cursor: &str) {
 }
 
 #[test]
-fn a_watcher_that_a_snapshot_passes_over_is_told_the_difference() {
+fn a_watcher_gets_the_difference_when_its_peer_installs_a_snapshot() {
     let world = World::new();
     let peers = world.group(3);
     let leader = eventually("a leader", || {
@@ -284,7 +282,7 @@ fn a_watcher_that_a_snapshot_passes_over_is_told_the_difference() {
     for peer in peers.iter().filter(|peer| peer.pid() != late.pid()) {
         wait_missed(peer, &id);
     }
-    // More than the log keeps for those who lag.
+    // More than the log retains for lagging followers.
     let large = "x".repeat(1_000_000);
     for _ in 0..12 {
         put(other, "big", &large);
@@ -295,7 +293,7 @@ fn a_watcher_that_a_snapshot_passes_over_is_told_the_difference() {
     wait_pruned(&living, &changed);
     late.signal("CONT");
 
-    // What was on its way to it comes as it did before.
+    // Changes that were already in flight arrive before the reset.
     let reset = loop {
         let change = stream.change().unwrap();
         if change.kind == "reset" {

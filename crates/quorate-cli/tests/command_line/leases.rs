@@ -1,8 +1,7 @@
 //! Keys with a TTL, and leases.
 
+use quorate_tests::{Request, Up, World, eventually};
 use serde_json::json;
-
-use crate::common::{Request, Up, World, eventually};
 
 #[test]
 fn a_key_expires_and_watchers_see_an_expiry() {

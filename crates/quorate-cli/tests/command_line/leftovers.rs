@@ -1,5 +1,5 @@
-//! What others leave behind: cards of peers that were killed, files that are no cards, peers that
-//! are paused or gone. None of it keeps the living from each other, and nothing hangs.
+//! Stale cards, stray files, and paused or dead peers must not block discovery or hang a command. A
+//! card is the file with which a peer announces itself in the rendezvous directory.
 
 use std::{
     fs,
@@ -7,16 +7,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::common::{Up, World, eventually, mode, settles};
+use quorate_tests::{Up, World, eventually, mode, settles};
 
-/// Returns the directory in which the peers of the only network find each other.
+/// Returns the rendezvous directory of the only network.
 fn meeting_place(world: &World) -> PathBuf {
     let entries = fs::read_dir(world.runtime().join("quorate")).unwrap();
     let mut paths = entries.map(|entry| entry.unwrap().path());
     paths.find(|path| path.is_dir()).unwrap()
 }
 
-/// Returns the names of the cards in it: ids of peers.
+/// Returns the names of the cards, which are peer ids.
 fn cards(world: &World) -> Vec<String> {
     let mut names: Vec<String> = fs::read_dir(meeting_place(world))
         .unwrap()
@@ -35,7 +35,7 @@ fn ids(peers: &[Up]) -> Vec<String> {
 }
 
 #[test]
-fn cards_of_the_dead_are_swept_out_and_nobody_waits_for_them() {
+fn cards_of_dead_peers_are_deleted_and_cause_no_wait() {
     let world = World::new();
     let mut dead = world.group(3);
     let known = ids(&dead);
@@ -54,7 +54,7 @@ fn cards_of_the_dead_are_swept_out_and_nobody_waits_for_them() {
 }
 
 #[test]
-fn files_that_are_no_cards_are_passed_over() {
+fn files_that_are_not_cards_are_ignored() {
     let world = World::new();
     world.alone().stop("TERM");
     let place = meeting_place(&world);
@@ -76,7 +76,7 @@ fn files_that_are_no_cards_are_passed_over() {
 }
 
 #[test]
-fn whoever_is_gone_is_not_asked_and_whoever_is_paused_is_not_waited_for() {
+fn a_command_skips_a_dead_peer_and_times_out_on_a_paused_peer() {
     let world = World::new();
     let mut peers = world.group(3);
     world.run(&["put", "k", "v"]).code(0);
@@ -102,7 +102,7 @@ fn whoever_is_gone_is_not_asked_and_whoever_is_paused_is_not_waited_for() {
 }
 
 #[test]
-fn a_learner_whose_only_voter_is_gone_says_for_whom_it_waits() {
+fn a_learner_names_its_missing_voter() {
     let world = World::new();
     let mut voter = world.alone();
     let learner = world.up(&[]);

@@ -2,10 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::{
-    common::{Request, Up, World, eventually},
-    locks::said,
-};
+use quorate_tests::{Request, Up, World, eventually};
+
+use crate::command_line::locks::said;
 
 fn grant(world: &World, ttl: &str) -> String {
     let granted = world.run(&["lease", "grant", ttl]).code(0);
@@ -32,7 +31,7 @@ fn a_wait_ends_at_its_limit_when_the_peer_dies_or_hangs() {
         said(&waiter, "error: gave up on the lock");
         said(&waiter, "warning: the lease may stay in the queue");
         if signal == "STOP" {
-            // Here already the first request gets no answer.
+            // This time even the first request gets no response.
             let ran = world.run(&[&words[..], &["--timeout-ms", "10m"]].concat());
             ran.fails(5, "gave up on the lock", "--wait");
         }
@@ -68,10 +67,10 @@ fn a_wait_without_a_limit_survives_a_long_outage() {
 }
 
 #[test]
-fn a_hung_follower_does_not_cost_a_short_lock() {
+fn a_short_lock_survives_a_hung_follower() {
     let world = World::new();
     let mut peers = world.group(3);
-    // A loaded machine can cost so short a lock by itself, but the hung peer must not always do so.
+    // Load alone can make so short a lock expire, so one successful attempt is enough.
     eventually("the lock is renewed through another peer", || {
         let leader = peers
             .iter()

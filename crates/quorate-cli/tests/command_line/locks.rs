@@ -1,8 +1,7 @@
 //! `quorate lock` and `quorate elect`, with real commands under them.
 
+use quorate_tests::{Request, Up, World, eventually};
 use serde_json::{Value, json};
-
-use crate::common::{Request, Up, World, eventually};
 
 /// Prints its token and a child's process id, and waits. The child leaves the process group, loses
 /// its parent and ignores SIGTERM.
@@ -207,7 +206,7 @@ fn an_observer_sees_each_leader_of_an_election() {
     said(&second, "waiting for the leadership");
     let listed = world.run(&["elect", "--list", "--json"]).code(0).json();
     assert_eq!(listed["elections"][0]["waiters"][0]["value"], "grace:80");
-    // Locks have names of their own.
+    // Locks and elections have separate namespaces.
     world
         .run(&["lock", "web/1", "--no-wait", "--", "true"])
         .code(0);

@@ -1,8 +1,7 @@
 //! `quorate member remove|promote|demote` and the membership options of `quorate up`.
 
+use quorate_tests::{Ran, Request, Up, World, eventually};
 use serde_json::json;
-
-use crate::common::{Ran, Request, Up, World, eventually};
 
 fn id(up: &Up) -> String {
     up.status()["peer"].as_str().unwrap().to_owned()
@@ -20,7 +19,7 @@ fn member(world: &World, at: &Up, verb: &str, whom: &str) -> Ran {
 
 /// Repeats a change until it succeeds: on a loaded machine the leader may miss a voter's answer.
 fn change(world: &World, at: &Up, verb: &str, whom: &str) {
-    crate::common::settles(verb, || member(world, at, verb, whom).well());
+    quorate_tests::settles(verb, || member(world, at, verb, whom).success());
 }
 
 #[test]

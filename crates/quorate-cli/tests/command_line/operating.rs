@@ -2,9 +2,8 @@
 
 use std::fs;
 
+use quorate_tests::{Request, Up, World, eventually, settles};
 use serde_json::json;
-
-use crate::common::{Request, Up, World, eventually, settles};
 
 fn probe(peer: &Up, path: &str) -> u16 {
     Request::get(path).send(peer.http).unwrap().status

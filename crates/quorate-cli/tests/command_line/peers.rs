@@ -1,8 +1,7 @@
 //! `quorate peers`, `up --tag` and `GET /v1/peers`.
 
+use quorate_tests::{Request, Up, World, eventually};
 use serde_json::{Value, json};
-
-use crate::common::{Request, Up, World, eventually};
 
 const PEERS: [&str; 3] = ["peers", "--timeout", "50s"];
 

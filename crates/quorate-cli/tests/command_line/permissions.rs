@@ -1,56 +1,45 @@
-//! Files that this user may not read: they are named as such, and not taken for lost or damaged.
+//! Unreadable files are reported as permission errors, not as lost or damaged.
 
 use std::{
     fs,
-    io::{self, Write as _},
     os::unix::{fs::lchown, process::CommandExt as _},
     path::Path,
     process::Command,
 };
 
-use crate::common::{Ran, Request, Up, World, finish, mode};
+use quorate_tests::{Ran, Request, Up, World, finish, mode};
 
-/// A user who has nothing.
+/// The id of an unprivileged user.
 const NOBODY: u32 = 65_534;
 
-/// A user whom the modes of files bind.
-struct Bound<'a> {
+/// A user who is subject to file permissions.
+struct OrdinaryUser<'a> {
     world: &'a World,
-    /// Whether it is not the one who runs the tests, since that one may do everything.
+    /// True if the tests run as root, so that commands must run as another user.
     is_other: bool,
 }
 
-impl<'a> Bound<'a> {
-    /// Gives such a user all that is in `world`; nothing if that one may not run the program.
-    fn new(world: &'a World) -> Option<Self> {
+impl<'a> OrdinaryUser<'a> {
+    /// Makes the user the owner of all files in `world`.
+    fn new(world: &'a World) -> Self {
         let closed = world.path("closed");
         fs::write(&closed, "").unwrap();
         mode(&closed, 0o000);
         let is_other = fs::read(&closed).is_ok();
-        let user = Self { world, is_other };
         if is_other {
-            // It has to come as far as to its files.
+            world.install_program();
             mode(&world.path("."), 0o755);
             give(&world.path("."));
-            if user.command(&["--version"]).output().is_err() {
-                // Past what the harness keeps to itself: whoever reads the output is to know.
-                let mut stderr = io::stderr();
-                writeln!(
-                    stderr,
-                    "skipped: the program lies where other users may not go"
-                )
-                .unwrap();
-                return None;
-            }
         }
-        Some(user)
+        Self { world, is_other }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = self.world.command(arguments);
-        if self.is_other {
-            command.uid(NOBODY).gid(NOBODY);
+        if !self.is_other {
+            return self.world.command(arguments);
         }
+        let mut command = self.world.command_of(self.world.path("quorate"), arguments);
+        command.uid(NOBODY).gid(NOBODY);
         command
     }
 
@@ -59,7 +48,7 @@ impl<'a> Bound<'a> {
     }
 }
 
-/// Gives a file, or a directory with all that is in it, to that user.
+/// Makes [`NOBODY`] the owner of `path`, recursively.
 fn give(path: &Path) {
     lchown(path, Some(NOBODY), Some(NOBODY)).unwrap();
     if path.symlink_metadata().unwrap().is_dir() {
@@ -68,7 +57,7 @@ fn give(path: &Path) {
     }
 }
 
-/// Does something while nobody may read a file or enter a directory.
+/// Runs `act` while `path` has no permissions.
 fn closed<T>(path: &Path, act: impl FnOnce() -> T) -> T {
     let before = fs::metadata(path).unwrap().permissions();
     mode(path, 0o000);
@@ -83,20 +72,18 @@ fn first(directory: &Path) -> std::path::PathBuf {
 }
 
 #[test]
-fn a_directory_without_permission_is_named() {
+fn an_inaccessible_directory_is_named_in_the_error() {
     let world = World::new();
     let data = world.path("data");
     fs::create_dir(&data).unwrap();
-    let Some(user) = Bound::new(&world) else {
-        return;
-    };
+    let user = OrdinaryUser::new(&world);
     let name = data.to_str().unwrap();
     let refused = closed(&data, || user.run(&["up", "--data-dir", name]));
     refused.fails(1, name, "give this user read and write access");
 }
 
 #[test]
-fn a_secret_that_may_not_be_read_is_not_taken_for_none() {
+fn an_unreadable_secret_is_not_treated_as_missing() {
     let world = World::new();
     let data = world.path("data");
     let name = data.to_str().unwrap();
@@ -111,9 +98,7 @@ fn a_secret_that_may_not_be_read_is_not_taken_for_none() {
     ]);
     up.wait_ready();
     up.stop("TERM");
-    let Some(user) = Bound::new(&world) else {
-        return;
-    };
+    let user = OrdinaryUser::new(&world);
     let key = data.join("key");
     let refused = closed(&key, || user.run(&["up", "--data-dir", name]));
     let says = format!("cannot read {}: Permission denied", key.display());
@@ -122,7 +107,7 @@ fn a_secret_that_may_not_be_read_is_not_taken_for_none() {
 }
 
 #[test]
-fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
+fn unreadable_checkpoints_are_not_reported_as_lost_or_damaged() {
     let world = World::new();
     let data = world.path("data");
     let name = data.to_str().unwrap();
@@ -132,9 +117,7 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
     assert_eq!(put.status, 200);
     world.run(&["checkpoint", "create"]).code(0);
     up.stop("TERM");
-    let Some(user) = Bound::new(&world) else {
-        return;
-    };
+    let user = OrdinaryUser::new(&world);
     let all = data.join("checkpoints");
     let vault = first(&all);
     let mut catalogs: Vec<_> = fs::read_dir(vault.join("catalog")).unwrap().collect();
@@ -148,7 +131,7 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
         let refused = refused.fails(1, &says, "give this user read and write access");
         assert!(refused.err.contains("Permission denied"), "{}", refused.err);
         assert!(!refused.err.contains("rebuild"), "{}", refused.err);
-        // A running peer says so at once, and how to go on.
+        // A running peer reports the error at once, with a hint.
         closed(path, || {
             let up = Up::start(user.command(&["up", "--data-dir", name]));
             let alarm = up.wait_line(|line| line.contains("ALARM: checkpoints: "));
@@ -161,7 +144,7 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
             }
         });
     }
-    // A list that may be read and not written is as it was.
+    // A read-only catalog stays unchanged.
     let catalog = vault.join("catalog");
     mode(&catalog, 0o500);
     let pinned = user.run(&["checkpoint", "pin", name, "1"]);
@@ -176,7 +159,7 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
         .code(0)
         .json();
     assert!(listed["checkpoints"][0]["pinned"].is_null(), "{listed}");
-    // It is there: nothing is made of what is left.
+    // The unreadable file still exists, so the catalog must not be rebuilt without it.
     let rebuild = ["checkpoint", "rebuild-catalog", name];
     let refused = closed(&newest, || user.run(&rebuild));
     refused.fails(

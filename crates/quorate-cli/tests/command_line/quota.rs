@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::common::{Request, Response, Up, World, eventually};
+use quorate_tests::{Request, Response, Up, World, eventually};
 
 /// A write may wait for checkpoints.
 const PATIENCE: &str = "timeout_ms=60000";
@@ -82,15 +82,8 @@ fn a_limit_that_cannot_work_is_refused() {
 /// Starts a peer that aborts if its writable memory exceeds 400 MiB.
 fn up_with_cap(world: &World, directory: &str) -> Up {
     let directory = world.path(directory);
-    let up = world.command(&["up", "--json", "--data-dir", directory.to_str().unwrap()]);
-    let mut capped = Command::new("sh");
-    capped.args(["-c", "ulimit -d 409600 && exec \"$@\"", "sh"]);
-    capped.arg(up.get_program()).args(up.get_args());
-    capped.env_clear().current_dir(world.home());
-    capped.envs(
-        up.get_envs()
-            .filter_map(|(name, value)| Some((name, value?))),
-    );
+    let up = ["up", "--json", "--data-dir", directory.to_str().unwrap()];
+    let mut capped = world.under(&["sh", "-c", "ulimit -d 409600 && exec \"$@\"", "sh"], &up);
     // Thread stacks count against the cap, and their number follows the machine.
     capped.env("TOKIO_WORKER_THREADS", "2");
     let up = Up::start(capped);

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::common::{Request, Up, World, eventually};
+use quorate_tests::{Request, Up, World, eventually, pause};
 
 fn directory(world: &World, name: &str) -> String {
     world.path(name).to_str().unwrap().to_owned()
@@ -114,7 +114,7 @@ fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
 }
 
 #[test]
-fn a_path_that_is_no_data_directory_is_refused_and_left_alone() {
+fn a_path_that_is_not_a_data_directory_is_refused_and_left_unchanged() {
     let world = World::new();
     let (empty, missing) = (directory(&world, "empty"), directory(&world, "missing"));
     fs::create_dir(&empty).unwrap();
@@ -174,7 +174,7 @@ fn a_recovery_that_is_killed_at_any_point_can_be_repeated() {
         let quiet = std::process::Stdio::null;
         let mut child = command.stdout(quiet()).stderr(quiet()).spawn().unwrap();
         // The delay only spreads the kills over the run; every outcome must pass.
-        std::thread::park_timeout(took * step / 16);
+        pause(took * step / 16);
         child.kill().unwrap();
         child.wait().unwrap();
         let found = world.run(&["recover", &data, "--json"]).code(2).json();

@@ -14,9 +14,8 @@ use std::{
 };
 
 use quorate::backup::store::testing::{S3_VARIABLE, s3};
+use quorate_tests::{Dice, Ran, Request, Up, World, eventually, finish, pause, settles, skip};
 use serde_json::Value;
-
-use crate::common::{Ran, Request, Up, World, dice::Dice, eventually, finish, settles};
 
 /// A machine with one backup target.
 struct Site {
@@ -220,8 +219,7 @@ fn a_wiped_group_is_restored_from_a_directory() {
 #[test]
 fn a_wiped_group_is_restored_from_s3() {
     let Some(store) = s3("restore") else {
-        let why = format!("skipped: {S3_VARIABLE} does not name an S3 server on loopback\n");
-        return std::io::stderr().write_all(why.as_bytes()).unwrap();
+        return skip("s3", "no S3 server; run the tests through .ci/s3");
     };
     three_peers_are_wiped_and_restored(&Site {
         url: store.location().to_owned(),
@@ -232,7 +230,7 @@ fn a_wiped_group_is_restored_from_s3() {
 
 #[test]
 fn a_killed_coordinator_and_a_killed_restore_both_resume() {
-    let (site, mut dice, mut written) = (Site::new(), Dice::thrown(), Written::new());
+    let (site, mut dice, mut written) = (Site::new(), Dice::from_env(), Written::new());
     let mut up = site.up("a", &["--bootstrap", "alone"]);
     wait_stored(&up, &written);
     for round in 0..10 {
@@ -241,7 +239,7 @@ fn a_killed_coordinator_and_a_killed_restore_both_resume() {
             &format!("r{round}-"),
             10 + dice.below(30) as u64,
         ));
-        thread::park_timeout(dice.time(Duration::from_millis(80)));
+        pause(dice.time(Duration::from_millis(80)));
         up.kill();
         site.backup("verify", &["--replay"]).code(0);
         up = site.up("a", &[]);
@@ -259,7 +257,7 @@ fn a_killed_coordinator_and_a_killed_restore_both_resume() {
         while !unfinished.exists() && child.try_wait().unwrap().is_none() {
             thread::yield_now();
         }
-        thread::park_timeout(dice.time(Duration::from_millis(5 * round)));
+        pause(dice.time(Duration::from_millis(5 * round)));
         child.kill().unwrap();
         child.wait().unwrap();
         if unfinished.exists() {

@@ -1,4 +1,4 @@
-//! What rots in the files of a peer that is down is found by whoever looks; that writes nothing.
+//! Bit rot in a stopped peer's files: read-only detection, and the next start.
 
 use std::{
     collections::BTreeMap,
@@ -7,12 +7,12 @@ use std::{
     time::SystemTime,
 };
 
-use crate::common::{Request, World};
+use quorate_tests::{Request, World};
 
-/// Commands that look through a data directory.
-const LOOKS: [&[&str]; 2] = [&["log", "verify"], &["checkpoint", "verify", "--deep"]];
+/// The commands that verify a data directory.
+const VERIFIERS: [&[&str]; 2] = [&["log", "verify"], &["checkpoint", "verify", "--deep"]];
 
-/// Returns a data directory with a log and two checkpoints, of which one shares parts with another.
+/// Returns a data directory with a log and two checkpoints that share chunks.
 fn left_behind(world: &World) -> String {
     let data = world.path("data").to_str().unwrap().to_owned();
     let mut up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
@@ -28,7 +28,7 @@ fn left_behind(world: &World) -> String {
     data
 }
 
-/// Returns all files below a directory, with what is in them and when that was written.
+/// Returns the contents and modification time of each file below a directory.
 fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(directory).unwrap() {
@@ -44,11 +44,11 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 }
 
 #[test]
-fn a_changed_bit_in_any_file_of_a_peer_is_found() {
+fn a_flipped_bit_in_any_data_file_is_detected() {
     let world = World::new();
     let data = left_behind(&world);
     let look = || {
-        LOOKS.map(|look| {
+        VERIFIERS.map(|look| {
             let ran = world.run(&[look, &[&data]].concat());
             (ran.code, ran.out)
         })
@@ -57,9 +57,9 @@ fn a_changed_bit_in_any_file_of_a_peer_is_found() {
     assert!(whole.iter().all(|(code, _)| *code == Some(0)), "{whole:?}");
     let mut kinds = 0;
     for (path, (bytes, _)) in files(Path::new(&data)) {
-        // A lock has the number of the process that held it last, and nothing rests on it.
-        // The ballast holds no data, and any text will do as the local token. A crash may tear a
-        // record of the applied cursor, so a peer ignores a damaged one.
+        // A lock file holds only an informational process id. The ballast holds no data, and any
+        // text is a valid local token. A crash may tear a record of the applied cursor, so a peer
+        // ignores a damaged record.
         if ["lock", "ballast", "admin-token", "applied-a", "applied-b"]
             .iter()
             .any(|it| path.ends_with(it))
@@ -67,7 +67,7 @@ fn a_changed_bit_in_any_file_of_a_peer_is_found() {
             continue;
         }
         kinds += 1;
-        // Behind what is written a segment of the log has room in zeros.
+        // A log segment ends in preallocated zeros.
         let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
         for at in [0, last / 2, last - 1] {
             let mut rotten = bytes.clone();
@@ -82,13 +82,13 @@ fn a_changed_bit_in_any_file_of_a_peer_is_found() {
 }
 
 #[test]
-fn whoever_looks_into_a_directory_writes_nothing() {
+fn inspecting_a_directory_writes_nothing() {
     let world = World::new();
     let data = left_behind(&world);
     let before = files(Path::new(&data));
     for look in [
-        LOOKS[0],
-        LOOKS[1],
+        VERIFIERS[0],
+        VERIFIERS[1],
         &["log", "inspect"],
         &["checkpoint", "list"],
     ] {

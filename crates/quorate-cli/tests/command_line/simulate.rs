@@ -1,4 +1,4 @@
-//! The simulator as a user runs it.
+//! `quorate simulate`.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-/// Runs the simulator in a directory, and returns all that it leaves behind.
+/// Runs the simulator in `directory`.
 fn in_directory(directory: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_quorate"))
         .arg("simulate")
@@ -19,7 +19,7 @@ fn in_directory(directory: &Path, arguments: &[&str]) -> Output {
         .unwrap()
 }
 
-/// Runs the simulator, which refuses to run: each of the words is in what it says.
+/// Checks that the simulator refuses the arguments, with every text of `says` in its error.
 fn refused(directory: &Path, arguments: &[&str], says: &[&str]) {
     let output = in_directory(directory, arguments);
     let told = String::from_utf8(output.stderr).unwrap();
@@ -45,7 +45,7 @@ fn simulate(arguments: &[&str]) -> Value {
 }
 
 #[test]
-fn one_seed_in_two_processes_is_one_trace() {
+fn a_seed_gives_the_same_trace_in_two_processes() {
     let run = || simulate(&["--nodes", "3", "--seed", "4", "--seconds", "5"]);
     let (one, two) = (run(), run());
     assert_eq!(one["trace_hash"], two["trace_hash"]);
@@ -57,7 +57,7 @@ fn one_seed_in_two_processes_is_one_trace() {
 }
 
 #[test]
-fn a_range_is_the_same_whichever_thread_runs_which_seed() {
+fn the_result_of_a_seed_range_does_not_depend_on_the_threads() {
     let run = || simulate(&["--nodes", "3", "--seeds", "10..16", "--seconds", "3"]);
     let (one, two) = (run(), run());
     assert_eq!(one["trace_hash"], two["trace_hash"]);
@@ -83,7 +83,7 @@ fn a_planted_bug_is_found_and_the_batch_ends_with_it() {
 }
 
 #[test]
-fn a_bug_alone_is_hunted_in_the_short_seeds_of_its_family() {
+fn a_bug_without_seeds_uses_the_short_seeds_of_its_family() {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["simulate", "--json", "--bug", "cockroach-87581"])
         .output()
@@ -98,7 +98,7 @@ fn a_bug_alone_is_hunted_in_the_short_seeds_of_its_family() {
 }
 
 #[test]
-fn an_unknown_bug_is_a_usage_error_that_names_all_of_them() {
+fn an_unknown_bug_is_a_usage_error_that_lists_the_known_bugs() {
     let alone: &[&str] = &["simulate", "--bug", "no-such-bug"];
     for seeds in [&[], &["--seed", "1"][..]] {
         let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
@@ -116,7 +116,7 @@ fn an_unknown_bug_is_a_usage_error_that_names_all_of_them() {
 }
 
 #[test]
-fn a_scenario_of_somebody_elses_machine_is_refused() {
+fn a_scenario_for_another_state_machine_is_refused() {
     let kept = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../examples/bank/kept/money-is-kept.json"
@@ -132,7 +132,7 @@ fn a_scenario_of_somebody_elses_machine_is_refused() {
 }
 
 #[test]
-fn what_is_left_of_a_failing_seed_is_written_once_and_never_written_over() {
+fn a_shrunk_scenario_is_saved_and_never_overwritten() {
     let home = tempfile::tempdir().unwrap();
     let shrink: &[&str] = &[
         "--json",
@@ -163,7 +163,7 @@ fn what_is_left_of_a_failing_seed_is_written_once_and_never_written_over() {
     assert_eq!(invariant, &summary["shrunk"]["invariant"]);
 
     let keeps = || {
-        // What was found is told all the same.
+        // The violation is still reported.
         let output = in_directory(home.path(), shrink);
         assert_eq!(output.status.code(), Some(1));
         let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -179,13 +179,13 @@ fn what_is_left_of_a_failing_seed_is_written_once_and_never_written_over() {
     };
     keeps();
     assert_eq!(fs::read(&file).unwrap(), written);
-    // Whatever it is that has the name.
+    // A directory at that path is not replaced either.
     fs::remove_file(&file).unwrap();
     fs::create_dir(&file).unwrap();
     keeps();
 }
 
-/// Checks a completed operation of a history against its beginning.
+/// Checks an operation's completion against its invocation.
 fn check_end(begun: &Value, ended: &Value) {
     for same in ["f", "key"] {
         assert_eq!(begun[same], ended[same], "{ended}");
@@ -197,7 +197,7 @@ fn check_end(begun: &Value, ended: &Value) {
 }
 
 #[test]
-fn a_history_is_lines_in_which_each_operation_that_ends_has_begun() {
+fn every_completion_in_a_history_has_an_invocation() {
     let home = tempfile::tempdir().unwrap();
     let run = [
         "--history",
@@ -245,13 +245,13 @@ fn a_history_is_lines_in_which_each_operation_that_ends_has_begun() {
         }
     }
     assert!(seen["invoke"] > 20 && seen["ok"] > 10, "{seen:?}");
-    // Within ten simulated seconds and what it takes to heal, in nanoseconds.
+    // The time is in nanoseconds, and covers ten simulated seconds plus recovery.
     assert!((5_000_000_000..600_000_000_000).contains(&time), "{time}");
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_file_without_an_end_and_an_output_without_room_are_errors() {
+fn an_endless_input_and_a_full_output_device_are_errors() {
     let home = tempfile::tempdir().unwrap();
     refused(home.path(), &["--scenario", "/dev/zero"], &["64 MiB"]);
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
@@ -263,7 +263,7 @@ fn a_file_without_an_end_and_an_output_without_room_are_errors() {
 }
 
 #[test]
-fn a_history_is_of_one_run() {
+fn a_history_cannot_cover_several_seeds() {
     let home = tempfile::tempdir().unwrap();
     let many = ["--history", "h.jsonl", "--seeds", "0..2"];
     refused(home.path(), &many, &["--history", "--seeds"]);
@@ -309,7 +309,7 @@ fn a_scenario_that_cannot_be_run_is_refused_with_the_reason() {
 }
 
 #[test]
-fn only_the_faults_that_are_named_happen() {
+fn only_the_selected_faults_are_injected() {
     let home = tempfile::tempdir().unwrap();
     refused(
         home.path(),
@@ -368,7 +368,7 @@ fn a_violation_report_has_no_debug_text() {
 }
 
 #[test]
-fn a_violation_is_a_short_summary_and_a_page() {
+fn a_violation_produces_a_short_summary_and_a_page() {
     let home = tempfile::tempdir().unwrap();
     let output = in_directory(
         home.path(),
@@ -392,7 +392,7 @@ fn a_violation_is_a_short_summary_and_a_page() {
 }
 
 #[test]
-fn an_hour_is_an_hour_of_the_clusters_own_time() {
+fn the_hours_option_counts_simulated_time() {
     let run = [
         "--seed", "3", "--nodes", "1", "--hours", "1", "--faults", "none",
     ];
@@ -407,7 +407,7 @@ fn an_hour_is_an_hour_of_the_clusters_own_time() {
 }
 
 #[test]
-fn a_cluster_of_nobody_and_a_range_of_nothing_are_refused_with_the_way_out() {
+fn zero_nodes_and_an_empty_seed_range_are_refused_with_a_hint() {
     let home = tempfile::tempdir().unwrap();
     refused(
         home.path(),

@@ -5,7 +5,7 @@ use std::{
     process::{Child, Stdio},
 };
 
-use crate::common::{Up, World};
+use quorate_tests::{Up, World};
 
 /// Starts a subscriber of `news`, and waits until it listens.
 fn subscriber(world: &World, options: &[&str]) -> Up {
@@ -71,7 +71,7 @@ fn pub_waits_for_a_later_subscriber_and_flushes_its_lines() {
 }
 
 #[test]
-fn a_line_that_is_too_long_costs_only_itself() {
+fn only_the_oversized_line_is_dropped() {
     let world = World::new();
     let sub = subscriber(&world, &["--count", "4"]);
     let long = "x".repeat(5 << 20);

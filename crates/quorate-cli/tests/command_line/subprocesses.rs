@@ -7,31 +7,14 @@ use std::{
     process::{Command, Stdio},
 };
 
+use quorate_tests::{Up, World, eventually, skip};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::{
-    common::{Up, World, eventually},
-    locks::{runs, said},
-};
+use crate::command_line::locks::{runs, said};
 
 /// Starts a process that leaves the session, loses its parent and ignores SIGTERM.
 /// It is not `tail`, which ends by itself when its stdout is closed.
 const DAEMON: &str = "(setsid sh -c 'trap \"\" TERM; echo daemon $$ >&2; exec sleep 300' &)";
-
-/// Prepares `quorate` with `arguments` as the last words of another command.
-fn under(world: &World, wrapper: &[&str], arguments: &[&str]) -> Command {
-    let inner = world.command(arguments);
-    let mut command = Command::new(wrapper[0]);
-    command.args(&wrapper[1..]).arg(inner.get_program());
-    command.args(arguments).stdin(Stdio::null());
-    for (name, value) in inner.get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
-    command
-}
 
 fn pid(id: impl ToString) -> Pid {
     Pid::from_raw(id.to_string().parse().unwrap()).unwrap()
@@ -50,13 +33,16 @@ fn children(parent: impl ToString) -> Vec<String> {
 /// Starts a command as PID 1. Returns `None` where this process may not create namespaces.
 fn first_process(world: &World, arguments: &[&str]) -> Option<Up> {
     let wrapper = ["unshare", "--pid", "--kill-child", "--mount-proc"];
-    let probe = under(world, &wrapper, &["--version"]).output().ok()?;
-    let start = || Up::spawn(under(world, &wrapper, arguments));
-    probe.status.success().then(start)
+    let probe = world.under(&wrapper, &["--version"]).output();
+    if !probe.is_ok_and(|it| it.status.success()) {
+        skip("root", "this user cannot create a PID namespace");
+        return None;
+    }
+    Some(Up::spawn(world.under(&wrapper, arguments)))
 }
 
 #[test]
-fn no_descendant_of_a_killed_holder_meets_the_next_holder() {
+fn the_descendants_of_a_killed_holder_end_before_the_next_holder_starts() {
     let world = World::new();
     let _up = world.alone();
     let script = format!("{DAEMON}; tail -f /dev/null & echo child $!; wait");
@@ -112,7 +98,7 @@ fn children_that_were_inherited_through_exec_are_left_alone() {
     let script = "tail -f /dev/null & echo inherited $!; exec \"$@\"";
     let job = "echo started; exec tail -f /dev/null";
     let words = ["lock", "l", "--", "sh", "-c", job];
-    let mut holder = Up::spawn(under(&world, &["sh", "-c", script, "sh"], &words));
+    let mut holder = Up::spawn(world.under(&["sh", "-c", script, "sh"], &words));
     let inherited = said(&holder, "inherited");
     said(&holder, "started");
     assert_eq!(holder.stop("TERM").0.code(), Some(143));
@@ -127,7 +113,7 @@ fn ctrl_c_ends_the_holder_as_it_ends_the_command() {
     let start = |script: &str, line: &str| {
         // The test itself may run in the background, where SIGINT is ignored.
         let wrapper = ["env", "--default-signal=INT"];
-        let mut command = under(&world, &wrapper, &["lock", "l", "--", "sh", "-c", script]);
+        let mut command = world.under(&wrapper, &["lock", "l", "--", "sh", "-c", script]);
         command.process_group(0);
         let process = Up::spawn(command);
         said(&process, line);

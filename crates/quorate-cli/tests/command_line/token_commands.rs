@@ -5,9 +5,8 @@ use std::{
     net::TcpListener,
 };
 
+use quorate_tests::{Ran, Request, Up, World, eventually, settles};
 use serde_json::json;
-
-use crate::common::{Ran, Request, Up, World, eventually, settles};
 
 /// Runs a command line whose arguments are separated by spaces.
 fn run(world: &World, line: &str) -> Ran {
@@ -140,7 +139,7 @@ fn without_a_quorum_lists_are_local_and_nothing_is_created() {
     let world = World::new();
     let mut peers = world.group(2);
     settles("the members know each other's release", || {
-        run(&world, "token create ci --admin").well()
+        run(&world, "token create ci --admin").success()
     });
     let http = peers[0].http.to_string();
     run(&world, &format!("token list --http {http}")).code(0);

@@ -1,5 +1,4 @@
-//! What is called the wrong way, or finds things not as they should be: said clearly, with the way
-//! out and the right exit code, and never by hanging.
+//! Bad arguments and bad environments give a clear error, a hint and the right exit code.
 
 mod blocked_output;
 mod configuration;
@@ -11,7 +10,7 @@ mod tls;
 
 use std::{fs, net::TcpListener};
 
-use crate::common::{World, mode};
+use quorate_tests::{World, mode};
 
 #[test]
 fn wrong_arguments_are_usage_errors_with_a_hint() {
@@ -56,7 +55,7 @@ fn wrong_arguments_are_usage_errors_with_a_hint() {
 }
 
 #[test]
-fn a_key_file_that_is_damaged_or_open_is_refused() {
+fn a_key_file_that_is_damaged_or_readable_by_others_is_refused() {
     let world = World::new();
     let up = |file: &str| world.run(&["up", "--key-file", file]);
     let short = world.secret("short", "0123456789abcdef");
@@ -78,7 +77,7 @@ fn a_key_file_that_is_damaged_or_open_is_refused() {
 }
 
 #[test]
-fn a_port_in_use_is_said_to_be() {
+fn a_port_in_use_is_reported() {
     let world = World::new();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let http = taken.local_addr().unwrap().to_string();
@@ -106,7 +105,7 @@ fn a_rendezvous_directory_that_others_can_read_is_refused() {
 }
 
 #[test]
-fn where_no_peer_runs_the_way_to_one_is_said() {
+fn a_command_that_finds_no_peer_explains_how_to_start_one() {
     let world = World::new();
     for command in [
         &["put", "k", "v"][..],
@@ -130,7 +129,7 @@ fn where_no_peer_runs_the_way_to_one_is_said() {
 }
 
 #[test]
-fn a_foreign_server_is_no_peer() {
+fn another_http_server_is_not_mistaken_for_a_peer() {
     let world = World::new();
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let http = server.local_addr().unwrap().to_string();

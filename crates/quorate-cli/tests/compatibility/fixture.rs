@@ -13,7 +13,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::program::Program;
+use crate::compatibility::program::Program;
 
 /// When this variable is set, the tests archive the data that they write.
 const WRITE: &str = "QUORATE_WRITE_FIXTURES";

@@ -8,11 +8,11 @@ mod openapi;
 
 use std::{fs, path::Path};
 
+use quorate_tests::{Request, World};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::{
-    common::{Request, World},
+use crate::compatibility::{
     fixture,
     program::{Program, succeed},
 };

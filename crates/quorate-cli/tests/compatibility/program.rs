@@ -6,9 +6,8 @@
 
 use std::{collections::BTreeMap, env, path::PathBuf, process::Command};
 
+use quorate_tests::{Ran, Request, Response, Up, World, finish, settles, skip};
 use serde_json::Value;
-
-use crate::common::{Ran, Request, Response, Up, World, finish, settles};
 
 /// A `quorate` binary.
 #[derive(Clone, Debug)]
@@ -37,6 +36,17 @@ impl Program {
         Self::released().unwrap_or_else(Self::this_build)
     }
 
+    /// Returns [`Self::old`], and reports if the test can only upgrade this build to itself.
+    pub(crate) fn upgraded_from() -> Self {
+        if Self::released().is_none() {
+            skip(
+                "release",
+                "this build stands in for a release; run .ci/compat",
+            );
+        }
+        Self::old()
+    }
+
     /// Returns true for 0.1.0, which has only maps, and no mesh, backup or OpenAPI description.
     pub(crate) fn is_first_release(&self) -> bool {
         self.version == "0.1.0"
@@ -50,15 +60,9 @@ impl Program {
 
     /// Prepares a command in the environment of `world`.
     pub(crate) fn command(&self, world: &World, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.path);
+        let mut command = world.command_of(&self.path, arguments);
         // Fixtures name files by relative paths, so that they record no path of the writer.
-        command.args(arguments).current_dir(world.home());
-        for (name, value) in world.command(&[]).get_envs() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
+        command.current_dir(world.home());
         command
     }
 

@@ -5,10 +5,10 @@ use std::{net::TcpListener, path::Path};
 
 use chrono::Utc;
 use quorate::access::Invitation;
+use quorate_tests::{Request, Up, World, eventually, settles};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{Request, Up, World, eventually, settles},
+use crate::compatibility::{
     fixture,
     program::{Program, succeed},
 };
@@ -122,6 +122,6 @@ fn run(program: &Program, world: &World, at: &Up, words: &[&str]) -> String {
     settles(words[0], || {
         let ran = program.run(world, &[words, &options].concat());
         let out = ran.out.trim().to_owned();
-        ran.well().map(|()| out)
+        ran.success().map(|()| out)
     })
 }

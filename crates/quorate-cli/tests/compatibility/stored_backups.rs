@@ -6,11 +6,11 @@
 
 use std::{collections::BTreeMap, fs};
 
+use quorate_tests::{Ran, Request, Up, World, eventually};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{Ran, Request, Up, World, eventually},
+use crate::compatibility::{
     fixture,
     program::{Program, export, succeed, wait_backed_up},
 };

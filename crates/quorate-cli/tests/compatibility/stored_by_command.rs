@@ -6,13 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::{Address, Ticket};
+use quorate_tests::{Request, Response, Up, World, eventually};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{Request, Response, Up, World, eventually},
-    fixture,
-    program::Program,
-};
+use crate::compatibility::{fixture, program::Program};
 
 const FIXTURE: &str = "command";
 const PEERS: usize = 3;

@@ -10,11 +10,11 @@ use quorate::{
     Bootstrap, CheckpointPolicy, Group, GroupKey, Key, Network, Read,
     data_dir::{self, DataDirError},
 };
+use quorate_tests::{PATIENCE, World};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{PATIENCE, World},
+use crate::compatibility::{
     fixture,
     machines::{Action, Journal, Jukebox},
     program::Program,

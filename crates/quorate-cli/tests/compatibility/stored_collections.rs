@@ -12,11 +12,11 @@ use quorate::{
     data_dir,
     prelude::*,
 };
+use quorate_tests::{PATIENCE, World};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::{
-    common::{PATIENCE, World},
+use crate::compatibility::{
     fixture,
     program::Program,
     stored_by_library::{damage_latest_checkpoints, wait_released},

@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use quorate_tests::{Request, World};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{Request, World},
+use crate::compatibility::{
     fixture,
     program::{Program, succeed},
 };

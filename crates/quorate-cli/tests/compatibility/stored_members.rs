@@ -6,10 +6,10 @@
 
 use std::{fs, net::TcpListener, path::Path};
 
+use quorate_tests::{Request, Up, World, eventually, settles};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{Request, Up, World, eventually, settles},
+use crate::compatibility::{
     fixture,
     program::{Program, export, succeed},
 };

@@ -15,14 +15,10 @@ use quorate_client::{
     Client,
     offline::{Contents, Mirror, Offline},
 };
+use quorate_tests::{PATIENCE, Up, World};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{PATIENCE, Up, World},
-    fixture,
-    program::Program,
-    stored_by_library::wait_unlocked,
-};
+use crate::compatibility::{fixture, program::Program, stored_by_library::wait_unlocked};
 
 const CLIENT: &str = "offline-client";
 const MEMBER: &str = "offline-member";

@@ -12,10 +12,10 @@ mod writers;
 
 use std::thread;
 
+use quorate_tests::{Request, Up, World, eventually, settles};
 use serde_json::json;
 
-use crate::{
-    common::{Request, Up, World, eventually, settles},
+use crate::compatibility::{
     interface,
     program::{Program, succeed},
 };
@@ -26,7 +26,8 @@ const PEERS: usize = 3;
 
 #[test]
 fn a_rolling_upgrade_keeps_every_acknowledged_write() {
-    let (old, new) = (Program::old(), Program::this_build());
+    Program::released().inspect(interface::assert_stored);
+    let (old, new) = (Program::upgraded_from(), Program::this_build());
     let world = World::new();
     let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
     compact_logs(&peers);
@@ -77,7 +78,11 @@ fn a_rolling_upgrade_keeps_every_acknowledged_write() {
 
 #[test]
 fn new_operations_wait_for_the_last_peer_of_the_first_release() {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
     let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
     peers.iter().for_each(Up::wait_ready);
     let with_ttl = Request::put("/v1/kv/session?ttl=1h", "v");
@@ -111,7 +116,11 @@ fn new_operations_wait_for_the_last_peer_of_the_first_release() {
 
 #[test]
 fn a_released_peer_gets_a_snapshot_only_if_it_can_read_it() {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
     let peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &new, nth)).collect();
     compact_logs(&peers);
     assert_eq!(peers[0].status()["version"], 3);
@@ -131,7 +140,7 @@ fn a_released_peer_gets_a_snapshot_only_if_it_can_read_it() {
 
 #[test]
 fn a_released_directory_is_recovered_and_upgraded() {
-    let (old, new) = (Program::old(), Program::this_build());
+    let (old, new) = (Program::upgraded_from(), Program::this_build());
     let world = World::new();
     let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
     peers[0].wait_ready();
@@ -154,13 +163,6 @@ fn a_released_directory_is_recovered_and_upgraded() {
         let digest = |peer: &Up| Some(Request::get("/v1/digest").send(peer.http)?.json());
         (read.body == b"v" && digest(&joiner)? == digest(&survivor)?).then_some(())
     });
-}
-
-#[test]
-fn the_stored_interface_is_that_of_the_released_binary() {
-    if let Some(release) = Program::released() {
-        interface::assert_stored(&release);
-    }
 }
 
 /// Checks that `peer` refuses the request, and names the members that are too old.
@@ -228,7 +230,7 @@ fn make_leader(peer: &Up) {
     });
 }
 
-/// Has a fourth peer restore a snapshot from the mixed group, and leave again.
+/// Starts a fourth peer, which restores a snapshot from the mixed group and then leaves.
 fn join_and_leave(world: &World, program: &Program) {
     // Release 0.1.0 has no `--bootstrap`, so both programs get the old spelling.
     let mut late = program.up(world, &["--memory", "--form", "join"]);

@@ -2,12 +2,10 @@
 
 use std::{fs, net::UdpSocket, process::Command, time::Duration};
 
+use quorate_tests::{Up, eventually, finish, settles, skip};
 use simple_dns::{CLASS, Name, Packet, Question, TYPE};
 
-use crate::{
-    common::{Up, eventually, finish, settles},
-    lan::{Host, Lan, SERVER, assert_replicates},
-};
+use crate::lan::{Host, Lan, SERVER, assert_replicates};
 
 /// An avahi daemon for the name `printer.local`, with a message bus and a `/run` of its own.
 struct Avahi<'a> {
@@ -16,14 +14,13 @@ struct Avahi<'a> {
 }
 
 impl<'a> Avahi<'a> {
-    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
     fn start(host: &'a Host) -> Option<Self> {
         let is_missing = |program| Command::new(program).arg("--version").output().is_err();
         if ["avahi-daemon", "avahi-browse", "dbus-daemon"]
             .into_iter()
             .any(is_missing)
         {
-            eprintln!("skipped: needs avahi-daemon, avahi-utils and dbus");
+            skip("avahi", "needs avahi-daemon, avahi-utils and dbus");
             return None;
         }
         let mut bus = host.namespace.command("dbus-daemon");
@@ -35,6 +32,10 @@ impl<'a> Avahi<'a> {
         let config = host.world.path("avahi.conf");
         let text = "[server]\nhost-name=printer\n[wide-area]\nenable-wide-area=no\n";
         fs::write(&config, text).unwrap();
+        // The daemon looks up its user, whom only the installed package creates.
+        host.namespace
+            .write_etc("passwd", "root:x:0:0::/:\navahi:x:0:0::/:\n");
+        host.namespace.write_etc("group", "root:x:0:\navahi:x:0:\n");
         // `ip netns exec` has given the shell a mount namespace.
         let script = "mount -t tmpfs none /run && \
                       exec avahi-daemon --no-drop-root --no-chroot --no-rlimits -f \"$0\"";

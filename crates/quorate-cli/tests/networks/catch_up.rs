@@ -1,9 +1,8 @@
-//! Restores over a thin link: one copy, compression and its switch, and the controller BBR.
+//! Restores over a slow link: bytes sent, optional compression and BBR congestion control.
 
-use crate::{
-    common::{Up, settles},
-    lan::{Host, Lan, ticket, wait_for_group},
-};
+use quorate_tests::{Up, settles};
+
+use crate::lan::{Host, Lan, ticket, wait_for_group};
 
 const UP: &str = "--memory --listen 0.0.0.0:7000";
 const KEYS: u64 = 60;

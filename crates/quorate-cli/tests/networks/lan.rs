@@ -2,12 +2,10 @@
 
 use std::process::Command;
 
+use quorate_tests::{Ran, Request, Response, Up, World, finish, settles, skip};
 use serde_json::Value;
 
-use crate::{
-    common::{Ran, Request, Response, Up, World, finish, settles},
-    namespace::Namespace,
-};
+use crate::namespace::Namespace;
 
 /// The address at which every peer serves HTTP within its own namespace.
 const HTTP: &str = "127.0.0.1:8080";
@@ -31,10 +29,9 @@ pub(crate) struct Host {
 
 impl Lan {
     /// Builds a LAN of three hosts. Returns `None`, with a message, without root or iproute2.
-    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
     pub(crate) fn new(mtu: u32) -> Option<Self> {
         let Some(switch) = Namespace::new() else {
-            eprintln!("skipped: network namespaces need root and iproute2");
+            skip("root", "network namespaces need root and iproute2");
             return None;
         };
         switch.run("ip link add br0 up type bridge");
@@ -58,7 +55,7 @@ impl Lan {
         self.group_with("--memory --listen 0.0.0.0:7000")
     }
 
-    /// Does what [`Self::group`] does, with these options.
+    /// Like [`Self::group`], with these options.
     pub(crate) fn group_with(&self, options: &str) -> Vec<Up> {
         let mut peers = vec![self.hosts[0].up(options)];
         let joining = format!("{options} --peer {}", ticket(&peers[0]));

@@ -1,4 +1,4 @@
-//! `--lookup`: a group finds itself after all its addresses have changed.
+//! `--lookup`: members find each other after all their addresses have changed.
 
 use crate::{
     lan::{Lan, SERVER, assert_replicates},

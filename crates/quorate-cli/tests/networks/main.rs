@@ -1,8 +1,5 @@
-//! Real peers in network namespaces: discovery, NAT, small MTUs and thin links.
+//! Real peers in network namespaces: discovery, NAT, small MTUs and slow links.
 #![allow(clippy::unwrap_used)] // All of it is tests.
-
-#[path = "../common/mod.rs"]
-mod common;
 
 #[cfg(feature = "mdns")]
 mod avahi;
@@ -39,7 +36,7 @@ fn packets_fit_a_tunnel_from_the_first_write_on() {
 }
 
 #[test]
-fn large_values_cross_a_thin_link_once() {
+fn large_values_cross_a_slow_link_once() {
     const WRITES: u64 = 3;
     const VALUE: u64 = 1_000_000;
     let Some(lan) = Lan::new(1_500) else { return };

@@ -11,15 +11,13 @@ use std::{
     time::Duration,
 };
 
+use quorate_tests::{PATIENCE, Up, eventually};
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, ResourceRecord,
     rdata::{RData, TXT},
 };
 
-use crate::{
-    common::{PATIENCE, Up, eventually},
-    lan::{Host, Lan, SERVER, assert_replicates},
-};
+use crate::lan::{Host, Lan, SERVER, assert_replicates};
 
 const RECIPE: &str = "--lan --key-file secret --expect 3";
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
@@ -148,7 +146,7 @@ fn a_peer_alone_stops_announcing_itself() {
     let Some(lan) = Lan::new(1_500) else { return };
     let socket = listen(&lan);
     let _peer = lan.hosts[0].up(RECIPE);
-    // Queries come ever more slowly, so four in a row span more than 7 s.
+    // Queries back off, so four in a row span more than 7 s.
     let mut queries = 0;
     eventually("four queries pass without an announcement", || {
         let mut packet = [0; 1_500];

@@ -1,9 +1,8 @@
 //! The catalog and streams between the hosts of a LAN.
 
-use crate::{
-    common::{Up, eventually, finish},
-    lan::Lan,
-};
+use quorate_tests::{Up, eventually, finish};
+
+use crate::lan::Lan;
 
 const LAN: &str = "--lan --key-file secret";
 

@@ -9,7 +9,7 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use crate::common::{Ran, finish};
+use quorate_tests::{Ran, finish};
 
 /// Dropping it removes the namespace.
 pub(crate) struct Namespace {
@@ -69,10 +69,7 @@ impl Namespace {
             }
             task()
         };
-        let result = std::thread::scope(|scope| scope.spawn(entered).join().unwrap());
-        // The end of a scope unparks this thread, which would cancel the caller's next pause.
-        std::thread::park_timeout(std::time::Duration::ZERO);
-        result
+        std::thread::scope(|scope| scope.spawn(entered).join().unwrap())
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
+use quorate_tests::{Up, finish, settles, skip};
+
 use crate::{
-    common::{Up, finish, settles},
     lan::{Host, Lan, SERVER, assert_replicates, ticket},
     servers::Servers,
 };
@@ -15,11 +16,10 @@ const STABLE_PORTS: &str = "masquerade";
 pub(crate) const RANDOM_PORTS: &str = "masquerade fully-random";
 
 /// Makes routers of the LAN's first two hosts, and returns the LAN and a host behind each router.
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
 pub(crate) fn homes(translation: &str) -> Option<(Lan, [Host; 2])> {
     let lan = Lan::new(1_500)?;
     if Command::new("nft").arg("--version").output().is_err() {
-        eprintln!("skipped: NAT needs nftables");
+        skip("nftables", "NAT needs nftables");
         return None;
     }
     let homes = [0, 1].map(|index| {
@@ -84,7 +84,7 @@ fn peers_meet_at_the_relay_and_go_direct_where_the_nat_allows() {
 }
 
 #[test]
-fn peers_stay_relayed_where_the_nat_does_not_allow_more() {
+fn peers_stay_relayed_where_hole_punching_fails() {
     let Some((lan, homes)) = homes(RANDOM_PORTS) else {
         return;
     };

@@ -1,7 +1,8 @@
 //! Clients that dial by key from behind NAT, and whose address changes.
 
+use quorate_tests::{Up, finish};
+
 use crate::{
-    common::{Up, finish},
     lan::{Host, Lan, SERVER, ticket, wait_for_group},
     nat::{RANDOM_PORTS, homes},
     servers::Servers,

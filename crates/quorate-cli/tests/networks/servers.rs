@@ -13,7 +13,7 @@ use axum::{
     routing::put,
 };
 use bytes::Bytes;
-use iroh_relay::server::{
+use quorate_tests::iroh_relay::server::{
     Access, AccessControl, CertConfig, ClientRequest, QuicConfig, RelayConfig, Server,
     ServerConfig, TlsConfig,
 };

@@ -1,23 +1,18 @@
-//! A peer that writes checkpoints all the time and is killed at any moment: each on its list is
-//! whole, none that was there before is gone too early, and the next start goes on from one.
+//! Kills a peer at random times while it writes checkpoints. Every listed checkpoint must be
+//! intact, none may be deleted too early, and the restart must load one.
 
 use std::panic::resume_unwind;
 
-use crate::{
-    SOME, WRITERS,
-    common::{Request, World, dice::Dice, eventually},
-    load::Load,
-};
+use quorate_tests::{Dice, Request, World, eventually, rounds};
 
-/// Peers, each with a directory of its own, that are killed side by side.
+use crate::torture::{SOME, WRITERS, load::Load};
+
+/// The number of independent peers that are tested in parallel.
 const PEERS: usize = 4;
 
-/// How often each is killed.
-const KILLS: usize = 25;
-
 #[test]
-fn every_checkpoint_is_whole_whenever_its_writer_is_killed() {
-    let mut dice = Dice::thrown();
+fn checkpoints_stay_intact_whenever_their_writer_is_killed() {
+    let mut dice = Dice::from_env();
     let peers = [(); PEERS].map(|()| {
         let mut dice = Dice::of(&mut dice);
         std::thread::spawn(move || kill_over_and_over(&mut dice))
@@ -27,7 +22,7 @@ fn every_checkpoint_is_whole_whenever_its_writer_is_killed() {
     }
 }
 
-/// Kills a peer at some moment, in every other life only after it has written a checkpoint.
+/// Kills and restarts a peer repeatedly. Every second kill waits for a checkpoint first.
 fn kill_over_and_over(dice: &mut Dice) {
     let world = World::new();
     let data = world.path("data").to_str().unwrap().to_owned();
@@ -38,7 +33,7 @@ fn kill_over_and_over(dice: &mut Dice) {
     let mut up = start();
     let load = Load::start(WRITERS, &[up.http], dice);
     let mut latest = 0;
-    for life in 0..KILLS {
+    for life in 0..rounds(5, 25) {
         if life % 2 == 0 {
             eventually("it writes another checkpoint", || {
                 let status = Request::get("/v1/checkpoint_status").send(up.http)?.json();

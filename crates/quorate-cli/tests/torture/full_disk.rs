@@ -1,19 +1,16 @@
-//! A disk that is really full: a file system of some megabytes, which only the system's
-//! administrator can make. Without that right the test says so and shows nothing.
+//! Peers on a small file system that fills up. Mounting it needs root, so the tests are skipped for
+//! other users.
 
 use std::time::{Duration, Instant};
 
-use crate::{
-    SOME, WRITERS, addresses, all_have,
-    common::{Request, Up, World, dice::Dice, eventually},
-    load::Load,
-    volume::Volume,
-};
+use quorate_tests::{Dice, Request, Up, World, eventually};
 
-/// How long it is watched while it finds no space: a few tries.
+use crate::torture::{SOME, WRITERS, addresses, all_have, load::Load, volume::Volume};
+
+/// How long the test observes the peer on the full disk. This covers several retries.
 const TRIES: Duration = Duration::from_millis(500);
 
-/// Bytes of a value, some of which fill what the log has reserved.
+/// The size of a value. A few such values fill the log's preallocated space.
 const LARGE: usize = 512 << 10;
 
 fn up(world: &World, directory: &str) -> Up {
@@ -21,8 +18,8 @@ fn up(world: &World, directory: &str) -> Up {
 }
 
 #[test]
-fn a_peer_whose_disk_is_full_serves_reads_and_goes_on_when_there_is_space() {
-    let mut dice = Dice::thrown();
+fn a_peer_with_a_full_disk_serves_reads_and_resumes_when_space_is_freed() {
+    let mut dice = Dice::from_env();
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 24) else {
         return;
@@ -37,10 +34,9 @@ fn a_peer_whose_disk_is_full_serves_reads_and_goes_on_when_there_is_space() {
     peers.iter().for_each(Up::wait_ready);
     let load = Load::start(WRITERS, &addresses(&peers), &mut dice);
     load.wait(SOME);
-    // Somebody else takes all that is left.
     volume.fill();
     let full = &peers[0];
-    // The log has room of its own for some more.
+    // The log's preallocated space takes a few more writes.
     let mut large = 0;
     eventually("it says so, and goes on saying so", || {
         large += 1;
@@ -54,7 +50,7 @@ fn a_peer_whose_disk_is_full_serves_reads_and_goes_on_when_there_is_space() {
         }
         Some(())
     });
-    // The others decide, and it serves what they decided.
+    // The other peers still commit writes, and this peer serves them.
     load.wait(SOME);
     let read = Request::get("/v1/kv/again-0?consistency=local").send(full.http);
     assert_eq!(read.unwrap().status, 200);

@@ -1,16 +1,15 @@
-//! Writers that use a group hard and believe nothing.
+//! Concurrent writers that check every response.
 //!
-//! Each writer is a registered client. It sends a request under a name to any peer, and sends it
-//! again, under the same name and to another peer, until some peer says that it was applied. What
-//! it writes shows whatever goes wrong:
+//! Each writer is a registered client. It retries a request through other peers, with the same
+//! idempotency key, until the request is acknowledged. Each kind of write detects one failure:
 //!
-//! - a new key with a value of its own: an acknowledged write that is lost;
-//! - one key again and again, with growing numbers: a repeat that comes late, over a newer value;
-//! - a counter of its own, by compare-and-set: a repeat that is applied anew would not swap;
-//! - a counter that all share, by compare-and-set: its swaps are as many as it says in the end.
+//! - A new key with a unique value detects a lost write.
+//! - One key with increasing values detects a late retry that overwrites a newer value.
+//! - A compare-and-set on a private counter fails if it is applied twice.
+//! - A shared counter must end at the number of successful swaps.
 //!
-//! Now and then an acknowledged request is repeated through another peer: it must be told the
-//! same. After each round a writer reads its own writes, wherever it happens to ask.
+//! Some acknowledged requests are repeated through another peer, and must get the same response.
+//! After each round, a writer reads its own writes through any peer.
 
 use std::{
     collections::BTreeMap,
@@ -25,34 +24,33 @@ use std::{
 };
 
 use data_encoding::BASE64;
+use quorate_tests::{Dice, PATIENCE, Request, Response, settles};
 use serde_json::{Value, json};
 
-use crate::common::{PATIENCE, Request, Response, dice::Dice, settles};
-
-/// Writers at work.
+/// The running writers.
 #[derive(Debug)]
 pub(crate) struct Load {
     shared: Arc<Shared>,
     writers: Vec<JoinHandle<Written>>,
 }
 
-/// What writers were told is written.
+/// The acknowledged writes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Written {
-    /// What the keys hold.
+    /// The expected value of each key.
     pub(crate) values: BTreeMap<String, String>,
-    /// Increments of the counter that all share.
+    /// Increments of the shared counter.
     pub(crate) increments: u64,
-    /// Requests that were sent again because nobody knew what had become of them.
+    /// Requests that were retried because their outcome was unknown.
     pub(crate) repeats: u64,
 }
 
-/// What the writers and their test have in common.
+/// State that the writers share with the test.
 #[derive(Debug, Default)]
 struct Shared {
     addresses: Mutex<Vec<SocketAddr>>,
     stop: AtomicBool,
-    /// When writes were acknowledged, and by whom.
+    /// The time and the peer of each acknowledgement.
     acknowledged: Mutex<Vec<(Instant, SocketAddr)>>,
     news: Condvar,
 }
@@ -65,16 +63,16 @@ struct Writer {
     dice: Dice,
     client: String,
     sequence: u64,
-    /// What the shared counter was last.
+    /// The last known value of the shared counter.
     together: Option<String>,
     written: Written,
 }
 
-/// The counter that all writers share.
+/// The key of the shared counter.
 const TOGETHER: &str = "together";
 
 impl Load {
-    /// Starts `writers` writers that ask the peers at `addresses`.
+    /// Starts writers that send to the peers at `addresses`.
     pub(crate) fn start(writers: usize, addresses: &[SocketAddr], dice: &mut Dice) -> Self {
         let shared = Arc::new(Shared::default());
         *shared.addresses.lock().unwrap() = addresses.to_vec();
@@ -95,7 +93,7 @@ impl Load {
         Self { shared, writers }
     }
 
-    /// Has the writers ask these peers from now on.
+    /// Redirects the writers to these peers.
     pub(crate) fn ask(&self, addresses: &[SocketAddr]) {
         *self.shared.addresses.lock().unwrap() = addresses.to_vec();
     }
@@ -136,7 +134,7 @@ impl Load {
         longest
     }
 
-    /// Has the writers end what they are at; returns all that is written.
+    /// Stops the writers after their current work, and returns the acknowledged writes.
     pub(crate) fn finish(self) -> Written {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut all = Written::default();
@@ -153,7 +151,7 @@ impl Load {
 }
 
 impl Written {
-    /// Checks that the peer at `address` has it all.
+    /// Checks that the peer at `address` has every acknowledged write.
     pub(crate) fn check(&self, address: SocketAddr) {
         let what = format!("{address} serves a linearizable read");
         settles(&what, || {
@@ -167,7 +165,7 @@ impl Written {
                 Err(format!("{asked:?}"))
             }
         });
-        // What it has now is at least as fresh.
+        // Local reads are at least as fresh as the linearizable read above.
         for (key, value) in &self.values {
             let path = format!("/v1/kv/{key}?consistency=local");
             let read = Request::get(path).send(address).unwrap();
@@ -206,7 +204,7 @@ impl Writer {
         self.written.values.insert(key, value);
     }
 
-    /// Counts in a counter of its own: nobody else writes it, so it must be what was left there.
+    /// Increments the private counter. It has no other writer, so the swap must succeed.
     fn count_alone(&mut self, n: u64) {
         let key = format!("alone-{}", self.number);
         let before = (n > 1).then(|| (n - 1).to_string());
@@ -215,7 +213,7 @@ impl Writer {
         self.written.values.insert(key, n.to_string());
     }
 
-    /// Tries to count in the counter of all.
+    /// Tries to increment the shared counter.
     fn count_together(&mut self) {
         let before = self.together.clone();
         let count: u64 = before.as_ref().map_or(0, |count| count.parse().unwrap());
@@ -235,7 +233,7 @@ impl Writer {
         self.named(Request::post(path, &request)).json()
     }
 
-    /// Reads what it wrote last.
+    /// Reads back this writer's latest write.
     fn read_again(&mut self, n: u64) {
         let path = format!("/v1/kv/again-{}?timeout_ms=1000", self.number);
         let read = self.until_answered(&Request::get(path));
@@ -246,7 +244,7 @@ impl Writer {
         );
     }
 
-    /// Writes under a new name.
+    /// Sends a write with a new idempotency key.
     fn named(&mut self, request: Request) -> Response {
         self.sequence += 1;
         let name = format!("{}/{}", self.client, self.sequence);
@@ -260,7 +258,7 @@ impl Writer {
         first
     }
 
-    /// Asks one peer after the other until one of them has done it.
+    /// Retries the request through the peers until it succeeds.
     fn until_answered(&mut self, request: &Request) -> Response {
         let start = self.dice.below(1 << 16);
         let mut tries = start..;
@@ -277,12 +275,12 @@ impl Writer {
                     self.shared.news.notify_all();
                     return Ok(response);
                 }
-                // Surely not applied.
+                // The request was not applied.
                 Some(Response {
                     status: 429 | 503 | 409,
                     ..
                 }) => {}
-                // Nobody knows: perhaps the peer has died.
+                // The outcome is unknown. The peer may have died.
                 None
                 | Some(Response {
                     status: 500..=599, ..

@@ -1,7 +1,7 @@
-//! Peers with data directories that are killed, one or all at once, and whose files are damaged
-//! while they are down. Whoever comes back has everything that was acknowledged.
+//! Kills peers with data directories, singly or together, and damages their files while they are
+//! down. A restarted peer must have every acknowledged write.
 //!
-//! `just torture CYCLES=1000` runs more cycles than the tests do.
+//! `just torture CYCLES=1000` runs more cycles.
 
 use std::{
     fs,
@@ -9,23 +9,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    SOME, WRITERS, addresses, all_have,
-    common::{Up, World, dice::Dice, settles},
-    leader,
-    load::Load,
-};
+use quorate_tests::{Dice, Up, World, rounds, settles};
 
-/// Cycles of the test, unless the environment says otherwise.
-const CYCLES: usize = 25;
+use crate::torture::{SOME, WRITERS, addresses, all_have, leader, load::Load};
 
-/// The variable that may say `CYCLES=1000`.
+/// The environment variable that sets the number of cycles, as in `CYCLES=1000`.
 const VARIABLE: &str = "QUORATE_TORTURE";
 
-/// Files that are damaged, one in each cycle.
+/// The number of files to damage, one per cycle.
 const DAMAGES: usize = 8;
 
-/// Three peers, each with a directory of its own, and an address that it has in all its lives.
+/// Three peers that keep their directories and addresses across restarts.
 struct Trio {
     world: World,
     peers: Vec<Up>,
@@ -60,7 +54,7 @@ impl Trio {
         }
     }
 
-    /// Kills these peers at once, does something while they are down, and starts them again.
+    /// Kills these peers at once, runs `while_down`, and restarts them.
     fn kill(&mut self, victims: &[usize], while_down: impl FnOnce(&Self)) {
         self.end(victims);
         while_down(self);
@@ -94,7 +88,7 @@ impl Trio {
         self.peers[nth].wait_ready();
     }
 
-    /// Stops all and has these commands look through what each has kept: all is whole.
+    /// Stops all peers, and checks that these commands find no damage in any directory.
     fn stop_whole(mut self, commands: &[&[&str]]) {
         for peer in &mut self.peers {
             peer.stop("TERM");
@@ -110,7 +104,7 @@ impl Trio {
 fn up(world: &World, nth: usize) -> Up {
     let directory = world.path(&format!("data-{nth}"));
     let directory = directory.to_str().unwrap();
-    // Often enough that some are killed while they write a checkpoint.
+    // Checkpoints are frequent, so that some kills interrupt one.
     world.up(&[
         "--expect",
         "3",
@@ -122,12 +116,12 @@ fn up(world: &World, nth: usize) -> Up {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_whoever_is_killed_and_started_again() {
-    let cycles = std::env::var(VARIABLE).map_or(CYCLES, |text| {
+fn nothing_acknowledged_is_lost_when_any_peers_are_killed_and_restarted() {
+    let cycles = std::env::var(VARIABLE).map_or(rounds(8, 25), |text| {
         let number = text.strip_prefix("CYCLES=").unwrap_or(&text);
         number.parse().unwrap()
     });
-    let mut dice = Dice::thrown();
+    let mut dice = Dice::from_env();
     let mut trio = Trio::start();
     let ids: Vec<_> = trio
         .peers
@@ -158,7 +152,7 @@ fn nothing_acknowledged_is_lost_whoever_is_killed_and_started_again() {
 
 #[test]
 fn a_peer_whose_files_are_damaged_while_it_is_down_is_repaired() {
-    let mut dice = Dice::thrown();
+    let mut dice = Dice::from_env();
     let mut trio = Trio::start();
     let load = Load::start(WRITERS, &trio.addresses(), &mut dice);
     for _ in 0..DAMAGES {
@@ -173,7 +167,7 @@ fn a_peer_whose_files_are_damaged_while_it_is_down_is_repaired() {
         load.ask(&trio.addresses());
     }
     load.wait(SOME);
-    // One that no start looked at goes when newer ones have come.
+    // A damaged checkpoint that no restart loaded remains until newer checkpoints replace it.
     for nth in 0..3 {
         let directory = trio.directory(nth);
         let verify = [
@@ -183,7 +177,7 @@ fn a_peer_whose_files_are_damaged_while_it_is_down_is_repaired() {
             directory.to_str().unwrap(),
         ];
         settles("no checkpoint is damaged", || {
-            trio.world.run(&verify).well()
+            trio.world.run(&verify).success()
         });
     }
     let written = load.finish();
@@ -192,8 +186,8 @@ fn a_peer_whose_files_are_damaged_while_it_is_down_is_repaired() {
 }
 
 #[test]
-fn a_log_cut_short_in_a_crash_under_load_elects_nobody_who_has_less() {
-    let mut dice = Dice::thrown();
+fn peers_with_truncated_logs_elect_no_leader_that_lacks_acknowledged_writes() {
+    let mut dice = Dice::from_env();
     let mut trio = Trio::start();
     let first = leader(&trio.peers);
     let (cut, behind) = ((first + 1) % 3, (first + 2) % 3);
@@ -206,7 +200,7 @@ fn a_log_cut_short_in_a_crash_under_load_elects_nobody_who_has_less() {
     trio.peers[cut] = up(&trio.world, cut);
     trio.peers[cut].wait_line(|line| line.contains("was damaged"));
     trio.peers[behind].signal("CONT");
-    // These two are a majority, and neither has all that was acknowledged.
+    // These two peers are a majority, but both lack acknowledged writes.
     settles("some seconds without a leader", || {
         let status = trio.peers[behind].status();
         let stands = status["standstill"].as_str().unwrap_or_default();
@@ -240,8 +234,8 @@ fn cut_in_half(directory: &Path) {
 }
 
 #[test]
-fn a_directory_that_was_copied_is_refused_and_comes_back_as_a_new_member() {
-    let mut dice = Dice::thrown();
+fn an_old_copy_of_a_directory_is_refused_and_rejoins_as_a_new_member() {
+    let mut dice = Dice::from_env();
     let mut trio = Trio::start();
     let load = Load::start(WRITERS, &trio.addresses(), &mut dice);
     load.wait(SOME);
@@ -251,7 +245,7 @@ fn a_directory_that_was_copied_is_refused_and_comes_back_as_a_new_member() {
     trio.peers[1].wait_ready();
     let before = incarnation(&trio.world, &data);
     load.wait(SOME);
-    // The older state is brought back in its place.
+    // Replaces the directory with its older copy.
     trio.peers[1].stop("TERM");
     fs::remove_dir_all(&data).unwrap();
     copy(&older, &data);
@@ -271,13 +265,12 @@ fn a_directory_that_was_copied_is_refused_and_comes_back_as_a_new_member() {
     assert_ne!(incarnation(&trio.world, &data), before);
 }
 
-/// Returns which life a directory is in.
 fn incarnation(world: &World, directory: &Path) -> serde_json::Value {
     let path = directory.to_str().unwrap();
     world.run(&["log", "inspect", path, "--json"]).json()["incarnation"].clone()
 }
 
-/// Copies a directory with all that is in it.
+/// Copies a directory recursively.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -302,7 +295,7 @@ fn files_of(directory: &Path) -> Vec<PathBuf> {
     files.collect()
 }
 
-/// Flips a bit of one file, or cuts it short: of the log as often as of the checkpoints.
+/// Flips a bit in one file, or truncates it. The log and the checkpoints are equally likely.
 fn damage(directory: &Path, dice: &mut Dice) {
     let checkpoints = directory.join("checkpoints");
     let mut files = match dice.below(2) {
@@ -312,12 +305,12 @@ fn damage(directory: &Path, dice: &mut Dice) {
     files.push(directory.join("identity-a"));
     files.push(directory.join("identity-b"));
     files.push(directory.join("key"));
-    // A segment may have been made and not written yet.
+    // A new segment may still be empty.
     files.retain(|path| fs::metadata(path).unwrap().len() > 0);
     files.sort();
     let path = &files[dice.below(files.len())];
     let mut bytes = fs::read(path).unwrap();
-    // Behind what is written a segment has room in zeros: nothing there can be lost.
+    // Skips the preallocated zeros at the end of a segment, which hold no data.
     let at = dice.below(1 + bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0));
     if dice.below(3) == 0 {
         bytes.truncate(at);

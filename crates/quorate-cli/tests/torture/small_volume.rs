@@ -1,11 +1,10 @@
-//! A small state never fills a small volume for good, whoever takes the space.
+//! A peer with a small state recovers from a full volume, whichever program filled it.
 
 use std::{fs, path::Path, thread};
 
-use crate::{
-    common::{Request, Up, World, eventually},
-    volume::Volume,
-};
+use quorate_tests::{Request, Up, World, eventually};
+
+use crate::torture::volume::Volume;
 
 /// Bytes of the one value that is overwritten.
 const VALUE: usize = 256 << 10;
@@ -110,7 +109,7 @@ fn a_volume_that_an_older_version_has_filled_to_the_last_block_is_compacted() {
     let Some(volume) = Volume::mount(&world, 24) else {
         return;
     };
-    // One checkpoint in the middle of a log that has never been cut.
+    // One checkpoint in the middle of a log that has never been compacted.
     let old = world.path("old");
     let mut up = start(&world, old.to_str().unwrap(), &["--checkpoint", "manual"]);
     overwrite(&up, 0..24);

@@ -1,13 +1,13 @@
-//! A small file system for tests. Mounting one needs root; without it the tests say so and pass.
+//! A small file system for tests. Mounting one needs root.
 
 use std::{
     fs::{self, File},
-    io::{self, ErrorKind, Write},
+    io::{self, ErrorKind},
     path::PathBuf,
     process::Command,
 };
 
-use crate::common::World;
+use quorate_tests::{World, skip};
 
 /// A mounted tmpfs.
 pub(crate) struct Volume(PathBuf);
@@ -24,9 +24,7 @@ impl Volume {
         if mounted.is_ok_and(|mounted| mounted.status.success()) {
             return Some(Self(path));
         }
-        // Written past the harness, which hides the output of a test that passes.
-        let skipped = "skipped: no file system can be mounted here, so no disk can be filled";
-        writeln!(io::stderr(), "{skipped}").unwrap_or_default();
+        skip("root", "this user cannot mount a file system");
         None
     }
 

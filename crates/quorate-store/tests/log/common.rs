@@ -14,22 +14,7 @@ use quorate_store::{
     DiskCompletion, Fate, FileError, FileOp, FileRequest, MemoryFiles, Opened, Recovery,
     RecoveryError, Store, StoreEffects, StoreOptions, Unsynced, genesis_entry,
 };
-
-/// A small deterministic generator (xorshift64*), so that a case repeats from its numbers alone.
-pub struct Dice(u64);
-
-impl Dice {
-    pub fn new(seed: u64) -> Self {
-        Self(seed | 1)
-    }
-
-    pub fn below(&mut self, n: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % n.max(1)
-    }
-}
+pub use quorate_tests::Dice;
 
 pub fn options(segment_bytes: u64) -> StoreOptions {
     StoreOptions {
@@ -391,8 +376,8 @@ pub fn fate(dice: &mut Dice) -> impl FnMut(Unsynced<'_>) -> Fate + '_ {
         (_, 1) => Fate::Kept,
         _ => match unsynced {
             Unsynced::Write { length, .. } => {
-                let a = dice.below(length as u64 + 1) as usize;
-                let b = dice.below(length as u64 + 1) as usize;
+                let a = dice.below(length + 1);
+                let b = dice.below(length + 1);
                 Fate::Torn(if dice.below(2) == 0 {
                     0..a
                 } else {

@@ -153,7 +153,7 @@ fn crash(mut driver: Driver, dice: &mut Dice, segment_bytes: u64) -> Result<Driv
         if dice.below(3) != 0 {
             break;
         }
-        let requests = dice.below(24);
+        let requests = dice.below(24) as u64;
         let early = recover_for(options, &mut driver.files, requests);
         if let Some(early) = early {
             check(

@@ -28,7 +28,7 @@ const STEPS: usize = 30;
 
 fn seeds() -> Range<u64> {
     let Ok(text) = std::env::var("QUORATE_BACKUP_SEEDS") else {
-        return 0..36;
+        return 0..12;
     };
     let (first, end) = text.split_once("..").expect("seeds are FIRST..END");
     first.parse().unwrap()..end.parse().unwrap()

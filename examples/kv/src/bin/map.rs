@@ -6,7 +6,7 @@
 use quorate::prelude::*;
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     // Starts a peer of the network "kv", which discovers the other peers on this machine.
     let net = Network::builder("kv").build().await?;
     // Joins the group if it exists. Otherwise one of the peers bootstraps it.

@@ -2,11 +2,12 @@
 
 use std::fs;
 
+use quorate_tests::{Up, World, eventually, finish};
+
 use super::{
     NOT_ADMITTED, access, announced, banner, closed_group, dir, invite, start, succeed,
     wait_refused,
 };
-use crate::common::{Up, World, eventually, finish};
 
 #[test]
 fn an_invitation_admits_one_peer_which_restarts_without_the_inviter() {
@@ -49,7 +50,7 @@ fn an_invitation_admits_one_peer_which_restarts_without_the_inviter() {
 }
 
 #[test]
-fn an_invitation_admits_one_of_two_peers_at_once_and_none_too_late() {
+fn an_invitation_admits_one_of_two_concurrent_peers_and_no_late_peer() {
     let (world, others) = (World::new(), [World::new(), World::new()]);
     let [inviter] = closed_group(&world, ["a"]);
     let late = invite(&world, &inviter, &["--ttl", "1s"]);
@@ -87,7 +88,7 @@ fn an_invitation_admits_one_of_two_peers_at_once_and_none_too_late() {
 }
 
 #[test]
-fn a_peer_with_only_the_secret_is_told_once_and_bootstraps_nothing() {
+fn a_peer_with_only_the_secret_reports_the_refusal_once_and_does_not_bootstrap() {
     let (world, other) = (World::new(), World::new());
     // A peer in memory leaves no bootstrap guard.
     let member = world.up(&["--json", "--bootstrap", "alone"]);

@@ -7,8 +7,9 @@ use std::{
     os::unix::fs::PermissionsExt as _,
 };
 
+use quorate_tests::{Request, Up, World, eventually};
+
 use super::{ask, dir, holds, start, succeed};
-use crate::common::{Request, Up, World, eventually};
 
 /// Starts a watch, and writes until the watch shows a write.
 fn watch(world: &World, writer: &Up, options: &[&str]) -> Up {

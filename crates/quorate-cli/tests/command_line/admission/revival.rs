@@ -1,9 +1,9 @@
 //! The tokens, peers and invitations that `restore` and `recover` make valid again.
 
+use quorate_tests::{Up, World, settles};
 use serde_json::Value;
 
 use super::{access, announced, ask, dir, invite, start, succeed};
-use crate::common::{Up, World, settles};
 
 /// Writes `value`, waits until the backup has it, and returns an index that includes it.
 fn back_up(world: &World, peer: &Up, value: &str) -> String {

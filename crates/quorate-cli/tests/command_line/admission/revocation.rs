@@ -1,10 +1,11 @@
 //! Revocation and rotation while the leader changes or members are cut off.
 
+use quorate_tests::World;
+
 use super::{
     access, announced, closed_group, holds, invite, make_leader, start, succeed, wait_refused,
     wait_up_to_date,
 };
-use crate::common::World;
 
 #[test]
 fn a_revoked_leader_is_replaced_and_gets_no_later_write() {

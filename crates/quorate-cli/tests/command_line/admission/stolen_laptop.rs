@@ -2,10 +2,10 @@
 
 use std::{env, fs, path::Path, process::Command};
 
+use quorate_tests::{Ran, Request, Up, World, eventually, finish, settles};
 use serde_json::json;
 
 use super::{access, announced, dir, holds, invite, start, succeed, wait_refused, wait_up_to_date};
-use crate::common::{Ran, Request, Up, World, eventually, finish, settles};
 
 const PAGE: &str = include_str!("../../../../../book/src/security.md");
 
@@ -23,14 +23,8 @@ impl Office {
     fn shell(&self, line: &str) -> Command {
         let program = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();
         let path = format!("{}:{}", program.display(), env::var("PATH").unwrap());
-        let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(self.world.home());
-        for (name, value) in self.world.command(&[]).get_envs() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
+        let mut command = self.world.command_of("sh", &["-c", line]);
+        command.current_dir(self.world.home());
         command.env("QUORATE_HTTP_TOKEN_FILE", &self.token_file);
         command.env("PATH", path);
         command

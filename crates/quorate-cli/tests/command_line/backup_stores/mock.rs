@@ -5,11 +5,12 @@ use std::{
     io::{self, BufRead, BufReader, Read, Write},
     net::TcpListener,
     sync::{Arc, Mutex, MutexGuard},
-    thread::{park_timeout, spawn},
+    thread::spawn,
     time::{Duration, Instant},
 };
 
 use percent_encoding::percent_decode_str;
+use quorate_tests::pause;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 /// Bytes that cross the link at a time.
@@ -36,7 +37,7 @@ pub(super) enum Reply {
     /// Reads the request and never answers.
     Silence,
     /// Reads only the request's head.
-    Deafness,
+    NeverReads,
     /// Sends a part of a reply.
     Fragment,
 }
@@ -87,7 +88,7 @@ impl Mock {
         requests
     }
 
-    /// Takes the time that the link needs for `bytes`.
+    /// Blocks for the transfer time of `bytes`.
     fn carry(&self, bytes: usize) {
         let mut state = self.state();
         let Some(rate) = state.rate else { return };
@@ -95,7 +96,7 @@ impl Mock {
         let end = start + Duration::from_secs(bytes as u64) / rate;
         state.link_free = Some(end);
         drop(state);
-        park_timeout(end.saturating_duration_since(Instant::now()));
+        pause(end.saturating_duration_since(Instant::now()));
     }
 
     fn serve(&self, stream: impl Read + Write) -> io::Result<()> {
@@ -111,8 +112,8 @@ impl Mock {
             let overrides = self.state().overrides.clone();
             let special = overrides.into_iter().find(|it| head.starts_with(it.0));
             let special = special.map(|it| it.1);
-            if let Some(Reply::Deafness) = special {
-                park_timeout(crate::common::PATIENCE);
+            if let Some(Reply::NeverReads) = special {
+                pause(quorate_tests::PATIENCE);
             }
             let length = between(&head, "content-length: ", "\r").next();
             let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];

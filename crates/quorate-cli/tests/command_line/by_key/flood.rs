@@ -4,17 +4,17 @@ use futures::{
     StreamExt as _,
     stream::{self, FuturesUnordered},
 };
-use iroh::{
+use quorate::iroh::{
     Endpoint, EndpointAddr, EndpointId, TransportAddr,
     endpoint::{Connection, ConnectionError},
 };
 use quorate::presets;
 use quorate_api::connection_string::ConnectionString;
+use quorate_tests::{PATIENCE, World};
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{client, create, run};
-use crate::common::{PATIENCE, World};
 
 /// The unauthenticated connections that a peer keeps.
 const KEPT: usize = 256;

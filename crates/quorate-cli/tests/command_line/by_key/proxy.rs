@@ -2,8 +2,9 @@
 
 use std::{io::Write as _, net::TcpStream};
 
+use quorate_tests::{Request, Up, World, eventually};
+
 use super::{create, run};
-use crate::common::{Request, Up, World, eventually};
 
 fn start(world: &World, string: &str, options: &[&str]) -> Up {
     Up::start(world.command(&[&["proxy", "--connect", string], options].concat()))
@@ -42,7 +43,7 @@ fn the_proxy_streams_fails_over_and_keeps_its_guard() {
 }
 
 #[test]
-fn a_client_that_goes_ends_its_long_poll_on_the_member() {
+fn a_disconnect_ends_the_long_poll_on_the_member() {
     let (home, device) = (World::new(), World::new());
     let audit = home.path("audit");
     let peer = home.up(&["--bootstrap=alone", "--audit-log", audit.to_str().unwrap()]);

@@ -4,10 +4,10 @@ use quorate_client::{
     Condition, Error, ErrorKind, Operation,
     collections::{ChangeKind, End, RawBytes},
 };
+use quorate_tests::World;
 use serde::{Deserialize, Serialize};
 
 use super::{LONG, PATIENCE, client};
-use crate::common::World;
 
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 struct Stock {

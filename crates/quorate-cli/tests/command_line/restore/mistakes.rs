@@ -1,9 +1,10 @@
-//! What operators do to a group that has a backup, and what the commands then say.
+//! Operator mistakes in a group that has a backup, and how the commands report them.
 
 use std::{fs, path::Path};
 
+use quorate_tests::{Up, eventually};
+
 use super::{Site, Written, files, keys_at, ticket, wait_stored, write};
-use crate::common::{Up, eventually};
 
 const ALONE: &[&str] = &["--bootstrap", "alone"];
 
@@ -77,7 +78,7 @@ fn a_deleted_store_starts_again_once_the_cache_is_deleted() {
 }
 
 #[test]
-fn a_peer_joins_a_restored_group_before_that_has_taken_over_the_store() {
+fn a_peer_joins_a_restored_group_that_has_not_yet_taken_over_the_store() {
     let site = Site::new();
     let mut written = write_and_stop(&site, "a", "old", 1);
     let secret = site.world.secret("other.key", &"ab".repeat(32));
@@ -126,7 +127,7 @@ fn a_time_after_the_last_write_restores_the_latest_state_with_a_warning() {
 }
 
 #[test]
-fn a_restore_and_a_recovery_take_a_least_epoch() {
+fn restore_and_recover_accept_a_minimum_epoch() {
     const EPOCH: u64 = 1 << 50;
     let site = Site::new();
     write_and_stop(&site, "a", "key", 1);
@@ -141,7 +142,7 @@ fn a_restore_and_a_recovery_take_a_least_epoch() {
 }
 
 #[test]
-fn a_removed_peer_is_no_member_in_the_backup() {
+fn a_removed_peer_is_not_a_member_in_the_backup() {
     let site = Site::new();
     let first = site.up("a", ALONE);
     first.wait_ready();

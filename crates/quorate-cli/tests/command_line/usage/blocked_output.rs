@@ -9,9 +9,8 @@ use std::{
     process::{Child, ExitStatus, Stdio},
 };
 
+use quorate_tests::{PATIENCE, World, eventually, settles};
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::common::{PATIENCE, World, eventually, settles};
 
 /// A child that is killed when its test fails.
 struct Process(Child);
@@ -48,7 +47,9 @@ fn full_stream() -> (UnixStream, Stdio) {
 fn serving_peer(world: &World, stdout: Stdio, stderr: Stdio) -> Process {
     let mut command = world.command(&["up", "--memory", "--bootstrap", "alone"]);
     let peer = Process(command.stdout(stdout).stderr(stderr).spawn().unwrap());
-    settles("the peer serves", || world.run(&["put", "k", "v"]).well());
+    settles("the peer serves", || {
+        world.run(&["put", "k", "v"]).success()
+    });
     peer
 }
 

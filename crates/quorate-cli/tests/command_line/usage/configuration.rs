@@ -3,9 +3,8 @@
 use std::process::Command;
 
 use quorate::Ticket;
+use quorate_tests::{Up, World, finish};
 use serde_json::Value;
-
-use crate::common::{Up, World, finish};
 
 const KEY: &str = "5ec2e75ec2e75ec2e75ec2e75ec2e75ec2e75ec2e75ec2e75ec2e75ec2e75ec2";
 

@@ -9,9 +9,8 @@ use std::{
     },
 };
 
+use quorate_tests::{Up, World, finish, settles};
 use serde_json::{Value, json};
-
-use crate::common::{Up, World, finish, settles};
 
 const DECLINED: &str = r#"{"error":"stopping","message":"stopping","hint":"ask another peer"}"#;
 
@@ -107,7 +106,7 @@ fn commands_and_watches_outlive_their_first_endpoint() {
     };
     let put = |key: &str| {
         settles("a write", || {
-            finish(command(&["put", key, "v"]), b"").well()
+            finish(command(&["put", key, "v"]), b"").success()
         })
     };
     let start = finish(command(&["put", "start", "v", "--json"]), b"").code(0);

@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use crate::common::{Up, World, settles};
+use quorate_tests::{Up, World, settles};
 
 #[test]
 fn the_hint_for_a_port_in_use_keeps_the_interface() {
@@ -27,7 +27,7 @@ fn a_write_with_an_unknown_outcome_points_to_the_quorum() {
         let leader = leader.ok_or("no leader")?;
         let http = leader.http.to_string();
         let put = || world.run(&["put", "a", "1", "--http", &http, "--timeout-ms", "1s"]);
-        put().well()?;
+        put().success()?;
         let followers = || peers.iter().filter(|it| it.http != leader.http);
         followers().for_each(|it| it.signal("STOP"));
         let ran = put();

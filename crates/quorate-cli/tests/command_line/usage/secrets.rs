@@ -3,8 +3,7 @@
 use std::{fs, path::Path};
 
 use quorate::{PeerId, Ticket};
-
-use crate::common::{Up, World, finish};
+use quorate_tests::{Up, World, finish};
 
 const SECRET: [u8; 32] = *b"thirty-two bytes of a secret key";
 

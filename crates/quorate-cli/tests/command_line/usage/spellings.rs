@@ -3,8 +3,7 @@
 use std::{fs, net::Ipv4Addr};
 
 use quorate_sim::{GenOptions, Kinds, Scenario, ScenarioFile};
-
-use crate::common::World;
+use quorate_tests::World;
 
 #[test]
 fn a_peer_takes_the_usual_units_and_addresses() {

@@ -2,9 +2,8 @@
 
 use std::{io::Write as _, net::TcpStream};
 
+use quorate_tests::{Request, Up, World, finish, settles};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-
-use crate::common::{Request, Up, World, finish, settles};
 
 /// Returns the parameters of a certificate for `localhost`.
 fn parameters(is_ca: bool) -> CertificateParams {
@@ -156,7 +155,7 @@ fn unfinished_handshakes_count_towards_the_connection_limit() {
         let refused = ran.err.contains("limit of 16 open HTTP connections");
         refused.then_some(()).ok_or(ran.err)
     });
-    settles("the slots are free", || world.run(&["status"]).well());
+    settles("the slots are free", || world.run(&["status"]).success());
 }
 
 #[test]

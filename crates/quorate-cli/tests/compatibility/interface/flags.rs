@@ -6,12 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_tests::{Ran, World};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    common::{Ran, World},
-    program::Program,
-};
+use crate::compatibility::program::Program;
 
 /// Spellings that no help shows: a subcommand, a flag and its values. A stored copy includes those
 /// that its release accepts.
@@ -306,7 +304,7 @@ fn removals_and_new_requirements_are_breaks() {
 }
 
 #[test]
-fn additions_are_no_breaks() {
+fn additions_are_compatible() {
     for (from, to) in [
         ("      --json", "      --new  New\n  -j, --json"),
         ("table, json", "table, json, csv"),

@@ -123,7 +123,7 @@ impl<'a> Comparison<'a> {
             Shape::of(self.old, schemas[0]),
             Shape::of(self.new, schemas[1]),
         );
-        // All that the sender may send, the receiver must accept.
+        // The receiver must accept everything that the sender may send.
         let (sent, accepted) = match direction {
             Direction::Request => (&old, &new),
             Direction::Response => (&new, &old),
@@ -255,7 +255,10 @@ fn items(array: &Value) -> &[Value] {
 
 /// Returns the breaks after one edit of a released description. Null removes a field.
 fn breaks_after(pointer: &str, value: Value) -> String {
-    let old: Value = super::read(&crate::fixture::path("0.1.1", super::OPENAPI));
+    let old: Value = super::read(&crate::compatibility::fixture::path(
+        "0.1.1",
+        super::OPENAPI,
+    ));
     let pointer = pointer.replace("TXN", "/paths/~1v1~1txn/post");
     let pointer = pointer.replace("SCHEMAS", "/components/schemas");
     let (parent, name) = pointer.rsplit_once('/').unwrap();
@@ -331,7 +334,7 @@ fn narrower_requests_and_wider_responses_are_breaks() {
 }
 
 #[test]
-fn additions_are_no_breaks() {
+fn additions_are_compatible() {
     for (pointer, value) in [
         ("/paths/~1v1~1new", json!({ "get": {} })),
         ("TXN/responses/202", json!({})),

@@ -1,15 +1,18 @@
 //! Access control between two versions. Releases before 0.1.2 delay it, and are then refused.
 
+use quorate_tests::{Request, Up, World, settles};
+
 use super::{PEERS, assert_one_digest, make_leader, start_with};
-use crate::{
-    common::{Request, Up, World, settles},
-    program::{Program, succeed},
-};
+use crate::compatibility::program::{Program, succeed};
 
 #[test]
 fn access_control_waits_for_the_last_released_member_and_then_refuses_the_release() {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
-    // Without a release, this build plays one by holding its version.
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
+    // Without a release, this build imitates one by holding its machine version.
     let as_old: &[&str] = match Program::released() {
         Some(_) if !old.is_before_0_1_2() => return,
         Some(_) => &[],
@@ -48,7 +51,7 @@ fn access_control_waits_for_the_last_released_member_and_then_refuses_the_releas
     assert_one_digest(&peers);
 
     upgrade(&mut peers[2], 2);
-    settles("admission closes", || ask(&["access", "close"]).well());
+    settles("admission closes", || ask(&["access", "close"]).success());
     let late = old.up(&world, &["--memory", "--form", "join"]);
     let late_id = id(&late);
     peers[0].wait_line(|line| line.contains(&late_id));
@@ -58,7 +61,7 @@ fn access_control_waits_for_the_last_released_member_and_then_refuses_the_releas
 
 #[test]
 fn each_version_accepts_the_invitations_and_connection_strings_of_the_other() {
-    let (old, new) = (Program::old(), Program::this_build());
+    let (old, new) = (Program::upgraded_from(), Program::this_build());
     if old.is_before_0_1_2() {
         return;
     }

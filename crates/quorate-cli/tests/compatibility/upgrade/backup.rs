@@ -6,11 +6,9 @@
 use std::thread;
 
 use data_encoding::BASE64;
+use quorate_tests::{Up, World, settles};
 
-use crate::{
-    common::{Up, World, settles},
-    program::{Program, export, wait_backed_up},
-};
+use crate::compatibility::program::{Program, export, wait_backed_up};
 
 use super::{
     PEERS, make_leader, start_with,
@@ -28,12 +26,12 @@ const ATTEMPTS: usize = 5;
 
 #[test]
 fn a_new_member_takes_the_backup_over_from_a_released_one() {
-    take_over(&Program::old(), &Program::this_build());
+    take_over(&Program::upgraded_from(), &Program::this_build());
 }
 
 #[test]
 fn a_released_member_takes_the_backup_over_from_a_new_one() {
-    take_over(&Program::this_build(), &Program::old());
+    take_over(&Program::this_build(), &Program::upgraded_from());
 }
 
 fn take_over(from: &Program, to: &Program) {

@@ -1,17 +1,19 @@
 //! Transactions, TTLs, leases, locks and elections during a rolling upgrade.
 
+use quorate_tests::{Request, Up, World, eventually, finish};
 use serde_json::{Value, json};
 
-use crate::{
-    common::{Request, Up, World, eventually, finish},
-    program::{Program, succeed},
-};
+use crate::compatibility::program::{Program, succeed};
 
 use super::{PEERS, assert_one_digest, make_leader, start};
 
 #[test]
 fn leases_and_locks_survive_a_rolling_upgrade() {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
     if old.is_first_release() {
         return;
     }
@@ -59,7 +61,11 @@ fn leases_and_locks_survive_a_rolling_upgrade() {
 
 #[test]
 fn a_mixed_group_applies_transactions_and_expiries_alike() {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
     if old.is_first_release() {
         return;
     }

@@ -1,11 +1,10 @@
 //! An upgrade with a hold, the downgrade that the hold allows, and the default quota in a released
 //! group.
 
+use quorate_tests::{Request, Up, World, eventually, settles};
+
 use super::{PEERS, assert_one_digest, make_leader, start, start_with};
-use crate::{
-    common::{Request, Up, World, eventually, settles},
-    program::{Program, succeed},
-};
+use crate::compatibility::program::{Program, succeed};
 
 /// Restarts each peer with `program`, makes it lead, and writes a key through it.
 fn roll(world: &World, peers: &mut [Up], program: &Program, more: &[&str], round: &str) {
@@ -23,7 +22,7 @@ fn roll(world: &World, peers: &mut [Up], program: &Program, more: &[&str], round
 fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() {
     match Program::released() {
         Some(old) => hold_and_lift(&old.version, &[]),
-        // Without a release, this build plays one by holding its version.
+        // Without a release, this build imitates one by holding its machine version.
         None => {
             for release in ["0.1.0", "0.1.2"] {
                 hold_and_lift(release, &["--hold-upgrade", release]);
@@ -34,7 +33,11 @@ fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() 
 
 /// `as_old` are the options of the old program.
 fn hold_and_lift(release: &str, as_old: &[&str]) {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
     let held_version = match release {
         "0.1.0" => 1,
         "0.1.1" => 2,
@@ -60,7 +63,7 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
             peers[0].status()["digests_compared"].as_object().map(drop)
         });
         let close = ["access", "close", "--http", &peers[0].http.to_string()];
-        settles("admission closes", || new.run(&world, &close).well());
+        settles("admission closes", || new.run(&world, &close).success());
     }
     let with_ttl = Request::put("/v1/kv/session?ttl=1h", "v");
     if held_version == 1 {
@@ -85,7 +88,11 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
 
 #[test]
 fn the_default_quota_is_enforced_only_in_a_group_that_was_created_with_quotas() {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
     let mut peers = Vec::from_iter((0..PEERS).map(|nth| start(&world, &old, nth)));
     peers.iter().for_each(Up::wait_ready);
     roll(&world, &mut peers, &new, &[], "upgraded");

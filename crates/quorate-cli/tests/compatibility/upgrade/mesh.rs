@@ -1,13 +1,16 @@
 //! The catalog, streams and functions between two versions.
 
-use crate::{
-    common::{Request, Up, World, settles},
-    program::{Program, succeed},
-};
+use quorate_tests::{Request, Up, World, settles};
+
+use crate::compatibility::program::{Program, succeed};
 
 #[test]
 fn released_and_new_peers_share_the_mesh() {
-    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let (world, old, new) = (
+        World::new(),
+        Program::upgraded_from(),
+        Program::this_build(),
+    );
     if old.is_first_release() {
         return;
     }

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use crate::common::{Request, eventually};
+use quorate_tests::{Request, eventually, pause};
 
 /// How many writes each running peer must acknowledge in each phase of the upgrade.
 const WRITES_PER_PHASE: usize = 10;
@@ -35,7 +35,7 @@ pub(super) fn key(writer: usize, number: usize) -> String {
 /// A client that writes numbered keys through one peer, and repeats each until it is acknowledged.
 #[derive(Default)]
 pub(super) struct Writer {
-    /// The peer's HTTP address, or nothing while it is stopped.
+    /// The peer's HTTP address, or `None` while it is stopped.
     peer: Mutex<Option<SocketAddr>>,
     acknowledged: AtomicUsize,
     stopped: AtomicBool,
@@ -59,10 +59,10 @@ impl Writer {
             match self.peer().and_then(|peer| put.send(peer)) {
                 Some(response) if response.status == 200 => {
                     self.acknowledged.fetch_add(1, Ordering::Relaxed);
-                    thread::park_timeout(self.interval);
+                    pause(self.interval);
                 }
                 // Back off while the peer is stopped or has no leader.
-                _ => thread::park_timeout(Duration::from_millis(20)),
+                _ => pause(Duration::from_millis(20)),
             }
         }
     }

@@ -7,10 +7,10 @@ mod bank;
 
 use quorate::prelude::*;
 
-use crate::bank::{Bank, Command, Query};
+use self::bank::{Bank, Command, Query};
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+pub(crate) async fn main() -> anyhow::Result<()> {
     let net = Network::builder("kv").build().await?;
     // The group's handle takes its command, outcome, query and answer types from `Bank`.
     let bank = net.group(GroupKey::named("bank")).machine(Bank);

@@ -1,0 +1,29 @@
+//! Runs each example, and compares its output with its README.
+#![allow(clippy::unwrap_used)] // All of it is tests.
+
+mod admission;
+mod bank;
+mod chat;
+mod checkout;
+mod counter_mounted;
+mod dashboard;
+mod job_queue;
+mod kv;
+mod order_book;
+mod pipeline;
+mod search_index;
+mod shopping_list;
+mod thumbnails;
+
+use std::{fs, io::ErrorKind, os::unix::fs::symlink};
+
+/// Returns a path that runs the example `name`.
+fn program(name: &str) -> String {
+    let links = concat!(env!("CARGO_BIN_EXE_all-examples"), ".links");
+    fs::create_dir_all(links).unwrap();
+    let link = format!("{links}/{name}");
+    if let Err(error) = symlink("../all-examples", &link) {
+        assert_eq!(error.kind(), ErrorKind::AlreadyExists);
+    }
+    link
+}
