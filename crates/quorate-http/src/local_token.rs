@@ -1,14 +1,9 @@
 //! `DIR/admin-token`: the administrator's token of a peer that was started without one.
 
-use std::{
-    fs,
-    io::{self, Write as _},
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use data_encoding::HEXLOWER;
-
-use crate::platform::{private, sync_all};
+use quorate::platform::{private, replace_file};
 
 /// Returns the token in the file `admin-token` of `dir`. Creates the file, readable only by its
 /// owner, if it is missing or empty. The caller must hold the directory's lock.
@@ -26,9 +21,13 @@ pub fn local_token(dir: &Path) -> io::Result<String> {
     // The rename keeps a crash from leaving a short token, which could be guessed.
     let partial = dir.join("admin-token.tmp");
     fs::remove_file(&partial).unwrap_or_default();
-    let mut file = private().create_new(true).open(&partial)?;
-    writeln!(file, "{token}")?;
-    sync_all(&file)?;
-    fs::rename(partial, path)?;
+    let mut options = fs::File::options();
+    private(&mut options).create_new(true);
+    replace_file(
+        &path,
+        &partial,
+        &mut options,
+        format!("{token}\n").as_bytes(),
+    )?;
     Ok(token)
 }

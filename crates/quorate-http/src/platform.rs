@@ -2,7 +2,7 @@
 
 use std::{fs::File, io, path::Path};
 
-pub(crate) use quorate::platform::{sync_all, warn_if_shared};
+pub(crate) use quorate::platform::warn_if_shared;
 
 /// Returns the options that append to a file, and create it readable only by its owner.
 pub(crate) fn private() -> std::fs::OpenOptions {

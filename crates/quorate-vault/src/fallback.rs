@@ -12,7 +12,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io::{self, ErrorKind, Write},
+    io::{self, ErrorKind},
     iter,
     path::Path,
 };
@@ -102,15 +102,9 @@ fn write(vault: &Path, name: Name, bytes: &[u8], error: Error) -> Result<(), Err
 }
 
 fn write_and_rename(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create(temporary)?;
-    file.write_all(bytes)?;
-    platform::sync_all(&file)?;
-    fs::rename(temporary, path)?;
+    platform::replace_file(path, temporary, &mut File::options(), bytes)?;
     // The backend may have created the subdirectory just before it failed.
-    path.ancestors()
-        .skip(1)
-        .take(2)
-        .try_for_each(sync_directory)
+    path.ancestors().nth(2).map_or(Ok(()), sync_directory)
 }
 
 #[cfg(test)]

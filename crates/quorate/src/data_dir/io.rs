@@ -1,12 +1,8 @@
 //! File helpers for a data directory: owner-only permissions and durable writes.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write},
-    path::Path,
-};
+use std::{fs::OpenOptions, io, path::Path};
 
-use crate::platform::{private, private_directory, sync_all, sync_directory};
+use crate::platform::{private, private_directory, replace_file, sync_directory};
 
 /// The suffix of a file that is still being written.
 pub(super) const DRAFT: &str = ".new";
@@ -37,10 +33,5 @@ pub(super) fn make_directory(path: &Path) -> io::Result<()> {
 pub(super) fn write_whole(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let draft = directory.join(format!("{name}{DRAFT}"));
     let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true);
-    let mut file = private(&mut options).open(&draft)?;
-    file.write_all(bytes)?;
-    sync_all(&file)?;
-    fs::rename(&draft, directory.join(name))?;
-    sync_directory(directory)
+    replace_file(&directory.join(name), &draft, private(&mut options), bytes)
 }
