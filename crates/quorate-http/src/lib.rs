@@ -27,74 +27,17 @@
 
 #![forbid(unsafe_code)]
 
-mod access;
-mod addresses;
-mod any_group;
-mod app;
-mod attempts;
-mod audit;
-mod backup;
-mod blob;
-mod body;
-mod builder;
-mod by_key;
-mod caller;
-mod cas;
-mod catch_up;
-mod checkpoint;
-mod clients;
-mod collections;
-mod consistency;
-mod cors;
-mod digest;
-mod error;
-mod event_cache;
-mod export;
-mod gate;
-mod guard;
-mod health;
-mod import;
-mod kv;
-mod lease;
-mod leave;
-mod limits;
-mod list;
-mod local_peer;
-mod local_token;
-mod lock;
-mod member;
-mod member_list;
-mod metadata;
-mod metrics;
-mod notes;
-mod notice;
-mod openapi;
-mod owned;
-mod params;
-mod parse;
-mod peers;
-mod platform;
-mod precondition;
-mod rights;
+mod auth;
+mod base;
+mod peer;
 mod routes;
-mod safeguards;
-mod server;
-mod service;
-mod socket;
-mod status;
-mod tls;
-mod transfer_leader;
-mod txn;
-mod ui;
-mod watch;
-mod words;
-mod writer;
+mod serve;
 
 #[doc(hidden)]
 pub mod unstable;
 
-pub use builder::{Builder, Error, Listener, Server};
-pub use collections::expose::Expose;
+pub use routes::collections::expose::Expose;
+pub use serve::builder::{Builder, Error, Listener, Server};
 
 /// The ALPN identifier of [`Server::serve_by_key`], for a program that has its own router.
 pub const ALPN: &[u8] = quorate_net::clients::ALPN;

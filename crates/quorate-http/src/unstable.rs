@@ -4,42 +4,46 @@
 //! requires exactly its own version of this crate.
 
 pub use crate::{
-    audit::Audit,
-    blob::{Blob, KV},
-    body::{json as read_json, take as read_body},
-    by_key::serve as serve_by_key,
-    catch_up::CatchUpBody,
-    checkpoint::CheckpointBody,
-    error::{ApiError, json},
-    guard::Guard,
-    local_peer::LocalPeer,
-    local_token::local_token,
-    notes::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, note_http},
-    notice::{Notice, Notify, trace},
-    peers::{CatalogGroup, CatalogPeer, PeersBody},
-    routes::{method, service},
-    safeguards::{digest_mismatch, lag_warning, quota_warning, upgrade_hold},
-    server::serve,
-    service::Service,
-    socket::end_of_input,
-    status::status_body,
-    tls::{PemFile, Tls},
+    auth::{admin_token::local_token, audit::Audit, authenticate::Guard},
+    base::{
+        blob::{Blob, KV},
+        body::{json as read_json, take as read_body},
+        connection::end_of_input,
+        error::{ApiError, json},
+        response::method,
+    },
+    peer::local_peer::LocalPeer,
+    routes::cluster::{
+        catch_up::CatchUpBody,
+        checkpoint::CheckpointBody,
+        peers::{CatalogGroup, CatalogPeer, PeersBody},
+        status::status_body,
+        warnings::{digest_mismatch, lag_warning, quota_warning, upgrade_hold},
+    },
+    serve::{
+        by_key::serve as serve_by_key,
+        notice::{Notice, Notify, trace},
+        rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, note_http},
+        service::{Service, service},
+        tcp::serve,
+        tls::{PemFile, Tls},
+    },
 };
 
 /// Parsers for leases, names, cursors and origins.
 pub mod parse {
     pub use crate::{
-        cors::origin,
-        parse::{cursor, lease, lock_name},
+        auth::cors::origin,
+        base::parse::{cursor, lease, lock_name},
     };
 }
 
 /// The dashboard.
 pub mod ui {
-    pub use crate::ui::{Mode, routes};
+    pub use crate::routes::dashboard::{Mode, routes};
 }
 
 /// Descriptions of a peer's status.
 pub mod words {
-    pub use crate::words::{UNDISCOVERED, disk, durability, stall};
+    pub use crate::peer::status_text::{UNDISCOVERED, disk, durability, stall};
 }

@@ -1,86 +1,122 @@
-//! A router that takes a handler only together with its [`Action`].
+//! The table of routes, from which the router and the OpenAPI description are derived.
+//!
+//! A row gives a handler its name in the audit log and the rights that it needs. The method, the
+//! path and the description are in the handler's `utoipa::path` attribute.
+
+use std::sync::{Arc, LazyLock};
 
 use axum::{
-    Router,
-    extract::{Request, State},
-    handler::Handler,
-    routing::{MethodFilter, MethodRouter},
+    extract::Request,
+    http::header,
+    response::{IntoResponse as _, Response},
 };
 
-use crate::{error::ApiError, gate, rights::Action};
+use crate::{
+    auth::{
+        action::{Action, Needs::*},
+        rights::Usage,
+    },
+    base::{error::ApiError, params::Params},
+    peer::{data_state::App, local_peer::LocalPeer},
+    routes::{
+        access, cluster, collections,
+        coordination::{lease, lock::handlers as lock},
+        kv,
+        openapi::document,
+        route::{Route, routes},
+        watch,
+    },
+};
 
-pub(super) struct Table<S>(Router<S>);
+// The service calls these two routes without the router.
+pub(crate) const GET_KEY: Action = Action::new("get", ReadKey);
+pub(crate) const PUT_KEY: Action = Action::new("put", WriteKey);
 
-/// The handlers of one path.
-pub(super) struct Methods<S>(MethodRouter<S>);
+/// The action of all operations on a collection, which have their own table.
+pub(super) const COLLECTION: Action =
+    Action::new("collection", Custom(collections::route::authorize));
 
-pub(super) trait Shared: Clone + Send + Sync + 'static {}
-
-impl<S: Clone + Send + Sync + 'static> Shared for S {}
-
-impl<S: Shared> Table<S> {
-    pub(super) fn new() -> Self {
-        Self(Router::new())
-    }
-
-    pub(super) fn route(self, path: &str, methods: Methods<S>) -> Self {
-        Self(self.0.route(path, methods.0))
-    }
-
-    pub(super) fn merge(self, other: Self) -> Self {
-        Self(self.0.merge(other.0))
-    }
-
-    pub(super) fn with_state(self, state: S) -> Router {
-        self.0.with_state(state)
+/// Returns the routes that need the built-in collections.
+pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
+    routes! {
+        kv::get => GET_KEY,
+        kv::put => PUT_KEY,
+        kv::delete => Action::new("delete", WriteKey),
+        kv::cas::cas => Action::new("compare_and_swap", SwapKey),
+        kv::list::list => Action::new("list", Prefix(Usage::Read)),
+        kv::delete_prefix => Action::new("delete_prefix", Prefix(Usage::Write)),
+        kv::txn::txn => Action::new("transact", PerElement),
+        kv::export::export => Action::new("export", Prefix(Usage::Read)),
+        kv::import::import => Action::new("import", PerElement),
+        kv::clients::clients => Action::new("register_client", AnyToken),
+        watch::watch => Action::new("watch", Prefix(Usage::Read)),
+        collections::list => Action::new("list_collections", PerElement),
+        collections::transaction::transact => Action::new("transact_collections", PerElement),
+        collections::outbox::send => Action::new("send_outbox", PerElement),
+        collections::export::export => Action::new("export_collections", Admin),
+        collections::export::import => Action::new("import_collections", PerElement),
+        lease::list => Action::new("list_leases", Admin),
+        lease::grant => Action::new("grant_lease", Leases),
+        lease::get => Action::new("get_lease", Leases),
+        lease::revoke => Action::new("revoke_lease", Leases),
+        lease::keep_alive => Action::new("keep_alive", Leases),
+        lock::list_locks => Action::new("list_locks", AllLocks),
+        lock::get_lock => Action::new("get_lock", Lock),
+        lock::acquire_lock => Action::new("acquire_lock", Lock),
+        lock::release_lock => Action::new("release_lock", Lock),
+        lock::list_elections => Action::new("list_elections", AllLocks),
+        lock::observe => Action::new("observe", Election),
+        lock::campaign => Action::new("campaign", Election),
+        lock::resign => Action::new("resign", Election),
     }
 }
 
-pub(super) fn get<S: Shared, T: 'static>(action: Action, run: impl Handler<T, S>) -> Methods<S> {
-    Methods::none().on(MethodFilter::GET, action, run)
+/// Returns the routes that a group has with any state machine.
+pub(super) fn peer_routes() -> Vec<Route<Arc<LocalPeer>>> {
+    routes! {
+        cluster::health::healthz => Action::diagnostic("probe", Nothing),
+        cluster::health::readyz => Action::diagnostic("probe", Nothing),
+        // Clients need the next four for retries and failover.
+        cluster::status::status => Action::diagnostic("get_status", AnyToken),
+        cluster::member_list::list => Action::diagnostic("list_members", AnyToken),
+        cluster::addresses::list => Action::diagnostic("list_addresses", AnyToken),
+        cluster::catch_up::catch_up => Action::diagnostic("get_catch_up", AnyToken),
+        cluster::peers::list => Action::diagnostic("list_peers", Admin),
+        cluster::digest::digest => Action::diagnostic("get_digest", Admin),
+        cluster::metrics::metrics => Action::diagnostic("get_metrics", Admin),
+        cluster::checkpoint::create => Action::diagnostic("create_checkpoint", Admin),
+        cluster::checkpoint::list => Action::diagnostic("list_checkpoints", Admin),
+        cluster::checkpoint::status => Action::diagnostic("get_checkpoint_status", Admin),
+        cluster::membership::remove => Action::new("remove_member", Admin),
+        cluster::membership::promote => Action::new("promote_member", Admin),
+        cluster::membership::demote => Action::new("demote_member", Admin),
+        cluster::leave::leave => Action::new("leave", Admin),
+        cluster::transfer_leader::transfer_leader => Action::new("transfer_leader", Admin),
+        access::whoami::describe => Action::diagnostic("get_self", AnyToken),
+        access::status => Action::new("get_access", Admin),
+        access::tokens => Action::new("list_tokens", Admin),
+        access::create_token => Action::new("create_token", Admin),
+        access::revoke_token => Action::new("revoke_token", AdminOfName),
+        access::close => Action::new("close_access", Admin),
+        access::invite => Action::new("create_invitation", Admin),
+        access::revoke_invitation => Action::new("revoke_invitation", AdminOfName),
+        access::revoke_member => Action::new("revoke_member", Admin),
+        access::rotate => Action::new("rotate_secret", Admin),
+        get_openapi => Action::diagnostic("get_openapi", AnyToken),
+    }
 }
 
-pub(super) fn post<S: Shared, T: 'static>(action: Action, run: impl Handler<T, S>) -> Methods<S> {
-    Methods::none().post(action, run)
-}
-
-impl<S: Shared> Methods<S> {
-    pub(super) fn none() -> Self {
-        Self(MethodRouter::new())
-    }
-
-    /// Sends every method to `run`.
-    pub(super) fn any<T: 'static>(action: Action, run: impl Handler<T, S>) -> Self {
-        let gated = move |State(state): State<S>, request: Request| {
-            gate::pass(action, request, |request| run.call(request, state))
-        };
-        Self(axum::routing::any(gated))
-    }
-
-    pub(super) fn post<T: 'static>(self, action: Action, run: impl Handler<T, S>) -> Self {
-        self.on(MethodFilter::POST, action, run)
-    }
-
-    pub(super) fn put<T: 'static>(self, action: Action, run: impl Handler<T, S>) -> Self {
-        self.on(MethodFilter::PUT, action, run)
-    }
-
-    pub(super) fn delete<T: 'static>(self, action: Action, run: impl Handler<T, S>) -> Self {
-        self.on(MethodFilter::DELETE, action, run)
-    }
-
-    /// Refuses all other methods with the result of `error`.
-    pub(super) fn fallback<F>(self, error: impl Fn() -> F + Shared) -> Self
-    where
-        F: Future<Output = ApiError> + Send,
-    {
-        Self(self.0.fallback(error))
-    }
-
-    fn on<T: 'static>(self, method: MethodFilter, action: Action, run: impl Handler<T, S>) -> Self {
-        let gated = move |State(state): State<S>, request: Request| {
-            gate::pass(action, request, |request| run.call(request, state))
-        };
-        Self(self.0.on(method, gated))
-    }
+/// Returns this description.
+#[utoipa::path(
+    get, path = "/v1/openapi.json", tag = "status",
+    responses((status = 200, description = "An OpenAPI 3.1 document.", body = Object)),
+)]
+async fn get_openapi(request: Request) -> Result<Response, ApiError> {
+    static JSON: LazyLock<String> = LazyLock::new(|| {
+        let data = data_routes().into_iter().map(|it| it.description);
+        let peer = peer_routes().into_iter().map(|it| it.description);
+        document(data.chain(peer))
+    });
+    Params::of(request.uri(), &[])?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], JSON.as_str()).into_response())
 }

@@ -1,0 +1,195 @@
+//! The line of the audit log for one request.
+//!
+//! A line holds only names and keys. It has no path, query or header, because a client can put a
+//! token or a value there by mistake.
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use axum::response::Response;
+use chrono::{SecondsFormat, Utc};
+use quorate_api::{entry::text_or_base64, text::line};
+use serde::Serialize;
+
+use super::Audit;
+use crate::base::{
+    limits::{AUDIT_KEY_BYTES, AUDIT_KEYS},
+    response::CURSOR,
+};
+
+/// What a request has asked for so far.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Trail(Arc<Mutex<Asked>>);
+
+#[derive(Debug, Default)]
+struct Asked {
+    action: Option<&'static str>,
+    operation: Option<&'static str>,
+    /// At most [`AUDIT_KEYS`].
+    subjects: Vec<Subject>,
+    omitted: usize,
+    /// Whether the subjects are logged only if the request succeeds.
+    is_unverified: bool,
+    /// The writes of an outbox's batch, each of which gets a line after the request's own.
+    writes: Vec<(Self, Option<Outcome>)>,
+}
+
+/// A status code and a cursor.
+type Outcome = (u16, Option<String>);
+
+#[derive(PartialEq, Debug, Default, Serialize)]
+struct Subject {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    collection: Option<String>,
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    time: String,
+    principal: Option<&'a str>,
+    address: Option<IpAddr>,
+    action: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    operation: Option<&'static str>,
+    #[serde(flatten)]
+    subject: &'a Subject,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    more: &'a [Subject],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted: Option<usize>,
+    result: Option<u16>,
+    cursor: Option<&'a str>,
+}
+
+impl Trail {
+    fn lock(&self) -> MutexGuard<'_, Asked> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_action(&self, action: &'static str) {
+        self.lock().action = Some(action);
+    }
+
+    pub(crate) fn set_operation(&self, operation: &'static str) {
+        self.lock().operation = Some(operation);
+    }
+
+    /// Moves the subjects so far to the next write of a batch.
+    pub(crate) fn end_write(&self) {
+        let asked = &mut *self.lock();
+        let write = Asked {
+            action: asked.action,
+            operation: Some("write"),
+            subjects: std::mem::take(&mut asked.subjects),
+            omitted: std::mem::take(&mut asked.omitted),
+            ..Asked::default()
+        };
+        asked.writes.push((write, None));
+    }
+
+    /// Sets the result of the write at index `at` of a batch.
+    pub(crate) fn finish_write(&self, at: usize, status: u16, cursor: String) {
+        self.lock().writes[at].1 = Some((status, Some(cursor)));
+    }
+
+    /// Adds a name that, until it is found, may be a token or an invitation given by mistake.
+    pub(crate) fn add_unverified(&self, name: Option<&[u8]>) {
+        self.lock().is_unverified = true;
+        self.add(None, name);
+    }
+
+    /// Adds a key, a prefix or a name. A subject with a key replaces one without.
+    pub(crate) fn add(&self, collection: Option<&str>, key: Option<&[u8]>) {
+        let text = key.map(|key| text_or_base64(key[..key.len().min(AUDIT_KEY_BYTES)].to_vec()));
+        let (key, key_base64) = text.unwrap_or_default();
+        let collection = collection.map(str::to_owned);
+        let subject = Subject {
+            collection,
+            key,
+            key_base64,
+        };
+        let asked = &mut *self.lock();
+        let subjects = &mut asked.subjects;
+        subjects.pop_if(|it| *it == subject || (it.key.is_none() && it.key_base64.is_none()));
+        match subjects.len() < AUDIT_KEYS {
+            true => subjects.push(subject),
+            false => asked.omitted += 1,
+        }
+    }
+}
+
+/// Writes the line when it is dropped, so that a request without a response is recorded too.
+pub(crate) struct Record<'a> {
+    audit: &'a Audit,
+    pub(crate) trail: Trail,
+    principal: Option<String>,
+    address: Option<IpAddr>,
+    response: Option<Outcome>,
+}
+
+impl<'a> Record<'a> {
+    pub(crate) fn new(audit: &'a Audit, principal: Option<&str>, address: Option<IpAddr>) -> Self {
+        Self {
+            audit,
+            trail: Trail::default(),
+            principal: principal.map(str::to_owned),
+            address,
+            response: None,
+        }
+    }
+
+    pub(crate) fn finish(mut self, response: &Response) {
+        let cursor = response.headers().get(CURSOR);
+        let cursor = cursor.and_then(|it| it.to_str().ok()).map(str::to_owned);
+        self.response = Some((response.status().as_u16(), cursor));
+    }
+}
+
+impl Drop for Record<'_> {
+    fn drop(&mut self) {
+        let (mut asked, none) = (self.trail.lock(), Subject::default());
+        let response = self.response.as_ref();
+        if asked.is_unverified && response.is_none_or(|it| it.0 != 200) {
+            asked.subjects.clear();
+        }
+        let (subject, more) = asked.subjects.split_first().unwrap_or((&none, &[]));
+        self.audit.push(&line(&Line {
+            time: now(),
+            principal: self.principal.as_deref(),
+            address: self.address,
+            action: asked.action,
+            operation: asked.operation,
+            subject,
+            more,
+            omitted: Some(asked.omitted).filter(|count| *count > 0),
+            result: response.map(|it| it.0),
+            cursor: response.and_then(|it| it.1.as_deref()),
+        }));
+        drop(asked);
+        for (write, response) in std::mem::take(&mut self.trail.lock().writes) {
+            drop(Self {
+                trail: Trail(Arc::new(Mutex::new(write))),
+                principal: self.principal.clone(),
+                response,
+                ..*self
+            });
+        }
+    }
+}
+
+/// Returns the line that stands for `lines` lost ones, or nothing for none.
+pub(super) fn gap(lines: usize) -> String {
+    match lines {
+        0 => String::new(),
+        _ => line(&serde_json::json!({ "time": now(), "action": "dropped", "lines": lines })),
+    }
+}
+
+fn now() -> String {
+    Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true)
+}

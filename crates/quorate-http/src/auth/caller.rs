@@ -1,0 +1,138 @@
+//! The sender of a request: its rights, and for how long they last.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use axum::extract::Request;
+use quorate::access::Grant;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    auth::{
+        audit::record::Trail,
+        authenticate::{Identity, TokenFailure},
+        rights::Right,
+    },
+    base::{
+        error::ApiError,
+        limits::{CATCH_UP_POLL, TOKEN_POLL},
+    },
+    peer::local_peer::LocalPeer,
+};
+
+/// The sender of one request. Clones are cheap.
+#[derive(Clone)]
+pub(crate) struct Caller(Arc<Inner>);
+
+struct Inner {
+    identity: Identity,
+    peer: Arc<LocalPeer>,
+    trail: Option<Trail>,
+}
+
+impl Caller {
+    pub(crate) fn new(identity: Identity, peer: Arc<LocalPeer>, trail: Option<Trail>) -> Self {
+        Self(Arc::new(Inner {
+            identity,
+            peer,
+            trail,
+        }))
+    }
+
+    pub(crate) fn of(request: &Request) -> Self {
+        let caller = request.extensions().get::<Self>();
+        caller.expect("the service adds the caller").clone()
+    }
+
+    pub(crate) fn identity(&self) -> &Identity {
+        &self.0.identity
+    }
+
+    /// Returns the request's entry in the audit log, if there is a log.
+    pub(crate) fn trail(&self) -> Option<&Trail> {
+        self.0.trail.as_ref()
+    }
+
+    /// Adds a key or a name to the request's entry in the audit log.
+    pub(crate) fn note(&self, collection: Option<&str>, key: Option<&[u8]>) {
+        if let Some(trail) = self.trail() {
+            trail.add(collection, key);
+        }
+    }
+
+    pub(crate) fn grants(&self) -> &[Grant] {
+        const ALL: &[Grant] = &[Grant::Admin];
+        match self.identity() {
+            Identity::Administrator | Identity::Anonymous => ALL,
+            Identity::Stored { token, .. } => &token.grants,
+            Identity::Guest | Identity::Refused => &[],
+        }
+    }
+
+    pub(crate) fn has(&self, right: Right<'_>) -> bool {
+        right.missing_from(self.grants()).is_none()
+    }
+
+    /// Fails with 403 unless the caller has `right`. Adds its subject to the audit log.
+    pub(crate) fn require(&self, right: Right<'_>) -> Result<(), ApiError> {
+        match right {
+            Right::Keys(_, collection, key) => self.note(Some(collection), Some(key)),
+            Right::AnyKey(_, collection) => self.note(Some(collection), None),
+            Right::Lock(name) => self.note(None, Some(name)),
+            Right::Admin | Right::Leases => {}
+        }
+        match right.missing_from(self.grants()) {
+            Some(right) => Err(right.refusal(self.identity().principal().unwrap_or_default())),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if the caller would no longer be admitted.
+    pub(crate) fn check(&self) -> Result<(), ApiError> {
+        let access = &self.0.peer.access;
+        let failure = match self.identity() {
+            Identity::Anonymous if access.requires_tokens() => Some(TokenFailure::Required),
+            Identity::Stored { text, .. } => access.authenticate(text).err().map(Into::into),
+            _ => None,
+        };
+        failure.map_or(Ok(()), |failure| Err(failure.into()))
+    }
+
+    /// Waits until the caller would no longer be admitted, and returns the cause. Cancel-safe.
+    pub(crate) async fn ended(&self) -> ApiError {
+        loop {
+            sleep(TOKEN_POLL).await;
+            if let Err(cause) = self.check() {
+                return cause;
+            }
+        }
+    }
+
+    /// Returns true if the caller is anonymous, and the peer cannot know yet if that is enough.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        matches!(self.identity(), Identity::Anonymous) && !self.0.peer.access.is_known()
+    }
+
+    /// As [`Self::check`], but first waits up to `timeout` while the caller is unconfirmed.
+    pub(crate) async fn confirm(&self, timeout: Duration) -> Result<(), ApiError> {
+        let (peer, mut deadline) = (&self.0.peer, None);
+        while self.is_unconfirmed() {
+            self.check()?;
+            peer.check_participating()?;
+            if *peer.stopping.borrow() {
+                return Err(ApiError::stopping());
+            }
+            if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + timeout) {
+                return Err(ApiError::no_quorum(peer.why()));
+            }
+            sleep(CATCH_UP_POLL).await;
+        }
+        self.check()
+    }
+}
+
+// The token's text must not reach a log.
+impl fmt::Debug for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Caller({:?})", self.identity().principal())
+    }
+}

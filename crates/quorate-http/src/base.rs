@@ -1,0 +1,16 @@
+//! Errors, limits, and the parts of requests and responses. Nothing here knows the peer.
+
+pub(crate) mod blob;
+pub(crate) mod body;
+pub(crate) mod codec;
+pub(crate) mod connection;
+pub(crate) mod consistency;
+pub(crate) mod error;
+pub(crate) mod limits;
+pub(crate) mod metadata;
+pub(crate) mod parameter;
+pub(crate) mod params;
+pub(crate) mod parse;
+pub(crate) mod platform;
+pub(crate) mod precondition;
+pub(crate) mod response;

@@ -1,0 +1,104 @@
+//! Reads a request's body, within a size limit and a time limit.
+//!
+//! A body whose declared length is too large is refused before it is read. Any other body is
+//! refused as soon as it exceeds the limit. In both cases a background task reads and discards some
+//! of the rest. A client that sends its whole request before it reads would otherwise see a broken
+//! connection instead of the response.
+
+use axum::{
+    body::Body,
+    extract::Request,
+    http::{HeaderMap, StatusCode, header},
+};
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt as _;
+use hyper::body::Body as _;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use crate::base::{
+    error::ApiError,
+    limits::{BODY_TIME, DRAIN, DRAIN_TIME},
+};
+
+/// Reads a JSON body of at most `most` bytes. `shape` is the hint for a body that fails to parse.
+pub async fn json<T: DeserializeOwned>(
+    request: Request,
+    most: usize,
+    shape: &str,
+) -> Result<T, ApiError> {
+    check_type(request.headers(), "application/json")?;
+    let body = take(request.into_body(), most).await?;
+    serde_json::from_slice(&body)
+        .map_err(|error| ApiError::malformed(format!("invalid request body: {error}"), shape))
+}
+
+/// Reads a whole body of at most `most` bytes.
+pub async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError> {
+    let said = body.size_hint().lower();
+    if said > most as u64 {
+        tokio::spawn(drain(body));
+        return Err(ApiError::too_large(most));
+    }
+    let taken = timeout(BODY_TIME, gather(&mut body, most)).await;
+    match taken {
+        Ok(Ok(Some(bytes))) => Ok(bytes),
+        Ok(Ok(None)) => {
+            tokio::spawn(drain(body));
+            Err(ApiError::too_large(most))
+        }
+        Ok(Err(_)) => Err(ApiError::malformed(
+            "the body ended early",
+            "send the number of bytes given in Content-Length",
+        )),
+        Err(_) => Err(ApiError::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "slow_body",
+            format!("the body did not arrive within {} s", BODY_TIME.as_secs()),
+            "retry over a faster connection, or send a smaller body",
+        )),
+    }
+}
+
+/// Checks that a body has the media type `wanted`.
+pub(crate) fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiError> {
+    let kind = headers.get(header::CONTENT_TYPE);
+    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let kind = kind.split(';').next().unwrap_or_default().trim();
+    if kind.eq_ignore_ascii_case(wanted) {
+        return Ok(());
+    }
+    Err(ApiError::malformed(
+        format!("the Content-Type is {kind:?}, not {wanted}"),
+        format!("send the header `Content-Type: {wanted}`"),
+    ))
+}
+
+/// Collects the body. Returns `None` if it is larger than `most` bytes.
+async fn gather(body: &mut Body, most: usize) -> Result<Option<Bytes>, axum::Error> {
+    let mut gathered = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        if let Ok(data) = frame?.into_data() {
+            if gathered.len() + data.len() > most {
+                return Ok(None);
+            }
+            gathered.extend_from_slice(&data);
+        }
+    }
+    Ok(Some(gathered.freeze()))
+}
+
+/// Reads and discards the rest of a body, for at most `DRAIN` bytes and `DRAIN_TIME`.
+pub(crate) async fn drain(mut body: Body) {
+    let draining = async {
+        let mut left = DRAIN;
+        while let Some(Ok(frame)) = body.frame().await {
+            left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
+            if left == 0 {
+                break;
+            }
+        }
+    };
+    // A client that is still sending after this may not receive the response.
+    timeout(DRAIN_TIME, draining).await.unwrap_or_default();
+}

@@ -1,0 +1,247 @@
+//! Conversions between JSON and a collection's stored bytes.
+
+use bytes::Bytes;
+use data_encoding::BASE64;
+use quorate::{Cbor, Key};
+use quorate_state::{
+    collections::{End, decode_key, decode_value, encode_key, encode_value},
+    value::encode_checked,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::value::{RawValue, to_raw_value};
+
+use crate::base::blob::Blob;
+
+/// How a collection's keys and values appear in requests and responses.
+#[derive(Clone, Copy, Debug)]
+pub struct Codec {
+    pub(crate) format: Format,
+    pub(crate) key: Field,
+    pub(crate) priority: Field,
+    pub(crate) value: Field,
+    /// The bounds of a counter.
+    pub(crate) bounds: (i64, i64),
+    /// The capacity of a priority queue, and the end at which it evicts.
+    pub(crate) capacity: (Option<u64>, Option<End>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Format {
+    /// Any JSON, in a collection that the group records as holding JSON.
+    Json,
+    /// The JSON of the types that the program has exposed.
+    Typed,
+    /// The byte strings of the map `kv`, as text.
+    Text,
+    /// Stored bytes of unknown types, which only an import writes.
+    Bytes,
+}
+
+/// The conversions of keys, of priorities or of values.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Field {
+    /// Converts JSON text into stored bytes. An error names the place of the mismatch.
+    pub(crate) encode: fn(&str) -> Result<Vec<u8>, String>,
+    pub(crate) decode: fn(&[u8]) -> Option<Box<RawValue>>,
+    /// Converts the content of a `_base64` field into stored bytes.
+    pub(crate) wrap: fn(Vec<u8>) -> Vec<u8>,
+    /// The reverse of `wrap`.
+    unwrap: fn(&[u8]) -> Option<Vec<u8>>,
+}
+
+impl Format {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Typed => "typed",
+            Self::Text => "text",
+            Self::Bytes => "bytes",
+        }
+    }
+}
+
+impl Field {
+    pub(crate) const BYTES: Self = Self {
+        // Only a lookup gets here, and most keys are strings.
+        encode: |json| Ok(encode_key(&parse::<String>(json)?)),
+        decode: |_| None,
+        wrap: |bytes| bytes,
+        unwrap: |_| None,
+    };
+
+    pub(crate) const fn key<K: Key + Serialize + DeserializeOwned>() -> Self {
+        Self {
+            encode: |json| {
+                // A query and a command line can only pass text, so text may hold the key's JSON.
+                let key = parse::<K>(json).or_else(|why| {
+                    let text = parse::<String>(json).map_err(|_| why.clone())?;
+                    parse(&text).map_err(|_| why)
+                });
+                Ok(encode_key(&key?))
+            },
+            decode: |bytes| to_raw_value(&decode_key::<K>(bytes)?).ok(),
+            ..Self::BYTES
+        }
+    }
+
+    pub(crate) const fn value<V: Serialize + DeserializeOwned>() -> Self {
+        Self {
+            encode: |json| encode_checked(&parse::<V>(json)?).map_err(|error| error.to_string()),
+            decode: |bytes| to_raw_value(&decode_value::<V>(bytes).ok()?).ok(),
+            ..Self::BYTES
+        }
+    }
+
+    /// Returns stored bytes for their JSON field, or else for their `_base64` field.
+    pub(crate) fn show(&self, bytes: &[u8]) -> (Option<Box<RawValue>>, Option<String>) {
+        match (self.decode)(bytes) {
+            Some(json) => (Some(json), None),
+            None => (None, Some(self.base64(bytes))),
+        }
+    }
+
+    pub(crate) fn base64(&self, bytes: &[u8]) -> String {
+        BASE64.encode((self.unwrap)(bytes).as_deref().unwrap_or(bytes))
+    }
+}
+
+impl Codec {
+    pub(crate) const BYTES: Self = Self {
+        format: Format::Bytes,
+        key: Field::BYTES,
+        priority: Field::BYTES,
+        value: Field::BYTES,
+        bounds: (i64::MIN, i64::MAX),
+        capacity: (None, None),
+    };
+
+    pub(crate) const JSON: Self = Self {
+        format: Format::Json,
+        key: Field::key::<String>(),
+        priority: Field::key::<i64>(),
+        value: Field {
+            encode: |json| {
+                let value = Cbor(parse::<serde_json::Value>(json)?);
+                check_integers(json)?;
+                encode_value(&value).map_err(|error| error.to_string())
+            },
+            ..Field::value::<Cbor<serde_json::Value>>()
+        },
+        ..Self::BYTES
+    };
+
+    /// A `String` has the encoding of its bytes, as a key and as a value.
+    pub(crate) const TEXT: Self = Self {
+        format: Format::Text,
+        key: Field {
+            wrap: |bytes| encode_key(&bytes),
+            unwrap: decode_key,
+            ..Field::key::<String>()
+        },
+        value: Field {
+            wrap: |bytes| encode_value(&Blob(Bytes::from(bytes))).expect("bytes always encode"),
+            unwrap: |bytes| Some(decode_value::<Blob>(bytes).ok()?.0.into()),
+            ..Field::value::<String>()
+        },
+        ..Self::BYTES
+    };
+}
+
+/// Parses JSON text, and refuses a field that `T` would drop.
+fn parse<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+    // `serde_json` takes this key to mark nested JSON, and parses that without a depth limit.
+    const RESERVED: &str = "$serde_json::private::RawValue";
+    let is_reserved = |it: &str| serde_json::from_str::<String>(it).is_ok_and(|it| it == RESERVED);
+    if json.contains(['$', '\\']) && scalars(json).any(is_reserved) {
+        return Err(format!("the string {RESERVED:?} is reserved"));
+    }
+    let (mut parser, mut unknown) = (serde_json::Deserializer::from_str(json), None);
+    let mut note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string());
+    let parsed =
+        serde_path_to_error::deserialize(serde_ignored::Deserializer::new(&mut parser, &mut note));
+    let value = parsed.map_err(|error| error.to_string())?;
+    parser.end().map_err(|error| error.to_string())?;
+    unknown.map_or(Ok(value), |path| Err(format!("{path}: unknown field")))
+}
+
+/// Refuses an integer beyond 64 bits, because the parser would round it.
+fn check_integers(json: &str) -> Result<(), String> {
+    let is_rounded = |it: &&str| {
+        !it.contains(['"', '.', 'e', 'E'])
+            && it.parse::<i64>().is_err()
+            && it.parse::<u64>().is_err()
+    };
+    scalars(json).find(is_rounded).map_or(Ok(()), |it| {
+        Err(format!(
+            "the integer {it:.40} has more than 64 bits: send it as a string"
+        ))
+    })
+}
+
+/// Iterates over the text of each string and number, up to the first invalid one.
+fn scalars(mut json: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let rest = &json[json.find(|c: char| matches!(c, '"' | '-' | '0'..='9'))?..];
+        let scalar =
+            <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?;
+        json = &rest[scalar.get().len()..];
+        Some(scalar.get())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_has_one_encoding_and_keeps_every_number() {
+        let Field { encode, decode, .. } = Codec::JSON.value;
+        assert_eq!(encode(r#"{"b":1, "a":[]}"#), encode(r#"{"a":[],"b":1}"#));
+        for json in [
+            "18446744073709551615",
+            "-9223372036854775808",
+            "[0.21291890726713458,1.0,true,null]",
+            r#"["\"","99999999999999999999999","\\"]"#,
+        ] {
+            assert_eq!(decode(&encode(json).unwrap()).unwrap().get(), json);
+        }
+        for json in ["18446744073709551616", r#"["\\",-9223372036854775809]"#] {
+            assert!(encode(json).unwrap_err().contains("64 bits"), "{json}");
+        }
+    }
+
+    #[test]
+    fn the_parsers_own_marker_is_refused_in_any_spelling() {
+        for dollar in ["$", "\\u0024"] {
+            let json = format!(r#"[1,{{"{dollar}serde_json::private::RawValue":"[1]"}}]"#);
+            assert!(
+                (Codec::JSON.value.encode)(&json)
+                    .unwrap_err()
+                    .contains("reserved")
+            );
+        }
+    }
+
+    #[test]
+    fn a_type_names_the_field_that_does_not_fit() {
+        #[derive(Serialize, Deserialize)]
+        struct Line {
+            count: u8,
+        }
+        let encode = Field::value::<Vec<Line>>().encode;
+        assert_eq!(encode(r#"[{"count":7}]"#), Ok(vec![1, 7]));
+        let refusal = |json| encode(json).unwrap_err();
+        assert!(refusal(r#"[{"count":256}]"#).starts_with("[0].count: invalid value"));
+        assert_eq!(
+            refusal(r#"[{"count":1,"cont":2}]"#),
+            "0.cont: unknown field"
+        );
+    }
+
+    #[test]
+    fn text_holds_the_json_of_a_key_only_if_the_key_is_no_text() {
+        assert_eq!((Field::key::<u8>().encode)(r#""7""#), Ok(vec![7]));
+        assert_eq!((Codec::JSON.key.encode)(r#""7""#), Ok(b"7".to_vec()));
+        assert!((Codec::JSON.key.encode)("7").is_err());
+    }
+}

@@ -1,0 +1,9 @@
+//! The state that routes share, and the one path by which they write.
+
+pub(crate) mod any_group;
+pub(crate) mod cursors;
+pub(crate) mod data_state;
+pub(crate) mod event_cache;
+pub(crate) mod local_peer;
+pub(crate) mod status_text;
+pub(crate) mod writer;

@@ -1,0 +1,190 @@
+//! The state that every route shares: the peer, and its group with any state machine.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use axum::{http::StatusCode, response::Response};
+use quorate::{
+    CollectionKind, Cursor, Group, GroupStatus, Network, Position, Read, ReadError, Snapshot,
+    StallReason, WriteError, access::Access, backup::Backup, discovery::DiscoveryStatus,
+};
+use serde::Serialize;
+use tokio::sync::{Notify, watch};
+
+use crate::{
+    base::{
+        codec::Codec,
+        consistency::{Consistency, note_known},
+        error::{ApiError, json},
+        response::mark,
+    },
+    peer::{any_group::AnyGroup, status_text},
+};
+
+/// The peer whose routes a server serves.
+#[derive(Debug)]
+pub struct LocalPeer {
+    /// The peer.
+    pub(crate) net: Network,
+    /// The name of the network.
+    pub(crate) network: String,
+    /// The group.
+    pub(crate) group: Box<dyn AnyGroup>,
+    /// The group's tokens and admissions.
+    pub access: Access,
+    /// Becomes true when the server stops, which ends watches and long polls.
+    pub(crate) stopping: watch::Receiver<bool>,
+    /// Notified once the peer has left the group.
+    pub left: Notify,
+    /// Why this peer only joins, if its options do not make that obvious.
+    pub join_reason: Option<String>,
+    /// The group's backup on this peer.
+    pub backup: Option<Arc<Backup>>,
+    /// Set if this peer has had a backup and was started without one.
+    pub backup_warning: Option<String>,
+    /// The collections whose types the program has exposed.
+    pub(crate) exposed: Exposed,
+}
+
+pub(crate) type Exposed = BTreeMap<&'static str, (CollectionKind, Codec)>;
+
+impl LocalPeer {
+    /// Returns the state for `group` of `net`, without a backup.
+    pub fn new<M: Send + Sync + 'static>(
+        net: Network,
+        group: Group<M>,
+        stopping: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            network: net.name().to_owned(),
+            net,
+            access: group.access(),
+            group: Box::new(group),
+            stopping,
+            left: Notify::new(),
+            join_reason: None,
+            backup: None,
+            backup_warning: None,
+            exposed: Exposed::new(),
+        }
+    }
+
+    /// Returns this peer's applied position, or `None` if it has not joined a history yet.
+    pub(crate) fn position(&self) -> Option<Position> {
+        let status = self.group.status();
+        Some(Position {
+            genesis: status.genesis?,
+            cursor: status.applied,
+        })
+    }
+
+    /// Returns the position of `cursor`.
+    pub(crate) fn place(&self, cursor: Cursor) -> Option<Position> {
+        Some(Position {
+            genesis: self.group.status().genesis?,
+            cursor,
+        })
+    }
+
+    /// Responds with the JSON that `body` makes of the position of `cursor`.
+    pub(crate) fn respond<T: Serialize>(
+        &self,
+        cursor: Cursor,
+        body: impl FnOnce(Option<String>) -> T,
+    ) -> Response {
+        let position = self.place(cursor);
+        let mut response = json(StatusCode::OK, &body(position.map(|it| it.to_string())));
+        mark(&mut response, position);
+        response
+    }
+
+    /// Returns true if writes record revisions, which they do from machine version 2 on.
+    pub(crate) fn has_revisions(&self) -> bool {
+        self.group.status().version >= 2
+    }
+
+    /// Returns this peer's applied position.
+    ///
+    /// # Errors
+    /// The peer has not joined a history yet.
+    pub(crate) fn joined(&self) -> Result<Position, ApiError> {
+        self.position().ok_or_else(|| {
+            ApiError::no_quorum(Some("this peer has not joined a group yet".to_owned()))
+        })
+    }
+
+    /// Fails if this peer has stopped participating in its group.
+    pub(crate) fn check_participating(&self) -> Result<(), ApiError> {
+        match self.group.status().poisoned {
+            Some(reason) => Err(ApiError::poisoned(reason)),
+            None => Ok(()),
+        }
+    }
+
+    /// Says why the group is stalled, if it is.
+    pub(crate) fn why(&self) -> Option<String> {
+        self.stall(&self.group.status(), None)
+    }
+
+    /// Says why the group is stalled, with the addresses and problems in `discovery`.
+    pub(crate) fn stall(
+        &self,
+        status: &GroupStatus,
+        discovery: Option<&DiscoveryStatus>,
+    ) -> Option<String> {
+        let has_problem = discovery.is_some_and(|it| !it.problems.is_empty());
+        let waits_to_join = status.stall().is_some_and(|stall| {
+            use StallReason::{NoGroup, NobodyInSight};
+            matches!(stall.cause, NobodyInSight | NoGroup { .. })
+        });
+        match &self.join_reason {
+            Some(reason) if waits_to_join && !has_problem => Some(reason.clone()),
+            _ => status_text::stall(status, discovery),
+        }
+    }
+
+    /// Takes a snapshot that is as fresh as `read` asks for.
+    pub(crate) async fn read(
+        &self,
+        read: impl Into<Consistency>,
+        timeout: Duration,
+    ) -> Result<Snapshot, ApiError> {
+        self.joined()?;
+        let read = read.into();
+        let taken = match read {
+            Consistency::Read(read) => self.group.snapshot(read).timeout(timeout).await,
+            Consistency::LastKnown => {
+                let known = tokio::time::timeout(timeout, self.group.last_known()).await;
+                known.unwrap_or(Err(ReadError::Unavailable)).map(|known| {
+                    note_known(&known);
+                    known.snapshot
+                })
+            }
+        };
+        taken.map_err(|error| {
+            let status = self.group.status();
+            if let Some(reason) = status.poisoned {
+                return ApiError::poisoned(reason);
+            }
+            match (&error, read) {
+                // The group has a leader, but this peer has not applied the cursor yet.
+                (ReadError::Unavailable, Consistency::Read(Read::AtLeast(cursor)))
+                    if status.leader.is_some() =>
+                {
+                    ApiError::not_here_yet(cursor, status.applied)
+                }
+                _ => ApiError::of_read(&error, self.why()),
+            }
+        })
+    }
+
+    /// Converts the error of a write, and adds the cause if this peer is poisoned or stalled.
+    pub(crate) fn write_error<I>(&self, error: &WriteError<I>) -> ApiError
+    where
+        WriteError<I>: std::fmt::Display,
+    {
+        match (error, self.group.status().poisoned) {
+            (WriteError::Closed { .. }, Some(reason)) => ApiError::poisoned(reason),
+            _ => ApiError::of_write(error, self.why()),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Idempotency keys for writes that arrive without one.
+//!
+//! If the leader fails while a write without a key is in flight, the outcome is unknown, and the
+//! caller would wait until its deadline to learn only that. The peer therefore registers as a
+//! client at the first such write and sends all of them with its own keys. A lost write is then
+//! retried at the next leader and applied once.
+//!
+//! The client is replaced long before the group expires it for being idle, and whenever the peer
+//! joins another history. If the group's client table is full, writes go without a key. A request
+//! that brings its own key keeps it.
+//!
+//! Each write is one log entry, so every request keeps its own cursor, outcome and deadline.
+//! Concurrent requests share a frame and an fsync through the driver's turn.
+
+use std::time::{Duration, Instant};
+
+use quorate::{Client, ClientError, Committed, IdempotencyKey, Write, WriteError};
+use tokio::{sync::Mutex, time::timeout};
+
+use crate::{
+    base::{error::ApiError, limits::OWN_CLIENT_IDLE},
+    peer::data_state::App,
+};
+
+/// What a request says about how to send its write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WriteOptions {
+    pub(crate) key: Option<IdempotencyKey>,
+    pub(crate) timeout: Duration,
+}
+
+/// The client that this peer registers at its first write without an idempotency key.
+#[derive(Debug, Default)]
+pub(crate) struct Writer {
+    own: Mutex<Option<Own>>,
+}
+
+#[derive(Debug)]
+struct Own {
+    client: Client,
+    used: Instant,
+}
+
+impl App {
+    /// Sends a write and waits for its outcome. Uses the request's idempotency key, or else a key
+    /// of this peer's own client.
+    pub(crate) async fn write<I, O>(
+        &self,
+        write: Write<I, O>,
+        options: WriteOptions,
+    ) -> Result<Committed<O>, ApiError>
+    where
+        WriteError<I>: std::fmt::Display,
+    {
+        let within = options.timeout;
+        if let Some(name) = options.key {
+            let done = write.idempotency_key(name).timeout(within).await;
+            return done.map_err(|error| match error {
+                // The stored outcome belongs to a write of another kind.
+                WriteError::Decoding { .. } => ApiError::name_in_use(&name.to_string()),
+                error => self.write_error(&error),
+            });
+        }
+        let done = self.commit(write, within).await?;
+        done.ok_or_else(|| self.write_error(&WriteError::<I>::Unknown))
+    }
+
+    /// Sends a write with an idempotency key of this peer's own client. Returns `None` if the write
+    /// was applied but its outcome was too large to keep.
+    pub(crate) async fn commit<I, O>(
+        &self,
+        write: Write<I, O>,
+        within: Duration,
+    ) -> Result<Option<Committed<O>>, ApiError>
+    where
+        WriteError<I>: std::fmt::Display,
+    {
+        let began = Instant::now();
+        let client = timeout(within, self.own_client()).await;
+        let write = write.timeout(within.saturating_sub(began.elapsed()));
+        let done = match client {
+            Ok(Ok(client)) => client.write(write).await,
+            Ok(Err(ClientError::Busy)) => write.await,
+            Ok(Err(ClientError::Closed)) => return Err(ApiError::stopping()),
+            // The write itself was never sent.
+            Ok(Err(_)) | Err(_) => return Err(ApiError::no_quorum(self.why())),
+        };
+        match done {
+            Ok(done) => Ok(Some(done)),
+            // The HTTP caller does not know this client, so report a retryable error instead.
+            Err(WriteError::Expired { .. }) => {
+                *self.writer.own.lock().await = None;
+                Err(ApiError::busy("this peer must register as a client again"))
+            }
+            Err(WriteError::Dropped { .. }) => Ok(None),
+            Err(error) => Err(self.write_error(&error)),
+        }
+    }
+
+    /// Returns this peer's own client. Registers a new one if necessary, which waits for a leader.
+    ///
+    /// Cancel-safe: an abandoned registration only creates a client that is never used.
+    async fn own_client(&self) -> Result<Client, ClientError> {
+        let mut own = self.writer.own.lock().await;
+        let genesis = self.group.status().genesis;
+        if let Some(own) = own.as_mut()
+            && Some(own.client.id().genesis) == genesis
+            && own.used.elapsed() < OWN_CLIENT_IDLE
+        {
+            own.used = Instant::now();
+            return Ok(own.client.clone());
+        }
+        loop {
+            match self.group.client().await {
+                Ok(client) => {
+                    *own = Some(Own {
+                        client: client.clone(),
+                        used: Instant::now(),
+                    });
+                    return Ok(client);
+                }
+                Err(error @ (ClientError::Busy | ClientError::Closed)) => return Err(error),
+                // Retry until the caller's timeout cancels this future.
+                Err(_) => {}
+            }
+        }
+    }
+}

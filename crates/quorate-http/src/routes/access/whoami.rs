@@ -1,0 +1,46 @@
+//! `GET /v1/access/self`: the caller and its grants.
+
+use axum::{extract::Request, http::StatusCode, response::Response};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{grant_json, time};
+use crate::{
+    auth::{authenticate::Identity, caller::Caller, rights::Right},
+    base::{
+        error::{ApiError, json},
+        params::Params,
+    },
+};
+
+#[derive(Debug, Serialize, ToSchema)]
+struct SelfBody<'a> {
+    /// The name of a stored token, `(administrator)` or `(anonymous)`.
+    principal: &'a str,
+    /// Whether the caller has every right.
+    admin: bool,
+    grants: Vec<quorate_api::wire::Grant>,
+    /// Null if the token never expires.
+    expires: Option<String>,
+}
+
+/// Describes the caller and its grants.
+#[utoipa::path(
+    get, path = "/v1/access/self", operation_id = "get_self", tag = "access",
+    responses((status = 200, description = "The caller.", body = SelfBody<'_>)),
+)]
+pub(crate) async fn describe(request: Request) -> Result<Response, ApiError> {
+    Params::of(request.uri(), &[])?;
+    let caller = Caller::of(&request);
+    let expires = match caller.identity() {
+        Identity::Stored { token, .. } => token.expires.map(time),
+        _ => None,
+    };
+    let body = SelfBody {
+        principal: caller.identity().principal().unwrap_or_default(),
+        admin: caller.has(Right::Admin),
+        grants: caller.grants().iter().map(grant_json).collect(),
+        expires,
+    };
+    Ok(json(StatusCode::OK, &body))
+}

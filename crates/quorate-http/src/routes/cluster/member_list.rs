@@ -1,0 +1,62 @@
+//! `GET /v1/members`: the group's members, with their names, addresses and lag.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::{Request, State},
+    http::StatusCode,
+    response::Response,
+};
+use quorate::{Hold, MemberStatus};
+use quorate_api::wire::MembersBody;
+
+use super::status::status_body;
+use crate::{
+    base::{
+        error::{ApiError, json},
+        params::Params,
+    },
+    peer::{local_peer::LocalPeer, status_text},
+};
+
+/// Lists the members. Waits at most an election timeout for the leader's figures.
+#[utoipa::path(
+    get, path = "/v1/members", operation_id = "list_members", tag = "members",
+    responses((status = 200, description = "The members.", body = MembersBody)),
+)]
+pub(crate) async fn list(
+    State(app): State<Arc<LocalPeer>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    Params::of(request.uri(), &[])?;
+    let membership = app.group.members().await.ok();
+    let known = membership.iter().flat_map(|it| &it.members);
+    let discovery = app.net.discovery().await;
+    let mut body = MembersBody::of(&status_body(&app, discovery.as_ref()));
+    for line in &mut body.members {
+        // A peer that lost its log is listed twice until it replaces its old incarnation.
+        let is_listed = |it: &&MemberStatus| {
+            it.member.peer.to_string() == line.peer && it.voter == (line.counts == "voter")
+        };
+        let Some(member) = known.clone().find(is_listed) else {
+            continue;
+        };
+        line.name = member.name.as_ref().map(|name| name.as_str().to_owned());
+        line.lag = member.lag;
+        line.why = learner_reason(member).map(str::to_owned);
+        let peer = discovery
+            .as_ref()
+            .and_then(|it| it.peer(member.member.peer));
+        let round_trip = peer.and_then(|it| it.path.as_ref()).map(|it| it.round_trip);
+        line.rtt_us = round_trip.and_then(|time| u64::try_from(time.as_micros()).ok());
+    }
+    Ok(json(StatusCode::OK, &body))
+}
+
+fn learner_reason(member: &MemberStatus) -> Option<&'static str> {
+    match member.hold {
+        Some(Hold::Removed) => Some("removed by an operator"),
+        Some(_) => Some("demoted by an operator"),
+        None => member.learner.map(status_text::learner_reason),
+    }
+}

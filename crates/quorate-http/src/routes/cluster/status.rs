@@ -1,0 +1,156 @@
+//! `GET /v1/status`: this peer's view of the group.
+
+use std::{fmt, sync::Arc};
+
+use axum::{
+    extract::{Request, State},
+    http::StatusCode,
+    response::Response,
+};
+use chrono::SecondsFormat;
+use quorate::{
+    Cursor, Member, PeerStatus, SessionPhase, SessionProgress, discovery::DiscoveryStatus,
+};
+use quorate_api::wire::{CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, WaitingBody};
+
+use super::{backup::backup_body, warnings};
+use crate::{
+    base::{
+        error::{ApiError, json},
+        params::Params,
+        response::mark,
+    },
+    peer::{local_peer::LocalPeer, status_text},
+};
+
+fn texts(items: &[impl fmt::Display]) -> Vec<String> {
+    items.iter().map(ToString::to_string).collect()
+}
+
+pub(crate) fn cursor_body(cursor: Cursor) -> CursorBody {
+    CursorBody {
+        term: cursor.term.0,
+        index: cursor.index.0,
+    }
+}
+
+pub(crate) fn session_body(progress: &SessionProgress) -> SessionBody {
+    let phase = match progress.phase {
+        SessionPhase::Asking => "asking",
+        SessionPhase::Restoring => "restoring",
+        _ => "replaying",
+    };
+    let left = progress.left.map(|left| left.as_millis());
+    SessionBody {
+        phase: phase.to_owned(),
+        anchor: progress.anchor.map(cursor_body),
+        items: progress.items,
+        items_total: progress.items_total,
+        bytes: progress.bytes,
+        bytes_total: progress.bytes_total,
+        rate: progress.rate,
+        left_ms: left.map(|left| u64::try_from(left).unwrap_or(u64::MAX)),
+        sources: progress
+            .sources
+            .iter()
+            .map(|source| SourceBody {
+                peer: source.peer.to_string(),
+                items: source.items,
+                bytes: source.bytes,
+                rate: source.rate,
+            })
+            .collect(),
+    }
+}
+
+/// Returns the status of the group on `app`.
+pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> StatusBody {
+    let status = app.group.status();
+    let checkpoints = app.group.checkpoints();
+    let ids = |members: &[Member]| members.iter().map(|one| one.peer.to_string()).collect();
+    StatusBody {
+        peer: status.peer.to_string(),
+        network: app.network.clone(),
+        group: app.group.label().to_owned(),
+        genesis: status.genesis.map(|genesis| genesis.to_string()),
+        role: status_text::role(&status).to_owned(),
+        leader: status.leader.map(|leader| leader.peer.to_string()),
+        term: status.term.0,
+        last: status.last.index.0,
+        commit: status.commit.0,
+        applied: status.applied.index.0,
+        base: status.base.index.0,
+        durability: status_text::durability(&app.net).to_owned(),
+        backup: app
+            .backup
+            .as_ref()
+            .map(|backup| backup_body(backup.status())),
+        backup_warning: app.backup_warning.clone(),
+        checkpoint: checkpoints.and_then(|kept| status_text::checkpoint(&kept, &status)),
+        version: status.version,
+        items: status.items,
+        bytes: status.bytes,
+        max_state_bytes: status.max_state_bytes,
+        enforces_quota: status.enforces_quota,
+        quota_warning: warnings::quota_warning(&status),
+        lag_warning: warnings::lag_warning(&status),
+        upgrade_hold: warnings::upgrade_hold(&status),
+        digests_compared: status.digests_compared.map(cursor_body),
+        digest_mismatch: warnings::digest_mismatch(&status),
+        voters: ids(&status.configuration.voters),
+        learners: ids(&status.configuration.learners),
+        waiting: status
+            .learners
+            .iter()
+            .map(|(peer, why)| WaitingBody {
+                peer: peer.to_string(),
+                why: status_text::learner_reason(*why).to_owned(),
+            })
+            .collect(),
+        peers: status
+            .peers
+            .iter()
+            .map(|peer| peer_body(peer, discovery))
+            .collect(),
+        addresses: discovery.map(|it| texts(&it.addresses)).unwrap_or_default(),
+        problems: discovery.map(|it| texts(&it.problems)).unwrap_or_default(),
+        standstill: app.stall(&status, discovery),
+        conflict: status.conflict.map(|genesis| genesis.to_string()),
+        conflict_peers: texts(&status.conflict_peers),
+        epoch: status.epoch,
+        diverged: status
+            .diverged
+            .map(|(peer, at)| format!("peer {peer} has a different state at cursor {at}")),
+        session: status.progress.as_ref().map(session_body),
+        disk: status_text::disk(&status).map(str::to_owned),
+        poisoned: status.poisoned.map(str::to_owned),
+    }
+}
+
+fn peer_body(peer: &PeerStatus, discovery: Option<&DiscoveryStatus>) -> PeerBody {
+    let known = discovery.and_then(|it| it.peer(peer.peer));
+    let path = known.and_then(|it| it.path.as_ref());
+    PeerBody {
+        address: known.and_then(|it| it.address()).map(ToString::to_string),
+        path: path.map(|it| if it.is_relayed() { "relayed" } else { "direct" }.to_owned()),
+        peer: peer.peer.to_string(),
+        link: status_text::link(peer),
+        since: peer.since.to_rfc3339_opts(SecondsFormat::Millis, true),
+    }
+}
+
+/// Returns this peer's view of the group, without contacting another peer.
+#[utoipa::path(
+    get, path = "/v1/status", operation_id = "get_status", tag = "status",
+    responses((status = 200, description = "The status.", body = StatusBody)),
+)]
+pub(crate) async fn status(
+    State(app): State<Arc<LocalPeer>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    Params::of(request.uri(), &[])?;
+    let discovery = app.net.discovery().await;
+    let mut response = json(StatusCode::OK, &status_body(&app, discovery.as_ref()));
+    mark(&mut response, app.position());
+    Ok(response)
+}

@@ -1,0 +1,237 @@
+//! `POST /v1/outbox`: the queued writes of a device, each of which takes effect exactly once.
+//!
+//! This peer never answers for a write by itself. Another peer may have accepted an earlier copy,
+//! so a write that this peer refuses goes through the log as a skip, and the log decides.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::{Request, State},
+    http::StatusCode,
+    response::{IntoResponse as _, Response},
+};
+use bytes::Bytes;
+use data_encoding::HEXLOWER_PERMISSIVE;
+use quorate::{
+    GenesisId, Read, WriteError,
+    access::Grant,
+    offline::{BatchError, Decision},
+};
+use quorate_api::wire::{OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite};
+use quorate_state::collections::{
+    Command, Outcome, Raw,
+    outbox::{self, Action, Position, Verdict},
+};
+use serde_json::value::RawValue;
+
+use super::{
+    route::read_json,
+    transaction::{Transaction, invalid},
+};
+use crate::{
+    auth::caller::Caller,
+    base::{
+        error::{ApiError, json},
+        limits::{OUTBOX_REASON, OUTBOX_RESULTS, OUTBOX_WRITES},
+        parameter,
+        params::Params,
+        response::mark,
+    },
+    peer::{data_state::App, writer::WriteOptions},
+};
+
+/// A write after this peer's checks.
+struct Checked {
+    chain: [u8; 16],
+    /// The transaction, or the status with which this peer refuses it.
+    transaction: Result<Transaction, StatusCode>,
+    /// The command, or the reason of the refusal.
+    bytes: Bytes,
+}
+
+/// Applies the queued writes of a device, in order and exactly once.
+///
+/// Each write is checked like a transaction across collections, and gets a final receipt. After
+/// any error, some of the writes may have been applied, and the same batch can be sent again.
+#[utoipa::path(
+    post, path = "/v1/outbox", operation_id = "send_outbox", tag = "collections",
+    params(parameter::Timeout),
+    request_body = OutboxBody,
+    responses((status = 200, description = "The receipts.", body = OutboxResult)),
+)]
+pub(crate) async fn send(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let options = WriteOptions::of(&Params::of(request.uri(), &["timeout_ms"])?, &request)?;
+    let caller = Caller::of(&request);
+    let body = read_json::<OutboxBody>(request).await;
+    caller.check()?;
+    let body = body?;
+    if options.key.is_some() {
+        return Err(invalid("a batch of an outbox takes no idempotency key"));
+    }
+    let (device, history, acknowledged) = head(&body)?;
+    // A receipt takes one of the group's device records for ever, even if it is a refusal.
+    let may_write = |it: &Grant| matches!(it, Grant::Admin | Grant::Write { .. });
+    if !body.writes.is_empty() && !caller.grants().iter().any(may_write) {
+        let name = caller.identity().principal().unwrap_or_default();
+        return Err(ApiError::new(
+            StatusCode::FORBIDDEN,
+            "missing_right",
+            format!("the token {name:?} lacks the right write, which an outbox needs"),
+            "keep the writes, and send them with a token that has a write grant",
+        ));
+    }
+    let writes = body.writes.iter().map(|it| check(&app, &caller, it));
+    let writes = writes.collect::<Result<Vec<_>, _>>()?;
+    let actions = Vec::from_iter(writes.iter().map(|it| match it.transaction {
+        Ok(_) => (it.chain, Action::Run(Raw(&it.bytes))),
+        Err(_) => (it.chain, Action::Skip(Raw(&it.bytes))),
+    }));
+    let group = &app.group;
+    let submitted = group.submit_outbox(device, history, acknowledged, &actions);
+    let done = tokio::time::timeout(options.timeout, submitted).await;
+    let done = done.unwrap_or_else(|_| Err(WriteError::Unknown.into()));
+    if matches!(done, Err(BatchError::OtherHistory)) {
+        // A peer that a recovery has left behind must not stop a device of the new history.
+        app.read(Read::Linearizable, options.timeout).await?;
+    }
+    let (genesis, decisions) = done.map_err(|error| failure(&app, &error))?;
+    let response = respond(genesis, &writes, &decisions, &caller);
+    Ok(caller.check().map(|()| response).into_response())
+}
+
+fn head(body: &OutboxBody) -> Result<(outbox::Device, Option<GenesisId>, Position), ApiError> {
+    let count = body.writes.len();
+    if count > OUTBOX_WRITES {
+        let why = format!("the batch has {count} writes, and the limit is {OUTBOX_WRITES}");
+        return Err(invalid(why));
+    }
+    let history = body.history.as_deref().map(|it| hex("history", it));
+    if history.is_none() && count > 0 {
+        return Err(invalid(
+            "history is null: learn it from a batch without writes, and store it",
+        ));
+    }
+    let acknowledged = Position {
+        sequence: body.acknowledged,
+        chain: hex("chain", &body.chain)?,
+    };
+    let device = outbox::device(&hex("device", &body.device)?);
+    Ok((device, history.transpose()?.map(GenesisId), acknowledged))
+}
+
+fn hex(name: &str, text: &str) -> Result<[u8; 16], ApiError> {
+    let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok();
+    let bytes = bytes.and_then(|it| it.try_into().ok());
+    bytes.ok_or_else(|| invalid(format!("{name} is not 32 hexadecimal digits")))
+}
+
+/// Checks one write. The result depends only on the write, the token's grants and the exposed
+/// types, and never on this peer's load or its copy of the state.
+fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<Checked, ApiError> {
+    let chain = hex("the chain of a write", &write.chain)?;
+    let transaction = serde_json::from_str(write.transaction.get())
+        .map_err(|error| invalid(format!("invalid transaction: {error}")))
+        .and_then(|body| Transaction::parse(app, caller, body))
+        .and_then(|it| match it.needs_lease() {
+            true => Err(invalid("locks, leases and claims cannot be queued")),
+            false => Ok(it),
+        });
+    if let Some(trail) = caller.trail() {
+        trail.end_write();
+    }
+    let bytes = match &transaction {
+        Ok(transaction) => command(transaction).encode(),
+        Err(error) => String::from_iter(error.message().chars().take(OUTBOX_REASON)).into(),
+    };
+    Ok(Checked {
+        chain,
+        transaction: transaction.map_err(|error| error.status()),
+        bytes,
+    })
+}
+
+fn command(transaction: &Transaction) -> Command<'_> {
+    let (conditions, [then, otherwise]) = transaction.plan();
+    // A transaction continues after a failed compare-and-exchange. Alone, that is a refusal.
+    if transaction.is_one_exchange() {
+        return Command::All(then.ops);
+    }
+    Command::Transaction {
+        conditions,
+        then: then.ops,
+        otherwise: otherwise.ops,
+    }
+}
+
+fn respond(
+    genesis: GenesisId,
+    writes: &[Checked],
+    decisions: &[Decision],
+    caller: &Caller,
+) -> Response {
+    let place = |it: &Decision| quorate::Position {
+        genesis,
+        cursor: it.cursor,
+    };
+    let (mut receipts, mut bytes) = (Vec::new(), 0);
+    for (at, (write, decision)) in writes.iter().zip(decisions).enumerate() {
+        let (cursor, reason) = (place(decision).to_string(), decision.refusal());
+        if let Some(trail) = caller.trail() {
+            let status = match (decision.verdict, &write.transaction) {
+                (Verdict::Applied, _) => StatusCode::OK,
+                (Verdict::Skipped, Err(status)) => *status,
+                _ => StatusCode::CONFLICT,
+            };
+            trail.finish_write(at, status.as_u16(), cursor.clone());
+        }
+        if bytes < OUTBOX_RESULTS {
+            let results = results(write, decision, caller);
+            let sizes = results.iter().flatten().map(|it| it.get().len());
+            bytes += sizes.sum::<usize>();
+            receipts.push(OutboxReceipt {
+                state: reason.as_ref().map_or("applied", |_| "refused").to_owned(),
+                cursor,
+                reason,
+                results,
+            });
+        }
+    }
+    let history = genesis.to_string();
+    let mut response = json(StatusCode::OK, &OutboxResult { history, receipts });
+    mark(&mut response, decisions.last().map(place));
+    response
+}
+
+/// Returns the results, if this request may run the write and the stored outcome has its shape.
+fn results(write: &Checked, decision: &Decision, caller: &Caller) -> Option<Vec<Box<RawValue>>> {
+    let detail = decision.detail.as_ref();
+    let detail = detail.filter(|_| decision.verdict != Verdict::Skipped)?;
+    let (_, [then, otherwise]) = write.transaction.as_ref().ok()?.plan();
+    match Outcome::decode(detail).ok()? {
+        Outcome::All(outcomes) => then.results(&outcomes, caller),
+        Outcome::Transaction { failed, outcomes } => {
+            let branch = failed.map_or(then, |_| otherwise);
+            branch.results(&outcomes, caller)
+        }
+        _ => None,
+    }
+}
+
+fn failure(app: &App, error: &BatchError) -> ApiError {
+    const STOP: &str = "stop sending; review the pending writes, then continue as a new device";
+    let conflict = |kind| ApiError::new(StatusCode::CONFLICT, kind, error.to_string(), STOP);
+    match error {
+        BatchError::Diverged => conflict("outbox_diverged"),
+        BatchError::OtherHistory => conflict("other_history"),
+        BatchError::Write(WriteError::Unknown) => ApiError::not_done(
+            app.why(),
+            "the outcome of the batch is unknown",
+            "send the same batch again",
+        ),
+        BatchError::Write(error) => app.write_error(error),
+        _ => ApiError::busy(error),
+    }
+}

@@ -1,0 +1,199 @@
+//! The operation `watch`: a collection's changes, as the events of [`watch`].
+
+use std::sync::Arc;
+
+use axum::{extract::Request, response::Response};
+use bytes::Bytes;
+use futures::StreamExt as _;
+use quorate::{CollectionKind as Kind, Cursor, GroupBatch, Read, Since, View, Watch};
+use quorate_api::limits::TIMEOUT;
+use quorate_state::collections::{self, Cause, Event};
+
+use super::{
+    arguments::Input,
+    items::{self, Item, copy},
+};
+use crate::{
+    auth::caller::Caller,
+    base::{codec::Format, error::ApiError, params::Params},
+    peer::{data_state::App, event_cache::EventCache},
+    routes::watch::{
+        self, Window,
+        source::{Changes, Next, Source},
+    },
+};
+
+/// Converts the changes of one collection, which may be created or replaced during the watch.
+#[derive(Debug)]
+struct Encoder {
+    input: Input,
+    window: Window,
+    /// Whether the codec was found for the collection that now has the name.
+    is_current: bool,
+}
+
+pub(super) async fn open(
+    app: Arc<App>,
+    input: Input,
+    params: &Params,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let mut prefix = collections::prefix(input.kind, &input.name).unwrap_or_default();
+    prefix.extend_from_slice(&input.key);
+    let is_current = input.codec.format != Format::Json;
+    let window = Window::of(&Caller::of(&request), &input.name, &input.key);
+    let mut encoder = Encoder {
+        input,
+        window,
+        is_current,
+    };
+    encoder.refresh(&app).await?;
+    let group = app.group.clone();
+    let subscribe = move |since: Since| {
+        let changes = group.watch_encoded(prefix.into(), since).in_slices();
+        Collection { changes, encoder }
+    };
+    watch::serve(app, params, request, subscribe).await
+}
+
+struct Collection {
+    changes: Watch<GroupBatch>,
+    encoder: Encoder,
+}
+
+impl Source for Collection {
+    type Change = Item;
+
+    async fn next(&mut self) -> Option<Next<Item>> {
+        Some(self.changes.next().await?.map(|batch| Changes {
+            cursor: batch.cursor,
+            unsent: changes(&batch).into(),
+            partial: batch.partial,
+        }))
+    }
+
+    fn is_live(&self) -> bool {
+        self.changes.is_live()
+    }
+
+    fn encode(&mut self, _: &EventCache, _: Cursor, change: Item) -> Bytes {
+        self.encoder.encode(change)
+    }
+
+    fn is_stale(&self) -> bool {
+        !self.encoder.is_current
+    }
+
+    async fn prepare(&mut self, app: &App) {
+        // If the name now has another kind, the remaining changes keep their codec.
+        self.encoder.refresh(app).await.unwrap_or_default();
+    }
+}
+
+impl Encoder {
+    /// Looks the codec up, unless it is current. Fails if the name belongs to another kind.
+    async fn refresh(&mut self, app: &App) -> Result<(), ApiError> {
+        // A peer that cannot read yet tries again at the next change.
+        if !self.is_current
+            && let Ok(snapshot) = app.read(Read::Local, TIMEOUT).await
+        {
+            let Input {
+                kind, name, codec, ..
+            } = &mut self.input;
+            let found = app.codec_in(View::new(&items::tree(snapshot)), *kind, name)?;
+            (*codec, self.is_current) = (found.unwrap_or(*codec), found.is_some());
+        }
+        Ok(())
+    }
+
+    /// Returns the event for a change, without an `id` line.
+    fn encode(&mut self, mut change: Item) -> Bytes {
+        if let (Some("remove_range"), Some(count)) =
+            (change.plain.change.as_deref(), change.plain.size)
+        {
+            let bounds = (change.key.map(Vec::from), change.end.map(Vec::from));
+            let (start, end, count) = self.window.clamp(bounds, count);
+            (change.key, change.end) = (start.map(Bytes::from), end.map(Bytes::from));
+            change.plain.size = Some(count);
+        }
+        self.is_current &= change.plain.change.as_deref() != Some("drop");
+        watch::format("change", &change.show(&self.input.codec))
+    }
+}
+
+fn changes(batch: &GroupBatch) -> Vec<Item> {
+    let mut events = Vec::from_iter(batch.raw_events());
+    // Every differing page of a list produces the same event.
+    events.dedup_by(|a, b| a.2 == Event::ListChanged && b.2 == Event::ListChanged);
+    events
+        .into_iter()
+        .filter_map(|(kind, _, event)| change(kind, event))
+        .collect()
+}
+
+fn change(kind: Kind, event: Event<'_>) -> Option<Item> {
+    let has_keys = matches!(kind, Kind::Map | Kind::Set | Kind::PriorityQueue);
+    let mut item = Item::default();
+    let (key, plain) = (&mut item.key, &mut item.plain);
+    let name = match event {
+        Event::Put {
+            key: written,
+            value,
+        } => {
+            *key = copy(written).filter(|_| has_keys);
+            item.value = copy(value).filter(|_| kind != Kind::Set);
+            "put"
+        }
+        Event::Removed {
+            key: removed,
+            cause,
+        } => {
+            *key = copy(removed).filter(|_| has_keys);
+            plain.expired = (cause == Cause::Expired).then_some(true);
+            "remove"
+        }
+        Event::RangeRemoved { range, count } => {
+            *key = copy(range.start.0).filter(|start| !start.is_empty());
+            (item.end, plain.size) = (range.end.and_then(|end| copy(end.0)), Some(count));
+            "remove_range"
+        }
+        Event::Counter(number) => return Some(named("put", Item::of_counter(number))),
+        Event::Prioritized(it) => return Some(named("put", Item::of_prioritized(&it, |it| it))),
+        Event::ListInserted { index, value } | Event::ListSet { index, value } => {
+            (plain.index, item.value) = (Some(index), copy(value));
+            if matches!(event, Event::ListSet { .. }) {
+                "put"
+            } else {
+                "insert"
+            }
+        }
+        Event::ListRemoved { index } => {
+            plain.index = Some(index);
+            "remove"
+        }
+        Event::ListTruncated { len } => {
+            plain.size = Some(len);
+            "truncate"
+        }
+        Event::JobPushed { id, value } => return Some(job("push", id, Item::of_value(value))),
+        Event::JobClaimed { id } => return Some(job("claim", id, item)),
+        Event::JobDelayed { id } => return Some(job("delay", id, item)),
+        Event::JobReleased { id } => return Some(job("release", id, item)),
+        Event::JobRemoved { id } => return Some(job("remove", id, item)),
+        Event::ListChanged => "reload",
+        Event::Cleared => "clear",
+        Event::Dropped => "drop",
+        _ => return None,
+    };
+    Some(named(name, item))
+}
+
+fn job(name: &str, id: u64, mut item: Item) -> Item {
+    item.plain.id = Some(id);
+    named(name, item)
+}
+
+fn named(name: &str, mut item: Item) -> Item {
+    item.plain.change = Some(name.to_owned());
+    item
+}

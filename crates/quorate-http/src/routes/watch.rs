@@ -1,0 +1,483 @@
+//! `GET /v1/watch`: changes as they are applied, as server-sent events.
+//!
+//! ```text
+//! id: GENESIS/2/16
+//! event: position
+//! data: {"cursor":"GENESIS/2/16"}
+//!
+//! id: GENESIS/2/17
+//! event: put
+//! data: {"key":"hello","value":"d29ybGQ="}
+//!
+//! event: end
+//! data: {"error":"no_quorum","message":"...","hint":"..."}
+//! ```
+//!
+//! An id is a cursor up to which every change has been sent. A client that reconnects to any peer
+//! with that id, in `from` or `Last-Event-ID`, misses nothing. The changes of one log entry share a
+//! cursor, so only the last of them has an id. A `position` event carries an id when there is no
+//! change to carry it. It has data because some clients drop events without any.
+//!
+//! If this peer installs a snapshot, a `reset` event gives its cursor, and the difference follows
+//! as ordinary events without ids, and a `position` event ends it. A client that is cut off there
+//! resumes from before the reset.
+//!
+//! The deletion of a large range is one `delete_range` event. Clients ignore unknown events and
+//! would miss it, so the stream ends there unless the client has announced that it knows the event.
+//!
+//! An `end` event says why the peer closes the stream. A peer without a quorum still accepts a
+//! watch, sends what it has and then ends it, because an `EventSource` reconnects after a closed
+//! stream but gives up for good after an error status.
+
+mod event;
+pub(crate) mod source;
+
+use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+
+use axum::{
+    body::Body,
+    extract::{Request, State},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
+    response::Response,
+};
+use bytes::{Bytes, BytesMut};
+use futures::{FutureExt as _, stream};
+use quorate::{
+    ChangesError, Cursor, Position, Since,
+    limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
+};
+use quorate_api::{
+    limits::{TIMEOUT, WATCH_ALIVE},
+    wire::PositionEvent,
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, watch},
+    task::yield_now,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::{
+    auth::caller::Caller,
+    base::{
+        blob::KV,
+        connection::Origin,
+        error::ApiError,
+        limits::{CHUNK_BYTES, WATCH_STALL, WATCHERS},
+        parameter,
+        params::{self, Params},
+        response::{EVENT_STREAM, mark},
+    },
+    peer::{cursors::of_this_history, data_state::App, event_cache::EventCache},
+};
+
+pub(crate) use event::{Window, format};
+use source::{Changes, Keys, Next, Source};
+
+/// How often an idle watch checks that the peer has a quorum.
+const CHECK: Duration = Duration::from_secs(1);
+
+const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
+
+/// Streams changes as server-sent events.
+///
+/// The data of `put` and `delete` is a `ChangeEvent`, of `delete_range` a `RangeEvent`, of
+/// `position` and `reset` a `PositionEvent`, and of `end` an `ErrorBody`. Only the last change of a
+/// transaction has an id.
+#[utoipa::path(
+    get, path = "/v1/watch", operation_id = "watch", tag = "keys",
+    params(
+        parameter::Prefix, parameter::After, parameter::Timeout,
+        parameter::LastEventId, parameter::Events,
+    ),
+    responses((
+        status = 200, description = "The stream.",
+        body = String, content_type = "text/event-stream",
+    )),
+)]
+pub(crate) async fn watch(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["prefix", "from", "timeout_ms"])?;
+    let (kv, prefix) = (app.kv.clone(), params.bytes("prefix").unwrap_or_default());
+    let window = Window::of(&Caller::of(&request), KV, prefix);
+    let subscribe = |since| Keys {
+        watch: kv.watch_under(prefix, since).in_slices(),
+        window,
+    };
+    serve(app, &params, request, subscribe).await
+}
+
+/// Streams the changes of the source that `subscribe` returns for the request's start.
+pub(crate) async fn serve<S: Source>(
+    app: Arc<App>,
+    params: &Params,
+    request: Request,
+    subscribe: impl FnOnce(Since) -> S,
+) -> Result<Response, ApiError> {
+    let here = app.joined()?;
+    app.check_participating()?;
+    let from = match last_event_id(request.headers()) {
+        Some(id) => Some(of_this_history(&app, id)?),
+        None => params.from(&app)?,
+    };
+    let start = from.unwrap_or(here);
+    // A difference can only be computed from a state that has reached the start.
+    let applied = app.group.when();
+    let applied = timeout(params.timeout()?, applied.applied(start.cursor));
+    match applied.await {
+        Ok(Ok(_)) => {}
+        Ok(Err(_)) => return Err(ApiError::stopping()),
+        Err(_) => return Err(ApiError::not_here_yet(start.cursor, here.cursor)),
+    }
+    let permit = Arc::clone(&app.watchers).try_acquire_owned();
+    let permit = permit.map_err(|_| ApiError::at_limit(WATCHERS, "open watches"))?;
+    let mut changes = subscribe(Since::Position(start));
+    // The driver answers in order, so after this call it has also answered the subscription.
+    app.group.events().await.map_err(|_| ApiError::stopping())?;
+    let takes_ranges = takes_ranges(request.headers());
+    let held = match changes.next().now_or_never() {
+        Some(Some(Err(error))) if refuses(&error) => return Err(interrupted(&error)),
+        Some(Some(Ok(first))) if !takes_ranges && S::has_key_range(&first) => {
+            return Err(range_not_taken());
+        }
+        Some(None) => return Err(ApiError::stopping()),
+        first => first.flatten(),
+    };
+    let socket = request.extensions().get::<Origin>();
+    let mut watcher = Watcher {
+        changes,
+        cache: app.events.join(),
+        takes_ranges,
+        held,
+        output: Output::default(),
+        seen: start,
+        told: start,
+        reset: None,
+        last_sent: Instant::now(),
+        stalled_since: None,
+        ended: false,
+        socket: socket.expect("the server adds the socket").clone(),
+        caller: Caller::of(&request),
+        probed: false,
+        stopping: app.stopping.clone(),
+        app: Arc::clone(&app),
+        _permit: permit,
+    };
+    watcher.send_position();
+    Ok(respond(watcher, start))
+}
+
+fn respond(watcher: Watcher<impl Source>, start: Position) -> Response {
+    let chunks = stream::unfold(watcher, |mut watcher| async {
+        let chunk = watcher.next_chunk().await?;
+        Some((Ok::<_, Infallible>(chunk), watcher))
+    });
+    let mut response = Response::new(Body::from_stream(chunks));
+    let headers = response.headers_mut();
+    let kind = HeaderValue::from_static(EVENT_STREAM);
+    headers.insert(header::CONTENT_TYPE, kind);
+    // nginx would otherwise hold events back until its buffer is full.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    mark(&mut response, Some(start));
+    response
+}
+
+fn takes_ranges(headers: &HeaderMap) -> bool {
+    let values = headers.get_all("quorate-events").into_iter();
+    let mut names = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    names.any(|name| name.trim_ascii() == b"delete_range")
+}
+
+/// Returns the position of a client that reconnects.
+fn last_event_id(headers: &HeaderMap) -> Option<&str> {
+    let id = headers.get("last-event-id")?.to_str().ok()?;
+    (!id.is_empty()).then_some(id)
+}
+
+/// Returns true if a stream cannot start at the requested position.
+fn refuses(error: &ChangesError) -> bool {
+    matches!(
+        error,
+        ChangesError::Forgotten { .. }
+            | ChangesError::OtherHistory { .. }
+            | ChangesError::TooManyReplays { .. }
+    )
+}
+
+/// The sending side of one watch.
+struct Watcher<S: Source> {
+    changes: S,
+    /// Whether the client knows the event `delete_range`.
+    takes_ranges: bool,
+    cache: Arc<EventCache>,
+    /// An item that was taken from `changes` and is not in `output` yet.
+    held: Option<Next<S::Change>>,
+    output: Output,
+    /// Every wanted change up to this position has been sent.
+    seen: Position,
+    /// The last id that was sent.
+    told: Position,
+    /// The cursor of the snapshot whose difference is being sent.
+    reset: Option<Cursor>,
+    last_sent: Instant,
+    /// When this watch first saw the peer without a quorum.
+    stalled_since: Option<Instant>,
+    /// Whether the stream closes after `output`.
+    ended: bool,
+    socket: Origin,
+    caller: Caller,
+    /// Whether a comment was sent to find out if the client is still reading.
+    probed: bool,
+    stopping: watch::Receiver<bool>,
+    app: Arc<App>,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// What woke a watcher.
+enum Wake<C> {
+    Item(Next<C>),
+    Idle,
+    EndOfInput,
+    ClientGone,
+    Stopping,
+}
+
+impl<S: Source> Watcher<S> {
+    /// Waits for the next bytes of the response. Returns `None` at its end.
+    async fn next_chunk(&mut self) -> Option<Bytes> {
+        loop {
+            if let Some(chunk) = self.output.pop() {
+                self.last_sent = Instant::now();
+                return Some(chunk);
+            }
+            if self.ended {
+                return None;
+            }
+            let wake = self.wait().await;
+            // An idle watch wakes every second, so this check is never older than that.
+            if let Err(cause) = self.caller.confirm(WATCH_STALL).await {
+                self.end(&cause);
+                continue;
+            }
+            match wake {
+                Wake::Item(Ok(changes)) => {
+                    self.changes.prepare(&self.app).await;
+                    self.send_changes(changes);
+                }
+                Wake::Item(Err(ChangesError::Lagged(anchor))) => self.send_reset(anchor).await?,
+                Wake::Item(Err(error)) => self.end(&interrupted(&error)),
+                Wake::Idle => self.idle(),
+                Wake::EndOfInput => {
+                    self.probed = true;
+                    self.output.push(KEEP_ALIVE);
+                }
+                Wake::ClientGone => return None,
+                Wake::Stopping => self.end(&ApiError::stopping()),
+            }
+        }
+    }
+
+    async fn wait(&mut self) -> Wake<S::Change> {
+        if let Some(item) = self.held.take() {
+            // Working off a backlog must not keep Raft from this thread.
+            yield_now().await;
+            return Wake::Item(item);
+        }
+        tokio::select! {
+            change = self.changes.next() => match change {
+                Some(change) => Wake::Item(change),
+                None => Wake::Stopping,
+            },
+            _ = self.stopping.wait_for(|stopping| *stopping) => Wake::Stopping,
+            () = self.socket.end_of_input(), if !self.probed => Wake::EndOfInput,
+            () = self.socket.reset() => Wake::ClientGone,
+            () = sleep(CHECK) => Wake::Idle,
+        }
+    }
+
+    fn next_without_waiting(&mut self) -> Option<Next<S::Change>> {
+        self.changes.next().now_or_never().flatten()
+    }
+
+    /// Sends the changes of one entry and of those that are ready after it, up to about one chunk.
+    fn send_changes(&mut self, mut changes: Changes<S::Change>) {
+        self.stalled_since = None;
+        let mut bytes = 0;
+        loop {
+            if !self.takes_ranges && S::has_key_range(&changes) {
+                return self.end(&range_not_taken());
+            }
+            let cursor = changes.cursor;
+            while bytes < CHUNK_BYTES
+                && let Some(change) = changes.unsent.pop_front()
+            {
+                if self.reset != Some(cursor) && changes.unsent.is_empty() {
+                    self.reset = None;
+                    self.seen.cursor = cursor;
+                    self.send_id();
+                }
+                let event = self.changes.encode(&self.cache, cursor, change);
+                bytes += event.len();
+                self.output.push(event);
+            }
+            if !changes.unsent.is_empty() {
+                return self.held = Some(Ok(changes));
+            }
+            if !changes.partial && self.reset.take_if(|anchor| *anchor == cursor).is_some() {
+                self.seen.cursor = cursor;
+                self.send_position();
+            }
+            match self.next_without_waiting() {
+                Some(Ok(next)) if !self.changes.is_stale() => changes = next,
+                next => return self.held = next,
+            }
+        }
+    }
+
+    /// Announces that a snapshot replaced log entries. Returns `None` if its history is unknown.
+    async fn send_reset(&mut self, anchor: Cursor) -> Option<()> {
+        if anchor == Cursor::ZERO {
+            // The group has another history now.
+            let (when, old) = (self.app.group.when(), self.seen.genesis);
+            let other = when.holds(|status| status.genesis.is_some_and(|now| now != old));
+            self.seen.genesis = timeout(TIMEOUT, other).await.ok()?.ok()?.genesis?;
+        }
+        self.reset = Some(anchor);
+        self.send_cursor("reset", Position::new(self.seen.genesis, anchor));
+        Some(())
+    }
+
+    /// Ends the watch if the peer no longer follows the group, and keeps it alive otherwise.
+    fn idle(&mut self) {
+        if let Err(poisoned) = self.app.check_participating() {
+            return self.end(&poisoned);
+        }
+        if let Some(anchor) = self.reset {
+            // A difference without wanted changes has no last slice. It has ended once the
+            // subscription is empty and live again.
+            self.held = self.next_without_waiting();
+            if self.held.is_some() {
+                return;
+            }
+            if self.changes.is_live() {
+                (self.reset, self.seen.cursor) = (None, anchor);
+                self.send_position();
+            }
+        }
+        match self.app.why() {
+            None => self.stalled_since = None,
+            Some(why) => {
+                let since = self.stalled_since.get_or_insert_with(Instant::now);
+                if since.elapsed() >= WATCH_STALL {
+                    self.send_progress();
+                    return self.end(&stalled(&why));
+                }
+            }
+        }
+        if self.last_sent.elapsed() >= WATCH_ALIVE {
+            self.send_progress();
+        }
+    }
+
+    /// Moves the client's position past entries that it does not want, or sends a comment.
+    fn send_progress(&mut self) {
+        let status = self.app.group.status();
+        // If a live stream is empty after the status was read, all applied changes have been sent.
+        self.held = self.next_without_waiting();
+        let same = status.genesis == Some(self.seen.genesis);
+        if same && self.held.is_none() && self.changes.is_live() && self.reset.is_none() {
+            self.seen.cursor = self.seen.cursor.max(status.applied);
+        }
+        // During a difference, the client must keep the position from before the reset.
+        if self.told == self.seen || self.reset.is_some() {
+            self.output.push(KEEP_ALIVE);
+        } else {
+            self.send_position();
+        }
+    }
+
+    fn send_position(&mut self) {
+        self.send_id();
+        self.send_cursor("position", self.seen);
+    }
+
+    fn send_id(&mut self) {
+        self.told = self.seen;
+        self.output.push(format!("id: {}\n", self.seen).into());
+    }
+
+    fn send_cursor(&mut self, kind: &str, cursor: Position) {
+        let cursor = cursor.to_string();
+        self.output.push(format(kind, &PositionEvent { cursor }));
+    }
+
+    fn end(&mut self, why: &ApiError) {
+        let event = format!("event: end\ndata: {}\n\n", why.to_json());
+        self.output.push(event.into());
+        self.ended = true;
+    }
+}
+
+fn range_not_taken() -> ApiError {
+    params::gone(
+        "a write deleted too many keys to send them one by one",
+        "read the state again and watch from its Quorate-Cursor; or send the header \
+         `Quorate-Events: delete_range`, and handle that event",
+    )
+}
+
+fn stalled(why: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "no_quorum",
+        format!("this peer is not receiving changes: {why}"),
+        "watch another peer from the last id; `quorate status` shows which peers are missing",
+    )
+}
+
+/// Explains why the subscription cannot deliver the next change.
+fn interrupted(error: &ChangesError) -> ApiError {
+    match error {
+        ChangesError::Missed(_) => ApiError::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "too_slow",
+            format!(
+                "the watcher fell too far behind: the limit is {SUBSCRIBER_CHANGES} changes or \
+                 {} MiB",
+                SUBSCRIBER_BYTES >> 20
+            ),
+            "watch again from the last id, and read faster or use a longer prefix",
+        ),
+        ChangesError::TooManyReplays { .. } => ApiError::busy(error),
+        ChangesError::Decoding { reason, .. } => ApiError::foreign(reason),
+        other => params::gone(
+            other.to_string(),
+            "read the state again, then watch from the Quorate-Cursor of that response",
+        ),
+    }
+}
+
+/// Bytes that wait to be sent. Small parts are joined into one chunk, and large ones stay shared.
+#[derive(Default)]
+struct Output {
+    chunks: VecDeque<Bytes>,
+    joined: BytesMut,
+}
+
+impl Output {
+    fn push(&mut self, part: Bytes) {
+        if part.len() < CHUNK_BYTES {
+            return self.joined.extend_from_slice(&part);
+        }
+        if !self.joined.is_empty() {
+            self.chunks.push_back(self.joined.split().freeze());
+        }
+        self.chunks.push_back(part);
+    }
+
+    fn pop(&mut self) -> Option<Bytes> {
+        let joined = || (!self.joined.is_empty()).then(|| self.joined.split().freeze());
+        self.chunks.pop_front().or_else(joined)
+    }
+}

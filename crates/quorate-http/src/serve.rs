@@ -1,0 +1,9 @@
+//! Serves the routes over TCP, TLS and iroh streams, and has the public builder.
+
+pub(crate) mod builder;
+pub(crate) mod by_key;
+pub(crate) mod notice;
+pub(crate) mod rendezvous;
+pub(crate) mod service;
+pub(crate) mod tcp;
+pub(crate) mod tls;

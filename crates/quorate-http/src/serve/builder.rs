@@ -1,0 +1,389 @@
+//! The public API: a [`Builder`] binds a [`Listener`], which becomes a [`Server`].
+//!
+//! Binding comes before the peer starts, because the peer's rendezvous record has the address.
+
+use std::{
+    any::Any,
+    fmt, io,
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use quorate::{Group, Named, Network, NetworkBuilder, backup::Backup};
+use quorate_api::connection_string::ConnectionString;
+use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
+
+use crate::{
+    auth::{admin_token::local_token, audit::Audit, authenticate::Guard, cors},
+    base::limits::SHUTDOWN_TIME,
+    peer::local_peer::{Exposed, LocalPeer},
+    routes::{
+        cluster::addresses,
+        collections::expose::{self, Expose},
+    },
+    serve::{
+        by_key, notice,
+        rendezvous::{self, GROUP_NOTE},
+        service::{self, Service},
+        tcp,
+        tls::{PemFile, Tls},
+    },
+};
+
+/// The options of a server. Created by [`Server::builder`].
+#[must_use]
+pub struct Builder {
+    address: SocketAddr,
+    token: Option<String>,
+    tls: Option<(PemFile, PemFile)>,
+    has_data_routes: bool,
+    exposed: Exposed,
+    origins: Vec<String>,
+    audit_log: Option<PathBuf>,
+}
+
+/// A bound port that serves no group yet. Connections wait until [`Self::serve`] is called.
+#[must_use]
+pub struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+    guard: Guard,
+    tls: Option<Tls>,
+    has_data_routes: bool,
+    exposed: Exposed,
+    backup: Option<Arc<Backup>>,
+}
+
+/// A running server. Dropping it stops the server in the background.
+#[must_use = "dropping a server stops it"]
+pub struct Server {
+    url: String,
+    peer: Arc<LocalPeer>,
+    stop: watch::Sender<bool>,
+    service: Arc<Service>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+/// The reason why [`Builder::bind`] or [`Server::serve_by_key`] failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The address cannot be bound.
+    #[error("cannot listen for HTTP on {address}")]
+    #[non_exhaustive]
+    Bind {
+        /// The address from [`Builder::listen`].
+        address: SocketAddr,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// The address is not a loopback address, and the server has no token.
+    #[error("{address} can be reached from other machines: set a token, or listen on 127.0.0.1")]
+    #[non_exhaustive]
+    TokenRequired {
+        /// The address from [`Builder::listen`].
+        address: SocketAddr,
+    },
+    /// The token is empty, or has a character that is not visible ASCII.
+    #[error("the token must be one or more visible ASCII characters, without white space")]
+    InvalidToken,
+    /// An origin from [`Builder::allow_origin`] is invalid.
+    #[error("the origin {origin:?} is invalid: {reason}")]
+    #[non_exhaustive]
+    InvalidOrigin {
+        /// The origin.
+        origin: String,
+        /// The expected form.
+        reason: String,
+    },
+    /// The file from [`Builder::audit_log`] cannot be opened.
+    #[error("cannot open the audit log {}", path.display())]
+    #[non_exhaustive]
+    AuditLog {
+        /// The file.
+        path: PathBuf,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// The network is a `MemoryNetwork`, or another server already serves its clients by key.
+    #[error("cannot serve by key: the network has no endpoint, or is already served by key")]
+    ByKey,
+    /// The certificate or the key is unusable.
+    #[error("{reason}")]
+    #[non_exhaustive]
+    Tls {
+        /// The file, its problem, and the next step.
+        reason: String,
+    },
+}
+
+impl Builder {
+    /// Sets the address to listen on. The default is a free port of 127.0.0.1. Any address other
+    /// than a loopback address needs a [token](Self::token).
+    pub fn listen(mut self, address: SocketAddr) -> Self {
+        self.address = address;
+        self
+    }
+
+    /// Sets the administrator's token. Every request then needs the header `Authorization: Bearer
+    /// TOKEN`, with this token or one that the group stores. Without the header, a caller gets only
+    /// the status codes of `/healthz` and `/readyz`, and the files of the dashboard.
+    ///
+    /// A server without a token admits every process on this machine until the group stores its
+    /// first token. The administrator's token is then the file `admin-token` in the peer's data
+    /// directory, which [`Listener::serve`] creates.
+    pub fn token(mut self, token: impl Into<String>) -> Self {
+        self.token = Some(token.into());
+        self
+    }
+
+    /// Appends a line of JSON for each request to the file at `path`, with the time, principal,
+    /// action, key, result and cursor. A line never holds a value or a token.
+    ///
+    /// A thread writes the file, and follows a rotation by itself. If more than 8 MiB of lines wait
+    /// for the disk, further ones are dropped, and the log states their number.
+    pub fn audit_log(mut self, path: impl Into<PathBuf>) -> Self {
+        self.audit_log = Some(path.into());
+        self
+    }
+
+    /// Serves HTTPS with the certificate chain and the private key in these PEM files. The server
+    /// loads renewed files by itself, within a few seconds.
+    pub fn tls(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        let certificate = PemFile::new("the certificate file", certificate);
+        self.tls = Some((certificate, PemFile::new("the key file", key)));
+        self
+    }
+
+    /// Leaves out the [data routes](crate), which then answer 404 with the error `not_served`.
+    ///
+    /// Use this if the program has a collection named `kv` with other types, or if HTTP callers
+    /// must not touch the program's leases and locks.
+    pub fn without_data_routes(mut self) -> Self {
+        self.has_data_routes = false;
+        self
+    }
+
+    /// Serves the collection `named` with its keys and values as JSON, in the form that
+    /// `serde_json` gives its types. A write that does not fit them is refused with the path of the
+    /// field. The bounds or the capacity of `named` apply too.
+    ///
+    /// A collection that is not exposed is read-only bytes, unless it holds JSON. A later call for
+    /// the same name replaces an earlier one.
+    ///
+    /// ```no_run
+    /// use quorate::{Map, Named};
+    ///
+    /// const STOCK: Named<Map<String, u64>> = Named::new("stock");
+    /// let builder = quorate_http::Server::builder().expose(STOCK);
+    /// ```
+    pub fn expose<C: Expose>(mut self, named: Named<C>) -> Self {
+        self.exposed
+            .insert(named.name(), (C::KIND, expose::codec(named)));
+        self
+    }
+
+    /// Lets the web pages of `origin`, such as `https://shop.example`, call the API. By default no
+    /// foreign origin may. Without a [token](Self::token), those pages are administrators.
+    pub fn allow_origin(mut self, origin: impl Into<String>) -> Self {
+        self.origins.push(origin.into());
+        self
+    }
+
+    /// Opens the files and binds the address. Cancel-safe.
+    ///
+    /// # Errors
+    /// See the variants of [`Error`].
+    pub async fn bind(self) -> Result<Listener, Error> {
+        let address = self.address;
+        match &self.token {
+            None if !address.ip().is_loopback() => return Err(Error::TokenRequired { address }),
+            // An empty token would match a request without one.
+            Some(token) if token.is_empty() || !token.bytes().all(|it| it.is_ascii_graphic()) => {
+                return Err(Error::InvalidToken);
+            }
+            _ => {}
+        }
+        let origins = self.origins.into_iter().map(|origin| {
+            cors::origin(&origin).map_err(|reason| Error::InvalidOrigin { origin, reason })
+        });
+        let origins = origins.collect::<Result<_, _>>()?;
+        let tls = self.tls.map(|(cert, key)| Tls::load(cert, key));
+        let tls = tls.transpose().map_err(|failure| Error::Tls {
+            reason: format!("{}: {}", failure.message, failure.hint),
+        })?;
+        let audit = self
+            .audit_log
+            .map(|path| Audit::open(&path).map_err(|source| Error::AuditLog { path, source }));
+        let audit = audit.transpose()?;
+        let failed = |source| Error::Bind { address, source };
+        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        Ok(Listener {
+            address: socket.local_addr().map_err(failed)?,
+            socket,
+            guard: Guard {
+                token: self.token,
+                local_token: None,
+                origins,
+                audit,
+            },
+            exposed: self.exposed,
+            tls,
+            has_data_routes: self.has_data_routes,
+            backup: None,
+        })
+    }
+}
+
+impl Listener {
+    /// Returns the bound address.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Adds this server to the rendezvous record of the peer that `network` builds, so that
+    /// `quorate status --network NETWORK --group GROUP` and the other commands find it.
+    ///
+    /// A peer announces one server. Commands reach any other server with `--http ADDRESS`.
+    pub fn announce(&self, network: NetworkBuilder, group: &str) -> NetworkBuilder {
+        rendezvous::note_http(
+            network.note(GROUP_NOTE, group),
+            self.address,
+            self.tls.as_ref(),
+        )
+    }
+
+    /// Reports the progress of `backup` in the status and on the dashboard.
+    pub fn with_backup(mut self, backup: Arc<Backup>) -> Self {
+        self.backup = Some(backup);
+        self
+    }
+
+    /// Serves `group`, which must be a group of `network`, on tasks of the current tokio runtime.
+    ///
+    /// The server takes at most 1,024 connections, and fewer if the limit on open files is low.
+    /// Warnings go to `tracing`.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    pub fn serve<M: Send + Sync + 'static>(
+        mut self,
+        network: &Network,
+        group: &Group<M>,
+    ) -> Server {
+        if let (None, Some(directory)) = (&self.guard.token, network.recovery()) {
+            let token = local_token(&directory.path).inspect_err(|error| {
+                let path = directory.path.display();
+                tracing::warn!(target: "quorate::http", "cannot use {path}/admin-token: {error}");
+            });
+            self.guard.local_token = token.ok();
+        }
+        let (stop, stopping) = watch::channel(false);
+        let mut peer = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
+        (peer.backup, peer.exposed) = (self.backup, self.exposed);
+        let peer = Arc::new(peer);
+        let collections = (group as &dyn Any).downcast_ref::<Group>();
+        let data = collections.filter(|_| self.has_data_routes).cloned();
+        let service = service::service(Arc::clone(&peer), data, self.guard);
+        let scheme = self.tls.as_ref().map_or("http", |_| "https");
+        let (socket, tls) = (self.socket, self.tls);
+        let routes = Arc::clone(&service);
+        let serving = tcp::serve(socket, tls, routes, stopping, SHUTDOWN_TIME, notice::trace);
+        Server {
+            url: format!("{scheme}://{}", rendezvous::reachable(self.address)),
+            peer,
+            stop,
+            service,
+            tasks: vec![tokio::spawn(serving)],
+        }
+    }
+}
+
+impl Server {
+    /// Returns the default options: plain HTTP on a free port of 127.0.0.1, without a token.
+    pub fn builder() -> Builder {
+        Builder {
+            address: (Ipv4Addr::LOCALHOST, 0).into(),
+            token: None,
+            tls: None,
+            has_data_routes: true,
+            exposed: Exposed::new(),
+            origins: Vec::new(),
+            audit_log: None,
+        }
+    }
+
+    /// Returns the URL at which this machine reaches the server, such as `http://127.0.0.1:8080`.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Also serves clients that dial this peer by its key, once the group has stored tokens. Each
+    /// of their requests needs a stored token or that of [`Builder::token`].
+    ///
+    /// A program that has mounted the network adds `.accept(quorate_http::ALPN, protocol.clone())`
+    /// to its router. The server takes at most 512 such clients, and 256 that have shown no token.
+    ///
+    /// # Errors
+    /// [`Error::ByKey`].
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    pub fn serve_by_key(&mut self) -> Result<(), Error> {
+        let serving = by_key::serve(Arc::clone(&self.peer), Arc::clone(&self.service));
+        self.tasks.push(tokio::spawn(serving.ok_or(Error::ByKey)?));
+        Ok(())
+    }
+
+    /// Returns the connection string for `token`, with the current members' keys and addresses, or
+    /// `None` if this peer has not joined its group or knows no address. O(peers). Cancel-safe.
+    pub async fn connection_string(&self, token: &str) -> Option<String> {
+        let listed = addresses::of_members(&self.peer).await;
+        let string = ConnectionString::new(token.to_owned(), listed);
+        (!string.members.is_empty()).then(|| string.encode())
+    }
+
+    /// Waits until `quorate leave` or `POST /v1/leave` has removed this peer from its group. The
+    /// program should then stop. Cancel-safe.
+    pub async fn left(&self) {
+        self.peer.left.notified().await;
+        // Other and later callers must see the departure too.
+        self.peer.left.notify_one();
+    }
+
+    /// Closes the port, ends open watches, and waits up to 1 s for the responses in flight. Call
+    /// this before [`Network::close`]. The server also stops if the future is dropped.
+    pub async fn shutdown(self) {
+        self.stop.send_replace(true);
+        for task in self.tasks {
+            // A task that has panicked has ended too.
+            task.await.unwrap_or_default();
+        }
+    }
+}
+
+// These implementations leave out the token.
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder")
+            .field("address", &self.address)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Listener")
+            .field("address", &self.address)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server")
+            .field("url", &self.url)
+            .finish_non_exhaustive()
+    }
+}

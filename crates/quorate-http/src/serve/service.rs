@@ -1,0 +1,222 @@
+//! The steps of every request: access control, routing and the common response headers.
+//!
+//! These steps are plain calls and not tower layers, because each layer clones and boxes the
+//! layers below it for every request.
+
+use std::{net::IpAddr, sync::Arc};
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, header},
+    response::{IntoResponse as _, Response},
+};
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use quorate::Group;
+use quorate_api::limits::TIMEOUT;
+use tokio::time::timeout;
+
+use crate::{
+    auth::{
+        audit::record::Record,
+        authenticate::{Guard, Identity, TokenFailure},
+        authorize,
+        caller::Caller,
+        cors,
+        rate_limit::Attempts,
+    },
+    base::{
+        connection::Origin,
+        error::ApiError,
+        response::{CURSOR, mark},
+    },
+    peer::{data_state::App, local_peer::LocalPeer},
+    routes::{
+        cluster::health,
+        dashboard, kv,
+        router::router,
+        table::{GET_KEY, PUT_KEY},
+    },
+    serve::by_key::KeyStream,
+};
+
+/// Routes behind a guard.
+#[derive(Debug)]
+pub struct Service {
+    routes: TowerToHyperService<Router>,
+    guard: Guard,
+    attempts: Attempts,
+    /// The peer whose API the routes are. The playground's own routes have none.
+    peer: Option<Arc<LocalPeer>>,
+    /// The state of the data routes, if they are served.
+    app: Option<Arc<App>>,
+}
+
+/// Returns the routes of `peer` behind `guard`. The data routes serve the collections of `data`.
+pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<Service> {
+    let app = data.map(|group| Arc::new(App::new(Arc::clone(&peer), group)));
+    let routes = router(&peer, app.as_ref(), guard.token.is_some());
+    Arc::new(Service {
+        routes: TowerToHyperService::new(routes),
+        guard,
+        attempts: Attempts::new(),
+        peer: Some(peer),
+        app,
+    })
+}
+
+impl Service {
+    /// Puts routes that belong to no peer behind `guard`.
+    pub fn new(routes: Router, guard: Guard) -> Arc<Self> {
+        let routes = TowerToHyperService::new(routes);
+        Arc::new(Self {
+            routes,
+            guard,
+            attempts: Attempts::new(),
+            peer: None,
+            app: None,
+        })
+    }
+
+    /// Returns the response to a request.
+    pub async fn respond(&self, request: Request) -> Response {
+        let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
+        let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));
+        let mut response = match preflight {
+            Some(response) => response,
+            None => self.admit(request).await,
+        };
+        if let Some(origin) = origin {
+            cors::share(&mut response, origin);
+        }
+        add_common_headers(&mut response);
+        response
+    }
+
+    /// Identifies the caller, routes the request and records the result.
+    async fn admit(&self, mut request: Request) -> Response {
+        let origin = request.extensions().get::<Origin>();
+        let source = origin.and_then(Origin::source);
+        let by_key = request.extensions().get::<Arc<KeyStream>>().cloned();
+        let (path, headers) = (request.uri().path(), request.headers());
+        let is_page = dashboard::is_page(path);
+        let is_open =
+            is_page || (health::is_probe(path) && !headers.contains_key(header::AUTHORIZATION));
+        let identified = match self.guard.check_origin(request.uri(), headers) {
+            Ok(()) => {
+                self.identify(headers, source, is_open, by_key.is_some())
+                    .await
+            }
+            Err(refused) => Err(refused),
+        };
+        let (identity, refused) = match (identified, &self.guard.audit) {
+            (Ok(identity), _) => (identity, None),
+            (Err(refused), Some(_)) => (Identity::Refused, Some(refused)),
+            (Err(refused), None) => return refused.into_response(),
+        };
+        let is_guest = matches!(identity, Identity::Guest);
+        let record = self.guard.audit.as_ref();
+        let record = record.map(|audit| Record::new(audit, identity.principal(), source));
+        let mut response = match &self.peer {
+            Some(peer) => {
+                let trail = record.as_ref().map(|record| record.trail.clone());
+                let caller = Caller::new(identity, Arc::clone(peer), trail);
+                let by_key = by_key.filter(|_| refused.is_none());
+                let admitted = by_key.map_or(Ok(()), |stream| stream.authenticate(&caller));
+                request.extensions_mut().insert(caller);
+                match admitted {
+                    Ok(()) => self.route(peer, request).await,
+                    Err(at_limit) => at_limit.into_response(),
+                }
+            }
+            None if refused.is_some() => Response::default(),
+            None => self.call_router(request).await,
+        };
+        match refused {
+            Some(refused) => response = refused.into_response(),
+            None if is_guest && is_page => drop(response.headers_mut().remove(CURSOR)),
+            None if is_guest => response = health::bare(response.status()),
+            None => {}
+        }
+        if let Some(record) = record {
+            record.finish(&response);
+        }
+        response
+    }
+
+    /// Checks the token. `is_open` says whether the path admits a guest, which it never does for
+    /// a client that has dialed by key.
+    async fn identify(
+        &self,
+        headers: &HeaderMap,
+        source: Option<IpAddr>,
+        is_open: bool,
+        is_by_key: bool,
+    ) -> Result<Identity, ApiError> {
+        use TokenFailure::{Expired, OutOfContact, Unknown, Wrong};
+        let access = self.peer.as_ref().map(|peer| &peer.access);
+        let identify = || match is_by_key {
+            true => self.guard.identify_remote(headers, access),
+            false => self.guard.identify(headers, access),
+        };
+        let failure = match (identify(), access) {
+            (Ok(identity), _) => return Ok(identity),
+            (Err(_), _) if is_open && !is_by_key => return Ok(Identity::Guest),
+            // Another peer may have created the token a moment ago.
+            (Err(Unknown), Some(access)) if !self.attempts.is_limited(source) => {
+                let synced = timeout(TIMEOUT, Box::pin(access.sync())).await;
+                match (identify(), synced) {
+                    (Ok(identity), _) => return Ok(identity),
+                    (Err(failure), Ok(Ok(()))) => failure,
+                    (Err(_), _) => OutOfContact,
+                }
+            }
+            (Err(failure), _) => failure,
+        };
+        if matches!(failure, Wrong | Unknown | Expired) && !self.attempts.count(source) {
+            return Err(ApiError::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too_many_attempts",
+                "the bearer token is wrong, revoked or expired, and this address has sent too many \
+                 such tokens",
+                "send a valid token, which is accepted at once",
+            ));
+        }
+        Err(failure.into())
+    }
+
+    async fn route(&self, peer: &LocalPeer, request: Request) -> Response {
+        // The router allocates several times per request, so the two busiest routes skip it.
+        let key = request.uri().path().strip_prefix("/v1/kv/");
+        let app = key.filter(|key| !key.is_empty()).and(self.app.as_ref());
+        let state = |app| State(Arc::clone(app));
+        let mut response = match (request.method(), app) {
+            (&Method::GET, Some(app)) => {
+                authorize::run(GET_KEY, request, |it| kv::get(state(app), it)).await
+            }
+            (&Method::PUT, Some(app)) => {
+                authorize::run(PUT_KEY, request, |it| kv::put(state(app), it)).await
+            }
+            _ => self.call_router(request).await,
+        };
+        if !response.headers().contains_key(CURSOR) {
+            mark(&mut response, peer.position());
+        }
+        response
+    }
+
+    async fn call_router(&self, request: Request) -> Response {
+        let Ok(response) = self.routes.call(request).await;
+        response
+    }
+}
+
+/// Keeps caches from serving stale values, and browsers from running a value as a page.
+pub(super) fn add_common_headers(response: &mut Response) {
+    let headers = response.headers_mut();
+    let no_store = const { HeaderValue::from_static("no-store") };
+    headers.insert(header::CACHE_CONTROL, no_store);
+    let nosniff = const { HeaderValue::from_static("nosniff") };
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
+}

@@ -1,0 +1,244 @@
+//! Accepts HTTP connections, refuses those over the limit, and shuts down gracefully.
+
+use std::{collections::VecDeque, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
+
+use axum::{
+    body::Body,
+    http::{HeaderValue, StatusCode, header},
+    response::IntoResponse as _,
+};
+use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    server::graceful::GracefulShutdown,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpListener,
+    sync::{Semaphore, watch},
+    task::{JoinHandle, JoinSet, spawn_blocking},
+    time::{Instant, sleep, timeout},
+};
+use tokio_io_timeout::TimeoutStream;
+
+use crate::{
+    base::{
+        body,
+        connection::{Origin, Socket},
+        error::ApiError,
+        limits::{
+            CONNECTIONS, DRAIN_TIME, HEAD_BYTES, HEAD_TIME, REFUSALS, RESERVED_FILES, TAKE_TIME,
+        },
+        platform::open_files,
+    },
+    serve::{
+        notice::{Notice, Notify},
+        service::{Service, add_common_headers},
+        tls::{self, Accepted, Stream, Tls},
+    },
+};
+
+/// Serves `service` until `stopping` is true, then waits up to `grace` for responses in flight.
+pub async fn serve(
+    listener: TcpListener,
+    tls: Option<Tls>,
+    service: Arc<Service>,
+    mut stopping: watch::Receiver<bool>,
+    grace: Duration,
+    notify: Notify,
+) {
+    // Dropping the set stops the task.
+    let renewals = tls.clone().map(|tls| tls.follow_renewals(notify));
+    let _renewals: JoinSet<()> = renewals.into_iter().collect();
+    let graceful = GracefulShutdown::new();
+    let limit = connection_limit(open_files());
+    let room = Arc::new(Semaphore::new(limit));
+    let mut refusals = Refusals::new(limit, notify);
+    let http = http1();
+    loop {
+        let accepted = tokio::select! {
+            _ = stopping.wait_for(|stopping| *stopping) => break,
+            accepted = listener.accept() => accepted,
+        };
+        let Ok((stream, _)) = accepted else {
+            // The usual cause is a lack of file descriptors, so wait for connections to close.
+            sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let socket = Socket::new(stream, tls.is_some());
+        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+            refusals.refuse(tls.clone(), socket).await;
+            continue;
+        };
+        let handshake = tls::accept(tls.clone(), socket.clone());
+        let service = Arc::clone(&service);
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(Origin::Tcp(socket.clone()));
+            let service = Arc::clone(&service);
+            async move { Ok::<_, Infallible>(service.respond(request.map(Body::new)).await) }
+        });
+        let (http, watcher) = (http.clone(), graceful.watcher());
+        tokio::spawn(async move {
+            match handshake.await {
+                Accepted::Ready(stream) => {
+                    let connection = http.serve_connection(patient(stream), service);
+                    // A broken connection affects only its client.
+                    watcher.watch(connection).await.unwrap_or_default();
+                }
+                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
+                Accepted::Failed => {}
+            }
+            drop(permit);
+        });
+    }
+    drop(listener);
+    timeout(grace, graceful.shutdown())
+        .await
+        .unwrap_or_default();
+}
+
+/// Returns the options of every HTTP connection.
+pub(crate) fn http1() -> http1::Builder {
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .half_close(true)
+        .header_read_timeout(HEAD_TIME)
+        .max_buf_size(HEAD_BYTES);
+    http
+}
+
+/// Answers the first request with `error` and closes the connection, within [`DRAIN_TIME`].
+async fn answer_once(stream: Box<dyn Stream>, error: ApiError) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        tokio::spawn(body::drain(Body::new(request.into_body())));
+        let mut response = error.clone().into_response();
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+        add_common_headers(&mut response);
+        async { Ok::<_, Infallible>(response) }
+    });
+    let connection = http1::Builder::new()
+        .half_close(true)
+        .max_buf_size(HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+    drop(timeout(DRAIN_TIME, connection).await);
+}
+
+fn needs_tls() -> ApiError {
+    ApiError::new(
+        StatusCode::BAD_REQUEST,
+        "tls_required",
+        "this port serves HTTPS, but the request was plain HTTP",
+        "put https:// before the address",
+    )
+}
+
+/// Returns how many connections to serve, so that clients cannot take the files that the log needs.
+fn connection_limit(open_files: Option<u64>) -> usize {
+    let files = open_files.and_then(|files| usize::try_from(files).ok());
+    files.map_or(CONNECTIONS, |files| {
+        let spare = files.saturating_sub(RESERVED_FILES + REFUSALS);
+        spare.max(files / 8).min(CONNECTIONS)
+    })
+}
+
+/// Connections over the limit. Each gets a 429 for its first request and is closed.
+struct Refusals {
+    limit: usize,
+    notify: Notify,
+    /// The oldest first.
+    tasks: VecDeque<JoinHandle<()>>,
+    /// The last warning and when it was started.
+    warning: Option<(JoinHandle<()>, Instant)>,
+}
+
+impl Refusals {
+    fn new(limit: usize, notify: Notify) -> Self {
+        Self {
+            limit,
+            notify,
+            tasks: VecDeque::new(),
+            warning: None,
+        }
+    }
+
+    async fn refuse(&mut self, tls: Option<Tls>, socket: Socket) {
+        self.warn();
+        self.tasks.retain(|task| !task.is_finished());
+        // Connections that send nothing must not delay the answer to one that does.
+        if self.tasks.len() >= REFUSALS
+            && let Some(oldest) = self.tasks.pop_front()
+        {
+            oldest.abort();
+            oldest.await.unwrap_or_default();
+        }
+        let error = ApiError::at_limit(self.limit, "open HTTP connections");
+        self.tasks.push_back(tokio::spawn(async move {
+            match tls::accept(tls, socket).await {
+                Accepted::Ready(stream) => answer_once(stream, error).await,
+                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
+                Accepted::Failed => {}
+            }
+        }));
+    }
+
+    /// Warns the operator. Uses a blocking thread, because stderr may be blocked.
+    fn warn(&mut self) {
+        let recent = |(task, at): &(JoinHandle<()>, Instant)| {
+            !task.is_finished() || at.elapsed() < WARNING_PAUSE
+        };
+        if !self.warning.as_ref().is_some_and(recent) {
+            let (limit, notify) = (self.limit, self.notify);
+            self.warning = Some((
+                spawn_blocking(move || notify(&Notice::Refusing { limit })),
+                Instant::now(),
+            ));
+        }
+    }
+}
+
+/// Adds a write timeout, so that a client that stops reading cannot hold its slot for ever.
+pub(crate) fn patient<S: AsyncRead + AsyncWrite>(stream: S) -> TokioIo<Pin<Box<TimeoutStream<S>>>> {
+    let mut stream = TimeoutStream::new(stream);
+    stream.set_write_timeout(Some(TAKE_TIME));
+    TokioIo::new(Box::pin(stream))
+}
+
+/// The pause after `accept` has failed.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The minimum interval between two warnings about refused connections.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use axum::{Router, routing::get};
+    use hyper_util::service::TowerToHyperService;
+    use tokio::{
+        io::{AsyncWriteExt as _, duplex},
+        time::Instant,
+    };
+
+    use super::*;
+
+    #[test]
+    fn connections_leave_files_for_the_log() {
+        assert_eq!(connection_limit(None), CONNECTIONS);
+        assert_eq!(connection_limit(Some(65_536)), CONNECTIONS);
+        assert_eq!(connection_limit(Some(1_024)), 832);
+        assert_eq!(connection_limit(Some(128)), 16);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_takes_nothing_of_its_answer_is_let_go() {
+        let (mut client, server) = duplex(1 << 10);
+        let request = b"GET / HTTP/1.1\r\nhost: here\r\n\r\n";
+        client.write_all(request).await.unwrap();
+        let router: Router = Router::new().route("/", get(|| async { vec![0_u8; 1 << 20] }));
+        let service = TowerToHyperService::new(router);
+        let began = Instant::now();
+        let ended = http1::Builder::new().serve_connection(patient(server), service);
+        assert!(ended.await.is_err());
+        assert_eq!(began.elapsed().as_secs(), TAKE_TIME.as_secs());
+    }
+}
