@@ -145,11 +145,8 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
             None => "the peer has stopped",
         }),
     }
-    let stopped = timeout(STOP_TIME, shut_down(stop, server, &app, &network));
-    tokio::select! {
-        _ = stopped => log.line("stopped"),
-        _ = signals.next_stop() => log.line("stopped immediately"),
-    }
+    let stopping = Box::pin(shut_down(stop, server, &app, &network));
+    log.line(wait_for_stop(stopping, signals.next_stop()).await);
     log.failure.map_or_else(|| check_end(&network), Err)
 }
 
@@ -238,6 +235,14 @@ async fn shut_down(
     server.await.unwrap_or_default();
     backup::stop(app.backup.as_deref()).await;
     network.close().await;
+}
+
+/// Waits for `stopping`, but no longer than [`STOP_TIME`] or until `signal`. Returns the log line.
+async fn wait_for_stop(stopping: impl Future, signal: impl Future) -> &'static str {
+    tokio::select! {
+        _ = timeout(STOP_TIME, stopping) => "stopped",
+        _ = signal => "stopped immediately",
+    }
 }
 
 /// Fails if the peer has stopped by itself.
@@ -342,4 +347,27 @@ async fn open(
         }
         other => Failure::new(Code::Failed, with_causes(&other), RESTART),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{Instant, sleep};
+
+    use super::wait_for_stop;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_takes_at_most_two_seconds_and_ends_at_a_second_signal() {
+        let after = |ms| sleep(Duration::from_millis(ms));
+        for (shutdown_ms, signal_ms, expected) in [
+            (300, 60_000, ("stopped", 300)),
+            (60_000, 60_000, ("stopped", 2_000)),
+            (60_000, 500, ("stopped immediately", 500)),
+        ] {
+            let began = Instant::now();
+            let line = wait_for_stop(after(shutdown_ms), after(signal_ms)).await;
+            assert_eq!((line, began.elapsed().as_millis()), expected);
+        }
+    }
 }
