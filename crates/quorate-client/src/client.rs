@@ -1,6 +1,11 @@
 //! The [`Client`], its options, and the retries that all calls share.
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use hyper::Method;
 use quorate_api::{failure::Failure, limits::LONGEST_TIMEOUT};
@@ -16,10 +21,14 @@ use crate::{
     error::{Error, ErrorKind},
     limits::{CALL_TIME, CALL_TIME_LEAST, ENDPOINTS},
     unstable::{
-        answer::Answer, call::ApiRequest, endpoint::Endpoint, selector::Selector, session::Session,
+        answer::Answer,
+        call::ApiRequest,
+        endpoint::Endpoint,
+        selector::Selector,
+        session::Session,
         tls::Trust,
+        writer::{Deadline, OUTCOME_UNKNOWN, Writer},
     },
-    writer::Writer,
 };
 
 /// The pause between two attempts to find a first peer.
@@ -34,7 +43,7 @@ pub struct Client {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) selector: Selector,
-    pub(crate) writer: Writer,
+    writer: OnceLock<Writer>,
     timeout: Duration,
     session: OnceCell<Arc<Session>>,
     #[cfg(feature = "iroh")]
@@ -128,7 +137,7 @@ impl Builder {
         };
         let shared = Arc::new(Shared {
             selector,
-            writer: Writer::default(),
+            writer: OnceLock::new(),
             timeout: self.timeout,
             session: OnceCell::new(),
             #[cfg(feature = "iroh")]
@@ -242,23 +251,43 @@ impl Client {
 
     /// Repeats a request until a peer serves or refuses it. Returns the successful response, and
     /// when its request was sent.
-    pub(crate) async fn send(
+    async fn send(
         &self,
         request: &ApiRequest,
         deadline: Instant,
-        may_be_applied: &mut bool,
     ) -> Result<(Answer, Instant), Error> {
         let session = self.session(deadline).await?;
-        let patience = deadline.saturating_duration_since(Instant::now());
-        let sent = session.retry(request, patience, is_temporary, may_be_applied);
-        let (answer, sent) = sent.await.map_err(Error::of)?;
-        Ok((answer.judged().map_err(Error::of)?, sent))
+        let sent = session.send_until(request, deadline, &mut false).await;
+        sent.map_err(Error::of)
+    }
+
+    /// Sends a write until a peer answers, and converts the response with `parse`.
+    pub(crate) async fn write<T>(
+        &self,
+        request: ApiRequest,
+        parse: impl FnOnce(&Answer) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut may_be_applied = false;
+        let flag = &mut may_be_applied;
+        let send = move |deadline| async move {
+            let session = self.session(deadline).await?;
+            let new = || Writer::new(Arc::clone(session));
+            let writer = self.shared.writer.get_or_init(new);
+            let sent = writer.send_keyed(request, Deadline::At(deadline), flag);
+            sent.await.map_err(Error::of)
+        };
+        let answer = self.call(send).await;
+        answer.and_then(|answer| parse(&answer)).map_err(|error| {
+            match may_be_applied || error.code() == Some("answer_dropped") {
+                true => error.reported_as(ErrorKind::OutcomeUnknown, OUTCOME_UNKNOWN),
+                false => error,
+            }
+        })
     }
 
     /// Runs a call of one request that is safe to repeat without an idempotency key.
     pub(crate) async fn repeat(&self, request: &ApiRequest) -> Result<(Answer, Instant), Error> {
-        self.call(|deadline| async move { self.send(request, deadline, &mut false).await })
-            .await
+        self.call(|deadline| self.send(request, deadline)).await
     }
 
     /// Like [`Self::repeat`], for a read that the peer holds for up to `wait`.
@@ -271,7 +300,7 @@ impl Client {
         request.timeout += wait;
         // A peer that hangs takes the whole wait, which must leave time for another peer.
         let deadline = Instant::now() + wait + self.shared.timeout;
-        let (answer, _) = Box::pin(self.send(&request, deadline, &mut false)).await?;
+        let (answer, _) = Box::pin(self.send(&request, deadline)).await?;
         Ok(answer)
     }
 }
@@ -296,8 +325,4 @@ where
 /// Parses the body of a successful response.
 pub(crate) fn body<T: DeserializeOwned>(answer: &Answer) -> Result<T, Error> {
     serde_json::from_slice(&answer.body).map_err(|error| Error::foreign(error.to_string()))
-}
-
-fn is_temporary(answer: &Answer) -> bool {
-    matches!(answer.status.as_u16(), 429 | 502..=504) || answer.is_error("superseded")
 }

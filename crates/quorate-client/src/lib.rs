@@ -48,7 +48,6 @@ mod limits;
 mod lock;
 mod transaction;
 mod watch;
-mod writer;
 
 #[doc(hidden)]
 pub mod unstable;

@@ -1,5 +1,5 @@
 //! The layer below the public API, which the `quorate` command also uses: requests, failover,
-//! renewals and watches. The hints of its failures are worded for the command, and
+//! writes, renewals and watches. The hints of its failures are worded for the command, and
 //! [`Error`](crate::Error) leaves them out.
 //!
 //! **Nothing here is stable.** Any release may change or remove these items, and the command
@@ -24,5 +24,6 @@ pub mod sse;
 pub mod survey;
 pub mod tls;
 pub mod watcher;
+pub mod writer;
 
 pub use crate::limits::{ANSWER_TIME, ENDPOINTS, LOCK_TTL_LEAST};

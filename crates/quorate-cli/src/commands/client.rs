@@ -35,7 +35,6 @@ mod target;
 mod txn;
 mod ui;
 mod watch;
-mod writer;
 
 use std::time::Duration;
 

@@ -160,3 +160,13 @@ pub fn foreign(why: &str) -> Failure {
         "check the address, and that the peer runs the same release",
     )
 }
+
+/// Returns true if the failure is a peer's response with this `error`.
+pub fn is_error(failure: &Failure, error: &str) -> bool {
+    failure.response.as_ref().is_some_and(|it| it.1 == error)
+}
+
+/// Returns true if a peer has refused the token. Repeated failures get 429 in place of 401.
+pub fn refuses_token(failure: &Failure) -> bool {
+    is_error(failure, "unauthorized") || is_error(failure, "too_many_attempts")
+}

@@ -62,9 +62,26 @@ impl Session {
         self.retry(call, patience, is_temporary, &mut false).await
     }
 
+    /// Repeats a request as the public client does, and starts no attempt after `deadline`. An
+    /// error status is a failure.
+    pub(crate) async fn send_until(
+        &self,
+        call: &ApiRequest,
+        deadline: Instant,
+        may_be_applied: &mut bool,
+    ) -> Result<(Answer, Instant), Failure> {
+        let is_temporary = |it: &Answer| {
+            matches!(it.status.as_u16(), 429 | 502..=504) || it.is_error("superseded")
+        };
+        let patience = deadline.saturating_duration_since(Instant::now());
+        let sent = self.retry(call, patience, is_temporary, may_be_applied);
+        let (answer, sent) = sent.await?;
+        Ok((answer.judged()?, sent))
+    }
+
     /// Like [`Self::persist`], but repeats only after the responses that are `is_temporary`.
     /// `may_be_applied` is true during an attempt, and stays true unless nothing was changed.
-    pub(crate) async fn retry(
+    async fn retry(
         &self,
         call: &ApiRequest,
         patience: Duration,
@@ -128,6 +145,13 @@ impl Session {
         let silent = || format!("{} did not respond", self.peer());
         let problem = locked(&self.problem).clone();
         problem.unwrap_or_else(silent)
+    }
+
+    /// Chooses the peer anew. Keeps the current peer if there is no choice.
+    pub(super) async fn choose_again(&self) {
+        if let Ok(peer) = self.selector.peer().await {
+            *locked(&self.peer) = Arc::new(peer);
+        }
     }
 
     fn peer(&self) -> Arc<Peer> {

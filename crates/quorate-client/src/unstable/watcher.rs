@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::limits::{ANSWER_TIME, WATCH_BATCH, WATCH_RETRY};
 
 use super::{
-    answer,
+    answer::{self, is_error, refuses_token},
     call::{ApiRequest, Peer, parameter},
     selector::Selector,
     sse::{Event, Events},
@@ -269,8 +269,7 @@ impl Query {
                 // The name of a watched collection now belongs to another kind.
                 Err(failure) if is_error(&failure, "wrong_kind") => return Err(failure),
                 // Every peer would refuse the token.
-                Err(failure) if is_error(&failure, "unauthorized") => return Err(failure),
-                Err(failure) if is_error(&failure, "too_many_attempts") => return Err(failure),
+                Err(failure) if refuses_token(&failure) => return Err(failure),
                 Err(failure) if Instant::now() >= until => return Err(failure),
                 Err(_) => sleep(PAUSE).await,
                 Ok(found) => return Ok(found),
@@ -324,10 +323,6 @@ impl Query {
         question.headers.insert("quorate-events", all);
         peer.open(question).await
     }
-}
-
-fn is_error(failure: &Failure, code: &str) -> bool {
-    failure.response.as_ref().is_some_and(|it| it.1 == code)
 }
 
 fn too_large() -> Failure {

@@ -32,7 +32,6 @@ use super::{
     kv::{from_file, limited, short},
     map::MapArg,
     screen,
-    writer::Writer,
 };
 
 /// Options of `quorate cas`.
@@ -114,8 +113,7 @@ async fn cas_in(map: Collection<'_>, args: &CasArgs) -> Result<(), Failure> {
             arguments.push((name, json::parse(&value, args.text)?));
         }
     }
-    let mut writer = Writer::open(&args.target).await?;
-    let done = map.write(&mut writer, "compare_exchange", arguments);
+    let done = map.write("compare_exchange", arguments);
     let OperationResult { result, cursor } = done.await?;
     let CollectionExchange { swapped, current } = result;
     args.report(swapped, &current, cursor.as_deref())?;

@@ -1,27 +1,27 @@
 //! Requests to one collection: `/v1/collections/KIND/NAME/OPERATION`.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use hyper::Method;
 use quorate::limits::NAME_BYTES;
 use quorate_api::wire::OperationResult;
-use quorate_client::unstable::call::{ApiRequest, Peer, segment};
+use quorate_client::unstable::{
+    answer::is_error,
+    call::{ApiRequest, Peer, segment},
+    writer::{Deadline, Writer},
+};
 use serde::de::DeserializeOwned;
 
 use crate::base::outcome::{Code, Failure};
 
-use super::{
-    json::Json,
-    writer::{Writer, is_error},
-};
+use super::{Target, json::Json};
 
 /// The kind and the name of a collection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Collection<'a> {
     pub(super) kind: &'static str,
     pub(super) name: &'a str,
-    /// How long a peer may take for one request.
-    pub(super) timeout: Duration,
+    pub(super) target: &'a Target,
 }
 
 /// Parses the name of a collection.
@@ -41,7 +41,7 @@ impl Collection<'_> {
 
     /// Returns the request of a read. Each of the `parameters` has a leading `&`.
     pub(super) fn request(self, operation: &str, parameters: &str) -> ApiRequest {
-        let mut call = ApiRequest::new(Method::GET, &self.path(operation), self.timeout);
+        let mut call = ApiRequest::new(Method::GET, &self.path(operation), self.target.timeout_ms);
         call.path += parameters;
         call
     }
@@ -56,15 +56,27 @@ impl Collection<'_> {
         answer.map_err(reword)?.json()
     }
 
+    /// Sends the only write of a command.
     pub(super) async fn write<T: DeserializeOwned>(
         self,
-        writer: &mut Writer,
         operation: &str,
         arguments: impl IntoIterator<Item = (&'static str, Json)>,
     ) -> Result<OperationResult<T>, Failure> {
-        let call = ApiRequest::new(Method::POST, &self.path(operation), self.timeout);
+        let writer = self.target.writer().await?;
+        self.write_with(&writer, Deadline::Timeout, operation, arguments)
+            .await
+    }
+
+    pub(super) async fn write_with<T: DeserializeOwned>(
+        self,
+        writer: &Writer,
+        deadline: Deadline,
+        operation: &str,
+        arguments: impl IntoIterator<Item = (&'static str, Json)>,
+    ) -> Result<OperationResult<T>, Failure> {
+        let call = ApiRequest::new(Method::POST, &self.path(operation), self.target.timeout_ms);
         let call = call.with_json(&BTreeMap::from_iter(arguments));
-        writer.write(call).await.map_err(reword)?.json()
+        writer.write(call, deadline).await.map_err(reword)?.json()
     }
 }
 

@@ -14,7 +14,6 @@ use super::{
     Consistency, Target,
     collection::{self, Collection},
     json,
-    writer::Writer,
 };
 
 /// Options of `quorate counter`.
@@ -67,9 +66,8 @@ pub(crate) fn counter(args: CounterArgs) -> Outcome {
     run(async {
         match &args.command {
             CounterCommand::Add { counter, amount } => {
-                let mut writer = Writer::open(&counter.target).await?;
                 let delta = [("delta", json::of(amount))];
-                counter.print(counter.at().write(&mut writer, "add", delta).await?)
+                counter.print(counter.at().write("add", delta).await?)
             }
             CounterCommand::Get {
                 counter,

@@ -5,7 +5,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use quorate_api::{entry::CUT_OFF, escape, limits::IMPORT_BODY};
 use quorate_client::unstable::{
-    answer::foreign,
+    answer::{foreign, is_error},
     call::{ApiRequest, Peer, parameter},
 };
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ use crate::base::{
     words::count,
 };
 
-use super::{Consistency, Target, collections, map::OnlyKv, tally::Tally, writer::is_error};
+use super::{Consistency, Target, collections, map::OnlyKv, tally::Tally};
 
 /// Options of `quorate export`.
 #[derive(Debug, Args)]

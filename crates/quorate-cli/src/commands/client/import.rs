@@ -36,6 +36,7 @@ use quorate_client::unstable::{
     answer::Answer,
     call::{ApiRequest, Peer},
     session::Session,
+    writer::{Deadline, Writer},
 };
 use serde_json::json;
 use tokio::{sync::mpsc, time::sleep};
@@ -48,7 +49,7 @@ use crate::base::{
     stdout::print,
 };
 
-use super::{Target, map::OnlyKv, tally::Tally, writer::Writer};
+use super::{Target, map::OnlyKv, tally::Tally};
 use source::{Batch, Source, unreadable};
 
 /// Options of `quorate import`.
@@ -287,9 +288,9 @@ impl Importer<'_> {
         let call = self.request(&path, body);
         let writer = match &mut self.writer {
             Some(writer) => writer,
-            none => none.insert(Writer::open(&self.args.target).await?),
+            none => none.insert(self.args.target.writer().await?),
         };
-        let answer = writer.write(call).await;
+        let answer = writer.write(call, Deadline::Timeout).await;
         self.has_written_steps |= answer
             .as_ref()
             .err()

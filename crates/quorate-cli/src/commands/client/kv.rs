@@ -27,9 +27,7 @@ use crate::base::{
     words::parse,
 };
 
-use super::{
-    Consistency, Target, collection::Collection, input, json, map::MapArg, screen, writer::Writer,
-};
+use super::{Consistency, Target, collection::Collection, input, json, map::MapArg, screen};
 
 /// Options of `quorate put`.
 #[derive(Debug, Args)]
@@ -136,36 +134,33 @@ pub(crate) fn put(args: PutArgs) -> Outcome {
                 ));
             }
         };
-        if let Some(map) = map {
-            return put_in(map, &args, &body).await;
-        }
-        let expiry = match (args.ttl, &args.lease) {
-            (Some(ttl), _) => format!("&ttl={}ms", ttl.as_millis()),
-            (None, Some(lease)) => format!("&lease={lease}"),
-            (None, None) => String::new(),
+        let written = match map {
+            Some(map) => put_in(map, &args, &body).await?,
+            None => {
+                let expiry = match (args.ttl, &args.lease) {
+                    (Some(ttl), _) => format!("&ttl={}ms", ttl.as_millis()),
+                    (None, Some(lease)) => format!("&lease={lease}"),
+                    (None, None) => String::new(),
+                };
+                let call = request(Method::PUT, &args.key, &args.target, &expiry);
+                write(ApiRequest { body, ..call }, &args.target).await?
+            }
         };
-        let path = at(&args.key, &args.target, &expiry);
-        write(
-            Method::PUT,
-            path,
-            body,
-            &args.key,
-            &args.target,
-            args.output,
-        )
-        .await
+        report(&args.key, "written", &written, args.output)
     })
 }
 
-async fn put_in(map: Collection<'_>, args: &PutArgs, value: &[u8]) -> Result<(), Failure> {
+/// Whether a key existed before a write, and the cursor of that write.
+type Existed = OperationResult<bool>;
+
+async fn put_in(map: Collection<'_>, args: &PutArgs, value: &[u8]) -> Result<Existed, Failure> {
     let value = json::parse(value, args.text)?;
     let mut arguments = vec![("key", json::of(&args.key)), ("value", value)];
     arguments.extend(args.ttl.map(|ttl| ("ttl", json::time(ttl))));
     arguments.extend(args.lease.as_ref().map(|it| ("lease", json::of(it))));
-    let mut writer = Writer::open(&args.target).await?;
-    let is_new = map.write::<bool>(&mut writer, "insert", arguments).await?;
-    let cursor = is_new.cursor.as_deref();
-    report(&args.key, "written", !is_new.result, cursor, args.output)
+    let is_new = map.write::<bool>("insert", arguments).await?;
+    let result = !is_new.result;
+    Ok(Existed { result, ..is_new })
 }
 
 /// Removes a value.
@@ -175,14 +170,15 @@ pub(crate) fn delete(args: DeleteArgs) -> Outcome {
             Some(key) if !args.prefix => (key, &args.target),
             _ => return delete_prefix(&args).await,
         };
-        if let Some(map) = args.map.named(target) {
-            let mut writer = Writer::open(target).await?;
-            let removed = map.write(&mut writer, "remove", [("key", json::of(key))]);
-            let OperationResult { result, cursor } = removed.await?;
-            return report(key, "removed", result, cursor.as_deref(), args.output);
-        }
-        let path = at(key, target, "");
-        write(Method::DELETE, path, Bytes::new(), key, target, args.output).await
+        let existed: Existed = match args.map.named(target) {
+            Some(map) => map.write("remove", [("key", json::of(key))]).await?,
+            None => write(request(Method::DELETE, key, target, ""), target).await?,
+        };
+        let done = match existed.result {
+            true => "removed",
+            false => "did not exist",
+        };
+        report(key, done, &existed, args.output)
     })
 }
 
@@ -199,8 +195,7 @@ async fn delete_prefix(args: &DeleteArgs) -> Result<(), Failure> {
         Some(map) => {
             let prefix = args.key.as_ref().map(|it| ("prefix", json::of(it)));
             let operation = prefix.as_ref().map_or("clear", |_| "remove_prefix");
-            let mut writer = Writer::open(&args.target).await?;
-            let done = map.write(&mut writer, operation, prefix).await?;
+            let done = map.write(operation, prefix).await?;
             let (cursor, deleted) = (done.cursor, done.result);
             DeletedBody { cursor, deleted }
         }
@@ -220,49 +215,20 @@ async fn delete_prefix(args: &DeleteArgs) -> Result<(), Failure> {
     print(&text).map(drop)
 }
 
-async fn write(
-    method: Method,
-    path: String,
-    body: Bytes,
-    key: &str,
-    target: &Target,
-    output: OutputArgs,
-) -> Result<(), Failure> {
-    let done = if method == Method::PUT {
-        "written"
-    } else {
-        "removed"
-    };
-    let peer = target.peer().await?;
-    let question = ApiRequest {
-        method,
-        body,
-        ..ApiRequest::get(path, target.timeout_ms)
-    };
-    let answer = peer.ask(question).await?;
-    let Written { existed, .. } = answer.json()?;
-    report(key, done, existed, answer.cursor(), output)
+/// Writes one key of `kv`, without an idempotency key.
+async fn write(call: ApiRequest, target: &Target) -> Result<Existed, Failure> {
+    let answer = target.peer().await?.ask(call).await?;
+    let result = answer.json::<Written>()?.existed;
+    let cursor = answer.cursor().map(str::to_owned);
+    Ok(Existed { result, cursor })
 }
 
-fn report(
-    key: &str,
-    done: &str,
-    existed: bool,
-    cursor: Option<&str>,
-    output: OutputArgs,
-) -> Result<(), Failure> {
+fn report(key: &str, done: &str, existed: &Existed, output: OutputArgs) -> Result<(), Failure> {
+    let (existed, cursor) = (existed.result, existed.cursor.as_deref());
     let text = match output.format() {
         Format::Table => {
-            let what = if done == "removed" && !existed {
-                "did not exist"
-            } else {
-                done
-            };
-            format!(
-                "{} {what}, at cursor {}\n",
-                screen::key(key),
-                short(cursor, output.full_ids)
-            )
+            let (key, cursor) = (screen::key(key), short(cursor, output.full_ids));
+            format!("{key} {done}, at cursor {cursor}\n")
         }
         Format::Json | Format::Jsonl => {
             output::line(&json!({"key": key, "existed": existed, "cursor": cursor}))
@@ -277,11 +243,9 @@ pub(crate) fn get(args: GetArgs) -> Outcome {
         if let Some(map) = args.map.named(&args.target) {
             return get_in(map, &args).await;
         }
-        let path = at(&args.key, &args.target, &args.consistency.parameter());
-        let peer = args.target.peer().await?;
-        let answer = peer
-            .ask(ApiRequest::get(path, args.target.timeout_ms))
-            .await?;
+        let level = args.consistency.parameter();
+        let call = request(Method::GET, &args.key, &args.target, &level);
+        let answer = args.target.peer().await?.ask(call).await?;
         match args.output.format() {
             Format::Table => print_value(&answer.body),
             Format::Json | Format::Jsonl => {
@@ -328,10 +292,12 @@ fn print_value(value: &[u8]) -> Result<(), Failure> {
     printed.map_err(|error| unprinted(&error))
 }
 
-/// Returns the path of a key with the parameters of a request.
-fn at(key: &str, target: &Target, more: &str) -> String {
-    let ms = target.timeout_ms.as_millis();
-    format!("/v1/kv/{}?timeout_ms={ms}{more}", segment(key))
+/// Returns a request for one key of `kv`. Each of the `parameters` has a leading `&`.
+fn request(method: Method, key: &str, target: &Target, parameters: &str) -> ApiRequest {
+    let path = format!("/v1/kv/{}", segment(key));
+    let mut call = ApiRequest::new(method, &path, target.timeout_ms);
+    call.path += parameters;
+    call
 }
 
 /// Formats a cursor as `(TERM, INDEX)`. The genesis rarely changes, so only `full` includes it.

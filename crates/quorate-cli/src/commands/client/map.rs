@@ -29,7 +29,7 @@ pub(crate) struct OnlyKv {
 
 impl MapArg {
     /// Returns the map, unless it is `kv`.
-    pub(super) fn named(&self, target: &Target) -> Option<Collection<'_>> {
+    pub(super) fn named<'a>(&'a self, target: &'a Target) -> Option<Collection<'a>> {
         let name = self.map.as_deref().filter(|name| *name != KV);
         name.map(|name| target.collection("map", name))
     }

@@ -15,7 +15,7 @@ use crate::base::{
     words::parse,
 };
 
-use super::{Target, collection, json, kv::limited, lock::lease_ttl, writer::Writer};
+use super::{Target, collection, json, kv::limited, lock::lease_ttl};
 
 /// Options of `quorate queue`.
 #[derive(Debug, Args)]
@@ -104,8 +104,7 @@ async fn push(args: &PushArgs) -> Result<(), Failure> {
     let value = ("value", json::parse(&value, args.text)?);
     let delay = args.delay.map(|delay| ("delay", json::time(delay)));
     let queue = args.target.collection("queue", &args.name);
-    let mut writer = Writer::open(&args.target).await?;
-    let pushed = queue.write::<u64>(&mut writer, "push", delay.into_iter().chain([value]));
+    let pushed = queue.write::<u64>("push", delay.into_iter().chain([value]));
     let OperationResult { result, cursor } = pushed.await?;
     let text = match args.output.format() {
         Format::Table => format!("{result}\n"),

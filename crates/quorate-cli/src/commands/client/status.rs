@@ -7,7 +7,10 @@ use quorate_api::{
     escape,
     wire::{PeerBody, SessionBody, StatusBody},
 };
-use quorate_client::unstable::call::{ApiRequest, Peer};
+use quorate_client::unstable::{
+    answer::refuses_token,
+    call::{ApiRequest, Peer},
+};
 use tokio::time::sleep;
 
 use crate::{
@@ -21,7 +24,7 @@ use crate::{
     platform::terminal,
 };
 
-use super::{Target, writer::refuses_token};
+use super::Target;
 
 /// Options of `quorate status`.
 #[derive(Debug, Args)]

@@ -10,8 +10,10 @@ use quorate_client::unstable::{
     call::Peer,
     endpoint::Endpoint,
     selector::{Endpoints, Selector},
+    session::Session,
     survey::Survey,
     tls::Trust,
+    writer::Writer,
 };
 
 use crate::{
@@ -150,14 +152,15 @@ impl Target {
         }
     }
 
-    /// Returns a collection whose requests have the timeout of these options.
-    pub(super) fn collection<'a>(&self, kind: &'static str, name: &'a str) -> Collection<'a> {
-        let timeout = self.timeout_ms;
-        Collection {
-            kind,
-            name,
-            timeout,
-        }
+    /// Chooses a peer for writes with idempotency keys.
+    pub(super) async fn writer(&self) -> Result<Writer, Failure> {
+        Session::open(self.selector()).await.map(Writer::new)
+    }
+
+    /// Returns a collection of the group that these options name.
+    pub(super) fn collection<'a>(&'a self, kind: &'static str, name: &'a str) -> Collection<'a> {
+        let target = self;
+        Collection { kind, name, target }
     }
 
     /// Chooses a peer. Fails if that would mean choosing between two histories.

@@ -7,7 +7,7 @@ use quorate_api::{
     wire::{ChangeBody, RevocationBody, Right, TokensBody},
 };
 use quorate_client::unstable::{
-    answer::Answer,
+    answer::{Answer, is_error},
     call::{ApiRequest, Peer},
     selector::Endpoints as _,
     survey::Survey,
@@ -21,7 +21,7 @@ use crate::{
         runtime::run,
         words,
     },
-    commands::client::{Target, writer::is_error},
+    commands::client::Target,
 };
 
 use super::{Common, has_passed, joined, names, unreached};

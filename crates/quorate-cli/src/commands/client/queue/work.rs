@@ -14,9 +14,10 @@ use quorate_api::{
     wire::{CollectionItem, OperationResult},
 };
 use quorate_client::unstable::{
-    answer::foreign,
+    answer::{foreign, is_error},
     keep_alive::{self, KeepAlive},
     session::Session,
+    writer::{Deadline, Writer},
 };
 use tokio::time::{Instant, timeout};
 
@@ -32,7 +33,6 @@ use crate::{
         collection::Collection,
         job::{Event, Job},
         json,
-        writer::{Writer, is_error},
     },
     platform::process,
 };
@@ -47,7 +47,7 @@ pub(super) fn run(args: &WorkArgs) -> Outcome {
         let mut worker = Worker {
             args,
             queue: args.target.collection("queue", &args.name),
-            writer: Writer::outlasting(Arc::clone(&session)),
+            writer: Writer::new(Arc::clone(&session)),
             session,
             signals: Signals::install()?,
         };
@@ -124,7 +124,9 @@ impl Worker<'_> {
 
     async fn claim_and_run(&mut self, lease: &KeepAlive) -> Result<Next, Failure> {
         let arguments = [("lease", json::of(&lease.lease))];
-        let claim = self.queue.write(&mut self.writer, "claim", arguments);
+        let claim = self
+            .queue
+            .write_with(&self.writer, Deadline::Never, "claim", arguments);
         let claimed: OperationResult<Option<CollectionItem>> = tokio::select! {
             biased;
             _ = self.signals.next_stop() => return Ok(Next::Exit(0)),
@@ -214,15 +216,15 @@ impl Worker<'_> {
             ));
         }
         let operation = if failure.is_some() { "nack" } else { "ack" };
-        let write = self
-            .queue
-            .write::<()>(&mut self.writer, operation, arguments);
+        let write =
+            self.queue
+                .write_with::<()>(&self.writer, Deadline::Never, operation, arguments);
         let mut write = pin!(renewing(lease, write));
         let (written, next) = tokio::select! {
             written = &mut write => (Ok(written), Next::Claim),
             // Without its ack, a finished job would run again.
             _ = self.signals.next_stop() => {
-                (timeout(self.queue.timeout, write).await, Next::Exit(0))
+                (timeout(self.args.target.timeout_ms, write).await, Next::Exit(0))
             }
         };
         match (written, next) {
@@ -249,7 +251,7 @@ async fn lease_for_job(
     loop {
         let available: OperationResult<u64> = session.outlast(&poll).await?.0.judged()?.json()?;
         if available.result > 0 {
-            let grant = keep_alive::grant(ttl, queue.timeout).with_allowance();
+            let grant = keep_alive::grant(ttl, queue.target.timeout_ms).with_allowance();
             let (answer, sent) = session.outlast(&grant).await?;
             return KeepAlive::new(session, &answer.judged()?, sent);
         }
