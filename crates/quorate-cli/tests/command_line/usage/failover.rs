@@ -1,5 +1,7 @@
 //! Clients with several peers: failover, two histories, and commands that act on one peer.
 
+mod scenarios;
+
 use std::{
     io::{BufRead as _, BufReader, Write as _},
     net::TcpListener,
