@@ -7,13 +7,15 @@ use quorate_api::{
     wire::{ChangeEvent, CollectionItem, RangeEvent},
 };
 use quorate_client::unstable::{
-    answer::foreign,
+    answer::{foreign, is_error},
     sse::Event,
     watcher::{Watcher, parse},
 };
 use serde_json::{Map, Value, json};
+use tokio::time::{Instant, sleep};
 
 use crate::base::{
+    limits::WATCH_OPEN_PAUSE,
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
     runtime::run,
@@ -57,13 +59,7 @@ pub(crate) struct WatchArgs {
 /// Prints changes.
 pub(crate) fn watch(args: WatchArgs) -> Outcome {
     run(async {
-        let prefix = args.prefix.clone().map(String::into_bytes);
-        let from = args.from.as_deref().map(cursor);
-        let selector = args.target.selector();
-        let mut watcher = match args.map.named(&args.target) {
-            Some(map) => Watcher::open_route(selector, &map.path("watch"), prefix, from).await?,
-            None => Watcher::open(selector, prefix, from).await?,
-        };
+        let mut watcher = open(&args).await?;
         let mut printer = Printer {
             left: args.count,
             args,
@@ -75,6 +71,26 @@ pub(crate) fn watch(args: WatchArgs) -> Outcome {
         }
         Ok(())
     })
+}
+
+/// Opens the watch. A starting peer serves HTTP before it has joined its group, and declines a
+/// watch at once until then, so the command retries until its timeout.
+async fn open(args: &WatchArgs) -> Result<Watcher, Failure> {
+    let deadline = Instant::now() + args.target.timeout_ms;
+    loop {
+        let prefix = args.prefix.clone().map(String::into_bytes);
+        let from = args.from.as_deref().map(cursor);
+        let selector = args.target.selector();
+        let opened = match args.map.named(&args.target) {
+            Some(map) => Watcher::open_route(selector, &map.path("watch"), prefix, from).await,
+            None => Watcher::open(selector, prefix, from).await,
+        };
+        match opened {
+            Err(failure) if is_error(&failure, "no_quorum") && Instant::now() < deadline => {}
+            ended => return ended,
+        }
+        sleep(WATCH_OPEN_PAUSE).await;
+    }
 }
 
 struct Printer {

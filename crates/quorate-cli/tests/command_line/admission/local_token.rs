@@ -5,6 +5,7 @@ use std::{
     io::{BufRead as _, BufReader},
     net::TcpListener,
     os::unix::fs::PermissionsExt as _,
+    time::{Duration, Instant},
 };
 
 use quorate_tests::{Request, Up, World, eventually};
@@ -13,8 +14,10 @@ use super::{ask, dir, holds, start, succeed};
 
 /// Starts a watch, and writes until the watch shows a write.
 fn watch(world: &World, writer: &Up, options: &[&str]) -> Up {
-    let watch = Up::spawn(world.command(&[&["watch"], options].concat()));
+    let words = [&["watch", "--timeout-ms=30s"], options].concat();
+    let mut watch = Up::spawn(world.command(&words));
     eventually("the watch has started", || {
+        assert!(watch.is_running());
         succeed(world, writer, &["put", "k", "watched"]);
         watch.lines().concat().contains("watched").then_some(())
     });
@@ -90,4 +93,18 @@ fn a_program_on_the_port_of_a_stopped_peer_gets_no_token() {
     let head = head.collect::<String>().to_lowercase();
     assert!(head.starts_with("get /v1/"), "{head}");
     assert!(!head.contains("authorization"), "{head}");
+}
+
+#[test]
+fn a_watch_waits_until_its_timeout_for_a_peer_that_is_still_joining() {
+    let world = World::new();
+    let first = start(&world, "a", &["--expect=2"]);
+    let patient = Up::spawn(world.command(&["watch", "--from=0/0", "--timeout-ms=60s"]));
+    let began = Instant::now();
+    let hasty = world.run(&["watch", "--timeout-ms=500"]);
+    hasty.fails(4, "has not joined a group yet", "quorate status");
+    assert!(began.elapsed() >= Duration::from_millis(500));
+    let _second = start(&world, "b", &["--expect=2"]);
+    succeed(&world, &first, &["put", "k", "v"]);
+    patient.wait_line(|line| line == "k = v");
 }
