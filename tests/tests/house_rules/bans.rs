@@ -1,8 +1,8 @@
-//! The lints that guard the lower crates must be there to guard.
+//! The lints that enforce determinism and safety stay enabled.
 
-use super::repository::{LOWER, files, report};
+use super::repository::{LOWER, files, report, text_of};
 
-/// What the clippy.toml of every lower crate forbids.
+/// The items that the clippy.toml of every lower crate forbids.
 const BANNED: [&str; 11] = [
     "std::time::Instant::now",
     "std::time::SystemTime::now",
@@ -18,28 +18,28 @@ const BANNED: [&str; 11] = [
 ];
 
 #[test]
-fn the_lower_crates_ban_the_outside_world() {
+fn lower_crates_ban_nondeterminism_in_clippy() {
     let mut violations = Vec::new();
     for name in LOWER {
         let path = format!("crates/{name}/clippy.toml");
-        let file = files(|candidate| candidate == path).remove(0);
+        let config = text_of(&path);
         for banned in BANNED {
             let entry = format!("path = \"{banned}\", reason = \"");
-            if !file.text.contains(&entry) {
+            if !config.contains(&entry) {
                 violations.push(format!("{path}: {banned} is not banned with a reason"));
             }
         }
     }
     report(
         "each lower crate's clippy.toml bans clocks, threads, hash order and files",
-        "copy the ban from a sister crate's clippy.toml",
+        "copy the ban from another lower crate's clippy.toml",
         &violations,
     );
 }
 
 #[test]
-fn the_lints_are_on() {
-    let manifest = files(|path| path == "Cargo.toml").remove(0).text;
+fn workspace_lints_apply_to_every_crate() {
+    let manifest = text_of("Cargo.toml");
     let lints = [
         "unsafe_code = \"forbid\"",
         "missing_docs = \"deny\"",
@@ -65,7 +65,7 @@ fn the_lints_are_on() {
         }
     }
     report(
-        "the workspace's lints guard every crate",
+        "the workspace's lints apply to every crate",
         "put the line back",
         &violations,
     );

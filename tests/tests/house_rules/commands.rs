@@ -1,26 +1,25 @@
-//! Commands that the documentation and the justfile tell people to type exist.
+//! Commands in the documentation and the justfile name existing packages, files and recipes.
 //!
-//! What `quorate` itself is asked to do is compared with the program by the tests of
-//! `quorate-cli`; here it is cargo, just and the scripts: packages, programs, files and recipes.
+//! This covers cargo, just and the scripts. The tests of `quorate-cli` check `quorate` commands.
 
 use std::collections::BTreeSet;
 
 use quorate_tests::transcript::commands;
 
-use super::repository::{files, report, root};
+use super::repository::{files, report, root, text_of};
 
-/// What is there without us.
+/// External programs, whose arguments are not checked.
 const COMMON: [&str; 9] = [
     "git", "cd", "curl", "mdbook", "date", "kill", "export", "mkdir", "rustup",
 ];
 
-/// Cargo's own commands that we name.
+/// The cargo subcommands that the documentation uses.
 const CARGO: [&str; 11] = [
     "add", "build", "clippy", "deny", "doc", "fmt", "fuzz", "install", "new", "run", "test",
 ];
 
 #[test]
-fn commands_of_the_documentation_exist() {
+fn documented_commands_exist() {
     let names = Names::read();
     let mut violations = Vec::new();
     for page in files(|path| path.ends_with(".md")) {
@@ -31,14 +30,14 @@ fn commands_of_the_documentation_exist() {
         }
     }
     report(
-        "who types what a page says gets what the page says",
+        "every documented command exists",
         "correct the command",
         &violations,
     );
 }
 
 #[test]
-fn recipes_of_the_justfile_exist_and_say_what_they_do() {
+fn just_recipes_are_valid_and_documented() {
     let names = Names::read();
     let justfile = files(|path| path == "justfile").remove(0);
     let mut violations = Vec::new();
@@ -77,13 +76,13 @@ fn recipes_of_the_justfile_exist_and_say_what_they_do() {
         }
     }
     report(
-        "`just` alone lists what there is to do, and each of it can be done",
+        "every recipe has a comment and valid commands",
         "correct the recipe, or the comment above it",
         &violations,
     );
 }
 
-/// What commands may name.
+/// The names that commands may refer to.
 struct Names {
     packages: BTreeSet<String>,
     programs: BTreeSet<String>,
@@ -111,7 +110,7 @@ impl Names {
                 .and_then(|path| path.rsplit('/').next());
             programs.extend(stem.map(str::to_owned));
         }
-        let justfile = files(|path| path == "justfile").remove(0).text;
+        let justfile = text_of("justfile");
         Self {
             packages: manifests
                 .iter()
@@ -131,12 +130,12 @@ impl Names {
         match words[..] {
             [".ci/run", "quick"] | [".ci/clients", "bench"] | ["just"] | ["quorate", ..] => Ok(()),
             [script] if script.starts_with(".ci/") && root().join(script).is_file() => Ok(()),
-            ["just", "--list"] | ["@just", "--list"] => Ok(()),
+            [".ci/api", "write"] | ["just", "--list"] | ["@just", "--list"] => Ok(()),
             ["just", recipe, ..] if self.recipes.contains(recipe) => Ok(()),
             ["cargo", command, ref rest @ ..] if CARGO.contains(&command) => self.cargo(rest),
             ["npm", "--prefix", "ui", ..] => Ok(()),
             [program, ..] if COMMON.contains(&program) => Ok(()),
-            _ => Err("nobody knows this command".to_owned()),
+            _ => Err("unknown command".to_owned()),
         }
     }
 
@@ -147,7 +146,7 @@ impl Names {
                 "-p" => self.packages.contains(*value),
                 "--bin" | "--example" => self.programs.contains(*value),
                 "--manifest-path" | "--path" => {
-                    // A package of one's own stands beside the clone.
+                    // The reader's package is next to the clone.
                     let within = value.strip_prefix("../quorate/").unwrap_or(value);
                     root().join(within).exists()
                 }
@@ -199,7 +198,7 @@ fn recipes(justfile: &str) -> Vec<Recipe> {
 }
 
 #[test]
-fn commands_that_cannot_work_are_found() {
+fn invalid_commands_are_detected() {
     let names = Names {
         packages: BTreeSet::from(["chat".to_owned()]),
         programs: BTreeSet::from(["quorate".to_owned()]),

@@ -1,4 +1,4 @@
-//! Who may depend on whom, and what the lower crates may bring along.
+//! The allowed dependencies, within the workspace and on other crates.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,9 +8,9 @@ use std::{
 
 use serde_json::Value;
 
-use super::repository::{LOWER, files, report, root};
+use super::repository::{LOWER, files, report, root, text_of};
 
-/// What each crate depends on within the workspace: all of it, and nothing else.
+/// The exact dependencies of each crate within the workspace.
 const LAYERS: [(&str, &[&str]); 16] = [
     ("quorate-core", &[]),
     ("quorate-state", &["quorate-core"]),
@@ -59,7 +59,7 @@ const LAYERS: [(&str, &[&str]); 16] = [
             "quorate-sim",
         ],
     ),
-    // Beside them, and not published: everything that reads what strangers and disks say.
+    // Not published: fuzz targets for the parsers of network and disk input.
     (
         "quorate-fuzz-targets",
         &[
@@ -84,7 +84,7 @@ const LAYERS: [(&str, &[&str]); 16] = [
     ),
 ];
 
-/// Everything that may stand anywhere in the lower crates' dependency trees, and what for.
+/// The allowed transitive dependencies of the lower crates, each with its purpose.
 const ALLOWED_BELOW: [(&str, &str); 32] = [
     ("arrayvec", "blake3 keeps its stack of subtrees in one"),
     ("blake3", "digests, and random numbers as a keyed hash"),
@@ -133,7 +133,7 @@ fn dependencies_point_one_way() {
     for name in workspace.members.keys() {
         let normal = workspace.within(name, &[Kind::Normal, Kind::Build]);
         let mut tests = workspace.within(name, &[Kind::Dev]);
-        // Helpers of tests, which themselves depend on nothing of ours.
+        // The test helpers depend on no workspace crate.
         tests.remove("quorate-tests");
         match LAYERS.iter().find(|(layer, _)| layer == name) {
             Some((_, wanted)) => {
@@ -147,14 +147,14 @@ fn dependencies_point_one_way() {
                     ));
                 }
             }
-            // Its own tests may see everything.
+            // Only its dev-dependencies may include workspace crates.
             None if name == "quorate-tests" => {
                 if !normal.is_empty() {
                     violations.push(format!("{name} itself depends on {normal:?}"));
                 }
             }
             None if workspace.is_example(name) => {
-                // What tests a machine is no part of the application.
+                // An example uses either the simulator or the runtime.
                 let allowed: [&[&str]; 5] = [
                     &["quorate-sim", "quorate-state"],
                     &["quorate"],
@@ -178,13 +178,13 @@ fn dependencies_point_one_way() {
         "cli -> {http, client, quorate, sim}; http -> {quorate, api}; client -> api; \
          quorate -> {net, store, state} -> core; \
          sim -> {core, state, store}",
-        "move the code to the layer that may know both, or move the word both need down to core",
+        "move the code to a crate above both, or move the shared type to quorate-core",
         &violations,
     );
 }
 
 #[test]
-fn the_lower_crates_bring_along_only_what_is_listed() {
+fn lower_crates_have_only_allowed_dependencies() {
     let workspace = Workspace::read();
     let mut violations = Vec::new();
     for name in LOWER {
@@ -198,7 +198,7 @@ fn the_lower_crates_bring_along_only_what_is_listed() {
         }
     }
     report(
-        "core, state, store and sim depend on nothing that could know time, threads or chance",
+        "core, state, store and sim depend on nothing that uses time, threads or randomness",
         "do without the crate; if it is pure, list it in ALLOWED_BELOW with what it is for",
         &violations,
     );
@@ -310,7 +310,7 @@ fn bugs_can_be_planted_by_the_simulator_only() {
 }
 
 #[test]
-fn crates_say_who_they_are() {
+fn manifests_have_complete_metadata() {
     let workspace = Workspace::read();
     let mut violations = Vec::new();
     for (name, package) in &workspace.members {
@@ -356,7 +356,7 @@ fn crates_say_who_they_are() {
 #[test]
 fn every_dependency_has_a_reason() {
     let workspace = Workspace::read();
-    let manifest = files(|path| path == "Cargo.toml").remove(0).text;
+    let manifest = text_of("Cargo.toml");
     let (_, table) = manifest
         .split_once("\n[workspace.dependencies]\n")
         .expect("the root manifest lists the dependencies");
@@ -416,12 +416,12 @@ struct Workspace {
     members: BTreeMap<String, Value>,
     /// The name of every package by its id.
     names: BTreeMap<String, String>,
-    /// What each package depends on, by id: the id and the kinds.
+    /// Each package's dependencies and their kinds, by id.
     edges: BTreeMap<String, Vec<(String, Vec<Kind>)>>,
 }
 
 impl Workspace {
-    /// Asks cargo, offline: what was needed to build these tests is all that is needed.
+    /// Runs `cargo metadata` once, offline: the test build has fetched every package.
     fn read() -> &'static Self {
         static READ: OnceLock<Workspace> = OnceLock::new();
         READ.get_or_init(Self::ask_cargo)
@@ -491,7 +491,7 @@ impl Workspace {
             .collect()
     }
 
-    /// Returns everything that `member` links, with the way that leads there.
+    /// Returns the transitive dependencies of `member`, each with a path to it.
     fn tree_of(&self, member: &str) -> BTreeMap<String, String> {
         self.tree_without(member, &[])
     }
@@ -546,7 +546,7 @@ fn run(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn a_forbidden_crate_is_found_however_deep_but_not_among_the_tests() {
+fn the_tree_has_transitive_dependencies_but_no_dev_dependencies() {
     let metadata = serde_json::json!({
         "workspace_members": ["core"],
         "packages": [

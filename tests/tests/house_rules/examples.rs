@@ -1,11 +1,11 @@
-//! Every example says how it looks, and a test runs it and compares.
+//! Every example has a transcript in its README, which a test compares with the program.
 
 use std::collections::BTreeSet;
 
 use super::repository::{files, report};
 
 #[test]
-fn examples_are_shown_and_tested() {
+fn every_example_has_a_tested_transcript() {
     let below = files(|path| path.starts_with("examples/"));
     let examples: BTreeSet<&str> = below
         .iter()
@@ -27,7 +27,7 @@ fn examples_are_shown_and_tested() {
         }
     }
     report(
-        "a newcomer sees what an example does, and a test keeps it true",
+        "every example has a tested transcript",
         "write the README with a console block, and compare with quorate_tests::transcript",
         &violations,
     );

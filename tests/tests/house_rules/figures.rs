@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::repository::{files, report};
+use super::repository::{report, text_of};
 
 #[test]
 fn the_book_lists_every_row_of_the_benchmarks() {
@@ -92,10 +92,6 @@ fn the_ratios_in_the_readme_follow_from_the_book() {
     );
 }
 
-fn text_of(path: &str) -> String {
-    files(|candidate| candidate == path).remove(0).text
-}
-
 /// Returns the measured value of each row in the book, by name.
 fn figures() -> BTreeMap<String, f64> {
     let page = text_of("book/src/benchmarks.md");
@@ -122,7 +118,7 @@ fn number_in(text: &str) -> Option<f64> {
     text.split(' ').find_map(number)
 }
 
-/// Tells whether a text is a row's name: a part, a dot, and a name with a unit.
+/// Returns whether a text is a row's name: a part, a dot, and a name with a unit.
 fn is_row(text: &str) -> bool {
     let parts = text.split_once('.');
     let word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';

@@ -1,18 +1,16 @@
-//! What we are built from may be used as freely as what we make of it.
+//! Every dependency has a licence that `deny.toml` allows.
 //!
-//! `cargo deny` says more (advisories, duplicates), but has to be installed. The licences are the
-//! part that must hold for everybody who builds us, so they are checked here too, against the same
-//! list in `deny.toml`.
+//! `cargo deny` checks the same list, but is an optional tool.
 
 use std::{collections::BTreeSet, fs, process::Command};
 
 use serde_json::Value;
 
-use super::repository::{files, report, root};
+use super::repository::{files, report, root, text_of};
 
 #[test]
-fn licences_are_among_those_allowed() {
-    let deny = files(|path| path == "deny.toml").remove(0).text;
+fn dependencies_have_allowed_licences() {
+    let deny = text_of("deny.toml");
     let (_, list) = deny
         .split_once("\nallow = [\n")
         .expect("deny.toml allows licences");
@@ -21,10 +19,10 @@ fn licences_are_among_those_allowed() {
         .lines()
         .map(|line| line.trim_matches([' ', '"', ',']))
         .collect();
-    // What is built on other platforms only is here after `cargo fetch`, not after `cargo test`.
+    // The packages of other platforms are available only after `cargo fetch`.
     let all = metadata(&[]);
     let metadata = all.or_else(|_| metadata(&["--filter-platform", "host-tuple"]));
-    let metadata = metadata.unwrap_or_else(|told| panic!("{told}"));
+    let metadata = metadata.unwrap_or_else(|error| panic!("{error}"));
     let packages = metadata["packages"].as_array().expect("there are packages");
     assert!(
         packages.len() > 50,
@@ -65,7 +63,7 @@ fn every_package_has_the_licence_texts() {
     );
 }
 
-/// Returns what cargo knows of the packages, or what it says instead.
+/// Returns the output of `cargo metadata`, or its error message.
 fn metadata(more: &[&str]) -> Result<Value, String> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--offline", "--locked", "--format-version=1"])
@@ -79,7 +77,7 @@ fn metadata(more: &[&str]) -> Result<Value, String> {
     Ok(serde_json::from_slice(&output.stdout).expect("cargo writes JSON"))
 }
 
-/// Tells whether an expression of licences can be met with those that are allowed.
+/// Returns whether the allowed licences satisfy an SPDX expression.
 fn may_be_used(expression: &str, allowed: &BTreeSet<&str>) -> bool {
     let spaced = expression
         .replace('(', " ( ")
@@ -117,7 +115,7 @@ fn one(words: Words<'_, '_>, allowed: &BTreeSet<&str>) -> bool {
 }
 
 #[test]
-fn expressions_of_licences_are_understood() {
+fn spdx_expressions_are_evaluated() {
     let allowed = BTreeSet::from(["MIT", "A", "B WITH C"]);
     for usable in [
         "MIT",

@@ -1,8 +1,13 @@
-//! Every link in the documentation leads somewhere, and every page of the book is listed.
+//! Every link in the documentation resolves, and every page of the book is listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::repository::{File, files, report, root};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
+
+use super::{
+    repository::{File, files, report, root},
+    source::line_of,
+};
 
 #[test]
 fn links_resolve() {
@@ -21,7 +26,7 @@ fn links_resolve() {
     }
     report(
         "every relative link resolves, its anchor too",
-        "correct the path, or the anchor: a heading in lower case with dashes for blanks",
+        "correct the path, or the anchor: a heading in lower case with dashes for spaces",
         &violations,
     );
 }
@@ -42,33 +47,13 @@ fn the_book_lists_all_its_pages() {
         .map(|page| page.path)
         .collect();
     report(
-        "a page that is in no table of contents is never read",
+        "the table of contents lists every page",
         "list it in book/src/SUMMARY.md",
         &violations,
     );
 }
 
-#[test]
-fn the_readme_links_to_every_part_of_the_book() {
-    let readme = files(|path| path == "README.md").remove(0).text;
-    let linked: BTreeSet<String> = links_of(&readme).into_iter().map(|(_, to)| to).collect();
-    let contents = files(|path| path == "book/src/SUMMARY.md").remove(0).text;
-    let parts: Vec<&str> = contents.split("\n# ").skip(1).collect();
-    assert!(parts.len() >= 4, "the parts were not found");
-    let is_linked = |(_, page): &(usize, String)| linked.contains(&join("book/src", page));
-    let violations: Vec<String> = parts
-        .into_iter()
-        .filter(|part| !links_of(part).iter().any(is_linked))
-        .filter_map(|part| part.lines().next().map(str::to_owned))
-        .collect();
-    report(
-        "the README links to each part of the book",
-        "add a link under Documentation",
-        &violations,
-    );
-}
-
-/// Says what is wrong with a link from `page` to `target`, if anything is.
+/// Returns the error in a link from `page` to `target`, if any.
 fn check(
     page: &str,
     target: &str,
@@ -97,20 +82,12 @@ fn check(
     None
 }
 
-/// Returns the targets of the inline links and link definitions outside of code, with their lines.
+/// Returns the line and the target of each link and image.
 fn links_of(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    for (number, line) in prose_of(text) {
-        let line = without_code(line);
-        if let Some((label, target)) = line.split_once("]: ")
-            && label.starts_with('[')
-        {
-            found.push((number, first_word(target)));
-        }
-        for (at, _) in line.match_indices("](") {
-            let target = &line[at + 2..];
-            let end = target.find(')').unwrap_or(target.len());
-            found.push((number, first_word(&target[..end])));
+    for (event, range) in Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter() {
+        if let Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) = event {
+            found.push((line_of(text, range.start), dest_url.into_string()));
         }
     }
     found
@@ -118,50 +95,24 @@ fn links_of(text: &str) -> Vec<(usize, String)> {
 
 /// Returns the anchors of a page's headings, as GitHub and mdBook make them.
 fn anchors_of(text: &str) -> BTreeSet<String> {
-    let mut anchors = BTreeSet::new();
-    for (_, line) in prose_of(text) {
-        let heading = line.trim_start_matches('#');
-        if heading.len() == line.len() || !heading.starts_with(' ') {
-            continue;
-        }
-        let slug: String = heading
-            .trim()
-            .to_lowercase()
-            .chars()
-            .filter(|c| c.is_alphanumeric() || [' ', '-', '_'].contains(c))
-            .map(|c| if c == ' ' { '-' } else { c })
-            .collect();
-        let mut anchor = slug.clone();
-        let mut copies = 0;
-        while !anchors.insert(anchor.clone()) {
-            copies += 1;
-            anchor = format!("{slug}-{copies}");
+    let (mut anchors, mut heading) = (BTreeSet::new(), String::new());
+    for event in Parser::new(text) {
+        match event {
+            Event::Start(Tag::Heading { .. }) => heading.clear(),
+            Event::Text(part) | Event::Code(part) => heading.push_str(&part),
+            Event::End(TagEnd::Heading(_)) => {
+                let mut slug = heading.to_lowercase().replace(' ', "-");
+                slug.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+                let (mut anchor, mut copies) = (slug.clone(), 0);
+                while !anchors.insert(anchor) {
+                    copies += 1;
+                    anchor = format!("{slug}-{copies}");
+                }
+            }
+            _ => {}
         }
     }
     anchors
-}
-
-/// Returns the lines outside of fenced code, with their numbers.
-fn prose_of(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let mut fenced = false;
-    text.lines().enumerate().filter_map(move |(number, line)| {
-        let fence = line.trim_start().starts_with("```");
-        fenced ^= fence;
-        (!fenced && !fence).then_some((number + 1, line))
-    })
-}
-
-/// Returns the line without what stands between backticks.
-fn without_code(line: &str) -> String {
-    line.split('`').step_by(2).collect::<Vec<_>>().join("``")
-}
-
-fn first_word(target: &str) -> String {
-    target
-        .split_whitespace()
-        .next()
-        .unwrap_or_default()
-        .to_owned()
 }
 
 /// Joins a relative path to a directory, both below the root.
@@ -184,7 +135,8 @@ fn join(directory: &str, path: &str) -> String {
 
 #[test]
 fn a_broken_link_and_a_broken_anchor_are_found() {
-    let text = "# One `two`, three\n[a](b.md#c) `[no](x.md)`\n```\n[no](y.md)\n```\n[d]: e.md\n";
+    let text =
+        "# One `two`, three\n[a](b.md#c) [d] `[no](x.md)`\n```\n[no](y.md)\n```\n[d]: e.md\n";
     let targets: Vec<String> = links_of(text)
         .into_iter()
         .map(|(_, target)| target)

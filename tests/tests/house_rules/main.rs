@@ -1,9 +1,8 @@
-//! The rules of the house, as tests: a rule that nothing enforces is no rule.
+//! Checks the repository against the rules in CONTRIBUTING.md and ARCHITECTURE.md.
 //!
-//! Each test reads the repository as it lies on disk, collects every violation, and fails once with
-//! all of them and the way out. `cargo metadata` is asked offline, so the tests need no network.
-//! The scans work on text with comments and strings blanked out; they are a belt to the lints of
-//! clippy, which know types but see one build configuration at a time.
+//! Each test reads the files that git tracks, and reports all violations at once. No test needs the
+//! network. The source scans complement clippy, which sees only one build configuration at a time.
+//! `.ci/lint` checks the layout of files.
 
 mod bans;
 mod commands;

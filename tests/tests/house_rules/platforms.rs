@@ -32,7 +32,7 @@ const CONDITIONS: [&str; 6] = [
 ];
 
 #[test]
-fn only_platform_modules_know_the_operating_system() {
+fn only_platform_modules_have_os_specific_code() {
     let (mut violations, mut inside) = (Vec::new(), 0);
     for file in crate_sources() {
         let path = file.path.split_once("/src/").map_or("", |it| it.1);

@@ -3,6 +3,8 @@
 use std::{
     fs,
     path::{Path, PathBuf},
+    process::Command,
+    sync::LazyLock,
 };
 
 /// The crates below the driver: no clock, no thread, no randomness, no network of their own.
@@ -16,14 +18,13 @@ pub(crate) const LOWER: [&str; 4] = [
 /// One text file of the repository.
 #[derive(Debug)]
 pub(crate) struct File {
-    /// Its path below the root, with `/` between its parts.
+    /// The path relative to the root, separated by `/`.
     pub(crate) path: String,
-    /// What it says.
     pub(crate) text: String,
 }
 
 impl File {
-    /// Names a line of the file, counted from one, for a report.
+    /// Formats `PATH:LINE` for a report.
     pub(crate) fn line(&self, number: usize) -> String {
         format!("{}:{number}", self.path)
     }
@@ -39,26 +40,25 @@ impl File {
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("the tests' crate lies below the root")
+        .expect("this crate is in the repository")
         .to_owned()
 }
 
-/// Reads every text file of the repository whose path `wanted` accepts, in order of their paths.
+/// Reads one file, by its path relative to the root.
+pub(crate) fn text_of(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+/// Reads the tracked files whose paths `wanted` accepts. Skips deleted and binary files.
 pub(crate) fn files(wanted: impl Fn(&str) -> bool) -> Vec<File> {
+    static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| tracked().unwrap_or_else(|| walk("")));
     let mut found = Vec::new();
-    walk(&root(), "", &mut |path| {
-        if wanted(path) {
-            // What is not UTF-8 is no text, and no rule here is about it.
-            if let Ok(text) = fs::read_to_string(root().join(path)) {
-                found.push(File {
-                    path: path.to_owned(),
-                    text,
-                });
-            }
+    for path in PATHS.iter().filter(|path| wanted(path)).cloned() {
+        if let Ok(text) = fs::read_to_string(root().join(&path)) {
+            found.push(File { path, text });
         }
-    });
-    found.sort_by(|a, b| a.path.cmp(&b.path));
-    assert!(!found.is_empty(), "no file was found: the walk is broken");
+    }
+    assert!(!found.is_empty(), "no tracked file matches");
     found
 }
 
@@ -69,56 +69,43 @@ pub(crate) fn crate_sources() -> Vec<File> {
     files
 }
 
-/// Reads the Rust files of the `src` of every crate and every example.
-pub(crate) fn sources() -> Vec<File> {
-    let mut files = files(|path| {
-        path.starts_with("examples/") && path.contains("/src/") && path.ends_with(".rs")
-    });
-    files.extend(crate_sources());
-    files
-}
-
-/// Fails with every violation of a rule at once, and with what to do.
+/// Panics if there are violations, and lists them all.
 #[track_caller]
-pub(crate) fn report(rule: &str, way_out: &str, violations: &[String]) {
+pub(crate) fn report(rule: &str, hint: &str, violations: &[String]) {
     assert!(
         violations.is_empty(),
-        "\n{rule}: {} violation(s)\n  {}\nway out: {way_out}\n",
+        "\n{rule}: {} violation(s)\n  {}\nhint: {hint}\n",
         violations.len(),
         violations.join("\n  ")
     );
 }
 
-fn walk(directory: &Path, below: &str, visit: &mut dyn FnMut(&str)) {
-    let entries = fs::read_dir(directory).expect("the repository's directories are readable");
-    for entry in entries {
-        let entry = entry.expect("the repository's directories are readable");
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let path = if below.is_empty() {
-            name.clone()
-        } else {
-            format!("{below}/{name}")
-        };
-        let kind = entry.file_type().expect("a file of the repository");
-        if kind.is_dir() && !is_unwritten(&name, &path) {
-            walk(&entry.path(), &path, visit);
-        } else if kind.is_file() {
-            visit(&path);
-        }
-    }
+/// Lists the tracked files. Returns `None` in a source archive, or if git is not installed.
+fn tracked() -> Option<Vec<String>> {
+    root().join(".git").metadata().ok()?;
+    // With an explicit directory, git also reads a checkout that belongs to another user.
+    let output = Command::new("git")
+        .args(["--git-dir=.git", "ls-files", "-z"])
+        .current_dir(root())
+        .output()
+        .ok()?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "git ls-files: {error}");
+    let paths = String::from_utf8_lossy(&output.stdout);
+    Some(paths.split_terminator('\0').map(str::to_owned).collect())
 }
 
-/// Tells whether a directory holds what is built or found, not what is written.
-fn is_unwritten(name: &str, path: &str) -> bool {
-    let unwritten = [
-        ".git",
-        "book/build",
-        "clients/typescript/build",
-        "clients/typescript/dist",
-        "fuzz/artifacts",
-        "fuzz/corpus",
-        "fuzz/coverage",
-        "ui/screenshots",
-    ];
-    matches!(name, "target" | "node_modules") || unwritten.contains(&path)
+/// Lists the files in the directory `prefix`, without hidden directories and build output.
+fn walk(prefix: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(root().join(prefix)).expect("the directory is readable") {
+        let entry = entry.expect("the directory is readable");
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if !entry.path().is_dir() {
+            paths.push(format!("{prefix}{name}"));
+        } else if !name.starts_with('.') && !["target", "node_modules"].contains(&name.as_str()) {
+            paths.extend(walk(&format!("{prefix}{name}/")));
+        }
+    }
+    paths
 }

@@ -1,15 +1,16 @@
-//! Code in the documentation is code that runs.
+//! Every Rust block in the documentation compiles.
 //!
-//! A Rust block is one of two things. Either the whole page is a documentation test, listed in
-//! `tests/src/snippets.rs`; or the block is an excerpt: a comment above it names the file, and its
-//! lines stand in that file, one after the other, perhaps further to the right. Excerpts are
-//! copied, not included by the book's tool: a page also reads well where that tool does not run.
+//! Either `tests/src/snippets.rs` lists the page as a doctest, or the block is an excerpt of the
+//! file that a comment above it names. An excerpt may be indented less than its source. Excerpts
+//! are copies, because mdBook's includes do not render on GitHub.
 
-use super::repository::{File, files, report};
+use std::fs;
+
+use super::repository::{File, files, report, root, text_of};
 
 #[test]
 fn snippets_are_compiled() {
-    let tested = files(|path| path == "tests/src/snippets.rs").remove(0).text;
+    let tested = text_of("tests/src/snippets.rs");
     let mut violations = Vec::new();
     for page in files(|path| path.ends_with(".md")) {
         if tested.contains(&format!("/../{}\"", page.path)) {
@@ -30,7 +31,7 @@ fn snippets_are_compiled() {
 }
 
 #[test]
-fn transcripts_of_the_book_are_those_of_the_examples() {
+fn book_transcripts_match_the_examples() {
     let readmes = files(|path| path.starts_with("examples/") && path.ends_with("/README.md"));
     let mut violations = Vec::new();
     for page in files(|path| path.ends_with(".md") && !path.starts_with("examples/")) {
@@ -49,7 +50,7 @@ fn transcripts_of_the_book_are_those_of_the_examples() {
         }
     }
     report(
-        "what an example shows is tested once, where it lives",
+        "a page shows only an example's tested transcripts",
         "copy the block from the example's README.md",
         &violations,
     );
@@ -63,24 +64,23 @@ fn tutorials_show_the_whole_program() {
         for named in page.text.split("<!-- shows all of ").skip(1) {
             whole += 1;
             let path = named.split(" -->").next().unwrap_or_default();
-            let file = files(|candidate| candidate == path).remove(0);
             let blocks = rust_blocks(&page.text);
             let blocks = blocks.iter().filter(|block| block.of == Some(path));
             let shown: Vec<&str> = blocks.flat_map(|block| block.lines.clone()).collect();
-            for missing in not_shown(&file.text, &shown) {
+            for missing in not_shown(&text_of(path), &shown) {
                 violations.push(format!("{}: {path}: {missing}", page.path));
             }
         }
     }
     assert!(whole >= 4, "the tutorials were not found");
     report(
-        "who follows a tutorial has the whole program in the end",
+        "a tutorial shows every line of its program",
         "show these lines too, or do not say that the page shows all of the file",
         &violations,
     );
 }
 
-/// Returns the lines of code of a file, its tests left out, that are not among those `shown`.
+/// Returns the lines of non-test code in `file` that are not in `shown`.
 fn not_shown<'a>(file: &'a str, shown: &[&str]) -> Vec<&'a str> {
     let program = file.split("#[cfg(test)]").next().unwrap_or_default();
     program
@@ -122,48 +122,47 @@ fn rust_blocks(page: &str) -> Vec<Block<'_>> {
     found
 }
 
-/// Checks that an excerpt stands in the file it is said to be of.
+/// Checks that a block is an excerpt of the file that it names.
 fn check(block: &Block<'_>) -> Result<(), String> {
     let path = block.of.ok_or("no test compiles this block")?;
-    let file = files(|_| true).into_iter().find(|file| file.path == path);
-    let file = file.ok_or_else(|| format!("there is no {path}"))?;
-    if stands_in(&block.lines, &file.text) {
+    let text = fs::read_to_string(root().join(path)).map_err(|error| format!("{path}: {error}"))?;
+    if is_excerpt(&block.lines, &text) {
         Ok(())
     } else {
-        Err(format!("this does not stand in {path}"))
+        Err(format!("this block is not in {path}"))
     }
 }
 
-/// Tells whether `lines` stand in `text` in a row, all equally far to the right.
-fn stands_in(lines: &[&str], text: &str) -> bool {
+/// Returns whether `text` has `lines` consecutively, all with the same extra indentation.
+fn is_excerpt(lines: &[&str], text: &str) -> bool {
     let text: Vec<&str> = text.lines().collect();
-    let equal = |wanted: &str, found: &str, right: usize| {
+    let equal = |wanted: &str, found: &str, indent: usize| {
         if wanted.is_empty() {
             return found.is_empty();
         }
         let blank = found.len() - found.trim_start().len();
-        blank >= right && found[right..] == *wanted
+        blank >= indent && found[indent..] == *wanted
     };
     !lines.is_empty()
         && text.windows(lines.len()).any(|window| {
-            let right = window[0].len().saturating_sub(lines[0].len());
+            let indent = window[0].len().saturating_sub(lines[0].len());
             let mut pairs = lines.iter().zip(window);
-            pairs.all(|(wanted, found)| equal(wanted, found, right))
+            pairs.all(|(wanted, found)| equal(wanted, found, indent))
         })
 }
 
 #[test]
-fn an_excerpt_that_drifted_is_found() {
+fn an_outdated_excerpt_is_detected() {
     let file = "fn a() {\n    b();\n\n    c();\n}\n";
-    assert!(stands_in(&["b();", "", "c();"], file));
-    assert!(stands_in(&["    c();", "}"], file));
+    assert!(is_excerpt(&["b();", "", "c();"], file));
+    assert!(is_excerpt(&["    c();", "}"], file));
     for drifted in [
         &["b();", "c();"][..],
         &["b();", "", "d();"],
         &["c();", "}"],
         &[],
     ] {
-        assert!(!stands_in(drifted, file), "{drifted:?}");
+        assert!(!is_excerpt(drifted, file), "{drifted:?}");
     }
     let tested = format!("//! A\n{file}#[cfg(test)]\nmod tests;\n");
     assert_eq!(not_shown(&tested, &["fn a() {", "b();", "}"]), ["c();"]);

@@ -1,8 +1,8 @@
-//! Rust source as the scans see it: the same lines, with comments and literals blanked out.
+//! Searches Rust source for words, outside comments and literals.
 
 /// Returns `text` with everything inside comments, strings and character literals blanked.
 ///
-/// Lines and columns stay where they are, byte for byte.
+/// Byte offsets and line numbers do not change.
 pub(crate) fn code_of(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut code = bytes.to_vec();
@@ -35,7 +35,7 @@ fn opaque_end(bytes: &[u8], at: usize) -> usize {
     }
 }
 
-/// Tells whether the `r` at `at` belongs to `br"` or `cr"`.
+/// Returns whether the `r` at `at` belongs to `br"` or `cr"`.
 fn is_prefixed(bytes: &[u8], at: usize) -> bool {
     matches!(bytes[at - 1], b'b' | b'c') && (at < 2 || !is_word(bytes[at - 2]))
 }
@@ -99,7 +99,7 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
 
-/// Returns where `word` stands in `code` as a whole word, not as a part of a longer one.
+/// Returns the offsets of `word` in `code`, as a whole word.
 pub(crate) fn occurrences(code: &str, word: &str) -> Vec<usize> {
     let bytes = code.as_bytes();
     let edge = |byte: Option<&u8>, of: u8| !is_word(of) || byte.is_none_or(|byte| !is_word(*byte));
@@ -122,76 +122,9 @@ pub(crate) fn line_of(text: &str, at: usize) -> usize {
         + 1
 }
 
-/// A function as the scan sees it.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Function {
-    /// Its name.
-    pub(crate) name: String,
-    /// The line of its `fn`.
-    pub(crate) line: usize,
-    /// How many lines it takes, from `fn` to its closing brace.
-    pub(crate) lines: usize,
-}
-
-/// Returns the functions with a body in `code`, which must be blanked already.
-pub(crate) fn functions(code: &str) -> Vec<Function> {
-    occurrences(code, "fn")
-        .into_iter()
-        .filter_map(|at| {
-            let rest = code[at + 2..].trim_start();
-            let name: String = rest
-                .chars()
-                .take_while(|c| c.is_alphanumeric() || *c == '_')
-                .collect();
-            // A function pointer's type has no name.
-            if name.is_empty() {
-                return None;
-            }
-            let open = body_start(code.as_bytes(), at)?;
-            let close = body_end(code.as_bytes(), open);
-            let line = line_of(code, at);
-            Some(Function {
-                name,
-                line,
-                lines: line_of(code, close) - line + 1,
-            })
-        })
-        .collect()
-}
-
-/// Returns where the body of the function at `at` opens; nothing for a declaration.
-fn body_start(code: &[u8], at: usize) -> Option<usize> {
-    let mut depth = 0_i32;
-    for (offset, byte) in code[at..].iter().enumerate() {
-        match byte {
-            b'(' | b'[' => depth += 1,
-            b')' | b']' => depth -= 1,
-            b'{' if depth == 0 => return Some(at + offset),
-            b';' if depth == 0 => return None,
-            _ => {}
-        }
-    }
-    None
-}
-
-fn body_end(code: &[u8], open: usize) -> usize {
-    let mut depth = 0_i32;
-    for (offset, byte) in code[open..].iter().enumerate() {
-        match byte {
-            b'{' => depth += 1,
-            b'}' => depth -= 1,
-            _ => {}
-        }
-        if depth == 0 {
-            return open + offset;
-        }
-    }
-    code.len() - 1
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{code_of, functions, occurrences};
+    use super::{code_of, occurrences};
 
     #[test]
     fn comments_and_literals_are_blanked_and_nothing_else() {
@@ -201,22 +134,6 @@ mod tests {
         assert_eq!(code.len(), source.len());
         let words: Vec<&str> = code.split_whitespace().collect();
         assert_eq!(words, ["a", "e", "'h", "m", "b", "r#fn"]);
-    }
-
-    #[test]
-    fn a_brace_in_a_character_or_a_string_opens_nothing() {
-        let source = "fn f() -> [u8; 2] {\n    let _ = ('{', \"{{{\", b'}');\n}\nfn g();\n";
-        let found = functions(&code_of(source));
-        assert_eq!(found.len(), 1);
-        assert_eq!((found[0].name.as_str(), found[0].lines), ("f", 3));
-    }
-
-    #[test]
-    fn a_function_is_measured_from_its_name_to_its_last_brace() {
-        let body = "    step();\n".repeat(69);
-        let source = format!("// one\nimpl A {{\nfn long(\n) {{\n{body}}}\n}}\n");
-        let found = functions(&code_of(&source));
-        assert_eq!((found[0].line, found[0].lines), (3, 72));
     }
 
     #[test]

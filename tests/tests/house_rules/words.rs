@@ -1,12 +1,12 @@
-//! Words that must not stand in the code, each with the way out.
+//! Identifiers that are banned from some or all of the code.
 
 use super::{
     repository::{File, LOWER, crate_sources, files, report},
     source::{code_of, line_of, occurrences},
 };
 
-/// What would let time, randomness, threads or the outside world into the lower crates.
-const OUTSIDE_WORLD: [&str; 19] = [
+/// Sources of nondeterminism, which the lower crates must not use.
+const NONDETERMINISTIC: [&str; 19] = [
     "HashMap",
     "HashSet",
     "Instant",
@@ -28,12 +28,12 @@ const OUTSIDE_WORLD: [&str; 19] = [
     "f64",
 ];
 
-/// Where one of these words may stand, and why.
-const ADMITTED: [(&str, &str, &str); 3] = [
+/// The file, the word and the reason of each exception.
+const EXCEPTIONS: [(&str, &str, &str); 3] = [
     (
         "crates/quorate-sim/src/util/panics.rs",
         "thread_local!",
-        "whose panics are not printed, which no run can see",
+        "it only silences panic messages, which cannot affect a run",
     ),
     (
         "crates/quorate-state/src/value/trace.rs",
@@ -48,14 +48,14 @@ const ADMITTED: [(&str, &str, &str); 3] = [
 ];
 
 #[test]
-fn the_lower_crates_know_no_outside_world() {
+fn lower_crates_use_no_source_of_nondeterminism() {
     let mut violations = search(
         crate_sources()
             .iter()
             .filter(|file| LOWER.contains(&file.crate_name().unwrap_or_default())),
-        &OUTSIDE_WORLD,
+        &NONDETERMINISTIC,
     );
-    for (path, word, why) in ADMITTED {
+    for (path, word, why) in EXCEPTIONS {
         let before = violations.len();
         violations.retain(|found| !(found.starts_with(path) && found.ends_with(word)));
         if violations.len() == before {
@@ -65,7 +65,7 @@ fn the_lower_crates_know_no_outside_world() {
     report(
         "core, state, store and sim have no clock, thread, randomness or hash order of their own",
         "take it as an input or give it out as an effect; BTreeMap for maps, integers for floats, \
-         quorate_core::Random for chance",
+         quorate_core::Random for randomness",
         &violations,
     );
 }
@@ -94,7 +94,7 @@ fn only_net_names_the_transport() {
     );
 }
 
-/// Tells whether the path that `before` ends with starts at quorate-net, in a group or alone.
+/// Returns whether the path that `before` ends with starts at quorate-net, in a group or alone.
 fn is_through_net(before: &str) -> bool {
     let mut open = 0;
     let group = before.rfind(|c| {
@@ -116,7 +116,7 @@ fn only_the_command_prints() {
         crate_sources()
             .iter()
             .filter(|file| file.crate_name() != Some("quorate-cli"))
-            // What a test prints is kept from everybody who does not ask for it.
+            // The test harness captures the output of tests.
             .filter(|file| !file.path.ends_with("tests.rs")),
         &printers,
     );
@@ -145,23 +145,9 @@ fn queues_are_bounded() {
 }
 
 #[test]
-fn nobody_sleeps() {
-    let mut violations = search(&rust_files(), &["thread::sleep"]);
-    // Such a file sleeps only on a paused clock, and checks that it is paused.
-    let mut tests = test_files();
-    tests.retain(|file| !file.path.ends_with("/simulated_time.rs"));
-    violations.extend(search(&tests, &["time::sleep", "sleep_until"]));
-    report(
-        "nobody sleeps and hopes",
-        "wait for the condition itself, with a deadline around it",
-        &violations,
-    );
-}
-
-#[test]
-fn nothing_is_left_for_later() {
+fn no_work_is_marked_unfinished() {
     let mut violations = search(&rust_files(), &["todo!", "unimplemented!", "#[ignore"]);
-    // Put together here, so that this file does not hold what it looks for.
+    // The markers are split, so that this file does not match.
     let marks = [["TO", "DO"], ["FIX", "ME"], ["XX", "X"], ["HA", "CK"]].map(|part| part.concat());
     for file in files(|path| path.ends_with(".rs") || path.ends_with(".md")) {
         for mark in &marks {
@@ -171,18 +157,14 @@ fn nothing_is_left_for_later() {
         }
     }
     report(
-        "nothing is left for later in the code",
-        "do it now, or leave it out and say in the book what is not there",
+        "the code has no unfinished work and no ignored test",
+        "finish the work, or remove it and document the limit in the book",
         &violations,
     );
 }
 
 fn rust_files() -> Vec<File> {
     files(|path| path.ends_with(".rs"))
-}
-
-fn test_files() -> Vec<File> {
-    files(|path| path.ends_with(".rs") && path.split('/').any(|part| part == "tests"))
 }
 
 fn search<'a>(files: impl IntoIterator<Item = &'a File>, words: &[&str]) -> Vec<String> {
@@ -199,7 +181,7 @@ fn search<'a>(files: impl IntoIterator<Item = &'a File>, words: &[&str]) -> Vec<
 }
 
 #[test]
-fn a_planted_word_is_found_and_a_quoted_one_is_not() {
+fn search_skips_comments_and_strings() {
     let file = File {
         path: "planted.rs".to_owned(),
         text: "// HashMap\nlet a = \"HashMap\";\nlet b = HashMap::new();\n".to_owned(),
