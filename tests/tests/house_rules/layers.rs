@@ -7,9 +7,10 @@ use super::{
 
 /// The layered top-level modules of each crate, lowest first. A module that is not listed may be
 /// imported by all, and may import none of the listed ones.
-const LAYERS: [(&str, &[&str]); 4] = [
+const LAYERS: [(&str, &[&str]); 5] = [
     ("quorate-cli", &["base", "peer", "commands"]),
     ("quorate-core", &["raft", "sync", "group", "peer"]),
+    ("quorate-http", &["base", "peer", "auth", "routes", "serve"]),
     (
         "quorate",
         &[
@@ -26,7 +27,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
 ];
 
 /// Modules that only re-export the others.
-const REEXPORTS: [&str; 3] = ["lib", "prelude", "compat"];
+const REEXPORTS: [&str; 4] = ["lib", "prelude", "compat", "unstable"];
 
 #[test]
 fn imports_within_a_crate_point_one_way() {
