@@ -5,7 +5,6 @@ mod catch_up;
 mod changes;
 mod checkpoints;
 mod clients;
-mod cluster;
 mod copied;
 mod disaster;
 mod disks;

@@ -1,7 +1,4 @@
 //! The state host: what it asks for, what it waits for, and which reads it refuses.
-#![allow(clippy::unwrap_used)] // All of it is tests.
-
-mod common;
 
 use std::{iter, sync::Arc};
 
@@ -10,6 +7,8 @@ use quorate_core::{
     Part, PeerId, Reply, SessionId, StateDone, StateOp, Term,
 };
 use quorate_state::{Collections, HostEffect, Replica, StateHost};
+
+use crate::common;
 
 const GENESIS: GenesisId = GenesisId([5; 16]);
 const BEGIN: StateOp = StateOp::Begin { genesis: GENESIS };

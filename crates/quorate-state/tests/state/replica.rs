@@ -1,7 +1,5 @@
 //! Replicas of one group, driven as the core drives them.
 
-mod common;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,6 +12,8 @@ use quorate_state::{
     Collections, Replica, View,
     collections::{self, MapOp, MapOutcome, MapView, Op, OpOutcome, Outcome, Raw},
 };
+
+use crate::common;
 
 const GENESIS: GenesisId = GenesisId([5; 16]);
 const SESSION: SessionId = SessionId(1);

@@ -1,7 +1,5 @@
 //! Replicas of a machine that keeps its state in a structure of its own, against a plain model.
 
-mod common;
-
 use std::{
     io::{self, Read as _},
     sync::Arc,
@@ -19,6 +17,8 @@ use quorate_state::{
     typed::{decode_outcome, encode_command},
 };
 use serde::{Deserialize, Serialize};
+
+use crate::common;
 
 const GENESIS: GenesisId = GenesisId([5; 16]);
 const SESSION: SessionId = SessionId(1);

@@ -1,5 +1,4 @@
 //! A lost majority, a rebuilt first machine, and the split brains that follow from them.
-#![allow(clippy::unwrap_used)] // All of it is tests.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! Planted bugs: the simulator finds them, and the book lists all of them.
-#![allow(clippy::unwrap_used)] // All of it is tests.
 
 use quorate_sim::{AnyFamily, Bug, Canary, Family, family_of, find_bug, hunt, planted};
 
@@ -63,7 +62,7 @@ fn a_scenario_differs_from_one_without_the_bug_only_by_the_bug() {
 
 #[test]
 fn the_table_describes_each_bug_once() {
-    let table = include_str!("../CANARIES.md");
+    let table = include_str!("../../CANARIES.md");
     let flat = table.split_whitespace().collect::<Vec<_>>().join(" ");
     for canary in Bug::all() {
         let name = match canary.link() {

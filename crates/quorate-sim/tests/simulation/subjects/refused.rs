@@ -4,7 +4,7 @@ use quorate_sim::{
     Keep, Kinds, ScenarioError, ScenarioFile, Simulation, SimulationError, Subject, World, run_told,
 };
 
-use crate::bank::{Bank, kept, subject};
+use super::bank::{Bank, kept, subject};
 
 #[test]
 fn what_cannot_be_run_is_refused_with_the_reason() {

@@ -1,8 +1,6 @@
 //! The client table's outcomes and items never change, because peers of different releases must
 //! reach the same digest. Small limits make the random histories expire clients and drop outcomes.
 
-mod common;
-
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_core::{
@@ -13,6 +11,8 @@ use quorate_state::{
     ClientLimits, Collections, Replica,
     collections::{Command, MapOp, Op, Raw},
 };
+
+use crate::common;
 
 /// The hash of all outcomes and digests, from the client table of release 0.1.0.
 const GOLDEN: &str = "4a22b1698ebcad94d6c89ece38925bb39e6de6a8ff7efa503f0b665bfdeba6d6";

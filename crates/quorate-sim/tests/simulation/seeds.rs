@@ -116,7 +116,7 @@ fn print_trace_hashes() {
 #[test]
 fn a_seed_run_in_a_fresh_process_does_the_same_byte_for_byte() {
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "print_trace_hashes", "--nocapture"])
+        .args(["--exact", "seeds::print_trace_hashes", "--nocapture"])
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);

@@ -3,7 +3,6 @@
 //! Every seed that fails is stored as a scenario, because a seed means another scenario once the
 //! generator changes. `quorate simulate --seed N --shrink` writes the file. Move it to
 //! `regressions/`, and say in its `story` what went wrong.
-#![allow(clippy::unwrap_used)] // All of it is tests.
 
 use std::{fs, path::PathBuf};
 
@@ -40,7 +39,7 @@ fn every_kept_scenario_runs_without_a_violation() {
 
 #[test]
 fn a_kept_scenario_finds_its_bug_if_that_comes_back() {
-    let text = include_str!("../regressions/quorum-of-two.json");
+    let text = include_str!("../../regressions/quorum-of-two.json");
     let kept = ScenarioFile::parse(text).unwrap();
     let report = run_told(&Scenario {
         bug: Canary::named("quorum-off-by-one"),

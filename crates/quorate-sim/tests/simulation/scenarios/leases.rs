@@ -1,7 +1,6 @@
 //! Leases, locks and transactions under the faults that have broken them in other systems.
 //!
 //! A scenario for a planted bug runs twice: it must be clean without the bug, and fail with it.
-#![allow(clippy::unwrap_used)] // All of it is tests.
 
 use std::time::Duration;
 

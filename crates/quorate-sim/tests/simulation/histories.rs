@@ -8,7 +8,6 @@
 //! An operation with an unknown outcome may happen at any later time or never. It is given its
 //! response at the end of the history: one that never happens then counts as happening after
 //! everything that anybody saw, which nobody can tell from never.
-#![allow(clippy::unwrap_used)] // All of it is tests.
 
 use std::{collections::BTreeMap, time::Duration};
 
