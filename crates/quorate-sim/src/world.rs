@@ -92,7 +92,7 @@ pub struct World {
     pub(crate) trace: Trace,
     pub(crate) key: GroupKey,
     pub(crate) group: GroupId,
-    /// The other groups that every peer has.
+    /// The extra groups, which every peer opens too.
     pub(crate) beside: Vec<ExtraGroupState>,
     pub(crate) marks: BTreeMap<&'static str, u64>,
     pub(crate) faults: BTreeMap<&'static str, u64>,
@@ -112,7 +112,7 @@ pub struct World {
     pub(crate) images: BTreeMap<u64, Image>,
     /// The running copy of a data directory, until it has been disowned.
     pub(crate) live_clone: Option<LiveClone>,
-    /// When a process was killed last.
+    /// The time of the latest kill.
     pub(crate) killed_at: u64,
     pub(crate) lock: Lock,
     pub(crate) calm: bool,
@@ -142,7 +142,7 @@ pub(crate) enum SimEvent {
         peer: usize,
         process: u64,
     },
-    /// A peer's disk does its next piece of work.
+    /// A peer's disk finishes its running fsync.
     Disk {
         peer: usize,
         process: u64,
@@ -172,7 +172,7 @@ pub(crate) enum SimEvent {
     FaultEnd(u64),
     /// The scenario's operation with this number.
     Operation(usize),
-    /// The operation with this number in one of the other groups.
+    /// The operation with this number in an extra group.
     ExtraGroupState {
         which: usize,
         number: usize,
@@ -197,7 +197,7 @@ pub(crate) enum SimEvent {
     Lock,
 }
 
-/// Makes the machines of a scenario's peers.
+/// Creates one machine for each peer of a scenario.
 fn nodes_of(scenario: &Scenario) -> Vec<Node> {
     let plans = scenario.peers.iter().enumerate();
     let nodes = plans.map(|(number, plan)| {
@@ -215,7 +215,7 @@ impl World {
         Self::build(scenario, None, keep)
     }
 
-    /// Builds a world whose peers run a machine of the user's, or the simulator's own.
+    /// Builds a world whose peers run `tested`, or else the built-in state machine.
     pub(crate) fn build(scenario: Scenario, tested: Option<Tested>, keep: Keep) -> Self {
         let peers = scenario.peers.len();
         let seed = scenario.seed;
@@ -366,7 +366,7 @@ impl World {
         self.leader_among(&peers)
     }
 
-    /// Returns the number of the peer that all running ones of `peers` with a leader agree leads.
+    /// Returns the leader, if all running `peers` that know a leader agree on it.
     pub(crate) fn leader_among(&self, peers: &[usize]) -> Option<usize> {
         let mut leaders = peers.iter().filter_map(|peer| self.view(*peer)?.leader);
         let first = leaders.next()?;
@@ -405,7 +405,7 @@ impl World {
         self.run_to(self.at.saturating_add(nanos(time)));
     }
 
-    /// Runs up to a point in time, or until an invariant does not hold.
+    /// Runs until the time `end`, or until a violation occurs.
     pub(crate) fn run_to(&mut self, end: u64) {
         while self.violation().is_none() {
             let Some((at, sim_event)) = self.queue.pop_until(end) else {

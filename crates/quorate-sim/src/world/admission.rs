@@ -59,7 +59,8 @@ impl World {
         }
     }
 
-    /// Begins a turn, so the core has a policy before it learns of the apply that changed it.
+    /// Passes a changed policy to the core. This runs first in a turn, so that the core has the
+    /// policy before it learns of the apply that changed it.
     pub(super) fn pass_admission(&mut self, number: usize, process: u64, output: &mut PeerOutput) {
         let living = self.nodes[number].living(process);
         let Some(living) = living.filter(|_| self.access.is_some()) else {
@@ -150,7 +151,7 @@ impl World {
         }
     }
 
-    /// Lets the operators finish, and then expects nothing of the peers that are not admitted.
+    /// Waits for pending edits, then exempts unadmitted peers from the liveness checks.
     pub(super) fn exclude_unadmitted(&mut self) {
         if self.access.is_none() {
             return;
@@ -186,7 +187,7 @@ impl World {
         }
     }
 
-    /// Demands that all healed peers get the newest secret, if one of them has it.
+    /// Requires all healed peers to get the newest secret, if one of them has it.
     pub(super) fn demand_secret(&mut self, limit: Duration) {
         let lacking = |world: &Self| {
             let newest = *world.checkers.access.policy.secrets.last()?;

@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// Returns how a history is led now.
+    /// Returns whether a history has a stable leader, an uncertain one or none.
     pub(super) fn leadership(&self, genesis: GenesisId) -> Leadership {
         let running = (0..self.peers()).filter(|peer| self.nodes[*peer].paused == 0);
         let mut views = running.filter_map(|peer| self.view(peer));
@@ -107,7 +107,7 @@ impl World {
             || self.run_until(limit, |it| it.leader_with_leases().is_none())
     }
 
-    /// Demands that every lease expires with its keys, now that no client renews any.
+    /// Requires every lease to expire with its keys, now that no client renews any.
     pub(super) fn demand_expiry(&mut self, limit: Duration) {
         if !self.await_expiry(limit)
             && let Some(peer) = self.leader_with_leases()

@@ -28,7 +28,7 @@ pub(super) const WORKERS: NonZero<usize> = NonZero::new(3).expect("not zero");
 pub(crate) struct HostId {
     pub(crate) peer: usize,
     pub(crate) process: u64,
-    /// The group's index in [`super::node::Life::hosted`].
+    /// The group's index in [`super::node::Process::hosted`].
     pub(crate) place: usize,
 }
 
@@ -143,7 +143,7 @@ impl World {
         self.run_host_effects(id);
     }
 
-    /// Shows the checkers what a replica did that had applied `before`.
+    /// Passes an operation's result to the checkers. `before` is the previous applied cursor.
     pub(super) fn check_result(&mut self, id: HostId, before: Cursor, done: Option<&StateDone>) {
         let spot = self.spot(id.peer);
         if let Some(((hosted, checkers), done)) = self.checked_host(id).zip(done) {

@@ -34,10 +34,10 @@ use crate::{
 /// Election timeouts within which a leader must be elected.
 const LEADER_TIMEOUTS: u32 = 20;
 
-/// Election timeouts within which all must have converged, beyond the waits of the profile.
+/// Election timeouts within which the peers must converge, in addition to the profile's waits.
 const CONVERGED_TIMEOUTS: u32 = 60;
 
-/// The key that the fresh writes go to; no drawn operation uses it.
+/// The key that the liveness phase writes. No generated operation uses it.
 const FRESH_KEY: u32 = 999_999;
 
 impl World {
@@ -317,7 +317,7 @@ impl World {
         self.lacks_voters(&first, side, readers.len())
     }
 
-    /// Returns the peers by the history that they are in.
+    /// Returns the healed peers, grouped by history.
     fn sides(&self) -> BTreeMap<Option<GenesisId>, Vec<usize>> {
         let mut sides: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for peer in &self.healed {
@@ -333,7 +333,7 @@ impl World {
             .is_some_and(|view| view.history_status().is_used() && !view.conflicts().is_empty())
     }
 
-    /// Tells whether every peer follows a leader of its history.
+    /// Returns true if the healed peers of each history agree on a leader.
     fn is_led(&self) -> bool {
         let led = |side: &Vec<usize>| self.leader_of(side).is_some();
         self.sides().values().all(led)
@@ -346,7 +346,7 @@ impl World {
         (!self.gone.contains(&leader)).then_some(leader)
     }
 
-    /// Returns true if the group lacks the voters that the profile wants for this number of peers.
+    /// Describes the shortfall if the group has a dead voter, or fewer voters than its target.
     ///
     /// A peer that stays broken need not be replaced. Only the old incarnations of healed peers
     /// must.

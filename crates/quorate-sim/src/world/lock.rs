@@ -1,26 +1,27 @@
 //! The simulated rendezvous lock, which picks the peer that bootstraps a group in automatic mode.
 //!
-//! One process at a time holds it, and whoever ends lets go of it. A process that was opened that
-//! way tries for it until it has it; which of several gets it is a matter of chance. The directory
-//! also shows who lives and whether it has a genesis, and holds a reminder of each log on a disk:
-//! the holder is told that it may bootstrap only once it knows of all that live, while none of them
-//! has a genesis, and while no other one's log is there.
+//! One process at a time holds the lock, until that process ends. The other processes in automatic
+//! mode poll the lock, and a random one gets it next.
+//!
+//! The rendezvous directory also lists the running peers, and has a bootstrap guard for each log on
+//! a disk. The holder may bootstrap only if it has discovered all running peers, none of them has a
+//! genesis, and no other peer has a guard.
 
 use quorate_core::{Bootstrap, Input};
 
 use super::{SimEvent, World};
 use crate::{scenario::Storage, util::rng::Rng};
 
-/// How often a process looks whether the lock is free, at most, in nanoseconds.
+/// The longest interval between two polls of the lock, in nanoseconds.
 const EVERY: u64 = 100_000_000;
 
-/// The lock of the one machine that all peers are on.
+/// The bootstrap lock, which all peers share as if they ran on one machine.
 #[derive(Debug)]
 pub(crate) struct Lock {
-    /// Who tries for it: peer and life.
+    /// The peer and process number of each waiting process.
     wanted: Vec<(usize, u64)>,
     holder: Option<(usize, u64)>,
-    /// Whether the holder was told that it may found.
+    /// Whether the holder has been allowed to bootstrap.
     told: bool,
     scheduled: bool,
     rng: Rng,
@@ -39,7 +40,7 @@ impl Lock {
 }
 
 impl World {
-    /// Lets a process that was just started try for the lock, if it was opened that way.
+    /// Makes a new process wait for the lock, if its bootstrap mode uses the lock.
     pub(crate) fn want_lock(&mut self, number: usize, form: Bootstrap) {
         if form == (Bootstrap::Auto { locked: true })
             && let Some(process) = &self.nodes[number].process
@@ -49,7 +50,7 @@ impl World {
         }
     }
 
-    /// Takes the lock from a process that has ended.
+    /// Releases the lock, or ends the wait for it, when a process has ended.
     pub(crate) fn free_lock(&mut self, number: usize) {
         self.lock.wanted.retain(|(peer, _)| *peer != number);
         if self.lock.holder.is_some_and(|(peer, _)| peer == number) {
@@ -75,11 +76,11 @@ impl World {
         }
     }
 
-    /// Lets one of those that try have the lock, and tells the holder what it may do.
+    /// Gives a free lock to a waiting process, and lets the holder bootstrap if no group exists.
     pub(crate) fn try_lock(&mut self) {
         self.lock.scheduled = false;
-        // Not to one that ends at what it writes next: it would come back with a genesis that
-        // nobody saw, after another one has founded.
+        // Skip a process that will end at its next write. It could restart with a genesis that no
+        // peer has seen, after another peer has bootstrapped.
         let lasts = |(number, _): &&(usize, u64)| !self.is_about_to_end(*number);
         let able: Vec<(usize, u64)> = self.lock.wanted.iter().filter(lasts).copied().collect();
         if self.lock.holder.is_none() && !able.is_empty() {
@@ -103,8 +104,7 @@ impl World {
         self.look_for_lock();
     }
 
-    /// Tells whether somebody has a history, or a log of one beside which there is a reminder: then
-    /// whoever holds the lock is not told that it may found.
+    /// Returns true if a running peer has a history, or a peer that is down has a bootstrap guard.
     fn is_formed(&self, holder: usize) -> bool {
         let disk = self.scenario.storage == Storage::Disk;
         (0..self.peers()).any(|peer| match self.view(peer) {
@@ -113,11 +113,11 @@ impl World {
         })
     }
 
-    /// Tells whether a peer has a genesis, or may have, that no other one that runs has: if it
-    /// came back with it after others had founded anew, there would be two.
+    /// Returns true if a peer may have a genesis that no other running peer has. A crash could then
+    /// cause a split brain, because the others may bootstrap before the peer restarts.
     pub(crate) fn alone_with_genesis(&self, number: usize) -> bool {
         let mine = self.view(number).and_then(|view| view.genesis);
-        // Whoever leaves is stopped soon.
+        // A leaving peer will be stopped soon.
         let leaves = |peer: usize| {
             let has_left = self.view(peer).is_some_and(|view| view.has_left());
             has_left || self.at < self.nodes[peer].leaving_until

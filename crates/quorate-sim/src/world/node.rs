@@ -35,7 +35,7 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) kept: Kept,
     pub(crate) admission: StoredAdmission,
-    /// How often the peer was started.
+    /// The number of times that the peer has been started.
     pub(crate) starts: u64,
     /// The running process, if any.
     pub(crate) process: Option<Process>,
@@ -43,7 +43,7 @@ pub(crate) struct Node {
     pub(crate) paused: u32,
     /// A planned crash: the effects that are still executed, and the downtime.
     pub(crate) doomed: Option<(u64, Duration)>,
-    /// Until when a leave request of this peer may still take effect.
+    /// The time until which a leave request of this peer may still take effect.
     pub(crate) leaving_until: u64,
     /// The incarnation that was told that it has left.
     pub(crate) left: Option<Member>,
@@ -87,7 +87,7 @@ pub(crate) struct NodeRng {
 pub(crate) struct Process {
     pub(crate) number: u64,
     pub(crate) member: Member,
-    /// The versions that its machine reads.
+    /// The versions that the process's state machine supports.
     pub(crate) versions: Versions,
     pub(crate) peer: Peer,
     pub(crate) clock: Clock,
@@ -111,7 +111,7 @@ pub(crate) struct Process {
     pub(crate) writing: bool,
     /// When the next [`super::SimEvent::StoreTimer`] is scheduled; `u64::MAX` if none is.
     pub(crate) store_timer_at: u64,
-    /// How often the machine still fails.
+    /// The pending failures of the state machine.
     pub(crate) failures: Failures,
     pub(crate) expiry: Expiry,
     pub(crate) admission: ProcessAdmission,
@@ -123,7 +123,7 @@ pub(crate) struct Hosted {
     pub(crate) state: StateHost,
     /// The history whose checkpoints were loaded last.
     pub(crate) genesis: Option<GenesisId>,
-    /// The cursor of the last snapshot or checkpoint that the core was told replaced the state.
+    /// The cursor of the last snapshot or checkpoint that was reported to the core as restored.
     pub(crate) restored: Cursor,
     pub(crate) checkpoint: Option<CheckpointWrite>,
     /// Whether a [`super::SimEvent::State`] is scheduled.
@@ -155,14 +155,14 @@ impl Hosted {
 }
 
 impl Process {
-    /// Returns the replica of the group that the scenario is about.
+    /// Returns the replica of the main group.
     pub(crate) fn replica(&self) -> &Replica {
         self.hosted[0].replica()
     }
 }
 
 impl Node {
-    /// Makes a machine on which nothing runs yet.
+    /// Creates a machine whose peer has not started yet.
     pub(crate) fn new(seed: u64, machine: u64, plan: PeerPlan, disk: Disk) -> Self {
         let rng = |purpose| Rng::new(seed, purpose, machine);
         Self {
@@ -227,7 +227,7 @@ impl Node {
         self.rng.steps.nanos_if_needed(span)
     }
 
-    /// Draws how long the disk's next piece of work takes, in nanoseconds.
+    /// Draws the duration of the next fsync, in nanoseconds.
     pub(crate) fn disk_delay(&mut self) -> impl FnOnce() -> u64 + use<> {
         let span = self.slow_disk.unwrap_or(self.plan.disk_delay);
         self.rng.disk.nanos_if_needed(span)

@@ -1,10 +1,10 @@
 //! The event queue, ordered by time, with ties broken at random.
 //!
-//! What happens lies still in a slab while the heap orders small keys: a heap moves what it holds a
-//! handful of times for each thing that goes through it, and keys are a third of the size. Places
-//! in the slab are used again, so it is as large as the queue ever was. And much of what is put on
-//! the queue is what happens next (a peer's turn, right after something has arrived for it): it
-//! waits in front of the heap and never goes through it.
+//! Events stay in a slab and the heap orders small keys, because a heap moves each element several
+//! times. Slots are reused, so the slab has the size of the longest queue so far.
+//!
+//! A new event is often the next one due, such as a peer's turn after a frame has arrived. Such an
+//! event waits in a slot in front of the heap, which saves a push and a pop.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -13,9 +13,9 @@ use std::{
 
 use super::SimEvent;
 
-/// When something happens, what goes first at one instant, and where it lies.
+/// An event's time, tie-breaker, sequence number and slot in the slab.
 ///
-/// The number makes keys differ, so that the order never depends on the place.
+/// The sequence number is unique, so the order never depends on the slot.
 #[derive(PartialEq, Eq, Debug)]
 struct Key {
     at: u64,
@@ -25,7 +25,7 @@ struct Key {
 }
 
 impl Key {
-    /// Time and tie as one number: compared at once, and not one behind the other.
+    /// Packs the time and the tie-breaker into one number, so that one comparison covers both.
     fn moment(&self) -> u128 {
         (u128::from(self.at) << 64) | u128::from(self.tie)
     }
@@ -36,7 +36,7 @@ impl PartialOrd for Key {
         Some(self.cmp(other))
     }
 
-    // What a heap asks, at each level of each push and pop: the number is hardly ever looked at.
+    // The heap compares keys at every level, and rarely needs the sequence number.
     fn lt(&self, other: &Self) -> bool {
         let (mine, others) = (self.moment(), other.moment());
         mine < others || (mine == others && self.number < other.number)
@@ -62,10 +62,10 @@ impl Ord for Key {
     }
 }
 
-/// What is to happen.
+/// The scheduled events.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// Comes before all others, if it is there.
+    /// If set, this key precedes all keys in the heap.
     front: Option<Key>,
     keys: BinaryHeap<Reverse<Key>>,
     slab: Vec<Option<SimEvent>>,
@@ -74,7 +74,7 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Puts something on the queue.
+    /// Schedules an event.
     pub(crate) fn push(&mut self, at: u64, tie: u64, sim_event: SimEvent) {
         let place = self.free.pop().unwrap_or_else(|| {
             self.slab.push(None);
@@ -100,7 +100,7 @@ impl Queue {
         }
     }
 
-    /// Takes what happens next, and when, unless that is after `end`.
+    /// Removes the next event and returns it with its time, unless it is due after `end`.
     pub(crate) fn pop_until(&mut self, end: u64) -> Option<(u64, SimEvent)> {
         let first = self.front.as_ref();
         let first = first.or_else(|| self.keys.peek().map(|Reverse(key)| key))?;

@@ -21,7 +21,7 @@ impl World {
         }
     }
 
-    /// Returns what is still readable in a peer's staging files of a history.
+    /// Returns the staged chunks of a history that a peer can still read.
     pub(super) fn load_staged(&mut self, peer: usize, genesis: GenesisId) -> Vec<Assembly> {
         let node = &mut self.nodes[peer];
         let staging = node.disk.vault_mut().staging();

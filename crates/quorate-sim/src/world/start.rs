@@ -27,11 +27,11 @@ use crate::{
     workload::machine::{self, Failures},
 };
 
-/// How long a machine waits before it tries again to start a peer whose disk cannot be used.
+/// The delay before another attempt to start a peer whose disk is unusable.
 const RESTART: Duration = Duration::from_millis(300);
 
 impl World {
-    /// Starts a peer that does not run.
+    /// Starts a peer, unless it is running.
     pub fn start(&mut self, number: usize) {
         if self.nodes[number].process.is_some() {
             return;
@@ -118,7 +118,7 @@ impl World {
             .collect()
     }
 
-    /// Returns how the present start of a peer opens the group.
+    /// Returns the bootstrap mode of a peer's current start.
     fn form_at_start(&self, number: usize) -> Bootstrap {
         let node = &self.nodes[number];
         if node.starts == 1 {
@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    /// Counts what recovery found.
+    /// Counts the coverage marks of a log recovery.
     fn mark_report(&mut self, report: &Report) {
         if report.torn.is_some() {
             self.mark("disk: torn tail repaired");
@@ -190,7 +190,7 @@ impl World {
         self.give(number, process, Input::Open(open));
     }
 
-    /// Lets a peer that was just started and the others find each other.
+    /// Schedules the mutual discovery of a newly started peer and the other peers.
     fn find(&mut self, number: usize, process: u64) {
         let span = self.scenario.network.discovery;
         for other in 0..self.nodes.len() {

@@ -21,7 +21,7 @@ use crate::{
 /// The most consecutive turns in which an overdue peer may do nothing.
 pub(crate) const IDLE_TURNS: u32 = 3;
 
-/// Inputs that a peer takes before it settles, at most.
+/// The maximum number of inputs in one turn.
 const TURN_INPUTS: u64 = 32;
 
 impl World {
@@ -174,7 +174,7 @@ impl World {
         }
     }
 
-    /// Lets a paused peer go on.
+    /// Ends one pause of a peer. The peer resumes when no pause is left.
     pub(crate) fn resume(&mut self, number: usize) {
         let node = &mut self.nodes[number];
         node.paused = node.paused.saturating_sub(1);
@@ -499,7 +499,7 @@ impl World {
         }
     }
 
-    /// Lets a peer's disk do its next piece of work.
+    /// Finishes the running fsync of a peer's disk.
     pub(crate) fn work_disk(&mut self, number: usize, process: u64) {
         let node = &mut self.nodes[number];
         let Some(living) = node.living(process) else {
@@ -565,7 +565,7 @@ impl World {
         self.schedule_store_timer(number, process);
     }
 
-    /// Begins a client's operation at a peer that runs.
+    /// Starts a client operation at a running peer, and returns its number.
     pub(crate) fn begin(&mut self, number: usize, action: Action, patience: Duration) -> usize {
         let genesis = self.checkers.genesis(number);
         let (operation, asked) = self.checkers.clients.begin(number, genesis, action, false);

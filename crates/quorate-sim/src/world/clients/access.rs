@@ -113,7 +113,7 @@ impl World {
         self.poll_later(number, job);
     }
 
-    /// Gives a key that the group does not know the secrets that `peer` proves.
+    /// Copies the secrets of `peer` to the peer on `machine`, if the policy does not know its key.
     fn copy_secrets(&mut self, peer: usize, machine: u64) {
         let (Some(target), Some(own)) = (self.peer_on(machine), self.admission(peer)) else {
             return;

@@ -28,10 +28,10 @@ use crate::{
     },
 };
 
-/// The first number of a request in one of these groups.
+/// The first request number of the extra groups.
 pub(crate) const BESIDE: u64 = 1 << 63;
 
-/// One of these groups in a world.
+/// The identity and the checkers of one extra group.
 #[derive(Debug)]
 pub(crate) struct ExtraGroupState {
     key: GroupKey,
@@ -40,7 +40,7 @@ pub(crate) struct ExtraGroupState {
 }
 
 impl ExtraGroupState {
-    /// Makes those of a scenario.
+    /// Creates the state of each extra group of a scenario.
     pub(crate) fn of(scenario: &Scenario) -> Vec<Self> {
         let groups = 0..scenario.beside.len();
         let made = groups.map(|number| {
@@ -70,7 +70,7 @@ impl World {
         beside.map_or(0, |number| number + 1)
     }
 
-    /// Returns the group at a place.
+    /// Returns the group at a position of [`Self::place_of`].
     pub(crate) fn group_at(&self, place: usize) -> GroupId {
         let beside = place.checked_sub(1).and_then(|one| self.beside.get(one));
         beside.map_or(self.group, |one| one.group)
@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    /// Has a peer that was just started open these groups, each in its time.
+    /// Schedules a newly started peer to open each extra group, after a random delay.
     pub(crate) fn open_extra_groups(&mut self, number: usize, process: u64) {
         for which in 0..self.beside.len() {
             let opened = self.scenario.beside[which].opened;
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// Schedules the first operation in each of these groups.
+    /// Schedules the first operation of each extra group.
     pub(crate) fn schedule_extra_groups(&mut self) {
         for which in 0..self.beside.len() {
             self.schedule_next_extra_group(which, 0);
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// Does an operation of the scenario in one of these groups.
+    /// Starts a scenario's operation in an extra group, and schedules the next operation.
     pub(crate) fn operate_extra_group(&mut self, which: usize, number: usize) {
         if !self.calm {
             let operation = self.scenario.beside[which].operations[number].clone();
@@ -143,8 +143,8 @@ impl World {
         }
     }
 
-    /// Has a client of `peer` do something in one of these groups; returns the operation's number,
-    /// or nothing if the peer does not run.
+    /// Submits a client operation to an extra group at `peer`. Returns the operation's number, or
+    /// `None` if the peer is down.
     fn ask_extra_group(
         &mut self,
         which: usize,
@@ -241,7 +241,7 @@ impl World {
         }
     }
 
-    /// Compares the whole log and state of every peer in one of these groups.
+    /// Compares the whole log and state of every peer in an extra group.
     fn verify_extra_group(&mut self, which: usize) {
         for peer in 0..self.peers() {
             let spot = self.spot(peer);

@@ -30,7 +30,7 @@ pub(crate) struct MemberOps {
     queries: BTreeSet<u64>,
     replies: BTreeMap<u64, Result<(), MemberError>>,
     checker: MemberChanges,
-    /// Until when a leader may still execute a request that nobody repeats.
+    /// The time until which a leader may still execute a request that has timed out.
     pub(crate) lapses_at: u64,
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct AdminOp {
     peer: usize,
     member: Member,
     what: What,
-    /// How many configurations were committed in its peer's history before.
+    /// The number of committed configurations in the peer's history at the time of the request.
     since: usize,
 }
 
@@ -70,14 +70,14 @@ impl World {
         self.granted.get(&number)
     }
 
-    /// Has a peer leave, if the cluster survives that, and come back after `away`.
+    /// Makes a peer leave and restart after `away`, if the cluster survives that.
     pub(crate) fn leave_for(&mut self, peer: usize, away: Duration, patience: Duration) {
         if self.may_leave(peer) {
             self.send_admin_op(peer, What::LeaveFor(away), patience);
         }
     }
 
-    /// Stops a peer gracefully, as a driver does it, and starts it again after `away`.
+    /// Stops a peer gracefully, as the driver does, and restarts it after `away`.
     ///
     /// A peer with a disk stays a member, and only transfers leadership.
     pub(crate) fn stop_for(&mut self, peer: usize, away: Duration) {
@@ -130,7 +130,7 @@ impl World {
         Some(number)
     }
 
-    /// Returns true if the group survives that a peer leaves now. Without disks, no other voter may
+    /// Returns true if the group survives this peer leaving now. Without disks, no other voter may
     /// have just lost its data or be about to.
     fn may_leave(&mut self, peer: usize) -> bool {
         let survives = match self.scenario.storage {
@@ -267,7 +267,7 @@ impl World {
         self.end_fault_after(away, FaultEnd::Start(peer));
     }
 
-    /// Stops a peer that has left the group. The peer is not restarted.
+    /// Stops a peer with a `Shutdown` on each link. The peer is not restarted.
     pub fn stop(&mut self, peer: usize) {
         self.end(peer, "stops", Some(CloseCode::Shutdown));
     }

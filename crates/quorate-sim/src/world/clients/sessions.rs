@@ -27,35 +27,35 @@ use crate::{
     world::{SimEvent, World},
 };
 
-/// Requests with numbers from here on are those of named clients.
+/// The first request number of clients with idempotency keys.
 pub(crate) const TRIES: u64 = 1 << 60;
 
-/// How often a client tries one command, or to be registered.
+/// The number of attempts after which a client gives up a command or a registration.
 const MOST_TRIES: u32 = 6;
 
-/// How long a client waits before it tries again.
+/// The delay before a retry.
 const PAUSE: DurationRange = DurationRange::micros(100, 1_000_000);
 
-/// How long a client waits to be registered.
+/// The timeout of a registration.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What a named client does next.
+/// A client's next request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Plan {
-    /// It asks to be registered.
+    /// Registers the client with this number.
     Register(usize),
-    /// It tries a command, again.
+    /// Sends an attempt of the operation with this number.
     Try(usize),
 }
 
-/// The named clients of a run.
+/// The clients of a run that use idempotency keys.
 #[derive(Debug)]
 pub(crate) struct NamedClients {
     clients: Vec<Client>,
     /// The unanswered requests, each with its plan and its peer.
     tries: BTreeMap<u64, (Plan, usize)>,
     next_try: u64,
-    /// The operations that are not settled.
+    /// The unfinished operations.
     jobs: BTreeMap<usize, Job>,
     seed: u64,
 }
@@ -65,15 +65,15 @@ pub(crate) struct NamedClients {
 struct Client {
     /// Draws the time and the peer of each registration.
     rng: Rng,
-    /// Its id: a history, and the index of its registration there.
+    /// The client's id: a history, and the index of the registration in that history.
     id: Option<(GenesisId, Index)>,
-    /// Whether it has asked, or is about to ask, to be registered.
+    /// Whether a registration is in flight or scheduled.
     registering: bool,
     refused: u32,
     next: u64,
-    /// Its numbers that are not settled.
+    /// The sequence numbers of unfinished commands.
     open: BTreeSet<u64>,
-    /// Operations that wait until it is registered.
+    /// The operations that wait for the registration.
     waiting: Vec<usize>,
     /// Whether each command declares that no earlier one will be repeated. One client in four does
     /// that.
@@ -87,16 +87,16 @@ struct Job {
     /// Draws the time and the peer of each attempt. Each job has its own stream, so that removing
     /// one changes no other.
     rng: Rng,
-    /// The client's id and the command's number.
+    /// The idempotency key: the client's id and the command's sequence number.
     name: Option<((GenesisId, Index), u64)>,
     command: Bytes,
     patience: Duration,
     tries: u32,
-    /// How often it is tried though its answer is known.
+    /// The number of repeats that are still to be sent after the outcome is known.
     repeats: u32,
-    /// Requests under way, and tries that are planned.
+    /// The number of attempts that are in flight or scheduled.
     pending: u32,
-    /// Whether every try was surely not applied.
+    /// Whether all attempts so far are known not to have been applied.
     refused: bool,
     told: Option<ClientResult>,
 }
@@ -114,7 +114,7 @@ impl NamedClients {
 }
 
 impl NamedClients {
-    /// Adds a client that has not done anything yet; returns its number.
+    /// Adds an unregistered client and returns its number.
     fn add_client(&mut self) -> usize {
         let number = self.clients.len();
         self.clients.push(Client {
@@ -196,8 +196,8 @@ impl World {
         Some(operation)
     }
 
-    /// Demands that a fresh client is registered and writes through each peer, where the limits of
-    /// the client table leave room for it.
+    /// Requires a new client to register and write through each peer. The check is skipped unless
+    /// the client table has its default limits.
     pub(crate) fn serve_named(&mut self, key: u32, limit: Duration) {
         if self.scenario.client_limits != ClientLimits::default() {
             return;
@@ -265,7 +265,7 @@ impl World {
         without(self)
     }
 
-    /// Does what a named client planned.
+    /// Sends a client's scheduled request through a random peer.
     pub(crate) fn carry_out_plan(&mut self, plan: Plan) {
         let peer = self.draw_peer(plan);
         match plan {
@@ -279,7 +279,7 @@ impl World {
         }
     }
 
-    /// Draws through which peer a plan is carried out.
+    /// Draws the peer that gets a request.
     fn draw_peer(&mut self, plan: Plan) -> usize {
         let peers = self.peers();
         self.named.rng(plan).map_or(0, |rng| rng.index(peers))
@@ -291,7 +291,7 @@ impl World {
         self.schedule(at, SimEvent::Named(plan));
     }
 
-    /// Sends a request of a named client to a peer; returns false if the peer does not run.
+    /// Sends a client's request to a peer. Returns false if the peer is down.
     fn request(&mut self, plan: Plan, peer: usize, patience: Duration, op: Asking) -> bool {
         let Some(living) = self.nodes[peer].process.as_ref() else {
             return false;
@@ -356,7 +356,7 @@ impl World {
         let Some(id) = client.id else {
             return;
         };
-        // Numbers may be left out.
+        // A client may skip sequence numbers.
         let number = client.next + u64::from(job.rng.below(8) == 0);
         client.next = number + 1;
         client.open.insert(number);
@@ -382,7 +382,7 @@ impl World {
         }
     }
 
-    /// Tries an operation through a peer.
+    /// Sends one attempt of an operation through a peer.
     fn try_once(&mut self, operation: usize, peer: usize) {
         let named = &mut self.named;
         let Some(job) = named.jobs.get_mut(&operation) else {
@@ -415,7 +415,7 @@ impl World {
         }
     }
 
-    /// Takes the answer to a request of a named client.
+    /// Handles the reply to an attempt or a registration.
     pub(crate) fn try_done(&mut self, peer: usize, request: u64, reply: &Reply) {
         let Some((plan, _)) = self.named.tries.remove(&request) else {
             let detail = text!(
@@ -478,8 +478,8 @@ impl World {
         Ok(())
     }
 
-    /// Answers a named command as a driver does, if it names a client of another history than the
-    /// peer's; tells whether it did.
+    /// Refuses a command whose client is registered in another history than the peer's, as the
+    /// driver does. Returns true if the command was refused.
     pub(crate) fn is_for_another_history(&mut self, peer: usize, input: &Input) -> bool {
         let Input::Client { request, op, .. } = input else {
             return false;
@@ -511,7 +511,7 @@ impl World {
         peers.filter(|peer| self.healed.contains(peer)).count()
     }
 
-    /// Returns the peers that an operation of a named client waits for.
+    /// Returns the peers at which an operation's attempts or its client's registration wait.
     pub(crate) fn asked_of(&self, operation: usize) -> impl Iterator<Item = usize> {
         let tries = self.named.tries.values();
         tries.filter_map(move |(plan, peer)| {
@@ -545,7 +545,7 @@ impl World {
         }
     }
 
-    /// Ends an operation: its client asks no more, and its number is closed.
+    /// Records an operation's final result, and closes its sequence number.
     fn settle(&mut self, operation: usize) {
         let Some(job) = self.named.jobs.remove(&operation) else {
             return;
@@ -592,7 +592,7 @@ impl World {
     }
 }
 
-/// What a named client asks for.
+/// The content of a client's request.
 enum Asking {
     Register,
     Write(Command),

@@ -66,12 +66,12 @@ impl Kept {
         self.hurt
     }
 
-    /// Returns the configuration that its log ended with, when its peer ended.
+    /// Returns the log's last configuration at the time when the peer ended.
     pub(crate) fn configuration(&self) -> Option<&Configuration> {
         self.log.as_ref().map(|log| &log.configuration)
     }
 
-    /// Returns where its log ended, and with which configuration, when its peer ended.
+    /// Returns the log's last index and configuration at the time when the peer ended.
     pub(crate) fn last(&self) -> Option<(Index, &Configuration)> {
         let log = self.log.as_ref()?;
         Some((log.last, &log.configuration))
@@ -99,7 +99,7 @@ pub(crate) struct LastLog {
 }
 
 impl LastLog {
-    /// Returns what a peer's log is now.
+    /// Summarizes a running peer's log.
     pub(crate) fn of(view: &GroupView<'_>) -> Self {
         Self {
             genesis: view.genesis,
@@ -175,7 +175,7 @@ impl World {
         self.keeps_majority(Some(number), None)
     }
 
-    /// Returns true if the cluster survives that a peer leaves.
+    /// Returns true if the cluster survives this peer leaving.
     pub(crate) fn spares_member(&mut self, number: usize) -> bool {
         self.keeps_majority(None, Some(number))
     }
@@ -230,7 +230,7 @@ impl World {
         committed && peers().all(deciding)
     }
 
-    /// Returns the history that a peer takes part in, or did when it ended.
+    /// Returns a peer's history, or its last history if the peer is down.
     fn history_of(&self, peer: usize) -> Option<GenesisId> {
         match self.view(peer) {
             Some(view) => view.genesis,
@@ -294,14 +294,14 @@ impl World {
         })
     }
 
-    /// Tells whether a peer's log makes the state, from the beginning or from a checkpoint.
+    /// Returns true if a peer can rebuild its state from its log, alone or with a checkpoint.
     fn makes_state(&self, peer: usize, log: &LastLog) -> bool {
         let vault = self.nodes[peer].disk.vault();
         let reaches = |genesis| vault.reaches(genesis, log.base);
         log.base == Index(0) || log.genesis.is_some_and(reaches)
     }
 
-    /// Returns the logs of a history that `peers` have, whether they run or not.
+    /// Returns the logs of `peers` in a history, including the logs of peers that are down.
     fn logs_of(&self, genesis: GenesisId, peers: &BTreeSet<usize>) -> Vec<(usize, LastLog)> {
         let log = |peer: usize| match self.view(peer) {
             Some(view) => Some(LastLog::of(&view)),
@@ -344,7 +344,7 @@ impl World {
         started && self.histories() == 1
     }
 
-    /// Returns how many histories there are.
+    /// Returns the number of histories among the running peers.
     pub(crate) fn histories(&self) -> usize {
         let all = (0..self.peers()).filter_map(|peer| self.view(peer)?.genesis);
         all.collect::<BTreeSet<_>>().len()

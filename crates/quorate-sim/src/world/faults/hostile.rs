@@ -25,27 +25,27 @@ use crate::{
     world::{World, turn::IDLE_TURNS},
 };
 
-/// Bytes of nonsense in a frame, at most.
+/// The maximum number of random bytes in a corrupted frame.
 const NONSENSE: u64 = 2_048;
 
 /// How a hostile peer corrupts what it sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Hostile {
-    /// How many frames of a million are garbled.
+    /// The rate of corrupted frames, in parts per million.
     pub(crate) garbles: u32,
-    /// How many chunks of a million are wrong.
+    /// The rate of wrong chunks and wrong delegated entries, in parts per million.
     pub(crate) lies: u32,
     /// Whether the peer has ever been hostile.
     pub(crate) was: bool,
 }
 
 impl Hostile {
-    /// Begins to garble this many frames of a million.
+    /// Starts to corrupt frames, at a rate of `chance` parts per million.
     pub(crate) fn garble(&mut self, chance: u32) {
         (self.garbles, self.was) = (chance, true);
     }
 
-    /// Begins to replace this many chunks of a million with wrong ones.
+    /// Starts to send wrong chunks and entries, at a rate of `chance` parts per million.
     pub(crate) fn lie(&mut self, chance: u32) {
         (self.lies, self.was) = (chance, true);
     }
@@ -55,7 +55,7 @@ impl Hostile {
         (self.garbles, self.lies) = (0, 0);
     }
 
-    /// Returns what goes out instead of a frame.
+    /// Corrupts an outgoing frame at the configured rates.
     fn alter(self, lane: Lane, frame: Bytes, rng: &mut Rng) -> Altered {
         if lane == Lane::Bulk && rng.chance(self.lies) {
             return Altered::Goes(lie(&frame, rng).unwrap_or(frame));
@@ -91,7 +91,7 @@ enum Altered {
     Readable(Bytes),
 }
 
-/// Makes nonsense of a frame.
+/// Corrupts a frame in a random way.
 fn garble(frame: &[u8], rng: &mut Rng) -> Bytes {
     let mut bytes = frame.to_vec();
     match rng.below(8) {
@@ -116,7 +116,7 @@ fn exaggerate(bytes: &mut Vec<u8>, rng: &mut Rng) {
     let from = rng.index(bytes.len().max(1));
     let length = bytes.iter().skip(from).position(|byte| *byte < 0x80);
     let to = length.map_or(bytes.len(), |length| from + length + 1);
-    // A varint, as all numbers of messages are.
+    // Messages encode numbers as varints.
     let mut most = [0xff; 10];
     (most[0], most[9]) = (0xff - rng.below(4) as u8, 1);
     bytes.splice(from..to, most);
@@ -222,7 +222,7 @@ fn harm(
 }
 
 impl World {
-    /// Returns what a peer sends over a link instead of a frame; nothing if that must not arrive.
+    /// Returns a frame after any corruption by its sender, or `None` if the frame is dropped.
     pub(crate) fn as_sent(
         &mut self,
         number: usize,
@@ -245,7 +245,8 @@ impl World {
             Altered::Goes(sent) => sent,
             Altered::Readable(other) => {
                 self.try_out(link, side, lane, other);
-                // The receiver sees a loss, and QUIC loses nothing on a link that stays open.
+                // Dropping the frame is a loss, which QUIC rules out on an open link. A frame that
+                // is never resent is therefore delivered intact.
                 if !is_said_once(lane, &frame) {
                     return None;
                 }

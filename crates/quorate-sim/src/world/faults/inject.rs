@@ -26,7 +26,7 @@ use crate::{
     world::{SimEvent, World},
 };
 
-/// What ends a fault.
+/// The event that ends a fault.
 #[derive(Clone, Debug)]
 pub(crate) enum FaultEnd {
     Start(usize),
@@ -299,7 +299,7 @@ impl World {
         }
     }
 
-    /// Kills a peer, if the cluster survives that; what was not synced is lost as `loses` says.
+    /// Crashes a peer, if the cluster survives that. `loses` selects the unsynced data to lose.
     fn crash_with(&mut self, number: usize, loses: Loses, away: Duration) {
         self.nodes[number].loses = loses;
         self.crash(number, away);
@@ -361,14 +361,13 @@ impl World {
                 .is_some_and(|view| view.state_lost.is_some())
     }
 
-    /// Tells whether a peer's process will end by itself, sooner or later, because its disk or its
-    /// machine fails.
+    /// Returns true if a pending failure of its disk or state machine will end a peer's process.
     pub(crate) fn is_about_to_end(&self, number: usize) -> bool {
         let node = &self.nodes[number];
         node.disk.fails() || node.fails_for.is_some()
     }
 
-    /// Ends a process whose disk has failed under it, and starts it again some time later.
+    /// Ends a process whose disk or state machine has failed, and schedules its restart.
     fn disk_lost(&mut self, number: usize, process: u64) {
         if self.nodes[number].living(process).is_none() {
             return;
@@ -419,7 +418,7 @@ impl World {
         true
     }
 
-    /// Returns true if the cluster survives the loss of what a peer forgets when it ends now.
+    /// Returns true if the cluster survives the loss of a peer's volatile state.
     pub(crate) fn outlives(&self, number: usize) -> bool {
         match self.scenario.storage {
             Storage::Memory => self.survives_without(number) && self.cannot_bootstrap_again(number),
@@ -459,18 +458,18 @@ impl World {
         self.schedule_network();
     }
 
-    /// Stops a peer without killing it; its process answers nobody.
+    /// Pauses a peer's process and blocks its traffic.
     pub(crate) fn pause(&mut self, number: usize) {
         self.nodes[number].paused += 1;
         let ways = self.ways_of(number);
         self.cut(&ways);
     }
 
-    /// Tells whether a majority of voters, in every configuration that may decide, keeps its
-    /// memory when this peer dies.
+    /// Returns true if a majority of every configuration that may decide keeps its in-memory state
+    /// when this peer dies.
     ///
-    /// The leader may promote learners that have just died, as many as make the number of voters
-    /// odd.
+    /// The leader may promote one or two learners that have just died, to reach an odd number of
+    /// voters.
     pub(crate) fn survives_without(&self, number: usize) -> bool {
         // A peer in another history keeps nothing of this one, and a peer without a history may
         // join any.
@@ -555,7 +554,7 @@ impl World {
         self.schedule(at, SimEvent::FaultEnd(number));
     }
 
-    /// Ends a fault, if it was not ended before.
+    /// Ends a fault, unless it has already ended.
     pub(crate) fn lift(&mut self, number: u64) {
         if let Some(lift) = self.fault_ends.remove(&number) {
             self.trace.fault(self.at, || lift.text());

@@ -64,7 +64,7 @@ impl World {
         true
     }
 
-    /// Tells whether nobody stays broken.
+    /// Returns true if no peer stays broken.
     pub(crate) fn all_are_healed(&self) -> bool {
         self.healed.len() == self.peers()
     }
@@ -162,7 +162,7 @@ impl World {
             let heard = self.heard_by(leader)?;
             let missed = fit.iter().filter(|member| !heard.contains(member));
             let missed = missed.filter(|one| committed.is_voter(**one)).count();
-            // A deaf leader still leads for a moment, and takes every voter for absent.
+            // A leader that cannot receive leads for a moment, and sees every voter as absent.
             Some(missed + usize::from(!healed.contains(&leader)))
         };
         let missed = (0..self.peers()).filter_map(missed_by).max().unwrap_or(0);
@@ -322,7 +322,7 @@ impl World {
     }
 
     /// Stops a peer with an old binary so that it restarts with the newest, unless the group needs
-    /// what it would forget.
+    /// the peer's volatile state.
     fn renew_binary(&mut self, number: usize) {
         if self.runs_old_binary(number) && self.is_renewable(number) {
             self.mark("operator: newest binary");
@@ -413,7 +413,7 @@ impl World {
         configuration.is_some_and(|one| one.learners.iter().any(ended))
     }
 
-    /// Tells whether a peer takes part in a history, or will once it is started.
+    /// Returns true if a peer has a history, or will recover one from its disk.
     pub(crate) fn comes_back(&self, number: usize) -> bool {
         let node = &self.nodes[number];
         match &node.process {
