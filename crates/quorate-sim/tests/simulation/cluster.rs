@@ -5,6 +5,8 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, Event, GroupEvent};
 use quorate_sim::{Action, ClientResult, Keep, Scenario, Storage, World};
 
+use crate::scaled;
+
 /// How long a client waits.
 const PATIENCE: Duration = Duration::from_secs(4);
 
@@ -12,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(4);
 pub(crate) fn world(seed: u64, forms: &[Bootstrap], change: impl FnOnce(&mut Scenario)) -> World {
     let mut scenario = Scenario::calm(seed, Storage::Memory, forms);
     change(&mut scenario);
-    let mut world = World::new(scenario, Keep::LastEvents(40));
+    let mut world = World::new(scenario, scaled(Keep::Nothing, Keep::LastEvents(40)));
     world.listen();
     world
 }

@@ -8,3 +8,15 @@ mod regressions;
 mod scenarios;
 mod seeds;
 mod subjects;
+
+/// Returns `soak` if `QUORATE_SOAK=1` is set, and otherwise `quick`.
+///
+/// The quick run has a subset of the soak's seeds and cases, which includes each case that has
+/// exposed a bug. It keeps no event diagram, because formatting every event is slow. Repeat a
+/// failed test with `QUORATE_SOAK=1` to get the diagram.
+fn scaled<T>(quick: T, soak: T) -> T {
+    match std::env::var_os("QUORATE_SOAK") {
+        Some(value) if value == "1" => soak,
+        _ => quick,
+    }
+}

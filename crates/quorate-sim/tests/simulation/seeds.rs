@@ -8,6 +8,8 @@ use std::{
 
 use quorate_sim::{Keep, Report, first_difference, run_batch, run_once, run_seed};
 
+use crate::scaled;
+
 /// The sizes of the clusters, in turn.
 const NODES: [usize; 10] = [5, 3, 4, 5, 2, 5, 3, 7, 1, 5];
 
@@ -53,12 +55,12 @@ fn clean(seeds: Range<u64>) {
 
 #[test]
 fn the_first_hundred_and_twenty_seeds_are_clean() {
-    clean(0..120);
+    clean(0..scaled(30, 120));
 }
 
 #[test]
 fn the_next_hundred_and_twenty_seeds_are_clean() {
-    clean(120..240);
+    clean(120..scaled(160, 240));
 }
 
 /// A late append made a follower give its restore up while its leader went on to stage for it.

@@ -8,7 +8,10 @@ use quorate_sim::{
     World,
 };
 
-use crate::cluster::{events, restores, settle, sound, wait, world, write, write_at_last};
+use crate::{
+    cluster::{events, restores, settle, sound, wait, world, write, write_at_last},
+    scaled,
+};
 
 /// Bytes per second of 1 Mbit/s.
 const MBIT: u64 = 125_000;
@@ -150,12 +153,13 @@ fn limit_uplinks(world: &mut World, rate: u64) {
 
 #[test]
 fn a_thin_joiner_receives_one_copy_at_the_rate_of_its_link() {
-    for (members, state, mbit, round_trip_ms) in [
-        (5, (8_000, 1_000), 4, 50),
-        (5, (4_000, 1_000), 2, 100),
-        (3, (5_000, 4_000), 20, 50),
+    let cases = [
         (12, (500, 8_000), 4, 0),
-    ] {
+        (5, (4_000, 1_000), 2, 100),
+        (5, (8_000, 1_000), 4, 50),
+        (3, (5_000, 4_000), 20, 50),
+    ];
+    for (members, state, mbit, round_trip_ms) in cases.into_iter().take(scaled(2, cases.len())) {
         let setup = Setup::new(members, round_trip_ms, state);
         let join = setup.join(&mut setup.build(), mbit * MBIT, |_| ());
         eprintln!("{members} members, {mbit} Mbit/s: {join:.2?}");
@@ -185,7 +189,8 @@ fn extreme_links_and_values_cost_one_copy_and_no_election() {
 
 #[test]
 fn a_rate_that_drops_tenfold_causes_no_timeout() {
-    for (mbit, round_trip_ms) in [(3, 600), (20, 50), (100, 0)] {
+    let cases = [(3, 600), (20, 50), (100, 0)];
+    for (mbit, round_trip_ms) in cases.into_iter().take(scaled(1, cases.len())) {
         let setup = Setup::new(5, round_trip_ms, (3_000, 2_000));
         let mut world = setup.build();
         let join = setup.join(&mut world, mbit * MBIT, |world| {
@@ -481,13 +486,18 @@ fn a_crowd_restores_large_leaves_with_one_copy() {
 
 #[test]
 fn the_families_of_thin_joiners_and_crowds_have_no_violation() {
+    let seeds = scaled(2, 8);
     for family in [AnyFamily::ThinJoiner, AnyFamily::Crowd] {
         let mut restored = 0;
-        for seed in 0..8 {
+        for seed in 0..seeds {
             let report = quorate_sim::run_scenario(family.draw(seed, 5, 20), 20, Keep::Nothing);
             assert!(report.violations.is_empty(), "{}: {report}", family.name());
-            restored += u32::from(report.marks.contains_key("event: restored"));
+            restored += u64::from(report.marks.contains_key("event: restored"));
         }
-        assert!(restored >= 6, "{}: {restored} restores", family.name());
+        assert!(
+            restored >= seeds * 3 / 4,
+            "{}: {restored} restores",
+            family.name()
+        );
     }
 }

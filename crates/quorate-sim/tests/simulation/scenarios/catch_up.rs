@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use quorate_core::{Bootstrap, GroupEvent};
 use quorate_sim::{Action, DurationRange, FaultKind, PeerPlan, Scenario, World};
 
-use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
+use crate::{
+    cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last},
+    scaled,
+};
 
 const FOUNDERS: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
 
@@ -92,7 +95,7 @@ fn three_voters_one_long_gone_log_pruned_a_second_dies_the_first_returns_and_wri
 
 #[test]
 fn a_late_joiner_during_writes_restores_from_several_providers() {
-    for seed in 1..4 {
+    for seed in 1..scaled(2, 4) {
         let mut world = late_joiners(seed, 1, 10);
         fill(&mut world);
         let mut load = Load::new(&[0, 1, 2]);
@@ -176,8 +179,8 @@ fn snapshot(world: &World, peer: usize) -> Option<u64> {
 
 #[test]
 fn late_joiners_behind_the_first_share_one_snapshot() {
-    let mut shared = 0;
-    for seed in 1..7 {
+    let (seeds, mut shared) = (scaled(3, 6), 0);
+    for seed in 1..=seeds {
         let mut world = late_joiners(seed, 3, 10);
         fill(&mut world);
         let late = 3..6;
@@ -196,16 +199,19 @@ fn late_joiners_behind_the_first_share_one_snapshot() {
         let restored = all.len();
         all.sort_unstable();
         all.dedup();
-        shared += usize::from(all.len() < restored);
+        shared += u64::from(all.len() < restored);
         settle(&mut world);
     }
     // Whose request comes late has a marker of its own; that must be the exception.
-    assert!(shared >= 4, "{shared} of 6 times a snapshot was shared");
+    assert!(
+        shared >= seeds * 2 / 3,
+        "{shared} of {seeds} times a snapshot was shared"
+    );
 }
 
 #[test]
 fn the_leader_killed_during_catch_up_does_not_stop_it() {
-    for seed in 1..5 {
+    for seed in 1..scaled(2, 5) {
         let mut world = late_joiners(seed, 1, 10);
         fill(&mut world);
         world.start(3);
@@ -227,7 +233,7 @@ fn the_leader_killed_during_catch_up_does_not_stop_it() {
 
 #[test]
 fn when_all_snapshots_expire_during_catch_up_it_asks_again_and_completes() {
-    for seed in 1..5 {
+    for seed in 1..scaled(2, 5) {
         let mut world = late_joiners(seed, 1, 10);
         fill(&mut world);
         let ttl = Duration::from_secs(3);
@@ -352,7 +358,8 @@ fn crowd(seed: u64, (keys, size): (u32, u32)) -> World {
 
 #[test]
 fn ten_joiners_cost_the_members_far_less_than_ten_states() {
-    for (seed, (keys, size)) in [(1, (6_000, 100)), (2, (6_000, 100)), (3, (300, 40_000))] {
+    let cases = [(1, (6_000, 100)), (3, (300, 40_000)), (2, (6_000, 100))];
+    for (seed, (keys, size)) in cases.into_iter().take(scaled(2, cases.len())) {
         let mut world = crowd(seed, (keys, size));
         wait(&mut world, 20, "restored joiners", |world| {
             (3..13).all(|peer| world.view(peer).is_some_and(|view| view.is_log_caught_up()))
@@ -376,7 +383,7 @@ fn ten_joiners_cost_the_members_far_less_than_ten_states() {
 
 #[test]
 fn joiners_that_lie_hang_or_die_hold_up_no_other() {
-    for seed in 1..4 {
+    for seed in 1..scaled(2, 4) {
         let mut world = crowd(seed, (3_000, 100));
         wait(&mut world, 20, "fellows", |world| {
             world.marks().contains_key("session.served_by_a_fellow")

@@ -8,7 +8,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, CheckpointPolicy, GroupEvent};
 use quorate_sim::{FaultKind, Scenario, Storage, World};
 
-use crate::cluster::{Load, events, settle, wait, world, write, write_at_last};
+use crate::{
+    cluster::{Load, events, settle, wait, world, write, write_at_last},
+    scaled,
+};
 
 const AWAY: Duration = Duration::from_millis(200);
 
@@ -46,7 +49,7 @@ fn prune(world: &mut World) {
 
 #[test]
 fn a_group_goes_on_from_its_checkpoints_after_the_power_failed() {
-    for seed in 0..8 {
+    for seed in 0..scaled(1, 8) {
         let mut world = three(seed);
         write(&mut world, 0, 0..40, 200);
         prune(&mut world);
@@ -69,7 +72,7 @@ fn a_group_goes_on_from_its_checkpoints_after_the_power_failed() {
 
 #[test]
 fn a_bad_checkpoint_costs_a_longer_log_and_no_catch_up() {
-    for seed in 0..8 {
+    for seed in 0..scaled(2, 8) {
         let mut world = three(seed);
         prune(&mut world);
         let peer = seed as usize % 3;
@@ -90,7 +93,7 @@ fn a_bad_checkpoint_costs_a_longer_log_and_no_catch_up() {
 
 #[test]
 fn a_restored_snapshot_outlives_the_process() {
-    for seed in 0..8 {
+    for seed in 0..scaled(1, 8) {
         let mut world = three(seed);
         let ways = world.ways_of(2);
         world.cut(&ways);
@@ -127,7 +130,7 @@ fn a_restored_snapshot_outlives_the_process() {
 
 #[test]
 fn damage_that_a_checkpoint_covers_costs_no_later_entry() {
-    for seed in 0..8 {
+    for seed in 0..scaled(2, 8) {
         let mut world = three(seed);
         prune(&mut world);
         settle(&mut world);

@@ -8,7 +8,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, Role};
 use quorate_sim::{Action, ClientResult, FaultKind, World};
 
-use crate::cluster::{restores, settle, sound, wait, world};
+use crate::{
+    cluster::{restores, settle, sound, wait, world},
+    scaled,
+};
 
 const PATIENCE: Duration = Duration::from_secs(4);
 
@@ -95,7 +98,8 @@ fn every_write_gets_through_while_leaders_are_cut_off() {
 #[test]
 fn a_peer_that_restored_knows_what_was_applied() {
     let (mut asked, mut restored) = (0, 0);
-    for seed in 0..8 {
+    let seeds = scaled(2, 8);
+    for seed in 0..seeds {
         // A peer that is cut off falls behind the log, with clients of its own in doubt.
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
             scenario.profile.reserve_entries = 32;
@@ -127,7 +131,7 @@ fn a_peer_that_restored_knows_what_was_applied() {
         let written = writers.written(&mut world);
         assert_eq!(written, writers.asked.len(), "{}", world.report(0));
     }
-    assert!(restored > 20, "{restored} restores");
+    assert!(restored as u64 > seeds * 5 / 2, "{restored} restores");
     assert!(asked > 0, "no peer was in doubt when it installed");
 }
 

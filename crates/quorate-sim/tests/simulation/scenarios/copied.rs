@@ -5,12 +5,14 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, Role};
 use quorate_sim::{FaultKind, Keep, Scenario, Storage, World};
 
+use crate::scaled;
+
 /// Five peers with disks, which have formed a group.
 fn cluster(seed: u64) -> World {
     let forms = [Bootstrap::Expect(5); 5];
     let mut world = World::new(
         Scenario::calm(seed, Storage::Disk, &forms),
-        Keep::LastEvents(2_000),
+        scaled(Keep::Nothing, Keep::LastEvents(2_000)),
     );
     let formed = world.run_until(Duration::from_secs(5), |world| {
         world.divided().is_none()

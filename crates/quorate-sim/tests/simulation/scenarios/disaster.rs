@@ -5,7 +5,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, CheckpointPolicy, GenesisId, GroupEvent};
 use quorate_sim::{Action, Storage, World};
 
-use crate::cluster::{events, settle, sound, wait, world, write, write_at_last};
+use crate::{
+    cluster::{events, settle, sound, wait, world, write, write_at_last},
+    scaled,
+};
 
 /// Returns a settled group on disks, with a checkpoint and some entries after it.
 fn group(seed: u64, forms: &[Bootstrap], checkpoint_every: u64) -> World {
@@ -80,7 +83,7 @@ fn recover(world: &mut World, peer: usize) -> GenesisId {
 
 #[test]
 fn a_survivor_recovers_its_whole_log_and_new_peers_join() {
-    for seed in 0..8 {
+    for seed in 0..scaled(2, 8) {
         let checkpoint_every = [30, 10_000][seed as usize % 2];
         let mut world = group(seed, &[Bootstrap::Expect(3); 3], checkpoint_every);
         let (old, survivor) = (history(&world, 0).unwrap(), world.leader().unwrap());
@@ -136,7 +139,7 @@ fn a_power_failure_during_recovery_leaves_the_old_history_or_the_new_one() {
 
 #[test]
 fn an_old_member_without_a_quorum_reports_the_conflict_and_steps_aside() {
-    for seed in 0..6 {
+    for seed in 0..scaled(2, 6) {
         let checkpoint_every = [30, 10_000][seed as usize % 2];
         let mut world = group(seed, &[Bootstrap::Expect(3); 3], checkpoint_every);
         let old = history(&world, 0).unwrap();
@@ -172,7 +175,7 @@ fn an_old_member_without_a_quorum_reports_the_conflict_and_steps_aside() {
 
 #[test]
 fn a_needless_recovery_stops_nobody_and_can_be_undone() {
-    for seed in 0..6 {
+    for seed in 0..scaled(2, 6) {
         let mut world = group(seed, &[Bootstrap::Expect(3); 3], 30);
         let (old, voter) = (history(&world, 0).unwrap(), world.member(0));
         let new = recover(&mut world, 0);

@@ -8,7 +8,10 @@ use quorate_core::{
 };
 use quorate_sim::{Action, ClientResult, FaultKind, PeerPlan, Scenario, Storage, World};
 
-use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
+use crate::{
+    cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last},
+    scaled,
+};
 
 /// Three voters and a learner with more than their logs keep; peer 4 comes when it is started.
 fn group(seed: u64, change: impl FnOnce(&mut Scenario)) -> (World, usize) {
@@ -64,7 +67,7 @@ fn all_dispute(world: &mut World, peers: &[usize]) {
 
 #[test]
 fn whoever_differs_from_most_voters_fetches_the_difference_and_nobody_else_does() {
-    for seed in 0..12 {
+    for seed in 0..scaled(3, 12) {
         let (mut world, leader) = group(seed, |it| {
             if seed % 2 == 0 {
                 on_disk(it)
@@ -102,7 +105,7 @@ fn whoever_differs_from_most_voters_fetches_the_difference_and_nobody_else_does(
 
 #[test]
 fn a_start_from_a_checkpoint_of_the_wrong_state_does_not_make_it_the_right_one() {
-    for seed in 0..6 {
+    for seed in 0..scaled(2, 6) {
         let (mut world, leader) = group(seed, on_disk);
         let odd = (leader + seed as usize) % 3;
         diverge(&mut world, &[odd]);
@@ -117,7 +120,7 @@ fn a_start_from_a_checkpoint_of_the_wrong_state_does_not_make_it_the_right_one()
 
 #[test]
 fn without_a_majority_nobody_applies_until_the_missing_voter_has_spoken() {
-    for seed in 0..6 {
+    for seed in 0..scaled(2, 6) {
         let (mut world, leader) = group(seed, |_| ());
         let (other, away) = ((leader + 1) % 3, (leader + 2) % 3);
         let odd = [leader, other][seed as usize % 2];
@@ -148,7 +151,7 @@ fn without_a_majority_nobody_applies_until_the_missing_voter_has_spoken() {
 
 #[test]
 fn of_three_states_the_one_stays_that_an_operator_leaves() {
-    for seed in 0..6 {
+    for seed in 0..scaled(2, 6) {
         let (mut world, leader) = group(seed, on_disk);
         let right = (leader + seed as usize) % 3;
         let wrong = [(right + 1) % 3, (right + 2) % 3];
@@ -204,7 +207,7 @@ fn an_old_dispute_stops_nobody_who_was_borne_out_since() {
 /// The deciding digest reaches the odd one through a third voter only, and its owner never returns.
 #[test]
 fn who_knows_the_majority_by_hearsay_lets_another_lead_and_restores_after_a_recount() {
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let (mut world, leader) = group(seed, |scenario| {
             scenario.profile.replace_after = Duration::from_secs(15);
         });
@@ -228,7 +231,7 @@ fn who_knows_the_majority_by_hearsay_lets_another_lead_and_restores_after_a_reco
 /// Digests are lost on cut ways and forgotten in crashes while they are compared.
 #[test]
 fn one_wrong_state_is_replaced_under_cuts_and_crashes() {
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let mut random = Random::new(seed, PeerId([0; 32]));
         let mut below = |bound| random.draw(Purpose::Run) % bound;
         let (mut world, _) = group(seed, on_disk);

@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_core::Bootstrap;
 use quorate_sim::{FaultKind, Storage, World};
 
-use crate::cluster::{settle, sound, wait, world, write_at_last};
+use crate::{
+    cluster::{settle, sound, wait, world, write_at_last},
+    scaled,
+};
 
 const BOTH: [Storage; 2] = [Storage::Memory, Storage::Disk];
 
@@ -178,7 +181,7 @@ fn a_stored_genesis_overrides_the_form() {
 
 #[test]
 fn who_has_seen_the_group_founds_no_other_once_it_is_cut_off() {
-    for seed in 0..20 {
+    for seed in 0..scaled(4, 20) {
         let mut world = founders(seed, Storage::Memory, &TWO_OF_FIVE, false);
         serves(&mut world);
         // One founder forgets, comes back, and is cut off when it has seen the group and is not in

@@ -2,6 +2,8 @@
 
 use quorate_sim::{Keep, Scenario, run_scenario};
 
+use crate::scaled;
+
 #[test]
 fn groups_beside_each_other_come_back_and_lose_nothing() {
     let draw = |seed| Scenario::draw(seed, 4, 20);
@@ -10,7 +12,7 @@ fn groups_beside_each_other_come_back_and_lose_nothing() {
         .filter(|scenario| !scenario.beside.is_empty())
         .collect();
     assert!((5..40).contains(&shared.len()), "{} of 120", shared.len());
-    for scenario in shared {
+    for scenario in shared.into_iter().take(scaled(3, usize::MAX)) {
         let groups = scenario.beside.len() as u64;
         let report = run_scenario(scenario, 20, Keep::Nothing);
         assert!(report.violations.is_empty(), "{report}");

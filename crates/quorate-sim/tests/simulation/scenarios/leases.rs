@@ -10,7 +10,7 @@ use quorate_sim::{
     Storage, Task, World, run_told, run_with_bug,
 };
 
-use crate::cluster::sound;
+use crate::{cluster::sound, scaled};
 
 const TTL_MS: u32 = 3_000;
 
@@ -214,7 +214,7 @@ fn a_group_refuses_tasks_until_its_last_member_has_upgraded() {
         }
         start(&mut scenario, at, 0, lock(10, LockEnd::Revoke));
     }
-    let mut world = World::new(scenario, Keep::LastEvents(40));
+    let mut world = World::new(scenario, scaled(Keep::Nothing, Keep::LastEvents(40)));
     world.run_for(ms(8_900));
     let mixed = world.report(0);
     assert_eq!(count(&mixed, "tasks: refused before the upgrade"), 12);
@@ -246,7 +246,8 @@ fn a_scenario_file_keeps_its_tasks() {
 #[test]
 fn the_families_with_tasks_are_clean() {
     for family in [AnyFamily::Tasks, AnyFamily::Leases, AnyFamily::Recovery] {
-        let reports = Vec::from_iter((0..8).map(|seed| clean(&family.draw(seed, 3, 10))));
+        let reports =
+            Vec::from_iter((0..scaled(2, 8)).map(|seed| clean(&family.draw(seed, 3, 10))));
         let expired: u64 = reports.iter().map(|it| count(it, "leases: expired")).sum();
         assert!(expired > 0, "{}", family.name());
     }

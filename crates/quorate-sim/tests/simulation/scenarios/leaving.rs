@@ -5,7 +5,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, GroupEvent, Reply, Role};
 use quorate_sim::{Action, ClientResult, FaultKind, World};
 
-use crate::cluster::{Load, events, settle, sound, wait, world, write, write_at_last};
+use crate::{
+    cluster::{Load, events, settle, sound, wait, world, write, write_at_last},
+    scaled,
+};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -39,7 +42,7 @@ fn voters(world: &World) -> usize {
 
 #[test]
 fn the_leader_leaves_under_load_and_no_acknowledged_write_is_lost() {
-    for seed in 0..6 {
+    for seed in 0..scaled(1, 6) {
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
         let leader = world.leader().expect("a settled group has one");
@@ -284,7 +287,7 @@ fn a_leave_survives_the_death_of_its_leader_at_every_step() {
 
 #[test]
 fn a_leader_that_leaves_may_die_at_every_step() {
-    for step in 0..60 {
+    for step in (0..60).step_by(scaled(3, 1)) {
         let mut world = world(step % 5, &[Bootstrap::Expect(5); 5], |_| {});
         settle(&mut world);
         let leader = world.leader().expect("a settled group has one");

@@ -6,7 +6,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, GenesisId, GroupEvent, HistoryStatus};
 use quorate_sim::{Storage, World};
 
-use crate::cluster::{events, settle, sound, wait, world, write};
+use crate::{
+    cluster::{events, settle, sound, wait, world, write},
+    scaled,
+};
 
 /// Two histories: peers 0 to 2 are on one side, the rest on the other, and each side settles.
 fn apart(seed: u64, forms: &[Bootstrap], storage: Storage) -> World {
@@ -157,7 +160,7 @@ fn a_late_member_is_told_whenever_it_comes_back() {
 
 #[test]
 fn whoever_crashes_while_its_history_dissolves_comes_back_into_the_other_one() {
-    for seed in 0..60 {
+    for seed in (0..60).step_by(scaled(3, 1)) {
         let mut world = apart(seed % 4, &TWO_GROUPS, Storage::Disk);
         let (one, two) = (history(&world, 0).unwrap(), history(&world, 5).unwrap());
         let first = if one < two { 3 } else { 0 };

@@ -9,7 +9,10 @@ use quorate_core::{
 };
 use quorate_sim::{AnyFamily, DurationRange, Keep, SHORT, Scenario, Storage, World, run_scenario};
 
-use crate::cluster::{restores, settle, sound, wait, world, write};
+use crate::{
+    cluster::{restores, settle, sound, wait, world, write},
+    scaled,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -284,12 +287,16 @@ fn leadership_follows_priority_and_respects_a_manual_transfer_for_a_minute() {
 
 #[test]
 fn membership_changes_hold_under_faults() {
-    let seeds = 4;
+    let seeds = scaled(1, 4);
     for family in [AnyFamily::RemoveMembers, AnyFamily::ChangeVoters] {
         let (mut changed, mut marks) = (0, BTreeSet::new());
         for seed in 0..seeds {
             let scenario = family.draw(seed, SHORT.0, SHORT.1);
-            let report = run_scenario(scenario, SHORT.1, Keep::LastEvents(40));
+            let report = run_scenario(
+                scenario,
+                SHORT.1,
+                scaled(Keep::Nothing, Keep::LastEvents(40)),
+            );
             assert!(report.violations.is_empty(), "{}: {report}", family.name());
             changed += report.marks.get("operator: member changed").unwrap_or(&0);
             marks.extend(report.marks.into_keys());
@@ -304,7 +311,11 @@ fn admission_holds_under_faults() {
     let mut marks = BTreeSet::new();
     for seed in 0..4 {
         let scenario = AnyFamily::Access.draw(seed, SHORT.0, SHORT.1);
-        let report = run_scenario(scenario, SHORT.1, Keep::LastEvents(40));
+        let report = run_scenario(
+            scenario,
+            SHORT.1,
+            scaled(Keep::Nothing, Keep::LastEvents(40)),
+        );
         assert!(report.violations.is_empty(), "{report}");
         marks.extend(report.marks.into_keys());
     }

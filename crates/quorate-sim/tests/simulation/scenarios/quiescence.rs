@@ -5,7 +5,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, GroupProfile, Role};
 use quorate_sim::{FaultKind, World};
 
-use crate::cluster::{settle, wait, world, write, write_at_last};
+use crate::{
+    cluster::{settle, wait, world, write, write_at_last},
+    scaled,
+};
 
 const LASTS: Duration = Duration::from_secs(3);
 
@@ -14,7 +17,7 @@ const LASTS: Duration = Duration::from_secs(3);
 fn assert_fails_over(mark: &str, fault: fn(&mut World, usize)) {
     let is_quiescent =
         |world: &World| (0..3).all(|peer| world.view(peer).is_some_and(|view| view.is_quiescent()));
-    for seed in 0..10 {
+    for seed in 0..scaled(3, 10) {
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
         write(&mut world, 0, 0..3, 10);

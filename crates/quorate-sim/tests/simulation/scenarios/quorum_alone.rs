@@ -3,7 +3,10 @@
 use quorate_core::{Bootstrap, Role};
 use quorate_sim::{Canary, PermanentFault, PermanentFaultKind, Scenario, Storage, World};
 
-use crate::cluster::{settle, sound, world, write};
+use crate::{
+    cluster::{settle, sound, world, write},
+    scaled,
+};
 
 const AILMENTS: [PermanentFaultKind; 7] = [
     PermanentFaultKind::Down,
@@ -29,7 +32,8 @@ fn five(seed: u64, storage: Storage, change: impl FnOnce(&mut Scenario)) -> Worl
 
 #[test]
 fn a_majority_comes_back_beside_any_two_that_stay_broken() {
-    for (seed, storage) in [(0, Storage::Disk), (1, Storage::Memory), (2, Storage::Disk)] {
+    let cases = [(0, Storage::Disk), (1, Storage::Memory), (2, Storage::Disk)];
+    for (seed, storage) in cases.into_iter().take(scaled(1, cases.len())) {
         for one in AILMENTS {
             for other in AILMENTS {
                 let broken = [(1, one), (3, other)];

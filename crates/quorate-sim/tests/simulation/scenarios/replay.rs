@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use quorate_core::{Bootstrap, GroupEvent, PeerId, Refusal};
 use quorate_sim::{FaultKind, Storage, World};
 
-use crate::cluster::{events, restores, settle, wait, world, write};
+use crate::{
+    cluster::{events, restores, settle, wait, world, write},
+    scaled,
+};
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -51,7 +54,7 @@ fn filled(world: &mut World, late: usize) -> Vec<(PeerId, u64)> {
 
 #[test]
 fn a_large_gap_comes_from_all_the_others_and_each_entry_once() {
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let (mut world, late, _) = gap(seed, 600);
         let brought = filled(&mut world, late);
         let from: BTreeSet<_> = brought.iter().map(|(from, _)| *from).collect();
@@ -71,7 +74,7 @@ fn who_missed_ten_entries_gets_them_from_the_leader() {
 
 #[test]
 fn who_replays_other_entries_is_named_and_the_leader_sends_the_right_ones() {
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let (mut world, late, [_, peer, _]) = gap(seed, 600);
         world.inject(FaultKind::WrongChunks {
             peer,
@@ -92,7 +95,7 @@ fn who_replays_other_entries_is_named_and_the_leader_sends_the_right_ones() {
 
 #[test]
 fn a_silent_provider_costs_one_timeout() {
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let (mut world, late, [silent, ..]) = gap(seed, 600);
         wait(&mut world, 10, "referral", |world| {
             world.marks().contains_key("referral.sent")
@@ -107,7 +110,7 @@ fn a_silent_provider_costs_one_timeout() {
 
 #[test]
 fn a_gap_is_filled_although_who_referred_it_dies_with_its_answers_under_way() {
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let (mut world, late, _) = gap(seed, 600);
         wait(&mut world, 10, "referral", |world| {
             world.marks().contains_key("referral.sent")

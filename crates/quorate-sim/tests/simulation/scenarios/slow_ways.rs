@@ -5,7 +5,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, Role};
 use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, World};
 
-use crate::cluster::{settle, sound, wait, world, write};
+use crate::{
+    cluster::{settle, sound, wait, world, write},
+    scaled,
+};
 
 const FOUNDERS: [Bootstrap; 3] = [
     Bootstrap::Expect(3),
@@ -25,7 +28,7 @@ fn leader(world: &World) -> Option<(usize, u64)> {
 
 #[test]
 fn a_read_does_not_wait_behind_a_burst_of_writes_over_slow_ways() {
-    for seed in 0..10 {
+    for seed in 0..scaled(1, 10) {
         let mut world = world(seed, &FOUNDERS, |scenario| scenario.network.rate = 1 << 20);
         settle(&mut world);
         let (peer, term) = leader(&world).expect("it has settled");
@@ -135,7 +138,7 @@ fn a_joiner_on_a_long_link_gets_each_entry_once() {
 #[test]
 fn distant_peers_replace_their_leader_within_a_few_round_trips() {
     for round_trip in [100, 300, 600, 1_200] {
-        for seed in 0..10 {
+        for seed in 0..scaled(2, 10) {
             let mut world = world(seed, &FOUNDERS, |scenario| {
                 scenario.network.delay = DurationRange::micros(round_trip * 500, round_trip * 520);
                 scenario.profile.replace_after = Duration::from_secs(600);

@@ -5,7 +5,10 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, Event, GroupEvent, LearnerReason, Versions};
 use quorate_sim::{Action, ClientResult, FaultKind, Keep, Scenario, Storage, World};
 
-use crate::cluster::{settle, sound, wait, world, write, write_at_last};
+use crate::{
+    cluster::{settle, sound, wait, world, write, write_at_last},
+    scaled,
+};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -21,7 +24,7 @@ fn founders(seed: u64, all: [&[u32]; 3]) -> World {
     for (plan, highest) in scenario.peers.iter_mut().zip(all) {
         plan.reads = reads(highest);
     }
-    let mut world = World::new(scenario, Keep::LastEvents(40));
+    let mut world = World::new(scenario, scaled(Keep::Nothing, Keep::LastEvents(40)));
     world.listen();
     world
 }
@@ -92,7 +95,7 @@ fn a_joiner_that_no_longer_runs_the_first_version_gets_a_state_instead_of_the_lo
     }
     scenario.peers[3].reads = vec![Versions::new(2..=2).expect("it is one")];
     scenario.peers[3].start = Duration::from_secs(60);
-    let mut world = World::new(scenario, Keep::LastEvents(40));
+    let mut world = World::new(scenario, scaled(Keep::Nothing, Keep::LastEvents(40)));
     world.listen();
     wait(&mut world, 10, "leader", |world| world.leader().is_some());
     write_at_last(&mut world, 0, 1);

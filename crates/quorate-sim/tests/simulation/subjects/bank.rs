@@ -10,6 +10,8 @@ use quorate_sim::{
 use quorate_state::{ApplyContext, StateMachine, Table, View};
 use serde::{Deserialize, Serialize};
 
+use crate::scaled;
+
 const ACCOUNTS: u64 = 6;
 const BALANCES: Table<u64, u64> = Table::new(1);
 
@@ -75,7 +77,7 @@ pub(crate) fn subject(mended: bool) -> Subject<Bank> {
 #[test]
 fn a_planted_bug_is_cut_down_to_one_command_without_faults() {
     let simulation = Simulation::of(&subject(false)).seconds(20);
-    for seed in 0..6 {
+    for seed in 0..scaled(2, 6) {
         let findings = simulation.run(seed..seed + 1).unwrap();
         assert_eq!(findings.found.len(), 1, "{findings}");
         let finding = &findings.found[0];
@@ -174,13 +176,14 @@ fn a_right_machine_runs_with_all_faults_and_is_asked_as_often_as_was_said() {
     let near = wanted * 9 / 10..wanted * 11 / 10;
     assert!(near.contains(&operations), "{operations} of {wanted}");
 
-    let findings = simulation.run(0..8).unwrap();
+    let seeds = scaled(2, 8);
+    let findings = simulation.run(0..seeds).unwrap();
     assert!(findings.is_clean(), "{findings:#}");
     let batch = &findings.batch;
-    assert!(batch.operations.written > 8 * 30 * 40 / 4, "{batch:?}");
-    assert!(batch.faults.values().sum::<u64>() > 100);
+    assert!(batch.operations.written > seeds * 30 * 40 / 4, "{batch:?}");
+    assert!(batch.faults.values().sum::<u64>() > seeds * 100 / 8);
     assert!(batch.marks["client table: applied"] > 100);
-    let again = simulation.run(0..8).unwrap();
+    let again = simulation.run(0..seeds).unwrap();
     assert_eq!(batch.trace_hash, again.batch.trace_hash);
 }
 

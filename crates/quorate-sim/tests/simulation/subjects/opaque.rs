@@ -9,6 +9,8 @@ use std::{
 use quorate_sim::{Findings, Simulation, Subject};
 use quorate_state::{ApplyContext, OpaqueMachine, View};
 
+use crate::scaled;
+
 /// How votes are written.
 const RIGHT: u8 = 0;
 /// With a number that is another one each time, and said not to be canonical.
@@ -95,7 +97,8 @@ fn run<const WRITTEN: u8>(seeds: u64) -> Findings {
 
 #[test]
 fn an_opaque_state_survives_all_faults() {
-    for findings in [run::<RIGHT>(12), run::<NUMBERED>(12)] {
+    let seeds = scaled(6, 12);
+    for findings in [run::<RIGHT>(seeds), run::<NUMBERED>(seeds)] {
         assert!(findings.is_clean(), "{findings:#}");
         let marks = &findings.batch.marks;
         assert!(marks["event: restored"] > 5, "{marks:?}");

@@ -7,7 +7,10 @@ use quorate_sim::{Action, FaultKind, Keep, Scenario, Storage, Subject, World};
 use quorate_state::{ApplyContext, OpaqueMachine};
 
 use super::{AWAY, checkpoint_often, count, three};
-use crate::cluster::{Load, restores, settle, wait, write_at_last};
+use crate::{
+    cluster::{Load, restores, settle, wait, write_at_last},
+    scaled,
+};
 
 const RETRIED: &str = "checkpoint: write of a snapshot retried";
 
@@ -30,7 +33,7 @@ fn with_unwritable_snapshot(seed: u64) -> World {
 
 #[test]
 fn an_install_is_acknowledged_only_after_its_checkpoint_is_durable() {
-    for seed in 0..8 {
+    for seed in 0..scaled(1, 8) {
         let mut world = with_unwritable_snapshot(seed);
         write_at_last(&mut world, 0, 900);
         assert_eq!(restores(&world, 2), 0, "seed {seed}");
@@ -47,7 +50,7 @@ fn an_install_is_acknowledged_only_after_its_checkpoint_is_durable() {
 #[test]
 fn a_crash_before_the_checkpoint_of_an_install_resumes_from_staged_chunks() {
     let mut resumed = 0;
-    for seed in 0..8 {
+    for seed in 0..scaled(2, 8) {
         let mut world = with_unwritable_snapshot(seed);
         let (peer, away) = (2, AWAY);
         world.inject(FaultKind::Kill { peer, away });
@@ -63,7 +66,7 @@ fn a_crash_before_the_checkpoint_of_an_install_resumes_from_staged_chunks() {
 
 #[test]
 fn a_peer_keeps_its_log_while_its_checkpoints_fail() {
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let mut world = three(seed);
         world.fail_checkpoints(2, true);
         let mut load = Load::new(&[0, 1, 2]);
@@ -139,10 +142,14 @@ fn an_opaque_snapshot_passes_through_blocking_jobs_and_a_failing_checkpoint() {
             assert!(goes_on, "no {what}\n{}", world.report(0));
         }
     };
-    for seed in 0..4 {
+    for seed in 0..scaled(1, 4) {
         let mut scenario = Scenario::calm(seed, Storage::Disk, &[Bootstrap::Expect(3); 3]);
         checkpoint_often(&mut scenario);
-        let mut world = World::of(&Subject::new(|| Sum), scenario, Keep::LastEvents(40));
+        let mut world = World::of(
+            &Subject::new(|| Sum),
+            scenario,
+            scaled(Keep::Nothing, Keep::LastEvents(40)),
+        );
         world.listen();
         settle(&mut world);
         let ways = world.ways_of(2);

@@ -6,7 +6,10 @@ use quorate_core::{Bootstrap, CheckpointPolicy};
 use quorate_sim::{Action, ClientResult, FaultKind, Storage, World};
 
 use super::{AWAY, count};
-use crate::cluster::{settle, wait, world, write, write_at_last};
+use crate::{
+    cluster::{settle, wait, world, write, write_at_last},
+    scaled,
+};
 
 const VALUE: u32 = 32 << 10;
 
@@ -61,7 +64,7 @@ fn overwrite(world: &mut World, times: u32) {
 
 #[test]
 fn a_small_state_never_fills_a_small_volume() {
-    for (seed, peers) in (0..10).zip([1, 3].into_iter().cycle()) {
+    for (seed, peers) in (0..scaled(2, 10)).zip([1, 3].into_iter().cycle()) {
         let mut world = on_volumes(seed, peers, 1 << 20);
         overwrite(&mut world, 64);
         let (away, apart) = (AWAY, Duration::from_millis(30));
@@ -92,7 +95,7 @@ fn a_volume_without_room_for_a_checkpoint_is_compacted_to_the_latest_one() {
 
 #[test]
 fn deletes_give_space_back_without_further_writes() {
-    for seed in 0..3 {
+    for seed in 0..scaled(1, 3) {
         let mut world = on_volumes(seed, 3, 1 << 30);
         write(&mut world, 0, 0..160, VALUE);
         settle(&mut world);
