@@ -1,4 +1,4 @@
-//! Planted bugs: the simulator finds them, and the book lists all of them.
+//! Planted bugs: the simulator finds them, and `CANARIES.md` lists all of them.
 
 use quorate_sim::{AnyFamily, Bug, Canary, Family, family_of, find_bug, hunt, planted};
 

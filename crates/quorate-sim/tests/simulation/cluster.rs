@@ -1,4 +1,4 @@
-//! What the scenario tests share: small clusters on a good network, directed by hand.
+//! Helpers for scripted scenarios, which start from a small cluster without faults.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use quorate_sim::{Action, ClientResult, Keep, Scenario, Storage, World};
 
 use crate::scaled;
 
-/// How long a client waits.
-const PATIENCE: Duration = Duration::from_secs(4);
+/// The timeout of a client's request.
+const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Makes the world of a calm scenario that `change` may change; keeps all events.
-pub(crate) fn world(seed: u64, forms: &[Bootstrap], change: impl FnOnce(&mut Scenario)) -> World {
-    let mut scenario = Scenario::calm(seed, Storage::Memory, forms);
+/// Creates a world from a fault-free scenario that `change` adjusts, and records the peers' events.
+pub(crate) fn world(seed: u64, modes: &[Bootstrap], change: impl FnOnce(&mut Scenario)) -> World {
+    let mut scenario = Scenario::calm(seed, Storage::Memory, modes);
     change(&mut scenario);
     let mut world = World::new(scenario, scaled(Keep::Nothing, Keep::LastEvents(40)));
     world.listen();
     world
 }
 
-/// Runs until `wanted` holds; fails with what stands in the way after `seconds`.
+/// Runs until `wanted` holds. Panics with the run's report after `seconds`.
 #[track_caller]
 pub(crate) fn wait(
     world: &mut World,
@@ -33,29 +33,29 @@ pub(crate) fn wait(
     }
 }
 
-/// Runs until all peers that run are one settled group, and compares all logs and states.
+/// Runs until the peers have converged, and checks that no invariant was violated.
 #[track_caller]
 pub(crate) fn settle(world: &mut World) {
     wait(world, 60, "settled group", |world| {
         world.divided().is_none()
     });
-    sound(world);
+    assert_no_violation(world);
 }
 
 /// Checks that no invariant was violated.
 #[track_caller]
-pub(crate) fn sound(world: &World) {
+pub(crate) fn assert_no_violation(world: &World) {
     assert!(world.violation().is_none(), "{}", world.report(0));
 }
 
-/// Writes `keys` through `peer`, one after the other, each acknowledged.
+/// Writes `keys` through `peer` at intervals of 0.5 ms, then waits for all acknowledgements.
 #[track_caller]
 pub(crate) fn write(world: &mut World, peer: usize, keys: std::ops::Range<u32>, size: u32) {
     let mut asked = Vec::new();
     for key in keys {
         asked.push(
             world
-                .ask(peer, Action::Insert { key, size }, PATIENCE)
+                .ask(peer, Action::Insert { key, size }, TIMEOUT)
                 .expect("the peer runs"),
         );
         world.run_for(Duration::from_micros(500));
@@ -69,10 +69,10 @@ pub(crate) fn write(world: &mut World, peer: usize, keys: std::ops::Range<u32>, 
 
 /// Writes through `peer` until a write is acknowledged.
 #[track_caller]
-pub(crate) fn write_at_last(world: &mut World, peer: usize, key: u32) {
+pub(crate) fn write_with_retries(world: &mut World, peer: usize, key: u32) {
     for _ in 0..10 {
         let number = world
-            .ask(peer, Action::Insert { key, size: 32 }, PATIENCE)
+            .ask(peer, Action::Insert { key, size: 32 }, TIMEOUT)
             .expect("the peer runs");
         wait(world, 10, "answer", |world| {
             world.client_result(number).is_some()
@@ -87,7 +87,7 @@ pub(crate) fn write_at_last(world: &mut World, peer: usize, key: u32) {
     );
 }
 
-/// Keeps clients writing at some peers while something else goes on.
+/// A background write load through some peers.
 pub(crate) struct Load {
     peers: Vec<usize>,
     next: u32,
@@ -103,7 +103,7 @@ impl Load {
         }
     }
 
-    /// Lets one client write every few milliseconds until `wanted` holds.
+    /// Sends a write every 2 ms until `wanted` holds.
     #[track_caller]
     pub(crate) fn until(
         &mut self,
@@ -118,9 +118,9 @@ impl Load {
             let key = 100_000 + self.next % 500;
             self.next += 1;
             self.asked
-                .extend(world.ask(peer, Action::Insert { key, size: 64 }, PATIENCE));
+                .extend(world.ask(peer, Action::Insert { key, size: 64 }, TIMEOUT));
             world.run_for(Duration::from_millis(2));
-            sound(world);
+            assert_no_violation(world);
             assert!(
                 world.now() < end,
                 "no {what} in {seconds} s\n{}",
@@ -143,7 +143,7 @@ impl Load {
     }
 }
 
-/// Returns the events of one peer's group that `pick` picks, in order.
+/// Filters and maps a peer's group events with `pick`, in order.
 pub(crate) fn events<T>(
     world: &World,
     peer: usize,
@@ -152,15 +152,15 @@ pub(crate) fn events<T>(
     world
         .observed_events()
         .iter()
-        .filter(|heard| heard.peer == peer)
-        .filter_map(|heard| match &heard.event {
+        .filter(|observed| observed.peer == peer)
+        .filter_map(|observed| match &observed.event {
             Event::Group { event, .. } => pick(event),
             _ => None,
         })
         .collect()
 }
 
-/// Returns how many catch-ups a peer has finished by a restore.
+/// Returns the number of snapshots that a peer has restored.
 pub(crate) fn restores(world: &World, peer: usize) -> usize {
     events(world, peer, |event| {
         matches!(event, GroupEvent::Restored { .. }).then_some(())

@@ -1,13 +1,11 @@
-//! Histories of clients, judged by somebody else's checker of linearizability.
+//! Checks client histories with an independent linearizability checker.
 //!
-//! The oracle that runs along knows the log. The checker here (of `todc-utils`, the algorithm of
-//! Wing and Gong with Lowe's memory) knows only what clients saw, so the two are wrong together
-//! only if what clients are told is right. Linearizability is a matter of each key by itself
-//! (Herlihy and Wing 1990), so each key's history is judged alone.
+//! The simulator's own oracle knows the log. The checker of `todc-utils` (Wing and Gong's algorithm
+//! with Lowe's memoization) sees only requests and replies, so it shares no assumptions with the
+//! oracle. Linearizability is local (Herlihy and Wing 1990), so each key is checked alone.
 //!
-//! An operation with an unknown outcome may happen at any later time or never. It is given its
-//! response at the end of the history: one that never happens then counts as happening after
-//! everything that anybody saw, which nobody can tell from never.
+//! An operation with an unknown outcome may take effect at any later time, or never. Its response
+//! is placed at the end of the history, because no client can tell "last" from "never".
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,17 +23,17 @@ use todc_utils::{
     specifications::Specification,
 };
 
-/// One key, as it should be.
+/// The sequential specification of one key.
 struct Register;
 
-/// What an operation did to a key.
+/// An operation on one key.
 #[derive(Clone, PartialEq, Debug)]
 enum Op {
     Read(Option<String>),
     Write(Option<String>),
     Cas(Option<String>, Option<String>),
-    /// An exchange of which nobody knows whether it found what it expected.
-    PerhapsCas(Option<String>, Option<String>),
+    /// A compare-and-swap with an unknown outcome.
+    UnknownCas(Option<String>, Option<String>),
 }
 
 impl Specification for Register {
@@ -51,8 +49,8 @@ impl Specification for Register {
             Op::Read(found) => (found == state, state.clone()),
             Op::Write(value) => (true, value.clone()),
             Op::Cas(old, new) => (old == state, new.clone()),
-            Op::PerhapsCas(old, new) if old == state => (true, new.clone()),
-            Op::PerhapsCas(..) => (true, state.clone()),
+            Op::UnknownCas(old, new) if old == state => (true, new.clone()),
+            Op::UnknownCas(..) => (true, state.clone()),
         }
     }
 }
@@ -62,59 +60,59 @@ fn op(event: &Event) -> Op {
         (Function::Read, Value::One(value)) => Op::Read(value.clone()),
         (Function::Write, Value::One(value)) => Op::Write(value.clone()),
         (_, Value::Pair([old, new])) if event.kind == Kind::Info => {
-            Op::PerhapsCas(old.clone(), new.clone())
+            Op::UnknownCas(old.clone(), new.clone())
         }
         (_, Value::Pair([old, new])) => Op::Cas(old.clone(), new.clone()),
         (Function::Cas, value) => panic!("an exchange of {value:?}"),
     }
 }
 
-/// Unknown operations of a key that are judged: the search may have to try each of them at every
-/// later place, so what follows them is left out. A history that is cut short stays linearizable.
-const UNKNOWN: usize = 6;
+/// The most operations with an unknown outcome that are checked per key. The search may try each of
+/// them at every later position, so the history is truncated after this many.
+const MAX_UNKNOWN: usize = 6;
 
-/// Operations of a key that are judged, for the same reason.
-const JUDGED: usize = 120;
+/// The most operations that are checked per key, which also bounds the search.
+const MAX_OPERATIONS: usize = 120;
 
-/// Returns the actions of each key, as the checker takes them.
+/// Returns the calls and responses of each key, in the checker's format.
 fn by_key(events: &[Event]) -> BTreeMap<String, Vec<(usize, Action<Op>)>> {
     let mut ends: BTreeMap<u64, Vec<&Event>> = BTreeMap::new();
     for event in events.iter().filter(|event| event.kind != Kind::Invoke) {
         ends.entry(event.process).or_default().push(event);
     }
-    let mut keys: BTreeMap<String, Judged> = BTreeMap::new();
+    let mut keys: BTreeMap<String, KeyHistory> = BTreeMap::new();
     for event in events {
-        // What became of it: the next end of its process.
+        // The operation's result is the next completion of the same process.
         let of_process = ends[&event.process].iter();
         let end = *of_process
             .clone()
             .find(|end| end.index >= event.index)
             .unwrap();
-        let judged = keys.entry(event.key.clone()).or_default();
+        let checked = keys.entry(event.key.clone()).or_default();
         match (event.kind, end.kind) {
-            // What surely did not happen, and a read of which nobody heard, say nothing.
+            // Failed operations and unanswered reads constrain nothing.
             (_, Kind::Fail) => {}
             (_, Kind::Info) if event.f == Function::Read => {}
-            (Kind::Invoke, _) => judged.call(end),
-            _ => judged.respond(end),
+            (Kind::Invoke, _) => checked.call(end),
+            _ => checked.respond(end),
         }
     }
-    let whole = keys.into_iter().map(|(key, judged)| (key, judged.end()));
+    let whole = keys.into_iter().map(|(key, checked)| (key, checked.end()));
     whole.collect()
 }
 
-/// The operations of one key that are judged.
+/// The checked operations of one key.
 #[derive(Default)]
-struct Judged {
+struct KeyHistory {
     actions: Vec<(usize, Action<Op>)>,
     open: BTreeMap<u64, Op>,
     begun: usize,
     unknown: usize,
 }
 
-impl Judged {
+impl KeyHistory {
     fn call(&mut self, end: &Event) {
-        if self.begun < JUDGED && self.unknown < UNKNOWN {
+        if self.begun < MAX_OPERATIONS && self.unknown < MAX_UNKNOWN {
             self.begun += 1;
             self.unknown += usize::from(end.kind == Kind::Info);
             self.open.insert(end.process, op(end));
@@ -132,7 +130,7 @@ impl Judged {
         }
     }
 
-    /// Gives what has no answer its response at the end.
+    /// Appends a response for each unanswered operation.
     fn end(mut self) -> Vec<(usize, Action<Op>)> {
         for (process, op) in self.open {
             self.actions.push((process as usize, Action::Response(op)));
@@ -142,11 +140,11 @@ impl Judged {
 }
 
 /// Returns the keys whose histories are not linearizable.
-fn broken(events: &[Event]) -> Vec<String> {
-    let judged = by_key(events)
+fn non_linearizable_keys(events: &[Event]) -> Vec<String> {
+    let checked = by_key(events)
         .into_iter()
         .filter(|(_, actions)| !actions.is_empty());
-    judged
+    checked
         .filter(|(_, actions)| {
             !WGLChecker::<Register>::is_linearizable(History::from_actions(actions.clone()))
         })
@@ -156,7 +154,7 @@ fn broken(events: &[Event]) -> Vec<String> {
 
 fn history(seed: u64) -> Vec<Event> {
     let mut scenario = Scenario::draw(seed, 3, 5);
-    // While a state is loaded dozens wait, and the search would try all their orders.
+    // Dozens of operations queue up while a state loads, and the search would try every order.
     for plan in &mut scenario.peers {
         plan.load_delay = Duration::ZERO;
     }
@@ -166,11 +164,15 @@ fn history(seed: u64) -> Vec<Event> {
 }
 
 #[test]
-fn samples_of_drawn_scenarios_are_linearizable() {
+fn histories_of_generated_scenarios_are_linearizable() {
     let mut seen: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for seed in 0..24 {
         let events = history(seed);
-        assert_eq!(broken(&events), Vec::<String>::new(), "seed {seed}");
+        assert_eq!(
+            non_linearizable_keys(&events),
+            Vec::<String>::new(),
+            "seed {seed}"
+        );
         for event in &events {
             let f = match event.f {
                 Function::Read => "read",
@@ -206,11 +208,13 @@ fn a_read_that_is_changed_to_an_older_value_is_not_linearizable() {
     let mut changed = 0;
     for seed in 0..24 {
         let mut events = history(seed);
-        // A read that begins when two writes of its key have ended one after the other, and nothing
-        // else of that key is under way, cannot see the first of them.
+        // A read that starts after two sequential writes of its key cannot return the first value.
         if let Some((read, stale)) = stale_read(&events) {
             events[read].value = Value::One(stale);
-            assert!(!broken(&events).is_empty(), "seed {seed}, event {read}");
+            assert!(
+                !non_linearizable_keys(&events).is_empty(),
+                "seed {seed}, event {read}"
+            );
             changed += 1;
         }
     }
@@ -221,9 +225,9 @@ fn a_read_that_is_changed_to_an_older_value_is_not_linearizable() {
 }
 
 #[test]
-fn the_stale_read_of_a_planted_bug_is_in_the_history_for_others_to_find() {
+fn the_independent_checker_finds_a_planted_stale_read() {
     use quorate_sim::Action::{Insert, Read};
-    const PATIENCE: Duration = Duration::from_secs(4);
+    const TIMEOUT: Duration = Duration::from_secs(4);
     let mut scenario = Scenario::calm(0, Storage::Disk, &[Bootstrap::Expect(3); 3]);
     scenario.bug = Some(Canary::ReadBeforeOwnEntry);
     // The next leader confirms a read long before its first entry is durable.
@@ -231,10 +235,10 @@ fn the_stale_read_of_a_planted_bug_is_in_the_history_for_others_to_find() {
         plan.disk_delay = DurationRange::micros(20_000, 21_000);
     }
     let mut world = World::new(scenario, Keep::History);
-    world.run_for(PATIENCE);
+    world.run_for(TIMEOUT);
     let leader = world.leader().unwrap();
     let write = world
-        .ask(leader, Insert { key: 0, size: 16 }, PATIENCE)
+        .ask(leader, Insert { key: 0, size: 16 }, TIMEOUT)
         .unwrap();
     while world.client_result(write).is_none() && world.violation().is_none() {
         world.run_for(Duration::from_micros(100));
@@ -243,9 +247,9 @@ fn the_stale_read_of_a_planted_bug_is_in_the_history_for_others_to_find() {
     world.kill(leader);
     for follower in [(leader + 1) % 3, (leader + 2) % 3] {
         let (key, linearizable) = (0, true);
-        world.ask(follower, Read { key, linearizable }, PATIENCE);
+        world.ask(follower, Read { key, linearizable }, TIMEOUT);
     }
-    world.run_for(PATIENCE);
+    world.run_for(TIMEOUT);
     let report = world.report(0);
     assert!(!report.violations.is_empty(), "{report}");
     // The violation ends the run before the other read has its answer.
@@ -255,11 +259,11 @@ fn the_stale_read_of_a_planted_bug_is_in_the_history_for_others_to_find() {
         ends.any(|it| it.process == event.process)
     };
     let history = Vec::from_iter(report.history.iter().filter(has_ended).cloned());
-    assert_eq!(broken(&history).len(), 1, "{history:?}");
+    assert_eq!(non_linearizable_keys(&history).len(), 1, "{history:?}");
 }
 
 #[test]
-fn a_refusal_by_a_peer_without_a_history_makes_no_second_one() {
+fn a_refusal_before_bootstrap_is_not_recorded_as_a_second_history() {
     for seed in (0..8).filter(|seed| !Scenario::draw(*seed, 3, 5).apart) {
         assert!(
             history(seed).iter().all(|event| !event.key.contains('@')),
@@ -268,7 +272,7 @@ fn a_refusal_by_a_peer_without_a_history_makes_no_second_one() {
     }
 }
 
-/// Finds a read's end and a value that it cannot have seen.
+/// Returns the index of a read's completion, and a value that was overwritten before the read.
 fn stale_read(events: &[Event]) -> Option<(usize, Option<String>)> {
     let begin = |end: &Event| {
         let of = |one: &&Event| one.process == end.process && one.index < end.index;
@@ -309,7 +313,7 @@ fn event(index: u64, process: u64, kind: Kind, f: Function, value: Value) -> Eve
 }
 
 /// Numbers events and gives them one key.
-fn told(events: &[(u64, Kind, Function, Value)]) -> Vec<Event> {
+fn history_of(events: &[(u64, Kind, Function, Value)]) -> Vec<Event> {
     let numbered = (0..).zip(events.iter().cloned());
     numbered
         .map(|(index, (process, kind, f, value))| event(index, process, kind, f, value))
@@ -334,39 +338,39 @@ fn an_unknown_write_may_happen_later_or_never_but_not_before_it_began() {
     };
     let none = || read(Value::One(None));
     let later = [&unknown[..], &none(), &read(one("a"))].concat();
-    assert!(broken(&told(&later)).is_empty());
+    assert!(non_linearizable_keys(&history_of(&later)).is_empty());
     let never = [&unknown[..], &none(), &none()].concat();
-    assert!(broken(&told(&never)).is_empty());
+    assert!(non_linearizable_keys(&history_of(&never)).is_empty());
     let before = [&read(one("a"))[..], &unknown].concat();
-    assert_eq!(broken(&told(&before)), ["1"]);
+    assert_eq!(non_linearizable_keys(&history_of(&before)), ["1"]);
     let undone = [&unknown[..], &read(one("a")), &none()].concat();
-    assert_eq!(broken(&told(&undone)), ["1"]);
+    assert_eq!(non_linearizable_keys(&history_of(&undone)), ["1"]);
 }
 
 #[test]
-fn an_exchange_that_was_acknowledged_found_what_it_expected() {
+fn an_acknowledged_cas_must_have_matched_its_expected_value() {
     let pair =
         |old: Option<&str>, new: &str| Value::Pair([old.map(str::to_owned), Some(new.to_owned())]);
     let write = [
         (0, Kind::Invoke, Function::Write, one("a")),
         (0, Kind::Ok, Function::Write, one("a")),
     ];
-    let exchange = |old, kind| {
+    let cas = |old, kind| {
         [
             (1, Kind::Invoke, Function::Cas, pair(old, "b")),
             (1, kind, Function::Cas, pair(old, "b")),
         ]
     };
-    let good = [&write[..], &exchange(Some("a"), Kind::Ok)].concat();
-    assert!(broken(&told(&good)).is_empty());
-    let bad = [&write[..], &exchange(None, Kind::Ok)].concat();
-    assert_eq!(broken(&told(&bad)), ["1"]);
-    let unknown = [&write[..], &exchange(None, Kind::Info)].concat();
-    assert!(broken(&told(&unknown)).is_empty());
+    let good = [&write[..], &cas(Some("a"), Kind::Ok)].concat();
+    assert!(non_linearizable_keys(&history_of(&good)).is_empty());
+    let bad = [&write[..], &cas(None, Kind::Ok)].concat();
+    assert_eq!(non_linearizable_keys(&history_of(&bad)), ["1"]);
+    let unknown = [&write[..], &cas(None, Kind::Info)].concat();
+    assert!(non_linearizable_keys(&history_of(&unknown)).is_empty());
 }
 
 #[test]
-fn a_history_is_written_as_other_checkers_read_it() {
+fn events_serialize_in_the_format_of_external_checkers() {
     let line = event(3, 1, Kind::Invoke, Function::Read, Value::One(None)).to_json();
     assert_eq!(
         line,
@@ -381,7 +385,7 @@ fn a_history_is_written_as_other_checkers_read_it() {
 }
 
 #[test]
-fn a_process_does_one_thing_at_a_time_and_nothing_after_an_unknown_end() {
+fn a_process_is_sequential_and_ends_at_an_unknown_outcome() {
     for seed in 0..6 {
         let mut open: BTreeMap<u64, bool> = BTreeMap::new();
         let events = history(seed);
@@ -393,7 +397,7 @@ fn a_process_does_one_thing_at_a_time_and_nothing_after_an_unknown_end() {
                 Kind::Invoke => assert!(!before.unwrap_or(false), "{event:?}"),
                 _ => assert_eq!(before, Some(true), "{event:?}"),
             }
-            // After an unknown end the process stays taken.
+            // A process is never reused after an unknown outcome.
             open.insert(
                 event.process,
                 matches!(event.kind, Kind::Invoke | Kind::Info),

@@ -17,7 +17,7 @@ fn files() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_kept_scenario_runs_without_a_violation() {
+fn every_stored_scenario_runs_without_a_violation() {
     let files = files();
     assert!(
         !files.is_empty(),
@@ -38,12 +38,12 @@ fn every_kept_scenario_runs_without_a_violation() {
 }
 
 #[test]
-fn a_kept_scenario_finds_its_bug_if_that_comes_back() {
+fn a_stored_scenario_fails_if_its_bug_is_reintroduced() {
     let text = include_str!("../../regressions/quorum-of-two.json");
-    let kept = ScenarioFile::parse(text).unwrap();
+    let stored = ScenarioFile::parse(text).unwrap();
     let report = run_told(&Scenario {
         bug: Canary::named("quorum-off-by-one"),
-        ..kept.scenario
+        ..stored.scenario
     });
     assert_eq!(report.violations[0].invariant, "committed-on-a-quorum");
     assert!(

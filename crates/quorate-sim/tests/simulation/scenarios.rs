@@ -1,27 +1,27 @@
-//! Scenarios directed by hand, each after a story that a cluster must get through.
+//! Scripted scenarios, each of which takes a cluster through one situation.
 
+mod auto_bootstrap;
 mod bandwidth;
 mod catch_up;
-mod changes;
 mod checkpoints;
 mod clients;
 mod copied;
 mod disaster;
 mod disks;
 mod divergence;
-mod formation;
-mod founders;
+mod expected_peers;
 mod groups;
+mod joint_consensus;
 mod leases;
 mod leaving;
 mod limits;
 mod machine_failure;
-mod meeting;
 mod membership;
 mod operators;
+mod permanent_faults;
 mod quiescence;
-mod quorum_alone;
 mod replay;
-mod slow_ways;
+mod slow_links;
+mod split_brain;
 mod transfer;
 mod upgrade;

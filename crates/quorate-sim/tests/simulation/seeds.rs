@@ -1,4 +1,4 @@
-//! Drawn scenarios: many seeds without a violation, and one seed always the same.
+//! Generated scenarios: seeds run without a violation, and each seed is deterministic.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use crate::scaled;
 const NODES: [usize; 10] = [5, 3, 4, 5, 2, 5, 3, 7, 1, 5];
 
 /// Runs the seeds with clusters of every size; fails with the first report that has a violation.
-fn clean(seeds: Range<u64>) {
+fn assert_no_violations(seeds: Range<u64>) {
     let mut faults = 0;
     let mut written = 0;
     let mut marks = BTreeMap::new();
@@ -54,18 +54,18 @@ fn clean(seeds: Range<u64>) {
 // Two halves, so that two threads of the test runner share the work.
 
 #[test]
-fn the_first_hundred_and_twenty_seeds_are_clean() {
-    clean(0..scaled(30, 120));
+fn the_first_batch_of_seeds_has_no_violation() {
+    assert_no_violations(0..scaled(30, 120));
 }
 
 #[test]
-fn the_next_hundred_and_twenty_seeds_are_clean() {
-    clean(120..scaled(160, 240));
+fn the_second_batch_of_seeds_has_no_violation() {
+    assert_no_violations(120..scaled(160, 240));
 }
 
-/// A late append made a follower give its restore up while its leader went on to stage for it.
+/// Regression: a late append made a follower abandon a restore that its leader still waited for.
 #[test]
-fn a_follower_that_gives_its_restore_up_is_told_again_that_it_is_behind() {
+fn a_follower_that_abandons_its_restore_is_told_to_restore_again() {
     let report = run_seed(5_270, 5, 20);
     assert!(report.violations.is_empty(), "{report}");
 }
@@ -73,7 +73,7 @@ fn a_follower_that_gives_its_restore_up_is_told_again_that_it_is_behind() {
 const SAMPLE: [(u64, usize); 3] = [(11, 3), (12, 5), (17, 4)];
 
 #[test]
-fn a_seed_run_twice_does_the_same_byte_for_byte() {
+fn two_runs_of_a_seed_have_the_same_trace() {
     for (seed, nodes) in SAMPLE {
         let one = run_once(seed, nodes, 5, Keep::Hashes);
         let other = run_once(seed, nodes, 5, Keep::Hashes);
@@ -85,26 +85,30 @@ fn a_seed_run_twice_does_the_same_byte_for_byte() {
     }
 }
 
-/// Tells what the first event in which two runs of a seed differ was in two more of them.
+/// Describes the event at which two runs of a seed differed, by running the seed twice more.
 fn divergence(seed: u64, nodes: usize, event: usize) -> String {
-    let told = || {
+    let describe = || {
         let report = run_once(seed, nodes, 5, Keep::Event(event as u64));
         report.wanted.unwrap_or_default()
     };
-    format!("seed {seed} is two runs:\n  {}\n  {}", told(), told())
+    format!(
+        "seed {seed} is two runs:\n  {}\n  {}",
+        describe(),
+        describe()
+    )
 }
 
 #[test]
-fn an_event_is_told_by_its_number() {
+fn a_report_describes_the_event_with_a_given_number() {
     let (seed, nodes) = SAMPLE[0];
-    let told = |event| run_once(seed, nodes, 5, Keep::Event(event)).wanted.unwrap();
+    let describe = |event| run_once(seed, nodes, 5, Keep::Event(event)).wanted.unwrap();
     assert!(
-        told(0).contains("event 0 at") && told(0).contains("starts"),
+        describe(0).contains("event 0 at") && describe(0).contains("starts"),
         "{}",
-        told(0)
+        describe(0)
     );
-    assert_ne!(told(500), told(501));
-    assert!(told(500).contains("event 500 at"), "{}", told(500));
+    assert_ne!(describe(500), describe(501));
+    assert!(describe(500).contains("event 500 at"), "{}", describe(500));
 }
 
 /// Prints the hash after each event; the next test runs this one in a process of its own.
@@ -116,7 +120,7 @@ fn print_trace_hashes() {
 }
 
 #[test]
-fn a_seed_run_in_a_fresh_process_does_the_same_byte_for_byte() {
+fn a_seed_has_the_same_trace_in_a_new_process() {
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "seeds::print_trace_hashes", "--nocapture"])
         .output()

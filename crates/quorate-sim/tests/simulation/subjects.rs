@@ -1,7 +1,7 @@
-//! Users' state machines in simulations: what they do wrong is found, told and cut down.
+//! Users' state machines in the simulator: their bugs are found, reported and shrunk.
 
 mod bank;
-mod careless;
+mod nondeterminism;
 mod opaque;
 mod refused;
 mod unreadable;

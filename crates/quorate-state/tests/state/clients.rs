@@ -1,4 +1,4 @@
-//! Named commands through a replica: applied once, also where a snapshot was installed.
+//! A command with an idempotency key is applied once, even across a snapshot install.
 
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ fn write(sequence: u64, open: u64, value: &'static str) -> Body {
     }))
 }
 
-/// What the insert answered that found `value`.
+/// Returns the outcome of an insert whose key had `value` before.
 fn found(value: Option<&'static str>) -> Bytes {
     let previous = value.map(|value| Raw(value.as_bytes()));
     Outcome::One(OpOutcome::Map(MapOutcome::Previous(previous))).encode()
@@ -101,14 +101,14 @@ fn recall(replica: &mut Replica, names: Vec<ClientSequence>) -> Vec<Recalled> {
 fn install(from: &mut Replica) -> Replica {
     let anchor = from.applied();
     let Some(StateDone::Cut { items, .. }) = from.execute(StateOp::Cut { anchor }) else {
-        panic!("a snapshot was cut");
+        panic!("no snapshot");
     };
     let Some(StateDone::Hashed {
         digest: Some(digest),
         ..
     }) = from.execute(StateOp::Hash { anchor })
     else {
-        panic!("it is small");
+        panic!("no digest after one slice");
     };
     let mut late = replica();
     late.execute(StateOp::Restore {
@@ -168,24 +168,24 @@ fn install(from: &mut Replica) -> Replica {
 }
 
 #[test]
-fn a_repeat_changes_nothing_and_is_told_the_first_answer() {
+fn a_repeat_changes_nothing_and_returns_the_first_outcome() {
     let mut replica = history();
     let before = replica.tree().len();
     let remembered = Remembered {
         cursor: Cursor::new(Term(2), Index(3)),
         outcome: found(None),
     };
-    // The bytes do not matter: the number was used.
+    // The sequence number is used up, so the command's content does not matter.
     let again = apply(&mut replica, write(0, 0, "never"));
     assert_eq!(again, Applied::Repeated(Box::new(remembered)));
     assert_eq!(value(&replica).unwrap(), "two");
     assert_eq!(replica.tree().len(), before);
 
-    // What the client will not repeat is forgotten, and refused.
+    // Once the client closes a sequence number, its outcome is dropped and a repeat is refused.
     let third = apply(&mut replica, write(2, 1, "three"));
     assert_eq!(third, Applied::Outcome(found(Some("two"))));
     assert_eq!(apply(&mut replica, write(0, 0, "never")), Applied::Dropped);
-    let stranger = Body::Named(Box::new(SessionCommand {
+    let unregistered = Body::Named(Box::new(SessionCommand {
         client: ClientSequence {
             client: Index(3),
             ..name(9, 0)
@@ -193,12 +193,12 @@ fn a_repeat_changes_nothing_and_is_told_the_first_answer() {
         at: Wall(1_000),
         bytes: Bytes::new(),
     }));
-    assert_eq!(apply(&mut replica, stranger), Applied::Expired);
+    assert_eq!(apply(&mut replica, unregistered), Applied::Expired);
     assert_eq!(value(&replica).unwrap(), "three");
 }
 
 #[test]
-fn an_installed_snapshot_knows_what_was_applied() {
+fn an_installed_snapshot_includes_the_client_table() {
     let mut one = history();
     let mut late = install(&mut one);
     let registered_later = ClientSequence {

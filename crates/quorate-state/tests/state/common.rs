@@ -1,9 +1,9 @@
-//! What the tests of replicas share.
+//! Helpers that the replica tests share.
 
 use quorate_core::{Cursor, Digest, StateDone, StateOp};
 use quorate_state::Replica;
 
-/// Hashes a snapshot that was cut, slice by slice.
+/// Hashes the snapshot at `anchor` slice by slice, and returns its digest.
 pub(crate) fn hash(replica: &mut Replica, anchor: Cursor) -> Digest {
     for _ in 0..10_000 {
         match replica.execute(StateOp::Hash { anchor }) {
@@ -15,5 +15,5 @@ pub(crate) fn hash(replica: &mut Replica, anchor: Cursor) -> Digest {
             other => panic!("{other:?}"),
         }
     }
-    panic!("hashing ends");
+    panic!("hashing did not finish");
 }

@@ -1,4 +1,4 @@
-//! The state host: what it asks for, what it waits for, and which reads it refuses.
+//! The state host: its effects, the order of its replies, and the reads that it refuses.
 
 use std::{iter, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Replicas of a machine that keeps its state in a structure of its own, against a plain model.
+//! Replicas with opaque state, checked against a simple model.
 
 use std::{
     io::{self, Read as _},
@@ -23,19 +23,19 @@ use crate::common;
 const GENESIS: GenesisId = GenesisId([5; 16]);
 const SESSION: SessionId = SessionId(1);
 
-/// A page of bytes, which no command splits into items.
+/// A state machine whose opaque state is a byte vector.
 struct Page;
 
 #[derive(Clone, Serialize, Deserialize, Debug)]
 enum Edit {
     Append(Vec<u8>),
-    /// So many bytes more.
+    /// Appends this many bytes.
     Grow(usize),
     Set(usize, u8),
     Truncate(usize),
 }
 
-/// With these bytes at its beginning a page cannot be written, or not be read.
+/// Prefixes that make a page fail to serialize or to deserialize.
 const UNWRITABLE: &[u8] = b"unwritable";
 const UNREADABLE: &[u8] = b"unreadable";
 
@@ -127,7 +127,7 @@ fn apply(replica: &mut Replica, body: Body) -> Option<Applied> {
 }
 
 fn edit(replica: &mut Replica, edit: Edit) -> usize {
-    let command = encode_command(&edit).expect("it knows its length");
+    let command = encode_command(&edit).expect("the edit encodes");
     match apply(replica, Body::Command(command)) {
         Some(Applied::Outcome(outcome)) => decode_outcome(&outcome).expect("a length"),
         other => panic!("{other:?}"),
@@ -192,7 +192,7 @@ fn restore(replica: &mut Replica, (anchor, items, digest): Offer) {
     assert!(replica.execute(op).is_none());
 }
 
-/// Fetches the items from one provider; returns which pieces they need.
+/// Fetches the items from one provider. Returns the pieces of large values that are still missing.
 fn fetch_items(to: &mut Replica, from: &mut Replica, (anchor, items, _): Offer) -> Vec<Part> {
     let (mut next, mut offset, mut wanted) = (0, 0, Vec::new());
     while next < items {
@@ -222,7 +222,7 @@ fn fetch_items(to: &mut Replica, from: &mut Replica, (anchor, items, _): Offer) 
     wanted
 }
 
-/// Fetches everything, each piece from another provider than the one before.
+/// Fetches a whole snapshot, taking the pieces from each provider in turn.
 fn fetch(to: &mut Replica, from: &mut [Replica], offer: Offer) {
     restore(to, offer);
     let pieces = fetch_items(to, &mut from[0], offer);
@@ -265,7 +265,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
     #[test]
-    fn what_is_restored_is_what_was_written(
+    fn a_restored_state_equals_the_snapshot(
         before in prop::collection::vec(any_edit(), 0..6),
         after in prop::collection::vec(any_edit(), 0..4),
     ) {
@@ -279,7 +279,7 @@ proptest! {
         }
         let offer = cut(&mut providers[0]);
         prop_assert_eq!(cut(&mut providers[1]), offer, "equal states have equal bytes");
-        // Writes go on, and the snapshot stays as it is.
+        // Later writes must not change the snapshot.
         for one in &after {
             edit(&mut providers[0], one.clone());
         }
@@ -295,7 +295,7 @@ proptest! {
     }
 
     #[test]
-    fn a_start_goes_on_from_what_a_checkpoint_has(
+    fn a_restart_resumes_from_the_checkpointed_state(
         edits in prop::collection::vec(any_edit(), 0..6),
     ) {
         let mut one = replica();
@@ -306,7 +306,7 @@ proptest! {
         let done = one.execute(StateOp::Checkpoint { anchor });
         prop_assert!(done.is_none());
         let fork = one.take_fork().expect("it was asked for");
-        // What the fork has must not change with it.
+        // A later write must not change the fork.
         let expected = (page(&one), one.peek_tree().digest());
         edit(&mut one, Edit::Append(b"later".to_vec()));
         let kept = fork.written().unwrap();
@@ -318,7 +318,7 @@ proptest! {
     }
 }
 
-/// A provider with a page of some blocks, and its offer.
+/// Returns a provider with a page of `len` bytes, and its offer.
 fn provider(len: usize) -> (Replica, Offer) {
     let mut provider = replica();
     edit(&mut provider, Edit::Grow(len));
@@ -327,7 +327,7 @@ fn provider(len: usize) -> (Replica, Offer) {
 }
 
 #[test]
-fn chunks_that_are_wrong_are_refused_and_others_go_on() {
+fn wrong_chunks_are_refused_and_valid_chunks_are_still_accepted() {
     let (mut one, old) = provider(5 * OPAQUE_BLOCK + 9);
     edit(&mut one, Edit::Set(2 * OPAQUE_BLOCK, 0xee));
     let offer = cut(&mut one);
@@ -345,25 +345,25 @@ fn chunks_that_are_wrong_are_refused_and_others_go_on() {
         chunks.push(read(&mut one, offer.0, *part).unwrap());
     }
 
-    // Stray: another part than the one that was asked for.
+    // A chunk of another part than the requested one.
     assert!(is_wrong(verify(&mut late, pieces[0], &chunks[1])));
-    // Changed, in the first byte of the state and in the last.
+    // A flipped bit in the block's first or last byte.
     let at_end = chunks[0].len() - 1;
     for at in [at_end + 1 - OPAQUE_BLOCK, at_end] {
         let mut changed = chunks[0].to_vec();
         changed[at] ^= 1;
         assert!(is_wrong(verify(&mut late, pieces[0], &changed.into())));
     }
-    // Short, long, and nothing.
+    // A truncated, an extended and an empty chunk.
     let long = [&chunks[0][..], b"!"].concat();
     for other in [chunks[0].slice(..at_end), long.into(), Bytes::new()] {
         assert!(is_wrong(verify(&mut late, pieces[0], &other)));
     }
-    // Stale: of the snapshot before, where that differs.
+    // A block of the previous snapshot that has changed since.
     let stale = read(&mut one, old.0, pieces[2]).unwrap();
     assert!(is_wrong(verify(&mut late, pieces[2], &stale)));
 
-    // A gap is not installed, and what was kept is gone.
+    // A snapshot with a missing piece is not installed.
     for (part, chunk) in pieces.iter().zip(&chunks).skip(1) {
         assert!(matches!(
             verify(&mut late, *part, chunk),
@@ -383,23 +383,23 @@ fn chunks_that_are_wrong_are_refused_and_others_go_on() {
     assert_eq!(page(&late), page(&one));
 }
 
-/// Runs the errand that an operation has left.
+/// Runs the replica's pending blocking job.
 fn run(replica: &mut Replica) -> BlockingJob {
-    let mut errand = replica.take_blocking_job().expect("the state is opaque");
-    errand.run();
-    errand
+    let mut job = replica.take_blocking_job().expect("the state is opaque");
+    job.run();
+    job
 }
 
 #[test]
-fn writes_go_on_while_a_snapshot_is_written() {
+fn writes_continue_while_a_snapshot_is_serialized() {
     let mut one = replica().with_blocking_jobs();
     edit(&mut one, Edit::Grow(OPAQUE_BLOCK + 1));
     let then = page(&one);
     let anchor = one.applied();
     assert!(one.execute(StateOp::Cut { anchor }).is_none());
-    let errand = run(&mut one);
+    let job = run(&mut one);
     edit(&mut one, Edit::Set(0, 0xee));
-    let done = one.finish(errand);
+    let done = one.finish(job);
     let offer = hash(&mut one, done);
     assert_eq!(offer.0, anchor);
     let mut late = replica();
@@ -409,7 +409,7 @@ fn writes_go_on_while_a_snapshot_is_written() {
 }
 
 #[test]
-fn what_was_forgotten_meanwhile_is_not_answered() {
+fn the_job_of_a_cancelled_operation_has_no_reply() {
     let mut one = replica().with_blocking_jobs();
     let anchor = one.applied();
     let asked = [
@@ -424,20 +424,20 @@ fn what_was_forgotten_meanwhile_is_not_answered() {
         assert!(one.execute(asked.clone()).is_none());
         let first = run(&mut one);
         assert!(one.execute(dropped).is_none());
-        // The same once more: only its own errand answers it.
+        // A repeated operation is answered only by its own job.
         assert!(one.execute(asked.clone()).is_none());
         let second = run(&mut one);
         assert!(one.finish(first).is_none());
         assert!(one.finish(second).is_some());
     }
     assert!(one.execute(StateOp::Cut { anchor }).is_none());
-    let errand = run(&mut one);
+    let job = run(&mut one);
     begin(&mut one);
-    assert!(one.finish(errand).is_none(), "it is of another history");
+    assert!(one.finish(job).is_none(), "it is of another history");
 }
 
 #[test]
-fn a_state_that_cannot_be_read_is_a_machine_that_failed() {
+fn a_deserialization_panic_is_a_state_machine_failure() {
     let mut one = replica();
     edit(&mut one, Edit::Append(UNREADABLE.to_vec()));
     let offer = cut(&mut one);
@@ -452,7 +452,7 @@ fn a_state_that_cannot_be_read_is_a_machine_that_failed() {
     }
     assert!(late.has_failed());
 
-    // Of a checkpoint: it is stepped over.
+    // An unreadable checkpoint is skipped.
     let anchor = one.applied();
     let tree = one.peek_tree();
     let begun = late.begin_from(GENESIS, Some(Fork { anchor, tree }), anchor.index);
@@ -468,23 +468,23 @@ fn a_state_that_cannot_be_read_is_a_machine_that_failed() {
 }
 
 #[test]
-fn a_state_that_cannot_be_written_is_in_no_snapshot() {
+fn a_serialization_error_fails_the_snapshot_and_keeps_the_state() {
     let mut one = replica().with_blocking_jobs();
     edit(&mut one, Edit::Append(UNWRITABLE.to_vec()));
     let anchor = one.applied();
     assert!(one.execute(StateOp::Cut { anchor }).is_none());
-    let errand = run(&mut one);
-    assert_eq!(errand.failure(), Some("it cannot be written"));
-    let done = one.finish(errand);
+    let job = run(&mut one);
+    assert_eq!(job.failure(), Some("it cannot be written"));
+    let done = one.finish(job);
     assert!(matches!(done, Some(StateDone::NotCut { anchor: at }) if at == anchor));
-    assert_eq!(page(&one), UNWRITABLE, "and goes on where it is");
+    assert_eq!(page(&one), UNWRITABLE, "the state is unchanged");
 }
 
 #[test]
-fn bytes_that_are_left_over_are_no_state() {
-    struct Hasty;
+fn a_serialized_state_with_trailing_bytes_is_refused() {
+    struct ShortRead;
 
-    impl OpaqueMachine for Hasty {
+    impl OpaqueMachine for ShortRead {
         type Command = ();
         type Outcome = ();
         type Query = ();
@@ -492,7 +492,7 @@ fn bytes_that_are_left_over_are_no_state() {
         type State = u64;
 
         fn name(&self) -> &str {
-            "hasty"
+            "short-read"
         }
 
         fn apply(&self, _: &mut u64, _: &ApplyContext<'_>, (): ()) {}
@@ -510,9 +510,9 @@ fn bytes_that_are_left_over_are_no_state() {
         }
     }
 
-    let mut replica = Replica::new(Arc::new(Typed(Arc::new(Hasty))));
+    let mut replica = Replica::new(Arc::new(Typed(Arc::new(ShortRead))));
     replica.execute(StateOp::Begin { genesis: GENESIS });
-    let kind = <Hasty as StateMachine>::OPAQUE.unwrap();
+    let kind = <ShortRead as StateMachine>::OPAQUE.unwrap();
     let refused = kind.wake(&replica.peek_tree()).unwrap_err();
     assert_eq!(refused.to_string(), "4 bytes of the state were not read");
     let nothing = kind.wake(&replica.peek_tree().without_opaque());

@@ -62,7 +62,7 @@ fn cursor(index: u64) -> Cursor {
     Cursor::new(Term(2), Index(index))
 }
 
-/// Applies `entries` after what is applied, in batches of `batch`; returns the outcomes.
+/// Applies `entries` in batches of `batch`, and returns the outcomes.
 fn apply(replica: &mut Replica, entries: &[Entry], batch: usize) -> Vec<Bytes> {
     let mut all = Vec::new();
     for entries in entries.chunks(batch) {
@@ -79,7 +79,7 @@ fn apply(replica: &mut Replica, entries: &[Entry], batch: usize) -> Vec<Bytes> {
             ..
         }) = replica.execute(op)
         else {
-            panic!("a batch was applied");
+            panic!("the batch was not applied");
         };
         assert_eq!(last, replica.applied());
         assert_eq!(outcomes.len(), entries.len());
@@ -101,7 +101,7 @@ fn apply(replica: &mut Replica, entries: &[Entry], batch: usize) -> Vec<Bytes> {
 fn cut(replica: &mut Replica) -> (Cursor, u64, Digest) {
     let anchor = replica.applied();
     let Some(StateDone::Cut { items, .. }) = replica.execute(StateOp::Cut { anchor }) else {
-        panic!("a snapshot was cut");
+        panic!("no snapshot");
     };
     (anchor, items, common::hash(replica, anchor))
 }
@@ -153,7 +153,7 @@ fn restore(replica: &mut Replica, (anchor, items, digest): (Cursor, u64, Digest)
     assert!(replica.execute(op).is_none());
 }
 
-/// Fetches everything in order, following what the verdicts say.
+/// Fetches a whole snapshot in order. Each verdict determines the next request.
 fn fetch(to: &mut Replica, from: &mut Replica, anchor: Cursor, items: u64) {
     let (mut next, mut offset) = (0, 0);
     while next < items {
@@ -170,7 +170,7 @@ fn fetch(to: &mut Replica, from: &mut Replica, anchor: Cursor, items: u64) {
             bytes,
         } = verify(to, part, &chunk)
         else {
-            panic!("new and true");
+            panic!("a new, valid chunk was refused");
         };
         assert!(bytes > 0);
         match unfinished {
@@ -226,7 +226,7 @@ fn history(keys: u32) -> Vec<Entry> {
 }
 
 #[test]
-fn a_late_peer_becomes_equal_and_goes_on() {
+fn a_restored_replica_matches_its_provider_after_further_writes() {
     let entries = history(1_000);
     let mut one = replica();
     let mut two = replica();
@@ -236,7 +236,7 @@ fn a_late_peer_becomes_equal_and_goes_on() {
     assert_eq!(cut(&mut two), (anchor, items, digest));
     assert_eq!(anchor, cursor(entries.len() as u64));
 
-    // Writes go on while the third fetches.
+    // The provider applies more writes before the late peer fetches the snapshot.
     let after: Vec<Entry> = (500..1_500_u32)
         .map(|i| insert(&i.to_be_bytes(), b"later"))
         .collect();
@@ -245,8 +245,8 @@ fn a_late_peer_becomes_equal_and_goes_on() {
     restore(&mut late, (anchor, items, digest));
     fetch(&mut late, &mut one, anchor, items);
     let before = late.tree().clone();
-    let restored = installed(&mut late).expect("whole and true");
-    // Whoever watched learns the machine's items, and nothing else.
+    let restored = installed(&mut late).expect("a complete snapshot");
+    // A watcher's diff contains only the state machine's items.
     let new: Vec<_> = View::new(&before).differences(late.view()).collect();
     assert_eq!(new.len(), 1_000);
     assert!(new.iter().all(|d| d.old.is_none() && d.new.is_some()));
@@ -262,7 +262,7 @@ fn a_late_peer_becomes_equal_and_goes_on() {
 }
 
 #[test]
-fn batches_do_not_matter_and_outcomes_say_what_was_there() {
+fn outcomes_return_the_previous_value_for_any_batch_size() {
     let entries = vec![
         entry(Body::Noop),
         insert(b"key", b"one"),
@@ -300,7 +300,7 @@ fn batches_do_not_matter_and_outcomes_say_what_was_there() {
 }
 
 #[test]
-fn changes_are_collected_only_for_those_who_watch() {
+fn changes_are_collected_only_while_watched() {
     let mut one = replica();
     apply(&mut one, &[insert(b"a", b"1")], 1);
     one.watch(true);
@@ -330,7 +330,7 @@ fn changes_are_collected_only_for_those_who_watch() {
 }
 
 #[test]
-fn snapshots_stay_as_they_were_until_forgotten() {
+fn a_snapshot_is_immutable_and_readable_until_it_is_forgotten() {
     let mut one = replica();
     apply(&mut one, &history(300), 50);
     let (anchor, items, digest) = cut(&mut one);
@@ -348,7 +348,7 @@ fn snapshots_stay_as_they_were_until_forgotten() {
         verify(&mut late, part, &chunk),
         Verdict::Kept { .. }
     ));
-    // Parts that are not there.
+    // Empty and out-of-range parts.
     for (start, end) in [(items, items + 1), (u64::MAX, u64::MAX), (5, 5), (9, 3)] {
         let part = Part::Items {
             start,
@@ -375,7 +375,7 @@ fn snapshots_stay_as_they_were_until_forgotten() {
 }
 
 #[test]
-fn what_is_not_whole_or_not_true_is_not_installed() {
+fn an_incomplete_or_invalid_snapshot_is_not_installed() {
     let mut one = replica();
     apply(&mut one, &history(300), 50);
     let (anchor, items, digest) = cut(&mut one);
@@ -389,7 +389,7 @@ fn what_is_not_whole_or_not_true_is_not_installed() {
     };
     let (chunk, _) = read(&mut one, anchor, part).unwrap();
 
-    // No restore, another session, a wrong digest.
+    // No running restore, then a wrong digest, then missing parts.
     assert_eq!(verify(&mut late, part, &chunk), Verdict::Known);
     assert_eq!(installed(&mut late), None);
     restore(&mut late, (anchor, items, Digest([1; 32])));
@@ -404,7 +404,7 @@ fn what_is_not_whole_or_not_true_is_not_installed() {
     ));
     assert_eq!(installed(&mut late), None, "parts are missing");
 
-    // Abandoned, then begun again from nothing.
+    // An abandoned restore starts again from scratch. Operations of another session are ignored.
     restore(&mut late, (anchor, items, digest));
     assert!(matches!(
         verify(&mut late, part, &chunk),
@@ -443,7 +443,7 @@ fn what_is_not_whole_or_not_true_is_not_installed() {
         ));
     }
 
-    // A state without a configuration is no state of a group.
+    // A snapshot without a configuration is refused.
     let mut bare = replica();
     apply(&mut bare, &[insert(b"key", b"value")], 1);
     let bare_cut = cut(&mut bare);
@@ -454,12 +454,12 @@ fn what_is_not_whole_or_not_true_is_not_installed() {
 }
 
 #[test]
-fn memory_comes_back_even_if_nobody_sweeps() {
+fn applies_free_a_discarded_state_without_further_sweeps() {
     let sweep = |replica: &mut Replica| match replica.execute(StateOp::Sweep) {
         Some(StateDone::Swept { more }) => more,
         other => panic!("{other:?}"),
     };
-    // Some 800 leaves: more than one slice frees.
+    // About 800 leaves, which is more than one sweep frees.
     let entries: Vec<Entry> = (0..20_000_u32)
         .map(|i| insert(&i.to_be_bytes(), b"value"))
         .collect();
@@ -498,7 +498,7 @@ proptest! {
 }
 
 #[test]
-fn a_chunk_that_is_not_the_part_that_was_asked_for_is_wrong() {
+fn a_chunk_of_another_part_is_wrong_unless_it_adds_items() {
     let (mut one, mut late) = (replica(), replica());
     apply(&mut one, &history(600), 50);
     let (anchor, items, digest) = cut(&mut one);
@@ -510,7 +510,7 @@ fn a_chunk_that_is_not_the_part_that_was_asked_for_is_wrong() {
     };
     let (first, _) = read(&mut one, anchor, part(0)).unwrap();
     let (later, _) = read(&mut one, anchor, part(items / 2)).unwrap();
-    // What is new is true, and kept; sent again it brings nothing, and is no answer.
+    // A valid chunk of another range is kept if it is new, and is wrong if it adds nothing.
     assert!(matches!(
         verify(&mut late, part(0), &later),
         Verdict::Kept { items: (start, _), .. } if start > 0
@@ -530,7 +530,7 @@ fn a_chunk_that_is_not_the_part_that_was_asked_for_is_wrong() {
     ));
 }
 
-/// Answers with the version by which it was run.
+/// A state machine whose outcome is the active version.
 struct Stamp;
 
 impl quorate_state::Machine for Stamp {
@@ -571,7 +571,7 @@ fn a_sketch_answers_only_a_request_that_accepts_one() {
 }
 
 #[test]
-fn an_upgrade_is_in_effect_for_every_command_after_it_and_never_goes_back() {
+fn an_upgrade_applies_to_all_later_commands_and_never_lowers_the_version() {
     let command = || entry(Body::Command(Bytes::new()));
     let upgrade = |version| entry(Body::Upgrade { version });
     let entries = [command(), upgrade(3), command(), upgrade(2), command()];

@@ -9,7 +9,9 @@ use quorate_sim::{
 };
 
 use crate::{
-    cluster::{events, restores, settle, sound, wait, world, write, write_at_last},
+    cluster::{
+        assert_no_violation, events, restores, settle, wait, world, write, write_with_retries,
+    },
     scaled,
 };
 
@@ -53,8 +55,8 @@ impl Setup {
     }
 
     fn build_with(&self, change: impl FnOnce(&mut Scenario)) -> World {
-        let forms = vec![Bootstrap::Expect(self.members); self.members];
-        let mut world = world(1, &forms, |scenario| {
+        let modes = vec![Bootstrap::Expect(self.members); self.members];
+        let mut world = world(1, &modes, |scenario| {
             scenario.profile = GroupProfile::lan();
             let one_way = (self.round_trip_ms * 500).max(50);
             scenario.network.delay = DurationRange::micros(one_way, one_way + 50);
@@ -68,7 +70,7 @@ impl Setup {
         });
         wait(&mut world, 60, "leader", |world| world.leader().is_some());
         world.run_for(Duration::from_secs(10));
-        let leader = world.leader().expect("nothing has happened to it");
+        let leader = world.leader().expect("a leader");
         self.fill(&mut world, leader);
         // Small writes move the log's base past a state of few values.
         write(&mut world, leader, 200_000..200_200, 8);
@@ -104,7 +106,7 @@ impl Setup {
         while !is_current(world, joiner) {
             meanwhile(world);
             world.run_for(Duration::from_millis(10));
-            sound(world);
+            assert_no_violation(world);
             let took = (world.now() - began).as_secs_f64();
             assert!(took < 60.0 + 20.0 * wire, "{}", world.report(0));
         }
@@ -136,7 +138,7 @@ impl Setup {
 }
 
 fn term_of(world: &World) -> u64 {
-    world.view(0).expect("it runs").ballot.term.0
+    world.view(0).expect("the peer runs").ballot.term.0
 }
 
 /// Returns true if `peer` has applied all but the last few of the first member's entries.
@@ -207,7 +209,7 @@ fn a_rate_that_drops_tenfold_causes_no_timeout() {
 }
 
 #[test]
-fn writes_that_take_a_third_of_the_link_get_through_beside_the_transfer() {
+fn a_restore_completes_while_writes_take_a_third_of_the_link() {
     let setup = Setup::new(3, 50, (5_000, 4_000));
     let (mut world, mut steps) = (setup.build(), 0);
     let join = setup.join(&mut world, 20 * MBIT, |world| {
@@ -223,7 +225,7 @@ fn writes_that_take_a_third_of_the_link_get_through_beside_the_transfer() {
 }
 
 #[test]
-fn a_peer_reports_writes_that_outrun_its_link_and_no_others() {
+fn a_peer_reports_being_outrun_only_if_writes_exceed_its_bandwidth() {
     for (size, is_outrun) in [(3_000, false), (8_000, true)] {
         let setup = Setup::new(3, 50, (1_000, 2_000));
         let (mut world, mut reports) = (setup.build(), 0);
@@ -288,17 +290,17 @@ fn a_replay_over_a_thin_link_receives_each_entry_once() {
         let setup = Setup::new(5, round_trip_ms, (1_500, 1_000));
         let mut world = setup.build_with(|_| ());
         setup.arrive(&mut world, 5..6);
-        let (ways, restored) = (world.ways_of(5), restores(&world, 5));
-        world.cut(&ways);
+        let (paths, restored) = (world.ways_of(5), restores(&world, 5));
+        world.cut(&paths);
         // The links must time out, or they would deliver the missed entries later.
         world.run_for(Duration::from_secs(5));
         for first in (10_000..10_150).step_by(30) {
             write(&mut world, 0, first..first + 30, 10_000);
         }
         // The other members must be linked before the leader delegates to them.
-        let leader = world.leader().expect("it leads");
+        let leader = world.leader().expect("a leader");
         let (last, first): (Vec<_>, Vec<_>) =
-            (ways.iter()).partition(|(from, to)| *from == leader || *to == leader);
+            (paths.iter()).partition(|(from, to)| *from == leader || *to == leader);
         world.mend(&first);
         world.run_for(Duration::from_secs(10));
         world.mend(&last);
@@ -411,7 +413,7 @@ fn a_directory_that_was_copied_during_its_first_restore_joins_as_a_new_member() 
     );
     let original = world.member(4);
     world.copy_directory(4, Duration::from_millis(100), Duration::from_secs(10), None);
-    // The first boot was never taken, so only a third one has a higher number than the copy's.
+    // No peer has accepted the first boot, so only a third boot outnumbers the copy's.
     world.run_for(Duration::from_secs(7));
     assert!(world.crash(4, Duration::from_millis(100)));
     wait(&mut world, 30, "new member", |world| {
@@ -457,19 +459,19 @@ fn a_swarm_stops_serving_a_revoked_joiner() {
     });
     let later = world.traffic(5).1 - before;
     assert!(later < 100_000, "{later} bytes after the revocation");
-    sound(&world);
+    assert_no_violation(&world);
 }
 
 #[test]
 fn a_slow_provider_does_not_slow_down_the_others() {
     let setup = Setup::new(5, 20, (4_000, 2_500));
     let mut world = setup.build();
-    let slow = (world.leader().expect("it leads") + 1) % 5;
+    let slow = (world.leader().expect("a leader") + 1) % 5;
     world.set_bandwidth(slow, Some(MBIT / 4), None);
     let join = setup.join(&mut world, 20 * MBIT, |_| ());
     eprintln!("{join:.2?}");
     assert!(join.wire_times < 1.5, "{join:?}");
-    write_at_last(&mut world, 5, 0);
+    write_with_retries(&mut world, 5, 0);
     settle(&mut world);
 }
 

@@ -1,4 +1,4 @@
-//! A peer that lags behind the pruned log, or is new, restores a snapshot from those who have it.
+//! A new peer, or a peer that lacks compacted entries, restores a snapshot from the other peers.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -6,16 +6,18 @@ use quorate_core::{Bootstrap, GroupEvent};
 use quorate_sim::{Action, DurationRange, FaultKind, PeerPlan, Scenario, World};
 
 use crate::{
-    cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last},
+    cluster::{
+        Load, assert_no_violation, events, restores, settle, wait, world, write, write_with_retries,
+    },
     scaled,
 };
 
-const FOUNDERS: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
+const THREE_VOTERS: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
 
-/// Three founders and `late` joiners that start only when told to; a short reserve, and ranges of
-/// `batch` items.
+/// Returns three voters and `late` joiners that the test must start. Log retention is short, and a
+/// range has `batch` items.
 fn late_joiners(seed: u64, late: usize, batch: u64) -> World {
-    world(seed, &FOUNDERS, |scenario| {
+    world(seed, &THREE_VOTERS, |scenario| {
         scenario.profile.reserve_entries = 64;
         scenario.profile.batch_items = batch;
         scenario.network.delay = DurationRange::micros(2_000, 5_000);
@@ -29,11 +31,11 @@ fn late_joiners(seed: u64, late: usize, batch: u64) -> World {
     })
 }
 
-/// Lets the founders form and fills their state beyond what their logs keep.
+/// Waits for a leader, then writes more entries than the logs retain.
 fn fill(world: &mut World) {
     wait(world, 10, "leader", |world| world.leader().is_some());
     write(world, 0, 0..1_200, 100);
-    sound(world);
+    assert_no_violation(world);
 }
 
 fn caught_up(world: &World, peer: usize) -> bool {
@@ -43,7 +45,7 @@ fn caught_up(world: &World, peer: usize) -> bool {
             .is_some_and(|view| view.session().is_none())
 }
 
-/// Returns who brought parts of the snapshot to `peer`.
+/// Returns the providers from which `peer` has received snapshot items.
 fn providers(world: &World, peer: usize) -> BTreeSet<quorate_core::PeerId> {
     events(world, peer, |event| match event {
         GroupEvent::RestoreProgress { from, items, .. } if *items > 0 => Some(*from),
@@ -54,22 +56,22 @@ fn providers(world: &World, peer: usize) -> BTreeSet<quorate_core::PeerId> {
 }
 
 #[test]
-fn three_voters_one_long_gone_log_pruned_a_second_dies_the_first_returns_and_writes_resume() {
+fn a_voter_that_needs_a_snapshot_restores_the_quorum_after_another_dies() {
     for (seed, leader_dies) in [(1, true), (2, false), (3, true), (4, false)] {
-        let mut world = world(seed, &FOUNDERS, |scenario| {
+        let mut world = world(seed, &THREE_VOTERS, |scenario| {
             scenario.profile.reserve_entries = 32;
             scenario.profile.voters = 3;
         });
         wait(&mut world, 10, "leader", |world| world.leader().is_some());
-        let leader = world.leader().expect("it was waited for");
+        let leader = world.leader().expect("the wait succeeded");
         let gone = (leader + 1) % 3;
-        let ways = world.ways_of(gone);
-        world.cut(&ways);
+        let paths = world.ways_of(gone);
+        world.cut(&paths);
         let mut load = Load::new(&[leader]);
         load.until(&mut world, 30, "pruned log", |world| {
-            let last = world.view(gone).expect("it runs").last.index;
+            let last = world.view(gone).expect("the peer runs").last.index;
             let others = (0..3).filter(|peer| *peer != gone);
-            let bases = others.map(|peer| world.view(peer).expect("it runs").base.index);
+            let bases = others.map(|peer| world.view(peer).expect("the peer runs").base.index);
             bases.min().is_some_and(|base| base > last)
         });
 
@@ -82,14 +84,14 @@ fn three_voters_one_long_gone_log_pruned_a_second_dies_the_first_returns_and_wri
         assert!(world.kill(dies), "two of three keep their memory");
         world.run_for(Duration::from_secs(2));
         assert_eq!(world.leader(), None, "one of three leads");
-        world.mend(&ways);
-        write_at_last(&mut world, stays, 1_000);
-        write_at_last(&mut world, gone, 1_001);
+        world.mend(&paths);
+        write_with_retries(&mut world, stays, 1_000);
+        write_with_retries(&mut world, gone, 1_001);
         assert!(
             restores(&world, gone) > 0,
             "the log was pruned: only a restore helps"
         );
-        sound(&world);
+        assert_no_violation(&world);
     }
 }
 
@@ -103,7 +105,10 @@ fn a_late_joiner_during_writes_restores_from_several_providers() {
         load.until(&mut world, 20, "restored joiner", |world| {
             caught_up(world, 3)
         });
-        assert!(load.written(&world) > 10, "writes stood still meanwhile");
+        assert!(
+            load.written(&world) > 10,
+            "writes stalled during the restore"
+        );
         assert!(
             providers(&world, 3).len() >= 2,
             "all came from {:?}",
@@ -114,20 +119,20 @@ fn a_late_joiner_during_writes_restores_from_several_providers() {
 }
 
 #[test]
-fn a_state_of_any_size_arrives_in_parts_of_any_size_whether_or_not_writes_go_on() {
+fn a_restore_completes_for_any_state_and_batch_size_with_or_without_writes() {
     for (seed, keys) in [0, 1, 40, 600].into_iter().enumerate() {
         for batch in [1, 50, 100_000] {
             for busy in [false, true] {
                 let mut world = late_joiners(seed as u64, 1, batch);
                 wait(&mut world, 10, "leader", |world| world.leader().is_some());
-                // However few keys there are, they are written more often than the log keeps.
+                // Write more entries than the log retains, even with few keys.
                 for _ in 0..(200 / keys.max(1)).max(1) {
                     write(&mut world, 0, 0..keys.max(1), 30);
                 }
                 if keys == 0 {
                     let action = Action::Remove { key: 0 };
                     let asked = world.ask(0, action, Duration::from_secs(4));
-                    let asked = asked.expect("it runs");
+                    let asked = asked.expect("the peer runs");
                     wait(&mut world, 10, "removal", |world| {
                         world.client_result(asked).is_some()
                     });
@@ -146,7 +151,7 @@ fn a_state_of_any_size_arrives_in_parts_of_any_size_whether_or_not_writes_go_on(
 }
 
 #[test]
-fn the_log_behind_a_snapshot_stays_until_nobody_restores_from_it() {
+fn entries_after_a_snapshot_are_retained_until_it_expires() {
     let mut world = late_joiners(1, 1, 10);
     fill(&mut world);
     world.start(3);
@@ -154,12 +159,12 @@ fn the_log_behind_a_snapshot_stays_until_nobody_restores_from_it() {
     load.until(&mut world, 20, "snapshots", |world| {
         (0..3).all(|peer| snapshot(world, peer).is_some())
     });
-    let anchor = snapshot(&world, 0).expect("it was waited for");
+    let anchor = snapshot(&world, 0).expect("the wait succeeded");
     let base = |world: &World, peer| world.view(peer).map_or(0, |view| view.base.index.0);
     load.until(&mut world, 60, "end of the snapshots", |world| {
         (0..3).all(|peer| match snapshot(world, peer) {
             Some(oldest) => {
-                assert!(base(world, peer) <= oldest, "peer {peer} has cut it back");
+                assert!(base(world, peer) <= oldest, "peer {peer} compacted too far");
                 false
             }
             None => true,
@@ -171,14 +176,14 @@ fn the_log_behind_a_snapshot_stays_until_nobody_restores_from_it() {
     });
 }
 
-/// Returns where the oldest snapshot of a peer was cut.
+/// Returns the anchor index of a peer's oldest snapshot.
 fn snapshot(world: &World, peer: usize) -> Option<u64> {
     let view = world.view(peer)?;
     view.snapshots().map(|anchor| anchor.index.0).min()
 }
 
 #[test]
-fn late_joiners_behind_the_first_share_one_snapshot() {
+fn concurrent_joiners_share_one_snapshot() {
     let (seeds, mut shared) = (scaled(3, 6), 0);
     for seed in 1..=seeds {
         let mut world = late_joiners(seed, 3, 10);
@@ -202,7 +207,7 @@ fn late_joiners_behind_the_first_share_one_snapshot() {
         shared += u64::from(all.len() < restored);
         settle(&mut world);
     }
-    // Whose request comes late has a marker of its own; that must be the exception.
+    // A late request gets its own marker, but that must be the exception.
     assert!(
         shared >= seeds * 2 / 3,
         "{shared} of {seeds} times a snapshot was shared"
@@ -210,7 +215,7 @@ fn late_joiners_behind_the_first_share_one_snapshot() {
 }
 
 #[test]
-fn the_leader_killed_during_catch_up_does_not_stop_it() {
+fn a_catch_up_survives_a_leader_crash() {
     for seed in 1..scaled(2, 5) {
         let mut world = late_joiners(seed, 1, 10);
         fill(&mut world);
@@ -219,20 +224,20 @@ fn the_leader_killed_during_catch_up_does_not_stop_it() {
             !providers(world, 3).is_empty()
         });
         assert_eq!(restores(&world, 3), 0, "the restore was over too soon");
-        let leader = world.leader().expect("nothing has happened to it");
+        let leader = world.leader().expect("a leader");
         assert!(world.kill(leader));
         wait(&mut world, 40, "restored joiner", |world| {
             caught_up(world, 3)
         });
         let other = (leader + 1) % 3;
-        write_at_last(&mut world, other, 5_000);
-        write_at_last(&mut world, 3, 5_001);
-        sound(&world);
+        write_with_retries(&mut world, other, 5_000);
+        write_with_retries(&mut world, 3, 5_001);
+        assert_no_violation(&world);
     }
 }
 
 #[test]
-fn when_all_snapshots_expire_during_catch_up_it_asks_again_and_completes() {
+fn a_catch_up_requests_a_new_snapshot_after_all_have_expired() {
     for seed in 1..scaled(2, 5) {
         let mut world = late_joiners(seed, 1, 10);
         fill(&mut world);
@@ -243,8 +248,8 @@ fn when_all_snapshots_expire_during_catch_up_it_asks_again_and_completes() {
         });
         let first = world.view(3).and_then(|view| view.session()?.anchor);
         assert_eq!(restores(&world, 3), 0, "the restore was over too soon");
-        let ways = world.ways_of(3);
-        world.cut(&ways);
+        let paths = world.ways_of(3);
+        world.cut(&paths);
         let mut load = Load::new(&[0, 1, 2]);
         load.until(&mut world, 20, "expiry of all snapshots", |world| {
             (0..3).all(|peer| {
@@ -254,7 +259,7 @@ fn when_all_snapshots_expire_during_catch_up_it_asks_again_and_completes() {
             })
         });
         assert!(world.now() > ttl);
-        world.mend(&ways);
+        world.mend(&paths);
         load.until(&mut world, 40, "restored joiner", |world| {
             caught_up(world, 3)
         });
@@ -271,16 +276,17 @@ fn when_all_snapshots_expire_during_catch_up_it_asks_again_and_completes() {
 }
 
 #[test]
-fn a_calm_scenario_has_no_faults_of_its_own() {
-    let scenario = Scenario::calm(1, quorate_sim::Storage::Memory, &FOUNDERS);
+fn a_calm_scenario_has_no_faults_or_operations() {
+    let scenario = Scenario::calm(1, quorate_sim::Storage::Memory, &THREE_VOTERS);
     assert!(scenario.faults.is_empty() && scenario.operations.is_empty());
 }
 
-/// A checkpoint that was read after the first heartbeat once passed for all that the leader has.
+/// Regression: a peer that loaded its checkpoint after the first heartbeat reported being caught
+/// up.
 #[test]
-fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
+fn a_restarted_peer_is_caught_up_only_once_it_has_the_missed_commits() {
     for seed in 0..12 {
-        let mut world = world(seed, &FOUNDERS, |scenario| {
+        let mut world = world(seed, &THREE_VOTERS, |scenario| {
             scenario.storage = quorate_sim::Storage::Disk;
             scenario.profile.keep_log = true;
             scenario.profile.reserve_entries = 16;
@@ -298,7 +304,7 @@ fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
         write(&mut world, 0, 0..300, 100);
         let committed = world.view(0).unwrap().commit;
         world.start(2);
-        wait(&mut world, 20, "level log", |world| {
+        wait(&mut world, 20, "catch-up", |world| {
             let view = world.view(2);
             view.is_some_and(|view| view.leader.is_some() && view.is_log_caught_up())
         });
@@ -308,26 +314,26 @@ fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
 
 #[test]
 fn a_returning_peer_rebuilds_changed_leaves_from_sketches() {
-    let mut world = world(1, &FOUNDERS, |scenario| {
+    let mut world = world(1, &THREE_VOTERS, |scenario| {
         scenario.profile.reserve_entries = 32;
         scenario.profile.voters = 3;
     });
     wait(&mut world, 10, "leader", |world| world.leader().is_some());
-    let leader = world.leader().expect("it was waited for");
+    let leader = world.leader().expect("the wait succeeded");
     write(&mut world, leader, 0..12_000, 100);
     world.run_for(Duration::from_secs(1));
     let gone = (leader + 1) % 3;
-    let ways = world.ways_of(gone);
-    world.cut(&ways);
+    let paths = world.ways_of(gone);
+    world.cut(&paths);
     // The links must time out, or they would deliver the missed entries later.
     world.run_for(Duration::from_secs(30));
-    let last = world.view(gone).expect("it runs").last.index;
-    while world.view(leader).expect("it runs").base.index <= last {
+    let last = world.view(gone).expect("the peer runs").last.index;
+    while world.view(leader).expect("the peer runs").base.index <= last {
         for key in [2_000, 5_000, 8_000, 11_000] {
             write(&mut world, leader, key..key + 1, 90);
         }
     }
-    world.mend(&ways);
+    world.mend(&paths);
     wait(&mut world, 10, "restore", |world| caught_up(world, gone));
     let in_ranges = events(&world, gone, |event| match event {
         GroupEvent::RestoreProgress { bytes, .. } => Some(*bytes),
@@ -338,9 +344,9 @@ fn a_returning_peer_rebuilds_changed_leaves_from_sketches() {
     settle(&mut world);
 }
 
-/// Ten joiners that come at once, to founders with so many values of such a size.
+/// Starts ten joiners at once, in a group that holds `keys` values of `size` bytes.
 fn crowd(seed: u64, (keys, size): (u32, u32)) -> World {
-    let mut world = world(seed, &FOUNDERS, |scenario| {
+    let mut world = world(seed, &THREE_VOTERS, |scenario| {
         scenario.profile.reserve_entries = 8;
         scenario.profile.batch_items = 20;
         scenario.profile.voters = 3;
@@ -357,7 +363,7 @@ fn crowd(seed: u64, (keys, size): (u32, u32)) -> World {
 }
 
 #[test]
-fn ten_joiners_cost_the_members_far_less_than_ten_states() {
+fn members_send_ten_joiners_fewer_than_three_copies_of_the_state() {
     let cases = [(1, (6_000, 100)), (3, (300, 40_000)), (2, (6_000, 100))];
     for (seed, (keys, size)) in cases.into_iter().take(scaled(2, cases.len())) {
         let mut world = crowd(seed, (keys, size));
@@ -382,10 +388,10 @@ fn ten_joiners_cost_the_members_far_less_than_ten_states() {
 }
 
 #[test]
-fn joiners_that_lie_hang_or_die_hold_up_no_other() {
+fn joiners_that_lie_stall_or_die_do_not_block_the_others() {
     for seed in 1..scaled(2, 4) {
         let mut world = crowd(seed, (3_000, 100));
-        wait(&mut world, 20, "fellows", |world| {
+        wait(&mut world, 20, "range from a joiner", |world| {
             world.marks().contains_key("session.served_by_a_fellow")
         });
         let (chance, lasts) = (1_000_000, Duration::from_secs(600));
@@ -403,9 +409,9 @@ fn joiners_that_lie_hang_or_die_hold_up_no_other() {
 }
 
 #[test]
-fn a_snapshot_that_pins_too_much_goes_before_its_time() {
+fn a_snapshot_that_pins_too_many_bytes_is_dropped_early() {
     for (most, stays) in [(1 << 20, true), (50_000, false)] {
-        let mut world = world(1, &FOUNDERS, |scenario| {
+        let mut world = world(1, &THREE_VOTERS, |scenario| {
             scenario.profile.reserve_entries = 64;
             scenario.profile.pinned_bytes = most;
             scenario.peers.push(PeerPlan {

@@ -1,4 +1,4 @@
-//! Peers that keep their states: logs stay short, and starts go on from what was kept.
+//! Checkpoints: logs are compacted, and a restart resumes from the latest intact checkpoint.
 
 mod host;
 mod space;
@@ -9,11 +9,11 @@ use quorate_core::{Bootstrap, CheckpointPolicy, GroupEvent};
 use quorate_sim::{FaultKind, Scenario, Storage, World};
 
 use crate::{
-    cluster::{Load, events, settle, wait, world, write, write_at_last},
+    cluster::{Load, events, settle, wait, world, write, write_with_retries},
     scaled,
 };
 
-const AWAY: Duration = Duration::from_millis(200);
+const DOWNTIME: Duration = Duration::from_millis(200);
 
 /// Gives peers a data directory, a checkpoint every 50 entries, and little log retention.
 fn checkpoint_often(scenario: &mut Scenario) {
@@ -37,33 +37,32 @@ fn count(world: &World, mark: &str) -> u64 {
     world.marks().get(mark).copied().unwrap_or(0)
 }
 
-/// Writes until every log begins behind a checkpoint.
+/// Writes until every peer has compacted its log.
 #[track_caller]
-fn prune(world: &mut World) {
+fn write_until_compacted(world: &mut World) {
     let mut load = Load::new(&[0, 1, 2]);
     load.until(world, 60, "short logs", |world| {
-        let begins = |peer| world.view(peer).is_some_and(|view| view.base.index.0 > 100);
-        (0..3).all(begins)
+        let compacted = |peer| world.view(peer).is_some_and(|view| view.base.index.0 > 100);
+        (0..3).all(compacted)
     });
 }
 
 #[test]
-fn a_group_goes_on_from_its_checkpoints_after_the_power_failed() {
+fn a_group_resumes_from_its_checkpoints_after_a_power_failure() {
     for seed in 0..scaled(1, 8) {
         let mut world = three(seed);
         write(&mut world, 0, 0..40, 200);
-        prune(&mut world);
+        write_until_compacted(&mut world);
         for _ in 0..3 {
             let before = count(&world, "checkpoint.taken_up");
             world.inject(FaultKind::Darkness {
-                away: AWAY,
+                away: DOWNTIME,
                 apart: Duration::from_millis(30),
             });
-            wait(&mut world, 10, "three new lives", |world| {
+            wait(&mut world, 10, "three restarts", |world| {
                 count(world, "checkpoint.taken_up") >= before + 3
             });
-            write_at_last(&mut world, 1, 900);
-            // All states are compared with what the log gives.
+            write_with_retries(&mut world, 1, 900);
             settle(&mut world);
         }
         assert_eq!(count(&world, "event: session started"), 0, "seed {seed}");
@@ -71,14 +70,17 @@ fn a_group_goes_on_from_its_checkpoints_after_the_power_failed() {
 }
 
 #[test]
-fn a_bad_checkpoint_costs_a_longer_log_and_no_catch_up() {
+fn a_peer_with_a_corrupt_checkpoint_uses_the_older_one_without_a_catch_up() {
     for seed in 0..scaled(2, 8) {
         let mut world = three(seed);
-        prune(&mut world);
+        write_until_compacted(&mut world);
         let peer = seed as usize % 3;
         let [older, latest] = world.view(peer).unwrap().checkpoints();
         assert!(older.index.0 > 0 && older < latest);
-        world.inject(FaultKind::BadCheckpoint { peer, away: AWAY });
+        world.inject(FaultKind::BadCheckpoint {
+            peer,
+            away: DOWNTIME,
+        });
         wait(&mut world, 10, "end of the peer", |world| {
             world.view(peer).is_none()
         });
@@ -92,17 +94,17 @@ fn a_bad_checkpoint_costs_a_longer_log_and_no_catch_up() {
 }
 
 #[test]
-fn a_restored_snapshot_outlives_the_process() {
+fn a_restored_snapshot_survives_a_restart() {
     for seed in 0..scaled(1, 8) {
         let mut world = three(seed);
-        let ways = world.ways_of(2);
-        world.cut(&ways);
+        let paths = world.ways_of(2);
+        world.cut(&paths);
         let mut load = Load::new(&[0, 1]);
         load.until(&mut world, 60, "short logs", |world| {
-            let begins = |peer| world.view(peer).is_some_and(|view| view.base.index.0 > 200);
-            begins(0) && begins(1)
+            let compacted = |peer| world.view(peer).is_some_and(|view| view.base.index.0 > 200);
+            compacted(0) && compacted(1)
         });
-        world.mend(&ways);
+        world.mend(&paths);
         wait(&mut world, 30, "restored state", |world| {
             count(world, "event: restored") > 0
         });
@@ -110,7 +112,7 @@ fn a_restored_snapshot_outlives_the_process() {
         let sessions = count(&world, "event: session started");
         world.inject(FaultKind::Kill {
             peer: 2,
-            away: AWAY,
+            away: DOWNTIME,
         });
         wait(&mut world, 10, "end of the peer", |world| {
             world.view(2).is_none()
@@ -118,7 +120,7 @@ fn a_restored_snapshot_outlives_the_process() {
         wait(&mut world, 10, "state", |world| {
             count(world, "checkpoint.taken_up") > 0
         });
-        write_at_last(&mut world, 2, 900);
+        write_with_retries(&mut world, 2, 900);
         settle(&mut world);
         assert_eq!(
             count(&world, "event: session started"),
@@ -129,20 +131,20 @@ fn a_restored_snapshot_outlives_the_process() {
 }
 
 #[test]
-fn damage_that_a_checkpoint_covers_costs_no_later_entry() {
+fn log_damage_before_a_checkpoint_loses_no_later_entry() {
     for seed in 0..scaled(2, 8) {
         let mut world = three(seed);
-        prune(&mut world);
+        write_until_compacted(&mut world);
         settle(&mut world);
         let peer = seed as usize % 3;
-        // Cut off, the peer has nothing but its own disk.
-        let ways = world.ways_of(peer);
-        world.cut(&ways);
+        // The partition leaves the peer with only its own disk.
+        let paths = world.ways_of(peer);
+        world.cut(&paths);
         world.run_for(Duration::from_millis(100));
         let view = world.view(peer).unwrap();
         let (last, base) = (view.last, view.base);
         // The log has one segment, so this byte belongs to an entry long before the checkpoints.
-        let (place, away) = (100_000, AWAY);
+        let (place, away) = (100_000, DOWNTIME);
         world.inject(FaultKind::BitRot { peer, place, away });
         wait(&mut world, 10, "end of the peer", |world| {
             world.view(peer).is_none()
@@ -151,8 +153,8 @@ fn damage_that_a_checkpoint_covers_costs_no_later_entry() {
         let view = world.view(peer).unwrap();
         assert_eq!((view.last, view.floor()), (last, None), "seed {seed}");
         assert!(view.base >= base && count(&world, "disk: damage found") > 0);
-        world.mend(&ways);
-        write_at_last(&mut world, peer, 900);
+        world.mend(&paths);
+        write_with_retries(&mut world, peer, 900);
         settle(&mut world);
     }
 }

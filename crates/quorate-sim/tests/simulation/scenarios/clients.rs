@@ -1,7 +1,7 @@
-//! Clients that name their commands: each write takes effect once, whatever happens around it.
+//! Clients with idempotency keys: each write takes effect exactly once, despite faults.
 //!
-//! That it is applied once, and that everybody is told the same, is for the checkers; here it is
-//! that the writes get through.
+//! The checkers verify that no write is applied twice, and that repeats get the same outcome. These
+//! tests verify that the writes succeed.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use quorate_core::{Bootstrap, Role};
 use quorate_sim::{Action, ClientResult, FaultKind, World};
 
 use crate::{
-    cluster::{restores, settle, sound, wait, world},
+    cluster::{assert_no_violation, restores, settle, wait, world},
     scaled,
 };
 
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Has named clients write through all peers, a write every few milliseconds.
+/// Clients that send a write with an idempotency key every 4 ms, through each peer in turn.
 struct Writers {
     asked: Vec<usize>,
 }
 
 impl Writers {
-    fn for_a_while(&mut self, world: &mut World, millis: u64) {
+    fn write_for(&mut self, world: &mut World, millis: u64) {
         for _ in 0..millis / 4 {
             let next = self.asked.len() as u32;
             let action = Action::Insert {
@@ -30,13 +30,13 @@ impl Writers {
             };
             let peer = next as usize % world.peers();
             self.asked
-                .extend(world.ask_named(peer, next % 3, action, PATIENCE));
+                .extend(world.ask_named(peer, next % 3, action, TIMEOUT));
             world.run_for(Duration::from_millis(4));
         }
-        sound(world);
+        assert_no_violation(world);
     }
 
-    /// Waits until all are told; returns how many were written.
+    /// Waits for all results, and returns the number of acknowledged writes.
     #[track_caller]
     fn written(&self, world: &mut World) -> usize {
         wait(world, 30, "answers", |world| {
@@ -44,13 +44,13 @@ impl Writers {
                 .iter()
                 .all(|number| world.client_result(*number).is_some())
         });
-        let told = |number: &&usize| {
+        let result = |number: &&usize| {
             matches!(
                 world.client_result(**number),
                 Some(ClientResult::Written(_))
             )
         };
-        self.asked.iter().filter(told).count()
+        self.asked.iter().filter(result).count()
     }
 }
 
@@ -59,15 +59,15 @@ fn mark(world: &World, name: &str) -> u64 {
 }
 
 #[test]
-fn every_write_gets_through_while_leaders_die() {
+fn every_write_succeeds_while_leaders_crash() {
     let mut world = world(1, &[Bootstrap::Expect(5); 5], |_| {});
     settle(&mut world);
     let mut writers = Writers { asked: Vec::new() };
     for _ in 0..6 {
-        writers.for_a_while(&mut world, 200);
-        let leader = world.leader().expect("there is time for one");
+        writers.write_for(&mut world, 200);
+        let leader = world.leader().expect("a leader");
         world.crash(leader, Duration::from_millis(700));
-        writers.for_a_while(&mut world, 1_500);
+        writers.write_for(&mut world, 1_500);
         wait(&mut world, 10, "leader", |world| world.leader().is_some());
     }
     let written = writers.written(&mut world);
@@ -77,17 +77,17 @@ fn every_write_gets_through_while_leaders_die() {
 }
 
 #[test]
-fn every_write_gets_through_while_leaders_are_cut_off() {
+fn every_write_succeeds_while_leaders_are_partitioned() {
     let mut world = world(2, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     let mut writers = Writers { asked: Vec::new() };
     for _ in 0..6 {
-        writers.for_a_while(&mut world, 100);
-        let leader = world.leader().expect("there is time for one");
-        let ways = world.ways_of(leader);
-        world.cut(&ways);
-        writers.for_a_while(&mut world, 1_200);
-        world.mend(&ways);
+        writers.write_for(&mut world, 100);
+        let leader = world.leader().expect("a leader");
+        let paths = world.ways_of(leader);
+        world.cut(&paths);
+        writers.write_for(&mut world, 1_200);
+        world.mend(&paths);
         wait(&mut world, 10, "leader", |world| world.leader().is_some());
     }
     let written = writers.written(&mut world);
@@ -96,11 +96,11 @@ fn every_write_gets_through_while_leaders_are_cut_off() {
 }
 
 #[test]
-fn a_peer_that_restored_knows_what_was_applied() {
+fn a_restored_peer_resolves_pending_writes_from_the_client_table() {
     let (mut asked, mut restored) = (0, 0);
     let seeds = scaled(2, 8);
     for seed in 0..seeds {
-        // A peer that is cut off falls behind the log, with clients of its own in doubt.
+        // A partitioned leader misses compacted entries, while its clients' outcomes are unknown.
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
             scenario.profile.reserve_entries = 32;
             scenario.profile.replace_after = Duration::from_secs(60);
@@ -108,22 +108,22 @@ fn a_peer_that_restored_knows_what_was_applied() {
         settle(&mut world);
         let mut writers = Writers { asked: Vec::new() };
         for _ in 0..6 {
-            writers.for_a_while(&mut world, 300);
-            let leader = world.leader().expect("there is time for one");
-            let ways = world.ways_of(leader);
-            // What it appended last may be committed by the others, or not.
-            world.cut(&ways);
-            writers.for_a_while(&mut world, 600);
+            writers.write_for(&mut world, 300);
+            let leader = world.leader().expect("a leader");
+            let paths = world.ways_of(leader);
+            // The other peers may or may not commit the leader's last entries.
+            world.cut(&paths);
+            writers.write_for(&mut world, 600);
             wait(&mut world, 10, "pruned log", |world| {
-                let last = world.view(leader).expect("it runs").last.index;
-                // It is the one that leads the others whose log must not reach back.
+                let last = world.view(leader).expect("the peer runs").last.index;
+                // The new leader must have compacted entries that the old leader lacks.
                 [1, 2].iter().any(|other| {
-                    let other = world.view((leader + other) % 3).expect("it runs");
+                    let other = world.view((leader + other) % 3).expect("the peer runs");
                     other.role == Role::Leader && other.base.index > last
                 })
             });
-            world.mend(&ways);
-            // A leader that comes next may still have the entries.
+            world.mend(&paths);
+            // A later leader may still have the entries, so not every round causes a restore.
             settle(&mut world);
             asked += mark(&world, "raft.asks_client_table");
         }
@@ -136,7 +136,7 @@ fn a_peer_that_restored_knows_what_was_applied() {
 }
 
 #[test]
-fn an_idle_client_expires_everywhere_at_one_entry_and_registers_anew() {
+fn an_idle_client_expires_and_registers_again() {
     let mut world = world(4, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.client_limits.idle_entries = 100;
         scenario.client_limits.idle_time = 500;
@@ -145,26 +145,33 @@ fn an_idle_client_expires_everywhere_at_one_entry_and_registers_anew() {
     settle(&mut world);
     let idle = 9;
     let insert = |key| Action::Insert { key, size: 16 };
-    let first = world.ask_named(0, idle, insert(1), PATIENCE);
-    let told = |world: &World, number: Option<usize>| world.client_result(number?);
+    let first = world.ask_named(0, idle, insert(1), TIMEOUT);
+    let result = |world: &World, number: Option<usize>| world.client_result(number?);
     wait(&mut world, 5, "answer", |world| {
-        told(world, first).is_some()
+        result(world, first).is_some()
     });
     let mut writers = Writers { asked: Vec::new() };
-    writers.for_a_while(&mut world, 3_000);
-    let late = world.ask_named(1, idle, insert(1), PATIENCE);
-    wait(&mut world, 5, "answer", |world| told(world, late).is_some());
-    assert_eq!(told(&world, late), Some(ClientResult::Forgotten));
-    let anew = world.ask_named(2, idle, insert(1), PATIENCE);
-    wait(&mut world, 5, "answer", |world| told(world, anew).is_some());
-    assert!(matches!(told(&world, anew), Some(ClientResult::Written(_))));
+    writers.write_for(&mut world, 3_000);
+    let late = world.ask_named(1, idle, insert(1), TIMEOUT);
+    wait(&mut world, 5, "answer", |world| {
+        result(world, late).is_some()
+    });
+    assert_eq!(result(&world, late), Some(ClientResult::Forgotten));
+    let anew = world.ask_named(2, idle, insert(1), TIMEOUT);
+    wait(&mut world, 5, "answer", |world| {
+        result(world, anew).is_some()
+    });
+    assert!(matches!(
+        result(&world, anew),
+        Some(ClientResult::Written(_))
+    ));
     let written = writers.written(&mut world);
     assert_eq!(written, writers.asked.len(), "those in use do not expire");
     settle(&mut world);
 }
 
 #[test]
-fn clocks_a_day_apart_expire_nobody() {
+fn a_day_of_clock_skew_expires_no_client() {
     let mut world = world(5, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.client_limits.idle_entries = 50;
         for (peer, plan) in scenario.peers.iter_mut().enumerate() {
@@ -174,16 +181,16 @@ fn clocks_a_day_apart_expire_nobody() {
     settle(&mut world);
     let idle = 9;
     let insert = |key| Action::Insert { key, size: 16 };
-    let first = world.ask_named(0, idle, insert(1), PATIENCE);
+    let first = world.ask_named(0, idle, insert(1), TIMEOUT);
     let mut writers = Writers { asked: Vec::new() };
     for peer in [0, 1, 2, 0, 1, 2] {
-        writers.for_a_while(&mut world, 300);
+        writers.write_for(&mut world, 300);
         if world.leader() != Some(peer) {
-            world.transfer(0, Some(peer), PATIENCE);
+            world.transfer(0, Some(peer), TIMEOUT);
         }
-        writers.for_a_while(&mut world, 300);
+        writers.write_for(&mut world, 300);
     }
-    let late = world.ask_named(1, idle, insert(1), PATIENCE);
+    let late = world.ask_named(1, idle, insert(1), TIMEOUT);
     wait(&mut world, 5, "answers", |world| {
         [first, late].iter().all(|number| {
             number.is_some_and(|number| {
@@ -196,7 +203,7 @@ fn clocks_a_day_apart_expire_nobody() {
 }
 
 #[test]
-fn frames_that_come_twice_or_late_change_nothing() {
+fn writes_apply_once_despite_lost_duplicated_and_reordered_frames() {
     let mut world = world(6, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     world.inject(FaultKind::Storm {
@@ -209,7 +216,7 @@ fn frames_that_come_twice_or_late_change_nothing() {
         lasts: Duration::from_secs(10),
     });
     let mut writers = Writers { asked: Vec::new() };
-    writers.for_a_while(&mut world, 6_000);
+    writers.write_for(&mut world, 6_000);
     let written = writers.written(&mut world);
     assert!(written * 10 > writers.asked.len() * 9, "{written} written");
     settle(&mut world);

@@ -6,13 +6,13 @@ use quorate_core::{Bootstrap, CheckpointPolicy, GenesisId, GroupEvent};
 use quorate_sim::{Action, Storage, World};
 
 use crate::{
-    cluster::{events, settle, sound, wait, world, write, write_at_last},
+    cluster::{assert_no_violation, events, settle, wait, world, write, write_with_retries},
     scaled,
 };
 
 /// Returns a settled group on disks, with a checkpoint and some entries after it.
-fn group(seed: u64, forms: &[Bootstrap], checkpoint_every: u64) -> World {
-    let mut world = world(seed, forms, |scenario| {
+fn group(seed: u64, modes: &[Bootstrap], checkpoint_every: u64) -> World {
+    let mut world = world(seed, modes, |scenario| {
         scenario.apart = true;
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
@@ -113,8 +113,8 @@ fn a_survivor_recovers_its_whole_log_and_new_peers_join() {
             assert!(world.items(peer).unwrap().epoch() > 0);
         }
         world.power_off(survivor);
-        write_at_last(&mut world, lost[0], 600);
-        sound(&world);
+        write_with_retries(&mut world, lost[0], 600);
+        assert_no_violation(&world);
     }
 }
 
@@ -132,7 +132,7 @@ fn a_power_failure_during_recovery_leaves_the_old_history_or_the_new_one() {
         outcomes[usize::from(history(&world, 0) == old)] += 1;
         recover(&mut world, 0);
         assert_eq!(items(&world, 0), before, "seed {seed}, {syncs} fsyncs");
-        sound(&world);
+        assert_no_violation(&world);
     }
     assert!(outcomes.iter().all(|count| *count > 0), "{outcomes:?}");
 }
@@ -174,14 +174,14 @@ fn an_old_member_without_a_quorum_reports_the_conflict_and_steps_aside() {
 }
 
 #[test]
-fn a_needless_recovery_stops_nobody_and_can_be_undone() {
+fn an_unnecessary_recovery_blocks_no_writes_and_can_be_undone() {
     for seed in 0..scaled(2, 6) {
         let mut world = group(seed, &[Bootstrap::Expect(3); 3], 30);
         let (old, voter) = (history(&world, 0).unwrap(), world.member(0));
         let new = recover(&mut world, 0);
         all_report(&mut world, [old, new]);
-        write_at_last(&mut world, 0, 100);
-        write_at_last(&mut world, 1, 200);
+        write_with_retries(&mut world, 0, 100);
+        write_with_retries(&mut world, 1, 200);
 
         world.step_aside(0);
         world.start(0);
@@ -206,17 +206,17 @@ fn a_peer_that_stepped_aside_neither_returns_nor_bootstraps_nor_harms_its_old_hi
     world.run_for(Duration::from_secs(10));
     assert_eq!(history(&world, 1), old);
     world.start(2);
-    write_at_last(&mut world, 1, 100);
+    write_with_retries(&mut world, 1, 100);
     world.run_for(Duration::from_secs(10));
     assert!(world.view(0).unwrap().has_stepped_aside());
-    sound(&world);
+    assert_no_violation(&world);
 }
 
 /// Rebuilds the first of five machines, which bootstraps again while it is cut off.
 fn rebuilt(seed: u64) -> (World, [GenesisId; 2]) {
-    let mut forms = [Bootstrap::Join; 5];
-    forms[0] = Bootstrap::Alone;
-    let mut world = group(seed, &forms, 30);
+    let mut modes = [Bootstrap::Join; 5];
+    modes[0] = Bootstrap::Alone;
+    let mut world = group(seed, &modes, 30);
     let old = history(&world, 0).unwrap();
     world.rebuild_machine(0, Bootstrap::Alone);
     world.cut(&world.ways_of(0));
@@ -224,7 +224,7 @@ fn rebuilt(seed: u64) -> (World, [GenesisId; 2]) {
     wait(&mut world, 10, "second history", |world| {
         world.view(0).is_some_and(|view| view.leader.is_some())
     });
-    write_at_last(&mut world, 1, 100);
+    write_with_retries(&mut world, 1, 100);
     let new = history(&world, 0).unwrap();
     (world, [old, new])
 }
@@ -258,6 +258,6 @@ fn a_rebuilt_first_machine_with_writes_is_reported_by_members_that_cannot_reach_
 
         world.cut(&link);
         none_reports(&mut world);
-        sound(&world);
+        assert_no_violation(&world);
     }
 }

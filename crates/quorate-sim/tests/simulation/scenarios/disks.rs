@@ -1,20 +1,20 @@
-//! Disks that lose, fail, fill up and stall, and what becomes of their peers.
+//! Disks that lose data, fail, fill up or stall.
 
 use std::time::Duration;
 
 use quorate_core::Bootstrap;
 use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, Storage, World};
 
-use crate::cluster::{Load, settle, sound, wait, world, write, write_at_last};
+use crate::cluster::{Load, assert_no_violation, settle, wait, world, write, write_with_retries};
 
-const AWAY: Duration = Duration::from_millis(200);
+const DOWNTIME: Duration = Duration::from_millis(200);
 
-/// Three voters with data directories, and a group that is settled.
+/// Returns three converged voters with data directories.
 fn three(seed: u64) -> World {
     three_with(seed, 4 << 10)
 }
 
-/// The same, with files of the log of so many bytes.
+/// Like [`three`], with log segments of `segment_bytes`.
 fn three_with(seed: u64, segment_bytes: u64) -> World {
     let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.storage = Storage::Disk;
@@ -28,7 +28,7 @@ fn three_with(seed: u64, segment_bytes: u64) -> World {
 }
 
 fn leader(world: &World) -> usize {
-    world.leader().expect("a settled group has one")
+    world.leader().expect("a leader")
 }
 
 fn follower(world: &World) -> usize {
@@ -40,7 +40,7 @@ fn count(world: &World, mark: &str) -> u64 {
 }
 
 #[track_caller]
-fn marked(world: &World, mark: &str) {
+fn assert_marked(world: &World, mark: &str) {
     assert!(count(world, mark) > 0, "{mark}: {:?}", world.marks());
 }
 
@@ -51,17 +51,17 @@ fn local_read(key: u32) -> Action {
     }
 }
 
-/// Runs until the peer is there again.
+/// Runs until the peer has stopped and restarted.
 #[track_caller]
-fn back(world: &mut World, peer: usize) {
+fn wait_for_restart(world: &mut World, peer: usize) {
     wait(world, 10, "end of the peer", |world| {
         world.view(peer).is_none()
     });
-    wait(world, 10, "new life", |world| world.view(peer).is_some());
+    wait(world, 10, "restart", |world| world.view(peer).is_some());
 }
 
 #[test]
-fn whatever_rot_takes_of_a_log_is_refilled() {
+fn entries_lost_to_disk_corruption_are_replicated_again() {
     let mut refilled = 0;
     for place in (0..1_000_000).step_by(90_000) {
         for kind in 0..4 {
@@ -69,7 +69,7 @@ fn whatever_rot_takes_of_a_log_is_refilled() {
             let at = leader(&world);
             write(&mut world, at, 0..60, 200);
             let peer = follower(&world);
-            let away = AWAY;
+            let away = DOWNTIME;
             world.inject(match kind {
                 0 => FaultKind::BitRot { peer, place, away },
                 1 => FaultKind::TruncatedFile { peer, place, away },
@@ -81,11 +81,11 @@ fn whatever_rot_takes_of_a_log_is_refilled() {
                     away,
                 },
             });
-            back(&mut world, peer);
+            wait_for_restart(&mut world, peer);
             wait(&mut world, 10, "whole log", |world| {
                 world.view(peer).is_some_and(|view| view.floor().is_none())
             });
-            write_at_last(&mut world, peer, 500);
+            write_with_retries(&mut world, peer, 500);
             settle(&mut world);
             refilled += count(&world, "disk.damage_refilled") + count(&world, "disk.doubt_lifted");
         }
@@ -93,16 +93,16 @@ fn whatever_rot_takes_of_a_log_is_refilled() {
     assert!(refilled > 30, "{refilled} logs were refilled");
 }
 
-/// The one voter that has an acknowledged write, beside the one that lost it, is down: the two that
-/// run are a majority, and must wait for it all the same.
+/// Two voters have acknowledged a write. One loses it, and the other crashes. The two running
+/// voters are a majority, but must wait for the crashed voter.
 #[test]
-fn a_voter_that_lost_a_write_elects_nobody_without_it() {
+fn a_voter_that_lost_a_write_refuses_candidates_that_lack_it() {
     for seed in 0..6 {
         let mut world = three(seed);
         let (one, damaged) = (leader(&world), follower(&world));
         let behind = 3 - one - damaged;
-        let ways = world.ways_of(behind);
-        world.cut(&ways);
+        let paths = world.ways_of(behind);
+        world.cut(&paths);
         write(&mut world, one, 0..20, 100);
         world.run_for(Duration::from_millis(100));
         world.inject(FaultKind::LostName {
@@ -118,23 +118,23 @@ fn a_voter_that_lost_a_write_elects_nobody_without_it() {
                 .view(damaged)
                 .is_some_and(|view| view.floor().is_some())
         });
-        world.mend(&ways);
+        world.mend(&paths);
         wait(&mut world, 5, "refused vote", |world| {
             count(world, "disk.limited_vote_refused") > 0
         });
         world.run_for(Duration::from_secs(2));
         assert_eq!(world.leader(), None, "seed {seed}");
-        sound(&world);
+        assert_no_violation(&world);
         wait(&mut world, 20, "leader", |world| world.leader().is_some());
-        write_at_last(&mut world, behind, 900);
+        write_with_retries(&mut world, behind, 900);
         settle(&mut world);
-        let view = world.view(damaged).expect("it runs");
+        let view = world.view(damaged).expect("the peer runs");
         assert_eq!(view.floor(), None, "seed {seed}");
     }
 }
 
 #[test]
-fn a_leader_without_space_steps_down_serves_reads_and_leads_no_more_until_there_is_space() {
+fn a_leader_with_a_full_disk_steps_down_and_still_serves_local_reads() {
     let mut world = three(7);
     let at = leader(&world);
     write(&mut world, at, 0..10, 100);
@@ -146,7 +146,7 @@ fn a_leader_without_space_steps_down_serves_reads_and_leads_no_more_until_there_
     load.until(&mut world, 5, "other leader", |world| {
         world.leader().is_some_and(|leader| leader != at)
     });
-    marked(&world, "disk.no_space_leader_steps_down");
+    assert_marked(&world, "disk.no_space_leader_steps_down");
     let patience = Duration::from_secs(2);
     let read = world.ask(at, local_read(3), patience);
     let read = read.expect("the peer runs");
@@ -160,13 +160,13 @@ fn a_leader_without_space_steps_down_serves_reads_and_leads_no_more_until_there_
     let full = |world: &World| world.view(at).is_some_and(|view| view.lacks_space());
     assert!(full(&world), "there is no space yet");
     load.until(&mut world, 10, "space", |world| !full(world));
-    marked(&world, "disk.space_again");
+    assert_marked(&world, "disk.space_again");
     settle(&mut world);
     assert!(load.written(&world) > 0);
 }
 
 #[test]
-fn a_follower_without_space_takes_no_entries_and_catches_up_when_there_is() {
+fn a_follower_with_a_full_disk_catches_up_once_it_has_space() {
     let mut world = three(8);
     let (at, peer) = (leader(&world), follower(&world));
     world.inject(FaultKind::NoSpace {
@@ -174,15 +174,15 @@ fn a_follower_without_space_takes_no_entries_and_catches_up_when_there_is() {
         lasts: Duration::from_secs(3),
     });
     write(&mut world, at, 0..40, 300);
-    marked(&world, "disk.no_space_for_entries");
+    assert_marked(&world, "disk.no_space_for_entries");
     assert_eq!(world.leader(), Some(at));
     world.run_for(Duration::from_secs(4));
     settle(&mut world);
 }
 
-/// The third one is away: who could lead needs a vote that the full disk cannot hold.
+/// The leader is down, so the candidate needs a vote that the full disk cannot persist.
 #[test]
-fn nobody_raises_its_term_for_a_vote_that_waits_for_space() {
+fn terms_do_not_keep_rising_while_a_vote_waits_for_disk_space() {
     for seed in 0..4 {
         let mut world = three(seed);
         let (at, peer) = (leader(&world), follower(&world));
@@ -202,8 +202,8 @@ fn nobody_raises_its_term_for_a_vote_that_waits_for_space() {
 }
 
 #[test]
-fn a_leader_whose_syncs_outlast_an_election_timeout_hands_over() {
-    // The second kind of disk is never done with what it has, and never stands still.
+fn a_leader_with_slow_fsyncs_transfers_leadership() {
+    // With the shorter delay, the disk makes progress but never clears its backlog.
     let delays = [(900_000, 1_100_000), (150_000, 170_000)];
     for (seed, (low, high)) in (0..6).zip(delays.into_iter().cycle()) {
         let mut world = three_with(seed, 1 << 20);
@@ -217,13 +217,13 @@ fn a_leader_whose_syncs_outlast_an_election_timeout_hands_over() {
         load.until(&mut world, 5, "other leader", |world| {
             world.leader().is_some_and(|leader| leader != at)
         });
-        marked(&world, "disk.slow_leader_hands_over");
+        assert_marked(&world, "disk.slow_leader_hands_over");
         settle(&mut world);
     }
 }
 
 #[test]
-fn a_slow_leader_that_cannot_hand_over_at_once_does_so_as_soon_as_it_can() {
+fn a_slow_leader_transfers_leadership_after_an_aborted_transfer() {
     for seed in 0..4 {
         let mut world = three_with(seed, 1 << 20);
         let (at, away) = (leader(&world), follower(&world));
@@ -233,13 +233,13 @@ fn a_slow_leader_that_cannot_hand_over_at_once_does_so_as_soon_as_it_can() {
             lasts: Duration::from_secs(10),
         });
         write(&mut world, at, 0..1, 100);
-        // A handover that is called off, after which none begins for a while.
+        // An aborted leadership transfer delays the next one.
         assert!(world.crash(away, Duration::from_secs(1)));
         world.transfer(at, Some(away), Duration::from_millis(100));
         Load::new(&[at]).until(&mut world, 5, "other leader", |world| {
             world.leader().is_some_and(|leader| leader != at)
         });
-        marked(&world, "transfer.called_off");
+        assert_marked(&world, "transfer.called_off");
         settle(&mut world);
     }
 }
@@ -260,7 +260,7 @@ fn disks_that_are_all_slower_than_an_election_timeout_still_elect_a_leader() {
         wait(&mut world, 20, "leader", |world| {
             world.leader().is_some_and(|leader| leader != at)
         });
-        marked(&world, "raft.election_waits_for_a_ballot");
+        assert_marked(&world, "raft.election_waits_for_a_ballot");
         let mut load = Load::new(&[0, 1, 2]);
         load.until(&mut world, 20, "writes", |world| {
             world.leader().is_some_and(|at| {
@@ -272,24 +272,30 @@ fn disks_that_are_all_slower_than_an_election_timeout_still_elect_a_leader() {
 }
 
 #[test]
-fn a_peer_whose_superblocks_are_bad_comes_back_as_another_and_takes_its_old_seat() {
+fn a_voter_that_loses_its_superblocks_is_replaced_by_its_new_incarnation() {
     for seed in 0..4 {
         let mut world = three(seed);
         let (at, peer) = (leader(&world), follower(&world));
         write(&mut world, at, 0..20, 100);
-        let before = world.member(peer).expect("it runs");
+        let before = world.member(peer).expect("the peer runs");
         world.inject(if seed % 2 == 0 {
-            FaultKind::BadSuperblocks { peer, away: AWAY }
+            FaultKind::BadSuperblocks {
+                peer,
+                away: DOWNTIME,
+            }
         } else {
-            FaultKind::WipedDisk { peer, away: AWAY }
+            FaultKind::WipedDisk {
+                peer,
+                away: DOWNTIME,
+            }
         });
-        back(&mut world, peer);
-        let after = world.member(peer).expect("it runs");
+        wait_for_restart(&mut world, peer);
+        let after = world.member(peer).expect("the peer runs");
         assert_eq!(after.peer, before.peer);
         assert_ne!(after.incarnation, before.incarnation);
         wait(&mut world, 20, "replaced voter", |world| {
             let committed = world.configurations();
-            let last = committed.last().expect("there is the genesis");
+            let last = committed.last().expect("a configuration");
             last.is_voter(after) && !last.members().contains(&before) && !last.is_joint()
         });
         settle(&mut world);
@@ -297,7 +303,7 @@ fn a_peer_whose_superblocks_are_bad_comes_back_as_another_and_takes_its_old_seat
 }
 
 #[test]
-fn one_bad_superblock_copy_costs_nothing() {
+fn a_peer_with_one_corrupt_superblock_keeps_its_incarnation() {
     for second in [false, true] {
         let mut world = three(u64::from(second));
         let (at, peer) = (leader(&world), follower(&world));
@@ -306,11 +312,11 @@ fn one_bad_superblock_copy_costs_nothing() {
         world.inject(FaultKind::BadSuperblock {
             peer,
             second,
-            away: AWAY,
+            away: DOWNTIME,
         });
-        back(&mut world, peer);
+        wait_for_restart(&mut world, peer);
         assert_eq!(world.member(peer), before);
-        marked(&world, "disk: superblock copy bad");
+        assert_marked(&world, "disk: superblock copy bad");
         settle(&mut world);
     }
 }
@@ -326,29 +332,33 @@ fn a_failed_write_or_sync_ends_the_process_and_nothing_acknowledged_is_lost() {
                 follower(&world)
             };
             world.inject(match kind {
-                0 => FaultKind::WriteError { peer, away: AWAY },
+                0 => FaultKind::WriteError {
+                    peer,
+                    away: DOWNTIME,
+                },
                 kind => FaultKind::SyncError {
                     peer,
                     power: kind == 1,
-                    away: AWAY,
+                    away: DOWNTIME,
                 },
             });
             let mut load = Load::new(&[0, 1, 2]);
             load.until(&mut world, 5, "end of the peer", |world| {
                 world.view(peer).is_none()
             });
-            marked(&world, "disk: failed under a peer");
-            load.until(&mut world, 5, "new life", |world| {
-                world.view(peer).is_some()
+            assert_marked(&world, "disk: failed under a peer");
+            load.until(&mut world, 5, "restart", |world| world.view(peer).is_some());
+            world.inject(FaultKind::LostWrites {
+                peer,
+                away: DOWNTIME,
             });
-            world.inject(FaultKind::LostWrites { peer, away: AWAY });
             settle(&mut world);
         }
     }
 }
 
 #[test]
-fn a_disk_that_cannot_be_read_is_left_alone_until_it_can_be() {
+fn a_peer_keeps_its_incarnation_through_temporary_read_errors() {
     let mut world = three(3);
     let (at, peer) = (leader(&world), follower(&world));
     write(&mut world, at, 0..20, 100);
@@ -357,16 +367,16 @@ fn a_disk_that_cannot_be_read_is_left_alone_until_it_can_be() {
         peer,
         lasts: Duration::from_secs(2),
     });
-    back(&mut world, peer);
-    marked(&world, "disk: cannot be used at a start");
+    wait_for_restart(&mut world, peer);
+    assert_marked(&world, "disk: cannot be used at a start");
     assert_eq!(world.member(peer), before, "nothing was forgotten");
     settle(&mut world);
 }
 
-/// Of two voters that stay, one without any log can elect nobody: an operator who had a third one
-/// leave just then would end the group, whichever of the two came first.
+/// Two voters cannot elect a leader if one has lost its log. The simulator must therefore skip the
+/// third voter's leave or the log loss, whichever comes second.
 #[test]
-fn nobody_leaves_while_another_one_s_log_is_lost() {
+fn the_simulator_never_combines_a_leave_with_another_voters_log_loss() {
     for seed in 0..16 {
         let mut world = three_with(seed, 1 << 20);
         let damaged = follower(&world);
@@ -379,7 +389,7 @@ fn nobody_leaves_while_another_one_s_log_is_lost() {
         };
         let leave = FaultKind::Leave {
             peer: leaver,
-            away: AWAY,
+            away: DOWNTIME,
             patience: Duration::from_secs(1),
         };
         world.run_for(Duration::from_millis(seed * 7));
@@ -392,13 +402,13 @@ fn nobody_leaves_while_another_one_s_log_is_lost() {
         }
         world.run_for(Duration::from_secs(4));
         world.come_back();
-        sound(&world);
+        assert_no_violation(&world);
         assert_eq!(count(&world, "fault left out: not survivable"), 1);
     }
 }
 
 #[test]
-fn a_write_that_hangs_for_longer_than_its_fault_lasts_is_waited_for() {
+fn the_liveness_check_waits_for_a_disk_write_that_outlasts_its_fault() {
     let mut world = world(1, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
@@ -412,5 +422,5 @@ fn a_write_that_hangs_for_longer_than_its_fault_lasts_is_waited_for() {
         scenario.faults.push(quorate_sim::Fault { at, kind });
     });
     quorate_sim::run_world(&mut world);
-    sound(&world);
+    assert_no_violation(&world);
 }

@@ -10,7 +10,7 @@ use quorate_sim::{
     Storage, Task, World, run_told, run_with_bug,
 };
 
-use crate::{cluster::sound, scaled};
+use crate::{cluster::assert_no_violation, scaled};
 
 const TTL_MS: u32 = 3_000;
 
@@ -224,7 +224,7 @@ fn a_group_refuses_tasks_until_its_last_member_has_upgraded() {
     }
     world.run_for(ms(5_000));
     world.come_back();
-    sound(&world);
+    assert_no_violation(&world);
     let upgraded = world.report(0);
     assert_eq!(count(&upgraded, "transactions: committed"), 3);
     assert_eq!(count(&upgraded, "locks: acquired at once"), 1);

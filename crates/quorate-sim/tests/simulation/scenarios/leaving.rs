@@ -1,4 +1,4 @@
-//! How peers give up their seats, and what may go wrong meanwhile.
+//! Members leave the group, with and without faults.
 
 use std::time::Duration;
 
@@ -6,38 +6,38 @@ use quorate_core::{Bootstrap, GroupEvent, Reply, Role};
 use quorate_sim::{Action, ClientResult, FaultKind, World};
 
 use crate::{
-    cluster::{Load, events, settle, sound, wait, world, write, write_at_last},
+    cluster::{Load, assert_no_violation, events, settle, wait, world, write, write_with_retries},
     scaled,
 };
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Has a peer leave; fails unless it is told within the time that it has.
+/// Makes a peer leave, and checks that the request succeeds before its timeout.
 #[track_caller]
 fn leave(world: &mut World, peer: usize) {
-    let wish = world.leave(peer, false, PATIENCE).expect("the peer runs");
-    wait(world, 6, "answer", |world| world.granted(wish).is_some());
-    assert_eq!(world.granted(wish), Some(&Reply::Done), "of peer {peer}");
-    out(world, peer);
+    let request = world.leave(peer, false, TIMEOUT).expect("the peer runs");
+    wait(world, 6, "answer", |world| world.granted(request).is_some());
+    assert_eq!(world.granted(request), Some(&Reply::Done), "of peer {peer}");
+    assert_left(world, peer);
 }
 
-/// Checks that a peer is out by the committed configuration, and knows it.
+/// Checks that a peer is not in the committed configuration, and has reported that it left.
 #[track_caller]
-fn out(world: &World, peer: usize) {
+fn assert_left(world: &World, peer: usize) {
     let member = world.member(peer).expect("the peer runs");
     let committed = world.configurations();
-    let last = committed.last().expect("there is the genesis");
+    let last = committed.last().expect("a configuration");
     assert!(!last.contains(member), "peer {peer} is in {last:?}");
     assert!(world.view(peer).expect("the peer runs").has_left());
-    let told = events(world, peer, |event| {
+    let left = events(world, peer, |event| {
         matches!(event, GroupEvent::Left).then_some(())
     });
-    assert_eq!(told.len(), 1, "events that it has left");
+    assert_eq!(left.len(), 1, "events that it has left");
 }
 
 fn voters(world: &World) -> usize {
     let committed = world.configurations();
-    committed.last().expect("there is the genesis").voters.len()
+    committed.last().expect("a configuration").voters.len()
 }
 
 #[test]
@@ -45,22 +45,22 @@ fn the_leader_leaves_under_load_and_no_acknowledged_write_is_lost() {
     for seed in 0..scaled(1, 6) {
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
-        let leader = world.leader().expect("a settled group has one");
+        let leader = world.leader().expect("a leader");
         let others: Vec<usize> = (0..3).filter(|peer| *peer != leader).collect();
-        // Clients at the leaver, too: what they wrote before it left counts.
+        // Clients also write through the leaving peer, and those writes must survive.
         let mut load = Load::new(&[0, 1, 2]);
         load.until(&mut world, 2, "time", |world| {
             world.now() > Duration::from_secs(2)
         });
-        let wish = world.leave(leader, false, PATIENCE).expect("it runs");
+        let request = world.leave(leader, false, TIMEOUT).expect("the peer runs");
         let asked = world.now();
         load.until(&mut world, 5, "answer", |world| {
-            world.granted(wish).is_some()
+            world.granted(request).is_some()
         });
-        assert_eq!(world.granted(wish), Some(&Reply::Done));
+        assert_eq!(world.granted(request), Some(&Reply::Done));
         let took = world.now() - asked;
         assert!(took < Duration::from_secs(1), "leaving took {took:?}");
-        out(&world, leader);
+        assert_left(&world, leader);
         world.stop(leader);
         let mut load = Load::new(&others);
         let until = world.now() + Duration::from_secs(1);
@@ -74,19 +74,19 @@ fn the_leader_leaves_under_load_and_no_acknowledged_write_is_lost() {
 }
 
 #[test]
-fn a_leaver_s_seat_goes_to_a_learner_that_is_ready() {
+fn a_ready_learner_replaces_a_leaving_voter() {
     let mut world = world(4, &[Bootstrap::Expect(3); 4], |scenario| {
         scenario.peers[3].form = Bootstrap::Join;
         scenario.profile.voters = 3;
     });
     settle(&mut world);
-    let learner = world.member(3).expect("it runs");
-    // Ready is who has been heard for a while.
+    let learner = world.member(3).expect("the peer runs");
+    // A learner is ready for promotion once the leader has heard from it for a while.
     world.run_for(Duration::from_millis(500));
     leave(&mut world, 1);
     let committed = world.configurations();
-    assert!(committed.last().expect("there are some").is_voter(learner));
-    // Never fewer than three on the way: the seat changed hands in one change.
+    assert!(committed.last().expect("a configuration").is_voter(learner));
+    // One change swapped the two peers, so the group always had three voters.
     assert!(committed.iter().all(|one| one.voters.len() == 3));
     world.stop(1);
     world.start(1);
@@ -102,10 +102,10 @@ fn three_peers_shrink_to_one_by_leaving_and_grow_again() {
         let first = seed as usize % 3;
         let (second, last) = ((first + 1) % 3, (first + 2) % 3);
         leave(&mut world, first);
-        // Whoever has left is still there for a while, and stays out.
+        // A peer that has left keeps running, and must not rejoin.
         world.run_for(Duration::from_secs(2));
         assert_eq!(voters(&world), 2);
-        out(&world, first);
+        assert_left(&world, first);
         world.stop(first);
         leave(&mut world, second);
         world.run_for(Duration::from_secs(2));
@@ -113,11 +113,11 @@ fn three_peers_shrink_to_one_by_leaving_and_grow_again() {
         world.stop(second);
         write(&mut world, last, 50..60, 40);
 
-        let wish = world.leave(last, false, PATIENCE).expect("it runs");
+        let request = world.leave(last, false, TIMEOUT).expect("the peer runs");
         wait(&mut world, 1, "answer", |world| {
-            world.granted(wish).is_some()
+            world.granted(request).is_some()
         });
-        assert_eq!(world.granted(wish), Some(&Reply::LastVoter));
+        assert_eq!(world.granted(request), Some(&Reply::LastVoter));
         write(&mut world, last, 60..70, 40);
 
         world.start(second);
@@ -130,7 +130,7 @@ fn three_peers_shrink_to_one_by_leaving_and_grow_again() {
 }
 
 #[test]
-fn the_only_voter_gives_its_seat_to_a_learner_and_goes() {
+fn the_only_voter_promotes_a_learner_and_leaves() {
     for seed in 0..6 {
         let mut world = world(seed, &[Bootstrap::Alone, Bootstrap::Join], |_| {});
         settle(&mut world);
@@ -145,7 +145,7 @@ fn the_only_voter_gives_its_seat_to_a_learner_and_goes() {
 }
 
 #[test]
-fn an_only_voter_that_let_itself_go_is_elected_once_more_to_commit_that() {
+fn a_sole_voter_is_reelected_to_commit_its_own_removal() {
     let mut elected = 0;
     for seed in 0..6 {
         let mut world = world(
@@ -157,36 +157,42 @@ fn an_only_voter_that_let_itself_go_is_elected_once_more_to_commit_that() {
         );
         settle(&mut world);
         write(&mut world, 2, 0..20, 40);
-        world.leave(0, false, PATIENCE).expect("it runs");
+        world.leave(0, false, TIMEOUT).expect("the peer runs");
         wait(&mut world, 2, "joint configuration", |world| {
             (1..3).all(|peer| {
-                let view = world.view(peer).expect("it runs");
+                let view = world.view(peer).expect("the peer runs");
                 view.configuration.is_joint() && view.commit == view.last.index
             })
         });
-        let view = world.view(0).expect("it runs");
-        let heir = view.configuration.voters[0];
-        let heir = if world.member(1) == Some(heir) { 1 } else { 2 };
-        // It may not be handed to, so the only voter does the rest by itself, in vain at first.
-        world.leave(heir, false, PATIENCE).expect("it runs");
+        let view = world.view(0).expect("the peer runs");
+        let successor = view.configuration.voters[0];
+        let successor = if world.member(1) == Some(successor) {
+            1
+        } else {
+            2
+        };
+        // A leaving successor is no target for a transfer, so the old voter must finish the change.
+        world
+            .leave(successor, false, TIMEOUT)
+            .expect("the peer runs");
         world.run_for(Duration::from_millis(1_300));
-        let ways = world.ways_of(0);
-        world.cut(&ways);
+        let paths = world.ways_of(0);
+        world.cut(&paths);
         wait(&mut world, 2, "configuration without it", |world| {
-            let view = world.view(0).expect("it runs");
+            let view = world.view(0).expect("the peer runs");
             !view.configuration.is_joint() && view.role == Role::Follower
         });
-        let seen = world.view(heir).expect("it runs");
+        let seen = world.view(successor).expect("the peer runs");
         assert!(seen.configuration.is_joint(), "the others have it already");
-        // Until its links are gone, and with them what it has sent.
+        // The links must time out, or they would deliver the pending entries later.
         world.run_for(Duration::from_secs(3));
-        world.mend(&ways);
+        world.mend(&paths);
         wait(&mut world, 10, "leader", |world| world.leader().is_some());
-        // It may also be that the heir has got to hear of it after all.
+        // No re-election is needed if the successor has received the final configuration.
         let marks = world.marks();
         elected += marks.get("raft.removed_leader_steps_down").unwrap_or(&0);
-        write_at_last(&mut world, 3 - heir, 30);
-        world.run_for(PATIENCE);
+        write_with_retries(&mut world, 3 - successor, 30);
+        world.run_for(TIMEOUT);
         world.heal();
         settle(&mut world);
     }
@@ -197,59 +203,63 @@ fn an_only_voter_that_let_itself_go_is_elected_once_more_to_commit_that() {
 fn the_last_voter_dissolves_the_group_only_when_told_to() {
     let mut world = world(1, &[Bootstrap::Alone], |_| {});
     settle(&mut world);
-    let refused = world.leave(0, false, PATIENCE).expect("it runs");
+    let refused = world.leave(0, false, TIMEOUT).expect("the peer runs");
     wait(&mut world, 1, "answer", |world| {
         world.granted(refused).is_some()
     });
     assert_eq!(world.granted(refused), Some(&Reply::LastVoter));
     write(&mut world, 0, 0..5, 20);
-    let told = world.leave(0, true, PATIENCE).expect("it runs");
+    let left = world.leave(0, true, TIMEOUT).expect("the peer runs");
     wait(&mut world, 1, "answer", |world| {
-        world.granted(told).is_some()
+        world.granted(left).is_some()
     });
-    assert_eq!(world.granted(told), Some(&Reply::Done));
+    assert_eq!(world.granted(left), Some(&Reply::Done));
     world.run_for(Duration::from_secs(2));
     assert!(world.leader().is_none(), "it leads a group that it left");
-    sound(&world);
+    assert_no_violation(&world);
 }
 
 #[test]
-fn two_that_leave_at_once_do_not_pass_the_lead_to_and_fro() {
+fn when_both_voters_leave_at_once_exactly_one_succeeds() {
     for seed in 0..40 {
         let mut world = world(seed, &[Bootstrap::Expect(2); 2], |_| {});
         settle(&mut world);
-        let wishes: Vec<u64> = (0..2)
-            .filter_map(|peer| world.leave(peer, false, PATIENCE))
+        let requests: Vec<u64> = (0..2)
+            .filter_map(|peer| world.leave(peer, false, TIMEOUT))
             .collect();
         wait(&mut world, 3, "answers", |world| {
-            wishes.iter().all(|wish| world.granted(*wish).is_some())
+            requests
+                .iter()
+                .all(|request| world.granted(*request).is_some())
         });
-        let mut answers: Vec<&Reply> = wishes
+        let mut answers: Vec<&Reply> = requests
             .iter()
-            .filter_map(|wish| world.granted(*wish))
+            .filter_map(|request| world.granted(*request))
             .collect();
         answers.sort_by_key(|reply| format!("{reply:?}"));
         assert_eq!(answers, [&Reply::Done, &Reply::LastVoter]);
-        sound(&world);
+        assert_no_violation(&world);
     }
 }
 
-// A round of reads that had begun with two voters waited for the second one's word, which never
-// came once it had left: the reads of a group that had shrunk to one voter waited for ever.
+// Regression: a read round that began with two voters waited forever for the acknowledgement of the
+// voter that had left.
 #[test]
 fn reads_that_began_before_a_voter_left_are_answered() {
     for seed in 0..10 {
         let mut world = world(seed, &[Bootstrap::Expect(2); 2], |_| {});
         settle(&mut world);
-        let leader = world.leader().expect("a settled group has one");
-        let wish = world.leave(1 - leader, false, PATIENCE).expect("it runs");
+        let leader = world.leader().expect("a leader");
+        let request = world
+            .leave(1 - leader, false, TIMEOUT)
+            .expect("the peer runs");
         let mut asked = Vec::new();
-        while world.granted(wish).is_none() {
+        while world.granted(request).is_none() {
             let read = Action::Read {
                 key: 1,
                 linearizable: true,
             };
-            asked.extend(world.ask(leader, read, PATIENCE));
+            asked.extend(world.ask(leader, read, TIMEOUT));
             world.run_for(Duration::from_micros(200));
         }
         assert!(asked.len() > 100, "{} reads", asked.len());
@@ -261,21 +271,21 @@ fn reads_that_began_before_a_voter_left_are_answered() {
 }
 
 #[test]
-fn a_leave_survives_the_death_of_its_leader_at_every_step() {
+fn a_leave_survives_a_leader_crash_at_every_step() {
     let mut done = 0;
     for step in 0..70 {
         let mut world = world(step % 5, &[Bootstrap::Expect(5); 5], |_| {});
         settle(&mut world);
-        let leader = world.leader().expect("a settled group has one");
+        let leader = world.leader().expect("a leader");
         let leaver = (leader + 1 + step as usize % 4) % 5;
-        let wish = world.leave(leaver, false, PATIENCE).expect("it runs");
+        let request = world.leave(leaver, false, TIMEOUT).expect("the peer runs");
         world.run_for(Duration::from_millis(step * 3));
         world.kill(leader);
         wait(&mut world, 7, "answer", |world| {
-            world.granted(wish).is_some()
+            world.granted(request).is_some()
         });
-        assert_eq!(world.granted(wish), Some(&Reply::Done), "step {step}");
-        out(&world, leaver);
+        assert_eq!(world.granted(request), Some(&Reply::Done), "step {step}");
+        assert_left(&world, leaver);
         done += 1;
         world.stop(leaver);
         world.start(leader);
@@ -286,26 +296,26 @@ fn a_leave_survives_the_death_of_its_leader_at_every_step() {
 }
 
 #[test]
-fn a_leader_that_leaves_may_die_at_every_step() {
+fn the_group_survives_a_crash_of_a_leaving_leader() {
     for step in (0..60).step_by(scaled(3, 1)) {
         let mut world = world(step % 5, &[Bootstrap::Expect(5); 5], |_| {});
         settle(&mut world);
-        let leader = world.leader().expect("a settled group has one");
-        world.leave(leader, false, PATIENCE).expect("it runs");
+        let leader = world.leader().expect("a leader");
+        world.leave(leader, false, TIMEOUT).expect("the peer runs");
         world.run_for(Duration::from_millis(step * 4));
         world.kill(leader);
         let other = (leader + 1) % 5;
         wait(&mut world, 5, "another leader", |world| {
             world.leader().is_some_and(|now| now != leader)
         });
-        write_at_last(&mut world, other, 1);
+        write_with_retries(&mut world, other, 1);
         world.start(leader);
         settle(&mut world);
     }
 }
 
 #[test]
-fn a_leave_gets_through_bad_weather() {
+fn most_leaves_succeed_despite_packet_faults() {
     let mut done = 0;
     for seed in 0..12 {
         let mut world = world(seed, &[Bootstrap::Expect(5); 5], |_| {});
@@ -319,12 +329,12 @@ fn a_leave_gets_through_bad_weather() {
             },
             lasts: Duration::from_secs(8),
         });
-        let wish = world.leave(seed as usize % 5, false, PATIENCE);
-        let wish = wish.expect("it runs");
+        let request = world.leave(seed as usize % 5, false, TIMEOUT);
+        let request = request.expect("the peer runs");
         wait(&mut world, 6, "answer", |world| {
-            world.granted(wish).is_some()
+            world.granted(request).is_some()
         });
-        done += u64::from(world.granted(wish) == Some(&Reply::Done));
+        done += u64::from(world.granted(request) == Some(&Reply::Done));
         world.run_for(Duration::from_secs(4));
         world.heal();
         settle(&mut world);
@@ -336,41 +346,41 @@ fn a_leave_gets_through_bad_weather() {
 fn a_leave_without_a_quorum_is_unavailable_and_leaves_the_group_as_it_was() {
     let mut world = world(3, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
-    let leader = world.leader().expect("a settled group has one");
-    let ways = world.ways_of(leader);
-    world.cut(&ways);
-    let wish = world.leave(leader, false, Duration::from_secs(2));
-    let wish = wish.expect("it runs");
+    let leader = world.leader().expect("a leader");
+    let paths = world.ways_of(leader);
+    world.cut(&paths);
+    let request = world.leave(leader, false, Duration::from_secs(2));
+    let request = request.expect("the peer runs");
     wait(&mut world, 3, "answer", |world| {
-        world.granted(wish).is_some()
+        world.granted(request).is_some()
     });
-    assert_eq!(world.granted(wish), Some(&Reply::Unavailable));
-    world.mend(&ways);
+    assert_eq!(world.granted(request), Some(&Reply::Unavailable));
+    world.mend(&paths);
     settle(&mut world);
     assert_eq!(voters(&world), 3);
 }
 
 #[test]
-fn a_voter_does_not_leave_while_the_others_could_not_decide_without_it() {
+fn a_voter_does_not_leave_if_the_rest_would_have_no_quorum() {
     let mut world = world(2, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.profile.replace_after = Duration::from_secs(60);
     });
     settle(&mut world);
-    let leader = world.leader().expect("a settled group has one");
+    let leader = world.leader().expect("a leader");
     let (gone, leaver) = ((leader + 1) % 3, (leader + 2) % 3);
-    let ways = world.ways_of(gone);
-    world.cut(&ways);
+    let paths = world.ways_of(gone);
+    world.cut(&paths);
     world.run_for(Duration::from_millis(600));
-    // Without the leaver, two voters would remain, and one of them is not heard.
-    let wish = world.leave(leaver, false, Duration::from_secs(2));
-    let wish = wish.expect("it runs");
+    // Without the leaver, two voters would remain, and one of them is unreachable.
+    let request = world.leave(leaver, false, Duration::from_secs(2));
+    let request = request.expect("the peer runs");
     wait(&mut world, 3, "answer", |world| {
-        world.granted(wish).is_some()
+        world.granted(request).is_some()
     });
-    assert_eq!(world.granted(wish), Some(&Reply::Unavailable));
+    assert_eq!(world.granted(request), Some(&Reply::Unavailable));
     write(&mut world, leader, 0..5, 20);
     assert_eq!(voters(&world), 3);
-    world.mend(&ways);
+    world.mend(&paths);
     settle(&mut world);
 }
 
@@ -378,22 +388,22 @@ fn a_voter_does_not_leave_while_the_others_could_not_decide_without_it() {
 fn a_peer_that_never_joined_anything_leaves_at_once() {
     let mut world = world(1, &[Bootstrap::Join], |_| {});
     world.run_for(Duration::from_millis(100));
-    let wish = world.leave(0, false, PATIENCE).expect("it runs");
+    let request = world.leave(0, false, TIMEOUT).expect("the peer runs");
     wait(&mut world, 1, "answer", |world| {
-        world.granted(wish).is_some()
+        world.granted(request).is_some()
     });
-    assert_eq!(world.granted(wish), Some(&Reply::Done));
+    assert_eq!(world.granted(request), Some(&Reply::Done));
 }
 
 #[test]
-fn a_goodbye_of_the_leader_is_heard_at_once() {
+fn a_leader_shutdown_starts_an_election_without_a_timeout() {
     for seed in 0..100 {
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
-            // Memory peers that stop without leaving: their seats stay.
+            // The stopped leader must remain a voter.
             scenario.profile.replace_after = Duration::from_secs(60);
         });
         settle(&mut world);
-        let leader = world.leader().expect("a settled group has one");
+        let leader = world.leader().expect("a leader");
         let shortest = world.view(leader).map(|_| Duration::from_millis(250));
         let before = world.now();
         world.stop(leader);

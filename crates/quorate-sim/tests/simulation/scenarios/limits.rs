@@ -1,4 +1,4 @@
-//! What happens when more is asked than a group can hold.
+//! Backpressure at the limit on uncommitted bytes.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use quorate_sim::{Action, ClientResult, World};
 
 use crate::cluster::{settle, wait, world, write};
 
-/// Bytes of one value: a command of about a megabyte, the largest there may be.
+/// A value size just below the limit of a command.
 const LARGE: u32 = 1_000_000;
 
-/// Asks for so many large writes through a peer; returns their numbers.
+/// Submits `writes` large writes through a peer, and returns their operation numbers.
 fn flood(world: &mut World, peer: usize, writes: u32) -> Vec<usize> {
     let insert = |key| Action::Insert { key, size: LARGE };
     (0..writes)
@@ -18,30 +18,33 @@ fn flood(world: &mut World, peer: usize, writes: u32) -> Vec<usize> {
         .collect()
 }
 
-/// Floods a peer whose writes cannot commit; what is beyond the cap must be refused at once, and
-/// once the group decides again, so must writes go on.
+/// Floods a partitioned peer. Writes beyond the limit must be refused at once, and new writes must
+/// succeed after the partition heals.
 fn refuses_beyond_the_cap(leads: bool) {
     let mut world = world(3, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
-    let leader = world.leader().expect("a settled group has one");
+    let leader = world.leader().expect("a leader");
     let peer = if leads { leader } else { (leader + 1) % 3 };
-    let ways = world.ways_of(peer);
-    world.cut(&ways);
+    let paths = world.ways_of(peer);
+    world.cut(&paths);
     let fit = limits::UNCOMMITTED_BYTES / LARGE as usize;
     let asked = flood(&mut world, peer, fit as u32 + 40);
-    // Before a leader without a quorum steps down, and long before any deadline.
+    // This ends before check-quorum deposes the leader, and long before any request times out.
     world.run_for(Duration::from_millis(150));
-    let told: Vec<Option<ClientResult>> = asked
+    let results: Vec<Option<ClientResult>> = asked
         .iter()
         .map(|number| world.client_result(*number))
         .collect();
-    let refused = told
+    let refused = results
         .iter()
-        .filter(|told| **told == Some(ClientResult::Refused));
-    let (refused, open) = (refused.count(), told.iter().filter(|t| t.is_none()).count());
-    assert_eq!(refused + open, asked.len(), "{told:?}");
+        .filter(|results| **results == Some(ClientResult::Refused));
+    let (refused, open) = (
+        refused.count(),
+        results.iter().filter(|t| t.is_none()).count(),
+    );
+    assert_eq!(refused + open, asked.len(), "{results:?}");
     assert!((30..=45).contains(&refused), "{refused} were refused");
-    let view = world.view(peer).expect("it runs");
+    let view = world.view(peer).expect("the peer runs");
     let held = view.uncommitted_bytes;
     assert!(
         !leads || held > limits::UNCOMMITTED_BYTES / 2,
@@ -53,18 +56,18 @@ fn refuses_beyond_the_cap(leads: bool) {
             .iter()
             .all(|number| world.client_result(*number).is_some())
     });
-    world.mend(&ways);
+    world.mend(&paths);
     settle(&mut world);
     write(&mut world, peer, 0..20, 40);
     settle(&mut world);
 }
 
 #[test]
-fn a_leader_refuses_what_it_cannot_commit_beyond_the_cap_and_takes_writes_again() {
+fn a_leader_refuses_writes_beyond_the_uncommitted_limit_and_recovers() {
     refuses_beyond_the_cap(true);
 }
 
 #[test]
-fn a_follower_refuses_what_it_cannot_pass_on_beyond_the_cap_and_takes_writes_again() {
+fn a_follower_refuses_writes_beyond_the_uncommitted_limit_and_recovers() {
     refuses_beyond_the_cap(false);
 }

@@ -1,20 +1,22 @@
-//! A machine that panics spoils its peer's state and nothing else: log, ballot and the others.
+//! A state machine's panic loses that peer's state, but harms no log, vote or other peer.
 
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, GroupEvent};
 use quorate_sim::{Action, DurationRange, FaultKind, Scenario, Storage, World};
 
-use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
+use crate::cluster::{
+    Load, assert_no_violation, events, restores, settle, wait, world, write, write_with_retries,
+};
 
-/// How long clients and operators wait.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of clients' and operators' requests.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-const FOUNDERS: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
+const THREE_VOTERS: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
 
 /// Three voters with a leader.
 fn three(seed: u64, change: impl FnOnce(&mut Scenario)) -> World {
-    let mut world = world(seed, &FOUNDERS, |scenario| {
+    let mut world = world(seed, &THREE_VOTERS, |scenario| {
         scenario.profile.voters = 3;
         change(scenario);
     });
@@ -23,8 +25,8 @@ fn three(seed: u64, change: impl FnOnce(&mut Scenario)) -> World {
     world
 }
 
-/// Three voters that have written values of `size` bytes; the log of `peer` begins after the first.
-fn pruned(seed: u64, peer: usize, size: u32) -> World {
+/// Returns three voters with values of `size` bytes, once `peer` has compacted its log.
+fn compacted(seed: u64, peer: usize, size: u32) -> World {
     let mut world = three(seed, |scenario| {
         scenario.profile.reserve_entries = 32;
     });
@@ -41,7 +43,7 @@ fn on_disk(scenario: &mut Scenario) {
     scenario.profile.keep_log = true;
 }
 
-fn fails(world: &mut World, peer: usize, times: u32) {
+fn fail_machine(world: &mut World, peer: usize, times: u32) {
     world.inject(FaultKind::MachineFailure {
         peer,
         times,
@@ -60,7 +62,7 @@ fn poisoned(world: &World, peer: usize) -> usize {
 }
 
 #[test]
-fn a_peer_whose_machine_fails_applies_its_log_once_more() {
+fn a_peer_replays_its_log_after_a_state_machine_failure() {
     for disk in [false, true] {
         for peer in 0..3 {
             let mut world = three(peer as u64, |scenario| {
@@ -69,10 +71,10 @@ fn a_peer_whose_machine_fails_applies_its_log_once_more() {
                 }
             });
             write(&mut world, 0, 0..40, 100);
-            fails(&mut world, peer, 1);
+            fail_machine(&mut world, peer, 1);
             let mut load = Load::new(&[0, 1, 2]);
             load.until(&mut world, 10, "loss", |world| losses(world, peer) == 1);
-            load.until(&mut world, 10, "state that is there again", |world| {
+            load.until(&mut world, 10, "rebuilt state", |world| {
                 world
                     .view(peer)
                     .is_some_and(|view| view.state_lost.is_none())
@@ -86,46 +88,47 @@ fn a_peer_whose_machine_fails_applies_its_log_once_more() {
 }
 
 #[test]
-fn a_machine_does_not_fail_again_before_its_peer_has_heard_that_it_failed() {
+fn the_simulator_injects_no_second_failure_before_the_first_is_handled() {
     let mut world = three(3, |_| {});
-    let leader = world.leader().expect("a settled group has one");
+    let leader = world.leader().expect("a leader");
     let slow = (leader + 1) % 3;
     world.inject(FaultKind::SlowPeer {
         peer: slow,
         delay: DurationRange::micros(20_000, 60_000),
         lasts: Duration::from_secs(10),
     });
-    // More often than the peer looks: it would be poisoned, and nobody says that it should be.
+    // The faults come faster than the peer's turns. A second failure would poison the group, which
+    // this fault does not ask for.
     for key in 0..500 {
-        fails(&mut world, slow, 1);
-        world.ask(leader, Action::Insert { key, size: 8 }, PATIENCE);
+        fail_machine(&mut world, slow, 1);
+        world.ask(leader, Action::Insert { key, size: 8 }, TIMEOUT);
         world.run_for(Duration::from_millis(10));
     }
-    sound(&world);
+    assert_no_violation(&world);
     assert!(losses(&world, slow) > 1);
     assert_eq!(poisoned(&world, slow), 0);
 }
 
 #[test]
-fn a_peer_whose_log_does_not_go_back_far_enough_fetches_its_state_from_the_others() {
+fn a_peer_with_a_compacted_log_restores_a_snapshot_after_a_failure() {
     for peer in 0..3 {
-        let mut world = pruned(4 + peer as u64, peer, 100);
-        fails(&mut world, peer, 1);
+        let mut world = compacted(4 + peer as u64, peer, 100);
+        fail_machine(&mut world, peer, 1);
         let mut load = Load::new(&[0, 1, 2]);
         load.until(&mut world, 20, "restored state", |world| {
             restores(world, peer) == 1
         });
         settle(&mut world);
         for peer in 0..3 {
-            write_at_last(&mut world, peer, 7);
+            write_with_retries(&mut world, peer, 7);
         }
     }
 }
 
 #[test]
-fn whoever_has_no_state_lets_nobody_go_that_has_it() {
+fn the_last_voters_with_the_state_leave_only_after_a_peer_has_restored_it() {
     for peer in 0..3 {
-        let mut world = pruned(16 + peer as u64, peer, 1_000);
+        let mut world = compacted(16 + peer as u64, peer, 1_000);
         let others = [(peer + 1) % 3, (peer + 2) % 3];
         for other in others {
             world.inject(FaultKind::Narrow {
@@ -135,43 +138,43 @@ fn whoever_has_no_state_lets_nobody_go_that_has_it() {
                 lasts: Duration::from_secs(60),
             });
         }
-        fails(&mut world, peer, 1);
-        world.ask(others[0], Action::Insert { key: 1, size: 8 }, PATIENCE);
+        fail_machine(&mut world, peer, 1);
+        world.ask(others[0], Action::Insert { key: 1, size: 8 }, TIMEOUT);
         wait(&mut world, 10, "loss", |world| losses(world, peer) == 1);
         for other in others {
-            world.leave(other, false, PATIENCE);
+            world.leave(other, false, TIMEOUT);
         }
-        wait(&mut world, 60, "end of the others' part", |world| {
+        wait(&mut world, 60, "single voter", |world| {
             let last = world.configurations().pop();
             last.is_some_and(|last| !last.is_joint() && last.voters.len() == 1)
         });
-        let last = world.configurations().pop().expect("there are some");
+        let last = world.configurations().pop().expect("a configuration");
         assert_eq!(last.voters, world.member(peer).as_slice());
         assert_eq!(restores(&world, peer), 1);
-        write_at_last(&mut world, peer, 7);
-        sound(&world);
+        write_with_retries(&mut world, peer, 7);
+        assert_no_violation(&world);
     }
 }
 
 #[test]
-fn the_only_peer_of_a_group_applies_its_log_once_more() {
+fn a_single_peer_replays_its_log_after_a_failure() {
     let mut world = world(1, &[Bootstrap::Alone], on_disk);
     wait(&mut world, 10, "leader", |world| world.leader().is_some());
     write(&mut world, 0, 0..40, 100);
-    fails(&mut world, 0, 1);
+    fail_machine(&mut world, 0, 1);
     let asked = Action::Insert { key: 1, size: 8 };
     world.ask(0, asked, Duration::from_secs(1));
     wait(&mut world, 10, "loss", |world| losses(world, 0) == 1);
-    write_at_last(&mut world, 0, 2);
+    write_with_retries(&mut world, 0, 2);
     settle(&mut world);
 }
 
 #[test]
-fn a_machine_that_fails_again_meanwhile_poisons_the_group_until_the_next_start() {
+fn a_second_failure_during_the_replay_poisons_the_group_until_a_restart() {
     for peer in 0..3 {
         let mut world = three(8 + peer as u64, on_disk);
         write(&mut world, 0, 0..40, 100);
-        fails(&mut world, peer, 2);
+        fail_machine(&mut world, peer, 2);
         let mut load = Load::new(&[(peer + 1) % 3, (peer + 2) % 3]);
         load.until(&mut world, 10, "poisoned group", |world| {
             poisoned(world, peer) == 1
@@ -183,7 +186,7 @@ fn a_machine_that_fails_again_meanwhile_poisons_the_group_until_the_next_start()
                 .is_some_and(|view| view.poisoned.is_none() && view.applied == view.last)
         });
         settle(&mut world);
-        sound(&world);
-        write_at_last(&mut world, peer, 7);
+        assert_no_violation(&world);
+        write_with_retries(&mut world, peer, 7);
     }
 }

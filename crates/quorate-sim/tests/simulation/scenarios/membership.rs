@@ -1,10 +1,10 @@
-//! How groups come to be, grow, and take back a member that lost its memory.
+//! Groups bootstrap, grow, and readmit a member that has lost its data.
 
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, Configuration, Member};
 
-use crate::cluster::{settle, sound, wait, world, write};
+use crate::cluster::{assert_no_violation, settle, wait, world, write};
 
 #[test]
 fn a_peer_alone_forms_a_group_at_once() {
@@ -15,11 +15,11 @@ fn a_peer_alone_forms_a_group_at_once() {
 }
 
 #[test]
-fn founders_that_start_at_any_time_and_in_any_order_form_one_group() {
+fn expected_peers_form_one_group_in_any_start_order() {
     for seed in 0..30_u64 {
         let count = [2, 3, 3, 5][seed as usize % 4];
-        let forms = vec![Bootstrap::Expect(count); count];
-        let mut world = world(seed, &forms, |scenario| {
+        let modes = vec![Bootstrap::Expect(count); count];
+        let mut world = world(seed, &modes, |scenario| {
             for (number, peer) in (0_u64..).zip(&mut scenario.peers) {
                 // Spread over 1.5 seconds, in another order for each seed.
                 let place = (number * 7 + seed * 13) % 11;
@@ -29,13 +29,18 @@ fn founders_that_start_at_any_time_and_in_any_order_form_one_group() {
         wait(&mut world, 15, "leader", |world| world.leader().is_some());
         write(&mut world, 0, 0..5, 20);
         settle(&mut world);
-        let voters = world.view(0).expect("it runs").configuration.voters.len();
+        let voters = world
+            .view(0)
+            .expect("the peer runs")
+            .configuration
+            .voters
+            .len();
         assert_eq!(voters, count);
     }
 }
 
 #[test]
-fn nobody_founds_before_all_expected_peers_are_in_sight() {
+fn bootstrap_waits_until_all_expected_peers_are_reachable() {
     let mut world = world(5, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.peers[2].start = Duration::from_secs(5);
     });
@@ -45,7 +50,7 @@ fn nobody_founds_before_all_expected_peers_are_in_sight() {
 }
 
 #[test]
-fn joiners_wait_for_a_founder_and_then_join() {
+fn joiners_wait_until_a_peer_has_bootstrapped() {
     let mut world = world(
         2,
         &[Bootstrap::Join, Bootstrap::Join, Bootstrap::Alone],
@@ -96,58 +101,56 @@ fn a_group_grows_from_one_to_three_to_five_voters() {
         committed.iter().any(Configuration::is_joint),
         "voters changed without a joint configuration"
     );
-    // The sixth and seventh stay learners: five is what the profile wants.
     write(&mut world, 4, 0..20, 20);
     settle(&mut world);
 }
 
 #[test]
-fn a_memory_peer_started_again_becomes_learner_and_then_voter_again() {
+fn a_restarted_in_memory_peer_rejoins_as_a_learner_and_is_promoted() {
     for seed in 1..5 {
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
             scenario.profile.reserve_entries = 32;
         });
         settle(&mut world);
         write(&mut world, 0, 0..300, 50);
-        let leader = world.leader().expect("a settled group has one");
+        let leader = world.leader().expect("a leader");
         let number = if seed % 2 == 0 {
             leader
         } else {
             (leader + 1) % 3
         };
-        let before = world.member(number).expect("it runs");
+        let before = world.member(number).expect("the peer runs");
         world.crash(number, Duration::from_millis(700));
-        wait(&mut world, 5, "new life", |world| {
+        wait(&mut world, 5, "restart", |world| {
             world.member(number).is_some_and(|member| member != before)
         });
-        let after = world.member(number).expect("it was waited for");
+        let after = world.member(number).expect("the wait succeeded");
         settle(&mut world);
 
-        let seats: Vec<Seat> = world
+        let statuses: Vec<Status> = world
             .configurations()
             .iter()
-            .map(|configuration| seat(configuration, before, after))
+            .map(|configuration| status(configuration, before, after))
             .collect();
-        let learner = seats.iter().position(|seat| *seat == Seat::Learner);
-        let voter = seats.iter().position(|seat| *seat == Seat::Voter);
-        assert!(
-            learner.is_some() && learner < voter,
-            "its seats were {seats:?}"
-        );
-        assert_eq!(seats.last(), Some(&Seat::Voter));
-        sound(&world);
+        let learner = statuses
+            .iter()
+            .position(|status| *status == Status::Learner);
+        let voter = statuses.iter().position(|status| *status == Status::Voter);
+        assert!(learner.is_some() && learner < voter, "{statuses:?}");
+        assert_eq!(statuses.last(), Some(&Status::Voter));
+        assert_no_violation(&world);
     }
 }
 
 #[test]
-fn a_learner_that_never_comes_back_is_let_go() {
+fn a_dead_learner_is_removed() {
     let mut world = world(6, &[Bootstrap::Expect(3); 4], |scenario| {
         scenario.peers[3].form = Bootstrap::Join;
         scenario.profile.voters = 3;
         scenario.profile.replace_after = Duration::from_secs(1);
     });
     settle(&mut world);
-    let learner = world.member(3).expect("it runs");
+    let learner = world.member(3).expect("the peer runs");
     world.kill(3);
     wait(&mut world, 6, "configuration without it", |world| {
         let committed = world.configurations();
@@ -158,7 +161,7 @@ fn a_learner_that_never_comes_back_is_let_go() {
 }
 
 #[test]
-fn who_answers_every_heartbeat_keeps_its_seat_however_little_patience_is_asked_for() {
+fn a_responsive_member_is_kept_even_with_a_tiny_replace_after() {
     let mut world = world(7, &[Bootstrap::Expect(3); 4], |scenario| {
         scenario.peers[3].form = Bootstrap::Join;
         scenario.profile.voters = 3;
@@ -170,27 +173,27 @@ fn who_answers_every_heartbeat_keeps_its_seat_however_little_patience_is_asked_f
     assert_eq!(world.configurations().len(), before);
 }
 
-/// What a configuration says of a peer that was started again.
+/// The status of a restarted peer in a configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Seat {
-    /// Its old life votes, its new one is not known.
+enum Status {
+    /// The new incarnation is not a member yet.
     Before,
-    /// Its new life learns.
+    /// The new incarnation is a learner.
     Learner,
-    /// Both may vote: a joint configuration.
+    /// Both incarnations are voters of a joint configuration.
     Changing,
-    /// Its new life votes in the place of the old one.
+    /// The new incarnation has replaced the old one as a voter.
     Voter,
 }
 
-fn seat(configuration: &Configuration, before: Member, after: Member) -> Seat {
+fn status(configuration: &Configuration, before: Member, after: Member) -> Status {
     if configuration.is_learner(after) {
-        Seat::Learner
+        Status::Learner
     } else if !configuration.is_voter(after) {
-        Seat::Before
+        Status::Before
     } else if configuration.is_voter(before) {
-        Seat::Changing
+        Status::Changing
     } else {
-        Seat::Voter
+        Status::Voter
     }
 }

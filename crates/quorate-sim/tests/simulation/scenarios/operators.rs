@@ -10,7 +10,7 @@ use quorate_core::{
 use quorate_sim::{AnyFamily, DurationRange, Keep, SHORT, Scenario, Storage, World, run_scenario};
 
 use crate::{
-    cluster::{restores, settle, sound, wait, world, write},
+    cluster::{assert_no_violation, restores, settle, wait, world, write},
     scaled,
 };
 
@@ -18,9 +18,9 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Starts `voters` voters, which is also the target, and `learners` learners, all with disks.
 fn group(voters: usize, learners: usize, change: impl FnOnce(&mut Scenario)) -> World {
-    let mut forms = vec![Bootstrap::Expect(voters); voters];
-    forms.extend(vec![Bootstrap::Join; learners]);
-    let mut world = world(7, &forms, |scenario| {
+    let mut modes = vec![Bootstrap::Expect(voters); voters];
+    modes.extend(vec![Bootstrap::Join; learners]);
+    let mut world = world(7, &modes, |scenario| {
         scenario.storage = Storage::Disk;
         (scenario.profile.voters, scenario.profile.keep_log) = (voters, true);
         scenario.profile.checkpoints = Some(CheckpointPolicy::ONLY_RESTORED);
@@ -48,7 +48,7 @@ fn voters(world: &World) -> Vec<usize> {
 /// Runs for longer than any automatic change takes.
 fn idle(world: &mut World) {
     world.run_for(SECOND * 15);
-    sound(world);
+    assert_no_violation(world);
 }
 
 #[test]
@@ -160,20 +160,20 @@ fn compete(requests: &[Request], delay_micros: u64) -> usize {
         assert!(terms <= limit, "{requests:?}, {delay_micros} us");
         replies(world).is_some()
     });
-    sound(&world);
+    assert_no_violation(&world);
     let granted = replies(&world).expect("every request has a reply");
     granted.into_iter().filter(|granted| *granted).count()
 }
 
 #[test]
-fn all_voters_ask_to_go_at_once_and_only_the_last_is_refused() {
-    let ways = [
+fn when_all_voters_stop_voting_at_once_only_the_last_is_refused() {
+    let paths = [
         Request::Change(Remove),
         Request::Change(Demote),
         Request::Leave,
     ];
     for delay in [100, 40_000] {
-        for (first, second) in ways.iter().flat_map(|it| ways.map(|other| (*it, other))) {
+        for (first, second) in paths.iter().flat_map(|it| paths.map(|other| (*it, other))) {
             assert_eq!(compete(&[first, second], delay), 1, "{first:?} {second:?}");
             let three = [first, second, first];
             assert_eq!(compete(&three, delay), 2, "{three:?}");

@@ -6,7 +6,7 @@ use quorate_core::{Bootstrap, GroupProfile, Role};
 use quorate_sim::{FaultKind, World};
 
 use crate::{
-    cluster::{settle, wait, world, write, write_at_last},
+    cluster::{settle, wait, world, write, write_with_retries},
     scaled,
 };
 
@@ -24,11 +24,11 @@ fn assert_fails_over(mark: &str, fault: fn(&mut World, usize)) {
         wait(&mut world, 5, "quiescence", is_quiescent);
         world.run_for(Duration::from_millis(1_000 + 7 * seed));
         assert!(is_quiescent(&world));
-        let leader = world.leader().expect("it has settled");
+        let leader = world.leader().expect("a leader");
         let followers = [(leader + 1) % 3, (leader + 2) % 3];
         fault(&mut world, leader);
         let campaigns = |world: &World| {
-            let views = followers.map(|peer| world.view(peer).expect("it runs"));
+            let views = followers.map(|peer| world.view(peer).expect("the peer runs"));
             views.iter().any(|view| view.role != Role::Follower)
         };
         let GroupProfile {
@@ -41,7 +41,7 @@ fn assert_fails_over(mark: &str, fault: fn(&mut World, usize)) {
         let limit = (election_max + heartbeat) * timeouts;
         assert!(world.run_until(limit, campaigns), "{}", world.report(0));
         assert!(world.marks().contains_key(mark));
-        write_at_last(&mut world, followers[0], 3);
+        write_with_retries(&mut world, followers[0], 3);
         wait(&mut world, 30, "quiescence", is_quiescent);
         settle(&mut world);
     }

@@ -1,4 +1,4 @@
-//! A gap within the log is filled by whoever has the entries, and by the leader if nobody does.
+//! A lagging peer replays missing entries from other followers, and falls back to the leader.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -12,8 +12,8 @@ use crate::{
 
 const LONG: Duration = Duration::from_secs(600);
 
-/// Five voters, of which one was off while `missed` entries were written, and the three that
-/// neither lead nor were.
+/// Restarts one of five voters after it has missed `missed` entries. Returns the world, that voter
+/// and the three other followers.
 fn gap(seed: u64, missed: u32) -> (World, usize, [usize; 3]) {
     let mut world = world(seed, &[Bootstrap::Expect(5); 5], |scenario| {
         scenario.storage = Storage::Disk;
@@ -21,27 +21,27 @@ fn gap(seed: u64, missed: u32) -> (World, usize, [usize; 3]) {
         scenario.profile.batch_bytes = 16 << 10;
     });
     settle(&mut world);
-    let leader = world.leader().expect("it has settled");
+    let leader = world.leader().expect("a leader");
     let late = (leader + 1) % 5;
     assert!(world.kill(late));
     write(&mut world, leader, 0..missed, 1_000);
     let others = [2, 3, 4].map(|next| (leader + next) % 5);
     world.run_for(Duration::from_millis(100));
-    // It has its links to the others by the time that the leader hears it.
-    let ways = [(late, leader), (leader, late)];
-    world.cut(&ways);
+    // The peer must be linked to the other followers before the leader hears from it.
+    let paths = [(late, leader), (leader, late)];
+    world.cut(&paths);
     world.start(late);
     wait(&mut world, 10, "links", |world| {
         let members = world.view(late).map(|view| view.members());
         members.is_some_and(|all| all.iter().filter(|it| it.linked).count() == 3)
     });
-    world.mend(&ways);
+    world.mend(&paths);
     (world, late, others)
 }
 
-/// Waits until the gap is filled, and returns who but the leader brought how many entries.
-fn filled(world: &mut World, late: usize) -> Vec<(PeerId, u64)> {
-    let leader = world.leader().expect("nothing has happened to it");
+/// Waits for the replay. Returns the sender and the entry count of each batch from a follower.
+fn wait_for_replay(world: &mut World, late: usize) -> Vec<(PeerId, u64)> {
+    let leader = world.leader().expect("a leader");
     let applied = |world: &World, peer| world.view(peer).map(|view| view.applied);
     let wanted = applied(world, leader);
     wait(world, 10, "replay", |world| applied(world, late) >= wanted);
@@ -53,27 +53,27 @@ fn filled(world: &mut World, late: usize) -> Vec<(PeerId, u64)> {
 }
 
 #[test]
-fn a_large_gap_comes_from_all_the_others_and_each_entry_once() {
+fn a_large_gap_is_replayed_from_all_followers_without_duplicates() {
     for seed in 0..scaled(1, 4) {
         let (mut world, late, _) = gap(seed, 600);
-        let brought = filled(&mut world, late);
-        let from: BTreeSet<_> = brought.iter().map(|(from, _)| *from).collect();
+        let batches = wait_for_replay(&mut world, late);
+        let from: BTreeSet<_> = batches.iter().map(|(from, _)| *from).collect();
         assert_eq!(from.len(), 3);
-        // The first few come with the leader's probe.
-        let entries: u64 = brought.iter().map(|(_, entries)| entries).sum();
+        // The leader's probe carries the first entries.
+        let entries: u64 = batches.iter().map(|(_, entries)| entries).sum();
         assert!((570..=600).contains(&entries), "{entries}");
         settle(&mut world);
     }
 }
 
 #[test]
-fn who_missed_ten_entries_gets_them_from_the_leader() {
+fn a_small_gap_is_replayed_from_the_leader() {
     let (mut world, late, _) = gap(1, 10);
-    assert_eq!(filled(&mut world, late), []);
+    assert_eq!(wait_for_replay(&mut world, late), []);
 }
 
 #[test]
-fn who_replays_other_entries_is_named_and_the_leader_sends_the_right_ones() {
+fn a_provider_of_wrong_entries_is_reported_and_the_replay_completes() {
     for seed in 0..scaled(1, 4) {
         let (mut world, late, [_, peer, _]) = gap(seed, 600);
         world.inject(FaultKind::WrongChunks {
@@ -82,8 +82,8 @@ fn who_replays_other_entries_is_named_and_the_leader_sends_the_right_ones() {
             lasts: LONG,
         });
         let liar = world.member(peer).unwrap().peer;
-        let brought = filled(&mut world, late);
-        assert!(brought.iter().all(|(from, _)| *from != liar));
+        let batches = wait_for_replay(&mut world, late);
+        assert!(batches.iter().all(|(from, _)| *from != liar));
         let named = events(&world, late, |event| match event {
             GroupEvent::ProviderSetAside { peer, reason } => Some((*peer, *reason)),
             _ => None,
@@ -102,20 +102,20 @@ fn a_silent_provider_costs_one_timeout() {
         });
         world.cut(&[(silent, late)]);
         let began = world.now();
-        filled(&mut world, late);
+        wait_for_replay(&mut world, late);
         let took = world.now() - began;
         assert!((400..800).contains(&took.as_millis()), "{took:?}");
     }
 }
 
 #[test]
-fn a_gap_is_filled_although_who_referred_it_dies_with_its_answers_under_way() {
+fn a_delegated_replay_survives_a_leader_crash() {
     for seed in 0..scaled(1, 4) {
         let (mut world, late, _) = gap(seed, 600);
         wait(&mut world, 10, "referral", |world| {
             world.marks().contains_key("referral.sent")
         });
-        let leader = world.leader().expect("it refers");
+        let leader = world.leader().expect("a leader");
         assert!(world.view(late).unwrap().applied < world.view(leader).unwrap().applied);
         assert!(world.crash(leader, Duration::from_secs(2)));
         world.run_for(Duration::from_secs(3));

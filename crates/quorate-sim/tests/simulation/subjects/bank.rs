@@ -1,4 +1,4 @@
-//! A machine that breaks its own rule, and the scenario that is left of it.
+//! A state machine that violates its invariant, and the shrinking of the failing scenario.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::scaled;
 const ACCOUNTS: u64 = 6;
 const BALANCES: Table<u64, u64> = Table::new(1);
 
-/// Accounts with 100 each; one kind of bank forgets that both accounts may be one.
+/// Accounts that start with 100 each. Unless `fixed`, a transfer to the same account creates money.
 pub(crate) struct Bank {
-    pub(crate) mended: bool,
+    pub(crate) fixed: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize, Debug)]
@@ -44,7 +44,7 @@ impl StateMachine for Bank {
     fn apply(&self, cx: &mut ApplyContext<'_>, command: Transfer) -> bool {
         let Transfer { from, to, amount } = command;
         let (had, has) = (balance(cx.view(), from), balance(cx.view(), to));
-        if had < amount || (self.mended && from == to) {
+        if had < amount || (self.fixed && from == to) {
             return false;
         }
         BALANCES.try_insert(cx, &from, &(had - amount)).is_ok()
@@ -56,7 +56,7 @@ impl StateMachine for Bank {
     }
 }
 
-pub(crate) fn kept(state: View<'_>) -> Result<(), String> {
+pub(crate) fn total_is_conserved(state: View<'_>) -> Result<(), String> {
     let sum: u64 = (0..ACCOUNTS).map(|of| balance(state, of)).sum();
     match sum == ACCOUNTS * 100 {
         true => Ok(()),
@@ -64,18 +64,18 @@ pub(crate) fn kept(state: View<'_>) -> Result<(), String> {
     }
 }
 
-pub(crate) fn subject(mended: bool) -> Subject<Bank> {
-    Subject::new(move || Bank { mended })
+pub(crate) fn subject(fixed: bool) -> Subject<Bank> {
+    Subject::new(move || Bank { fixed })
         .commands(|dice| Transfer {
             from: dice.below(ACCOUNTS),
             to: dice.below(ACCOUNTS),
             amount: dice.between(1, 50),
         })
-        .invariant("money-is-kept", kept)
+        .invariant("money-is-kept", total_is_conserved)
 }
 
 #[test]
-fn a_planted_bug_is_cut_down_to_one_command_without_faults() {
+fn a_failing_scenario_shrinks_to_one_command_without_faults() {
     let simulation = Simulation::of(&subject(false)).seconds(20);
     for seed in 0..scaled(2, 6) {
         let findings = simulation.run(seed..seed + 1).unwrap();
@@ -88,13 +88,13 @@ fn a_planted_bug_is_cut_down_to_one_command_without_faults() {
         };
         assert!(text.starts_with("Transfer { from: "), "{text}");
 
-        // As a file it says the same, and finds the same until the bank is mended.
+        // The scenario file round-trips, and reproduces the violation until the bug is fixed.
         let file = finding.file.to_json();
         assert_eq!(ScenarioFile::parse(&file).unwrap(), finding.file);
         let again = simulation.replay(&file).unwrap();
         assert_eq!(again.violations.first(), Some(&finding.violation));
-        let mended = Simulation::of(&subject(true)).replay(&file).unwrap();
-        assert_eq!(mended.violations, []);
+        let fixed = Simulation::of(&subject(true)).replay(&file).unwrap();
+        assert_eq!(fixed.violations, []);
     }
 }
 
@@ -164,7 +164,7 @@ fn a_page_shows_the_commands_and_keeps_the_violation_as_text() {
 }
 
 #[test]
-fn a_right_machine_runs_with_all_faults_and_is_asked_as_often_as_was_said() {
+fn a_correct_machine_passes_under_all_faults_at_the_requested_rate() {
     let simulation = Simulation::of(&subject(true)).seconds(30).operations(40);
     let mut operations = 0;
     for seed in 0..20 {
@@ -188,8 +188,8 @@ fn a_right_machine_runs_with_all_faults_and_is_asked_as_often_as_was_said() {
 }
 
 #[test]
-fn what_a_command_answers_and_changes_is_judged_too() {
-    let told = |one: &Transition<'_, Transfer, bool>| {
+fn a_transition_check_sees_the_outcome_and_both_states() {
+    let debits_match = |one: &Transition<'_, Transfer, bool>| {
         let Transfer { from, to, amount } = *one.command;
         let less = balance(one.before, from) - balance(one.after, from);
         let expected = if *one.outcome { amount } else { 0 };
@@ -197,7 +197,7 @@ fn what_a_command_answers_and_changes_is_judged_too() {
             .then_some(())
             .ok_or_else(|| format!("{less} left the account"))
     };
-    let right = subject(true).transition("what-is-told-is-done", told);
+    let right = subject(true).transition("what-is-told-is-done", debits_match);
     let findings = Simulation::of(&right).faults(Kinds::none()).seconds(10);
     let findings = findings.run(0..2).unwrap();
     assert!(findings.is_clean(), "{findings:#}");
@@ -213,8 +213,8 @@ fn what_a_command_answers_and_changes_is_judged_too() {
 }
 
 #[test]
-fn without_commands_nothing_is_asked_of_the_machine() {
-    // Not even when the faults have stopped and the cluster must show that it serves.
+fn a_simulation_without_operations_applies_no_command() {
+    // The liveness phase must not send commands either.
     let never = |_: &Transition<'_, Transfer, bool>| Err("a command".to_owned());
     let subject = subject(true).transition("no-command-comes", never);
     let simulation = Simulation::of(&subject).seconds(10).operations(0);
@@ -225,7 +225,7 @@ fn without_commands_nothing_is_asked_of_the_machine() {
 }
 
 #[test]
-fn a_world_can_be_directed_by_hand() {
+fn a_world_with_a_subject_can_be_scripted() {
     let scenario = Scenario::calm(3, Storage::Disk, &[Bootstrap::Expect(3); 3]);
     let mut world = World::of(&subject(true), scenario, Keep::Nothing);
     let second = Duration::from_secs(1);

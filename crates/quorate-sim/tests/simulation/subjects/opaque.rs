@@ -1,4 +1,4 @@
-//! Machines that keep their state in a structure of their own, through crashes and catch-ups.
+//! State machines with opaque state, through crashes and catch-ups.
 
 use std::{
     collections::BTreeMap,
@@ -11,17 +11,17 @@ use quorate_state::{ApplyContext, OpaqueMachine, View};
 
 use crate::scaled;
 
-/// How votes are written.
-const RIGHT: u8 = 0;
-/// With a number that is another one each time, and said not to be canonical.
-const NUMBERED: u8 = 1;
-/// The same, and nothing is said.
-const MISTAKEN: u8 = 2;
-/// Without the first one.
-const SHORT: u8 = 3;
+/// A correct, canonical serialization.
+const CORRECT: u8 = 0;
+/// A serialization that differs each time, and is declared non-canonical.
+const NON_CANONICAL: u8 = 1;
+/// A serialization that differs each time, but is declared canonical.
+const FALSELY_CANONICAL: u8 = 2;
+/// A serialization that omits the first entry.
+const LOSSY: u8 = 3;
 
 /// Counts votes.
-struct Tally<const WRITTEN: u8>;
+struct Tally<const FORMAT: u8>;
 
 #[derive(Clone, Default)]
 struct Votes {
@@ -29,14 +29,14 @@ struct Votes {
     each: BTreeMap<u64, u64>,
 }
 
-impl<const WRITTEN: u8> OpaqueMachine for Tally<WRITTEN> {
+impl<const FORMAT: u8> OpaqueMachine for Tally<FORMAT> {
     type Command = u64;
     type Outcome = u64;
     type Query = ();
     type Answer = u64;
     type State = Votes;
 
-    const CANONICAL: bool = WRITTEN != NUMBERED;
+    const CANONICAL: bool = FORMAT != NON_CANONICAL;
 
     fn name(&self) -> &str {
         "test.tally"
@@ -53,12 +53,12 @@ impl<const WRITTEN: u8> OpaqueMachine for Tally<WRITTEN> {
 
     fn write(votes: &Votes, to: &mut dyn io::Write) -> io::Result<()> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = match WRITTEN {
-            NUMBERED | MISTAKEN => NUMBER.fetch_add(1, Ordering::Relaxed),
+        let number = match FORMAT {
+            NON_CANONICAL | FALSELY_CANONICAL => NUMBER.fetch_add(1, Ordering::Relaxed),
             _ => 0,
         };
         writeln!(to, "{number} {}", votes.sum)?;
-        let skip = usize::from(WRITTEN == SHORT);
+        let skip = usize::from(FORMAT == LOSSY);
         let written = votes.each.iter().skip(skip);
         written
             .into_iter()
@@ -87,8 +87,8 @@ fn all_are_counted(state: View<'_>) -> Result<(), String> {
         .ok_or_else(|| format!("{sum} of {}", votes.sum))
 }
 
-fn run<const WRITTEN: u8>(seeds: u64) -> Findings {
-    let subject = Subject::new(|| Tally::<WRITTEN>)
+fn run<const FORMAT: u8>(seeds: u64) -> Findings {
+    let subject = Subject::new(|| Tally::<FORMAT>)
         .commands(|dice| dice.below(500))
         .invariant("all-are-counted", all_are_counted);
     let simulation = Simulation::of(&subject).seconds(30);
@@ -98,7 +98,7 @@ fn run<const WRITTEN: u8>(seeds: u64) -> Findings {
 #[test]
 fn an_opaque_state_survives_all_faults() {
     let seeds = scaled(6, 12);
-    for findings in [run::<RIGHT>(seeds), run::<NUMBERED>(seeds)] {
+    for findings in [run::<CORRECT>(seeds), run::<NON_CANONICAL>(seeds)] {
         assert!(findings.is_clean(), "{findings:#}");
         let marks = &findings.batch.marks;
         assert!(marks["event: restored"] > 5, "{marks:?}");
@@ -106,9 +106,9 @@ fn an_opaque_state_survives_all_faults() {
 }
 
 #[test]
-fn a_state_that_is_written_wrongly_is_found_before_anybody_restores_it() {
-    // One that is left out is missed once there is another.
-    for (findings, commands) in [(run::<MISTAKEN>(1), 1), (run::<SHORT>(1), 2)] {
+fn a_faulty_serialization_is_found_without_a_restore() {
+    // The omitted entry is detected only after a second command.
+    for (findings, commands) in [(run::<FALSELY_CANONICAL>(1), 1), (run::<LOSSY>(1), 2)] {
         let found = &findings.found[0];
         assert_eq!(found.violation.invariant, "state-comes-back", "{findings}");
         assert_eq!(found.after, (1, 0, commands), "{findings}");

@@ -1,13 +1,13 @@
-//! What is no simulation, and scenarios of other machines.
+//! Invalid simulation settings, and scenarios for another state machine.
 
 use quorate_sim::{
     Keep, Kinds, ScenarioError, ScenarioFile, Simulation, SimulationError, Subject, World, run_told,
 };
 
-use super::bank::{Bank, kept, subject};
+use super::bank::{Bank, subject, total_is_conserved};
 
 #[test]
-fn what_cannot_be_run_is_refused_with_the_reason() {
+fn invalid_settings_are_refused_with_the_reason() {
     let of = |subject| Simulation::of(&subject);
     let bank = || of(subject(true));
     let refused = |simulation: Simulation| simulation.run(0..1).unwrap_err();
@@ -24,7 +24,7 @@ fn what_cannot_be_run_is_refused_with_the_reason() {
         SimulationError::Fault("crush")
     );
     for name in ["Money", "money_is", "", "-money", "a--b", "money-is-kept"] {
-        let simulation = of(subject(true).invariant(name, kept));
+        let simulation = of(subject(true).invariant(name, total_is_conserved));
         assert_eq!(refused(simulation), SimulationError::Name(name));
     }
     let narrow = quorate_sim::NetworkPlan {
@@ -35,7 +35,7 @@ fn what_cannot_be_run_is_refused_with_the_reason() {
         refused(bank().network(narrow)),
         SimulationError::Network(_)
     ));
-    let silent = of(Subject::new(|| Bank { mended: true }));
+    let silent = of(Subject::new(|| Bank { fixed: true }));
     assert_eq!(refused(silent.clone()), SimulationError::NoCommands);
     assert!(silent.operations(0).run(0..1).unwrap().is_clean());
 }
@@ -82,7 +82,7 @@ fn commands_in_files_are_read_strictly() {
     let (_, tail) = tail.split_once('"').unwrap();
     let with = |hex: &str, more: &str| format!("{head}\"hex\":\"{hex}\"{more}{tail}");
     assert!(simulation.replay(&with("010105", "")).is_ok());
-    // What people read may look like a duration.
+    // A command's description may look like a duration.
     assert!(
         simulation
             .replay(&with("010105", ",\"text\":\"5ms\""))

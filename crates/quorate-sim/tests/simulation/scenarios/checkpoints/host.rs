@@ -6,9 +6,9 @@ use quorate_core::Bootstrap;
 use quorate_sim::{Action, FaultKind, Keep, Scenario, Storage, Subject, World};
 use quorate_state::{ApplyContext, OpaqueMachine};
 
-use super::{AWAY, checkpoint_often, count, three};
+use super::{DOWNTIME, checkpoint_often, count, three};
 use crate::{
-    cluster::{Load, restores, settle, wait, write_at_last},
+    cluster::{Load, restores, settle, wait, write_with_retries},
     scaled,
 };
 
@@ -22,11 +22,11 @@ fn has_compacted(world: &World) -> bool {
 /// Returns a world in which peer 2 has installed a snapshot and cannot write its checkpoint.
 fn with_unwritable_snapshot(seed: u64) -> World {
     let mut world = three(seed);
-    let ways = world.ways_of(2);
-    world.cut(&ways);
+    let paths = world.ways_of(2);
+    world.cut(&paths);
     Load::new(&[0, 1]).until(&mut world, 60, "compaction", has_compacted);
     world.fail_checkpoints(2, true);
-    world.mend(&ways);
+    world.mend(&paths);
     wait(&mut world, 30, "retries", |world| count(world, RETRIED) > 2);
     world
 }
@@ -35,7 +35,7 @@ fn with_unwritable_snapshot(seed: u64) -> World {
 fn an_install_is_acknowledged_only_after_its_checkpoint_is_durable() {
     for seed in 0..scaled(1, 8) {
         let mut world = with_unwritable_snapshot(seed);
-        write_at_last(&mut world, 0, 900);
+        write_with_retries(&mut world, 0, 900);
         assert_eq!(restores(&world, 2), 0, "seed {seed}");
         assert_eq!(world.view(2).unwrap().base.index.0, 0, "seed {seed}");
         assert_eq!(count(&world, "staging: cleared after catch-up"), 0);
@@ -52,12 +52,12 @@ fn a_crash_before_the_checkpoint_of_an_install_resumes_from_staged_chunks() {
     let mut resumed = 0;
     for seed in 0..scaled(2, 8) {
         let mut world = with_unwritable_snapshot(seed);
-        let (peer, away) = (2, AWAY);
+        let (peer, away) = (2, DOWNTIME);
         world.inject(FaultKind::Kill { peer, away });
         wait(&mut world, 10, "crash", |world| world.view(2).is_none());
         world.fail_checkpoints(2, false);
         wait(&mut world, 30, "restore", |world| restores(world, 2) > 0);
-        write_at_last(&mut world, 2, 900);
+        write_with_retries(&mut world, 2, 900);
         settle(&mut world);
         resumed += count(&world, "staging: a start finds what came of a catch-up");
     }
@@ -152,11 +152,11 @@ fn an_opaque_snapshot_passes_through_blocking_jobs_and_a_failing_checkpoint() {
         );
         world.listen();
         settle(&mut world);
-        let ways = world.ways_of(2);
-        world.cut(&ways);
+        let paths = world.ways_of(2);
+        world.cut(&paths);
         add_until(&mut world, "compaction", has_compacted);
         world.fail_checkpoints(2, true);
-        world.mend(&ways);
+        world.mend(&paths);
         add_until(&mut world, "retry", |world| count(world, RETRIED) > 0);
         assert!(count(&world, "job: state serialized") > 0, "seed {seed}");
         assert_eq!(count(&world, "job: state deserialized"), 1, "seed {seed}");

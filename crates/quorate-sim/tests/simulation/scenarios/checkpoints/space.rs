@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, CheckpointPolicy};
 use quorate_sim::{Action, ClientResult, FaultKind, Storage, World};
 
-use super::{AWAY, count};
+use super::{DOWNTIME, count};
 use crate::{
-    cluster::{settle, wait, world, write, write_at_last},
+    cluster::{settle, wait, world, write, write_with_retries},
     scaled,
 };
 
@@ -35,7 +35,7 @@ fn on_volumes(seed: u64, peers: usize, bytes: u64) -> World {
 
 /// Repeats a write until it is acknowledged.
 #[track_caller]
-fn insist(world: &mut World, action: &Action) {
+fn retry_until_written(world: &mut World, action: &Action) {
     for _ in 0..20 {
         let asked = world.ask(0, action.clone(), Duration::from_secs(4));
         let number = asked.expect("the peer runs");
@@ -52,7 +52,7 @@ fn insist(world: &mut World, action: &Action) {
 #[track_caller]
 fn overwrite(world: &mut World, times: u32) {
     for _ in 0..times {
-        insist(
+        retry_until_written(
             world,
             &Action::Insert {
                 key: 1,
@@ -67,7 +67,7 @@ fn a_small_state_never_fills_a_small_volume() {
     for (seed, peers) in (0..scaled(2, 10)).zip([1, 3].into_iter().cycle()) {
         let mut world = on_volumes(seed, peers, 1 << 20);
         overwrite(&mut world, 64);
-        let (away, apart) = (AWAY, Duration::from_millis(30));
+        let (away, apart) = (DOWNTIME, Duration::from_millis(30));
         world.inject(FaultKind::Darkness { away, apart });
         world.run_for(Duration::from_secs(1));
         overwrite(&mut world, 64);
@@ -101,15 +101,15 @@ fn deletes_give_space_back_without_further_writes() {
         settle(&mut world);
         assert!((0..3).all(|peer| world.used_space(peer) > 5 << 20));
         for key in 1..160 {
-            insist(&mut world, &Action::Remove { key });
+            retry_until_written(&mut world, &Action::Remove { key });
         }
         wait(&mut world, 60, "free space", |world| {
             (0..3).all(|peer| world.used_space(peer) < 512 << 10)
         });
-        let (away, apart) = (AWAY, Duration::from_millis(30));
+        let (away, apart) = (DOWNTIME, Duration::from_millis(30));
         world.inject(FaultKind::Darkness { away, apart });
         world.run_for(Duration::from_secs(1));
-        write_at_last(&mut world, 0, 900);
+        write_with_retries(&mut world, 0, 900);
         settle(&mut world);
         assert_eq!(count(&world, "event: session started"), 0, "seed {seed}");
     }

@@ -1,4 +1,4 @@
-//! Founders that expect each other, and die, stall or lose each other at every point of it.
+//! Bootstrap with an expected number of peers, under crashes, pauses and partitions at every step.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,15 +6,15 @@ use quorate_core::Bootstrap;
 use quorate_sim::{FaultKind, Storage, World};
 
 use crate::{
-    cluster::{settle, sound, wait, world, write_at_last},
+    cluster::{assert_no_violation, settle, wait, world, write_with_retries},
     scaled,
 };
 
 const BOTH: [Storage; 2] = [Storage::Memory, Storage::Disk];
 
-/// Founders of a group of three, all started at once, and joiners.
-fn founders(seed: u64, storage: Storage, forms: &[Bootstrap], apart: bool) -> World {
-    world(seed, forms, |scenario| {
+/// Creates a world whose peers all start at once. `apart` permits a split brain.
+fn start_together(seed: u64, storage: Storage, modes: &[Bootstrap], apart: bool) -> World {
+    world(seed, modes, |scenario| {
         scenario.storage = storage;
         scenario.profile.keep_log = storage == Storage::Disk;
         scenario.apart = apart;
@@ -35,73 +35,73 @@ fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Runs until one group stands that takes writes through every peer.
+/// Runs until the peers have converged, and each has acknowledged a write.
 #[track_caller]
-fn serves(world: &mut World) {
+fn assert_available(world: &mut World) {
     settle(world);
     for peer in 0..world.peers() {
-        write_at_last(world, peer, 7);
+        write_with_retries(world, peer, 7);
     }
     settle(world);
 }
 
-/// When founders are disturbed: from the first links to the first elections.
+/// Returns the times of the faults, from the first links to the first elections.
 fn moments() -> impl Iterator<Item = Duration> {
     (0..24).map(|step| Duration::from_micros(step * step * 300))
 }
 
 #[test]
-fn a_founder_may_die_between_any_two_effects() {
+fn bootstrap_survives_a_crash_between_any_two_effects() {
     for storage in BOTH {
         for (number, moment) in (0..).zip(moments()) {
             for peer in 0..3 {
-                let mut world = founders(number % 5, storage, &THREE, false);
+                let mut world = start_together(number % 5, storage, &THREE, false);
                 world.run_for(moment);
                 world.inject(FaultKind::CrashWithin {
                     peer,
                     effects: number % 4,
                     away: millis(1 + number * 37 % 700),
                 });
-                // It is dead by then, or it was not to be.
+                // By then the crash has happened or has been skipped.
                 world.run_for(millis(1_000));
-                serves(&mut world);
+                assert_available(&mut world);
             }
         }
     }
 }
 
 #[test]
-fn two_founders_may_die_one_after_the_other() {
+fn bootstrap_survives_two_successive_crashes() {
     for storage in BOTH {
         for (number, moment) in (0..).zip(moments()) {
-            let mut world = founders(number, storage, &THREE, false);
+            let mut world = start_together(number, storage, &THREE, false);
             world.run_for(moment);
             let first = usize::try_from(number % 3).unwrap();
             world.crash(first, millis(20 + number * 11));
             world.run_for(millis(number * 5 % 40));
             world.crash((first + 1) % 3, millis(10 + number * 29 % 300));
-            serves(&mut world);
+            assert_available(&mut world);
         }
     }
 }
 
 #[test]
-fn all_founders_may_lose_power_at_once() {
+fn bootstrap_survives_a_power_failure_of_all_peers() {
     for (number, moment) in (0..).zip(moments()) {
-        let mut world = founders(number, Storage::Disk, &THREE, false);
+        let mut world = start_together(number, Storage::Disk, &THREE, false);
         world.run_for(moment);
         for peer in 0..3 {
             world.crash(peer, millis(50 + peer as u64 * number * 13));
         }
-        serves(&mut world);
+        assert_available(&mut world);
     }
 }
 
 #[test]
-fn a_founder_may_stall_or_be_cut_off() {
+fn bootstrap_survives_a_paused_or_partitioned_peer() {
     for storage in BOTH {
         for (number, moment) in (0..).zip(moments()) {
-            let mut world = founders(number, storage, &THREE, false);
+            let mut world = start_together(number, storage, &THREE, false);
             world.run_for(moment);
             let peer = usize::try_from(number % 3).unwrap();
             let lasts = millis(100 + number * 53);
@@ -112,19 +112,19 @@ fn a_founder_may_stall_or_be_cut_off() {
                     lasts,
                 },
             });
-            serves(&mut world);
+            assert_available(&mut world);
         }
     }
 }
 
 #[test]
-fn proposers_that_see_different_peers_end_in_one_group() {
+fn proposers_that_reach_different_peers_converge_on_one_group() {
     let mut marks: BTreeMap<&str, u64> = BTreeMap::new();
     for storage in BOTH {
         for number in 0..60_u64 {
-            let forms = [Bootstrap::Expect(3); 5];
-            let mut world = founders(number, storage, &forms, true);
-            // Some pairs do not see each other for a while.
+            let modes = [Bootstrap::Expect(3); 5];
+            let mut world = start_together(number, storage, &modes, true);
+            // Some pairs of peers are partitioned for a while.
             let pairs = (0..5).flat_map(|one| (one + 1..5).map(move |two| (one, two)));
             for (place, (one, other)) in (0..).zip(pairs) {
                 if (number.wrapping_mul(0x9e37_79b9) >> place) & 3 == 0 {
@@ -137,7 +137,7 @@ fn proposers_that_see_different_peers_end_in_one_group() {
                 let peer = usize::try_from(number % 5).unwrap();
                 world.crash(peer, millis(200));
             }
-            serves(&mut world);
+            assert_available(&mut world);
             for (mark, count) in world.marks() {
                 *marks.entry(*mark).or_default() += count;
             }
@@ -149,7 +149,7 @@ fn proposers_that_see_different_peers_end_in_one_group() {
 }
 
 #[test]
-fn a_stored_genesis_overrides_the_form() {
+fn a_stored_genesis_overrides_the_bootstrap_mode() {
     for again in [
         Bootstrap::Alone,
         Bootstrap::Expect(3),
@@ -162,7 +162,7 @@ fn a_stored_genesis_overrides_the_form() {
                 peer.again = again;
             }
         });
-        // As soon as two hold it, before anybody leads.
+        // Crash as soon as two peers have stored the genesis.
         wait(&mut world, 5, "held genesis", |world| {
             let holds = |peer: &usize| world.view(*peer).is_some_and(|view| view.durable.0 > 0);
             (0..3).filter(holds).count() >= 2
@@ -174,18 +174,18 @@ fn a_stored_genesis_overrides_the_form() {
             world.crash(peer, millis(100 + peer as u64 * 400));
         }
         settle(&mut world);
-        sound(&world);
+        assert_no_violation(&world);
         assert_eq!(world.view(0).unwrap().genesis, held.first().copied());
     }
 }
 
 #[test]
-fn who_has_seen_the_group_founds_no_other_once_it_is_cut_off() {
+fn a_peer_that_has_discovered_the_group_does_not_bootstrap_in_a_partition() {
     for seed in 0..scaled(4, 20) {
-        let mut world = founders(seed, Storage::Memory, &TWO_OF_FIVE, false);
-        serves(&mut world);
-        // One founder forgets, comes back, and is cut off when it has seen the group and is not in
-        // it yet; the other one comes back on its side.
+        let mut world = start_together(seed, Storage::Memory, &TWO_OF_FIVE, false);
+        assert_available(&mut world);
+        // Peer 0 restarts without data, and is partitioned after discovering the group but before
+        // joining it. Peer 1 restarts on the same side of the partition.
         let met = |world: &World| world.marks().get("formation.met_a_history").copied();
         let before = met(&world);
         world.inject(FaultKind::Crash {
@@ -203,17 +203,17 @@ fn who_has_seen_the_group_founds_no_other_once_it_is_cut_off() {
             away: millis(1),
         });
         world.run_for(millis(4_000));
-        serves(&mut world);
+        assert_available(&mut world);
     }
 }
 
-/// All that the two know is that they expect each other: with the group out of sight they would be
-/// right to found it. So whoever starts the second one has to know better.
+/// Two peers without data that reach only each other would correctly bootstrap under `Expect(2)`.
+/// The simulated operator must therefore restart the second peer with `Join`.
 #[test]
-fn founders_that_have_left_the_group_do_not_found_it_again() {
+fn initial_voters_that_have_left_do_not_bootstrap_again() {
     for seed in 0..10 {
-        let mut world = founders(seed, Storage::Memory, &TWO_OF_FIVE, false);
-        serves(&mut world);
+        let mut world = start_together(seed, Storage::Memory, &TWO_OF_FIVE, false);
+        assert_available(&mut world);
         world.run_for(millis(1_000));
         for peer in [0, 1] {
             world.inject(FaultKind::Leave {
@@ -232,7 +232,7 @@ fn founders_that_have_left_the_group_do_not_found_it_again() {
         world.run_for(millis(8_000));
         let forgot = |peer| world.view(peer).is_some_and(|view| view.genesis.is_none());
         assert!(forgot(0) && forgot(1), "seed {seed}");
-        serves(&mut world);
-        sound(&world);
+        assert_available(&mut world);
+        assert_no_violation(&world);
     }
 }

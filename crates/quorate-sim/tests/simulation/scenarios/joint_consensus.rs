@@ -1,23 +1,23 @@
-//! Joint changes of the voters, and what goes wrong in the middle of them.
+//! Joint consensus, with faults during the change of voters.
 
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, Reply};
 use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, Scenario, Storage, World};
 
-use crate::cluster::{Load, settle, sound, wait, world, write, write_at_last};
+use crate::cluster::{Load, assert_no_violation, settle, wait, world, write, write_with_retries};
 
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Founders, and joiners that come once the founders are settled.
-fn growing(seed: u64, founders: usize, joiners: usize, change: impl Fn(&mut Scenario)) -> World {
-    let mut forms = vec![Bootstrap::Expect(founders); founders];
-    if founders == 1 {
-        forms = vec![Bootstrap::Alone];
+/// Returns `initial` peers that bootstrap a group, and `joiners` that start 3 s later.
+fn growing(seed: u64, initial: usize, joiners: usize, change: impl Fn(&mut Scenario)) -> World {
+    let mut modes = vec![Bootstrap::Expect(initial); initial];
+    if initial == 1 {
+        modes = vec![Bootstrap::Alone];
     }
-    forms.extend(vec![Bootstrap::Join; joiners]);
-    world(seed, &forms, |scenario| {
-        for peer in &mut scenario.peers[founders..] {
+    modes.extend(vec![Bootstrap::Join; joiners]);
+    world(seed, &modes, |scenario| {
+        for peer in &mut scenario.peers[initial..] {
             peer.start = Duration::from_secs(3);
         }
         change(scenario);
@@ -38,72 +38,72 @@ fn until_joint(world: &mut World) -> usize {
             return leader;
         }
         world.run_for(Duration::from_micros(100));
-        sound(world);
+        assert_no_violation(world);
     }
     panic!("the voters did not change\n{}", world.report(0));
 }
 
 fn voters(world: &World) -> usize {
     let committed = world.configurations();
-    committed.last().expect("there is the genesis").voters.len()
+    committed.last().expect("a configuration").voters.len()
 }
 
 fn marked(world: &World, mark: &str) -> bool {
     world.marks().contains_key(mark)
 }
 
-/// Returns the sizes that the group had, between its changes.
-fn sizes(world: &World) -> Vec<usize> {
+/// Returns the successive voter counts of the committed, non-joint configurations.
+fn voter_counts(world: &World) -> Vec<usize> {
     let committed = world.configurations();
     let settled = committed.iter().filter(|one| !one.is_joint());
-    let mut sizes: Vec<usize> = settled.map(|one| one.voters.len()).collect();
-    sizes.dedup();
-    sizes
+    let mut voter_counts: Vec<usize> = settled.map(|one| one.voters.len()).collect();
+    voter_counts.dedup();
+    voter_counts
 }
 
 #[test]
 fn an_even_number_of_voters_grows_by_one_and_an_odd_one_by_two() {
-    for (founders, joiners, wanted, expected) in [
+    for (initial, joiners, wanted, expected) in [
         (2, 1, 5, vec![2, 3]),
         (2, 3, 5, vec![2, 3, 5]),
         (4, 1, 5, vec![4, 5]),
         (3, 1, 5, vec![3]),
         (3, 2, 3, vec![3]),
-        // A wish for an even number is one for the odd number below it.
+        // An even target is rounded down to an odd one.
         (1, 4, 4, vec![1, 3]),
         (1, 6, 7, vec![1, 3, 5, 7]),
     ] {
-        let mut world = growing(1, founders, joiners, |scenario| {
+        let mut world = growing(1, initial, joiners, |scenario| {
             scenario.profile.voters = wanted;
         });
         world.run_for(Duration::from_secs(4));
         settle(&mut world);
         world.run_for(Duration::from_secs(1));
         settle(&mut world);
-        assert_eq!(sizes(&world), expected, "{founders} and {joiners}");
+        assert_eq!(voter_counts(&world), expected, "{initial} and {joiners}");
     }
 }
 
 #[test]
-fn voters_change_while_one_of_the_old_ones_is_cut_off() {
+fn voters_change_while_an_old_voter_is_partitioned() {
     for seed in 0..4 {
         let mut world = growing(seed, 3, 2, |scenario| {
             scenario.profile.replace_after = Duration::from_secs(30);
         });
         world.run_for(Duration::from_millis(2_500));
-        let leader = world.leader().expect("three that stand by have one");
-        let ways = world.ways_of((leader + 1) % 3);
-        world.cut(&ways);
+        let leader = world.leader().expect("a leader");
+        let paths = world.ways_of((leader + 1) % 3);
+        world.cut(&paths);
         wait(&mut world, 10, "five voters", |world| voters(world) == 5);
         assert!(marked(&world, "raft.joint_across_partition"), "seed {seed}");
         write(&mut world, (leader + 2) % 3, 0..10, 40);
-        world.mend(&ways);
+        world.mend(&paths);
         settle(&mut world);
     }
 }
 
 #[test]
-fn a_leader_that_dies_in_the_middle_of_a_change_leaves_it_to_the_next_one() {
+fn the_next_leader_completes_a_joint_change_after_a_crash() {
     let mut completed = 0;
     for step in 0..24 {
         let mut world = growing(step % 4, 3, 2, |_| {});
@@ -116,7 +116,7 @@ fn a_leader_that_dies_in_the_middle_of_a_change_leaves_it_to_the_next_one() {
         wait(&mut world, 6, "another leader", |world| {
             world.leader().is_some_and(|now| now != leader)
         });
-        write_at_last(&mut world, (leader + 1) % 3, 1);
+        write_with_retries(&mut world, (leader + 1) % 3, 1);
         world.start(leader);
         settle(&mut world);
         assert_eq!(voters(&world), 5, "step {step}");
@@ -129,7 +129,7 @@ fn a_leader_that_dies_in_the_middle_of_a_change_leaves_it_to_the_next_one() {
 }
 
 #[test]
-fn both_sides_of_a_partition_in_the_middle_of_a_change_never_decide_at_once() {
+fn a_partition_during_a_joint_change_never_leaves_two_quorums() {
     for step in 0..16 {
         let mut world = growing(step % 4, 3, 2, |scenario| {
             scenario.profile.replace_after = Duration::from_secs(30);
@@ -146,10 +146,10 @@ fn both_sides_of_a_partition_in_the_middle_of_a_change_never_decide_at_once() {
             .collect();
         world.cut(&apart);
         for peer in 0..5 {
-            world.ask(peer, Action::Insert { key: 7, size: 32 }, PATIENCE);
+            world.ask(peer, Action::Insert { key: 7, size: 32 }, TIMEOUT);
         }
         world.run_for(Duration::from_secs(3));
-        sound(&world);
+        assert_no_violation(&world);
         world.mend(&apart);
         settle(&mut world);
         assert_eq!(voters(&world), 5, "step {step}");
@@ -157,25 +157,25 @@ fn both_sides_of_a_partition_in_the_middle_of_a_change_never_decide_at_once() {
 }
 
 #[test]
-fn a_learner_that_starts_to_lag_as_it_becomes_a_voter_holds_up_nobody_but_itself() {
+fn a_learner_that_lags_during_its_promotion_does_not_block_commits() {
     for seed in 0..4 {
         let mut world = growing(seed, 3, 2, |scenario| {
             scenario.profile.replace_after = Duration::from_secs(30);
         });
         world.run_for(Duration::from_millis(2_900));
         let leader = until_joint(&mut world);
-        let ways = world.ways_of(4);
-        world.cut(&ways);
+        let paths = world.ways_of(4);
+        world.cut(&paths);
         wait(&mut world, 5, "five voters", |world| voters(world) == 5);
         assert!(marked(&world, "raft.new_voter_lags"), "seed {seed}");
         write(&mut world, leader, 0..200, 40);
-        world.mend(&ways);
+        world.mend(&paths);
         settle(&mut world);
     }
 }
 
 #[test]
-fn new_voters_that_vanish_before_the_change_is_through_stop_the_group_until_they_are_back() {
+fn a_joint_change_stalls_while_a_majority_of_new_voters_is_unreachable() {
     for seed in 0..4 {
         let mut world = growing(seed, 1, 2, |scenario| {
             scenario.profile.replace_after = Duration::from_secs(30);
@@ -183,24 +183,24 @@ fn new_voters_that_vanish_before_the_change_is_through_stop_the_group_until_they
         world.run_for(Duration::from_millis(2_900));
         let leader = until_joint(&mut world);
         assert_eq!(leader, 0);
-        let mut ways = world.ways_of(1);
-        ways.extend(world.ways_of(2));
-        world.cut(&ways);
+        let mut paths = world.ways_of(1);
+        paths.extend(world.ways_of(2));
+        world.cut(&paths);
         let number = world
             .ask(
                 0,
                 Action::Insert { key: 1, size: 32 },
                 Duration::from_secs(2),
             )
-            .expect("it runs");
+            .expect("the peer runs");
         wait(&mut world, 3, "answer", |world| {
             world.client_result(number).is_some()
         });
-        // Unless the joint configuration was replicated before, nothing is decided meanwhile.
-        let decided = matches!(world.client_result(number), Some(ClientResult::Written(_)));
-        assert!(!decided, "one of three decided alone");
+        // The old voter alone is not a quorum of the joint configuration.
+        let committed = matches!(world.client_result(number), Some(ClientResult::Written(_)));
+        assert!(!committed, "a write committed without a quorum");
         assert!(marked(&world, "raft.leader_without_quorum"));
-        world.mend(&ways);
+        world.mend(&paths);
         settle(&mut world);
         assert_eq!(voters(&world), 3);
         write(&mut world, 2, 0..10, 40);
@@ -208,7 +208,7 @@ fn new_voters_that_vanish_before_the_change_is_through_stop_the_group_until_they
 }
 
 #[test]
-fn a_voter_that_was_replaced_comes_back_as_a_learner_and_changes_nothing() {
+fn a_replaced_voter_rejoins_as_a_learner() {
     for storage in [Storage::Memory, Storage::Disk] {
         let mut world = growing(2, 3, 1, |scenario| {
             scenario.storage = storage;
@@ -219,9 +219,9 @@ fn a_voter_that_was_replaced_comes_back_as_a_learner_and_changes_nothing() {
         world.run_for(Duration::from_secs(4));
         settle(&mut world);
         world.run_for(Duration::from_millis(500));
-        let leader = world.leader().expect("a settled group has one");
+        let leader = world.leader().expect("a leader");
         let gone = (leader + 1) % 3;
-        let member = world.member(gone).expect("it runs");
+        let member = world.member(gone).expect("the peer runs");
         assert!(world.kill(gone));
         wait(&mut world, 8, "replacement", |world| {
             let committed = world.configurations();
@@ -230,22 +230,22 @@ fn a_voter_that_was_replaced_comes_back_as_a_learner_and_changes_nothing() {
                 .is_some_and(|one| !one.is_voter(member) && !one.is_joint())
         });
         assert!(marked(&world, "membership.voter_replaced"));
-        assert!(sizes(&world).iter().all(|size| *size == 3));
+        assert!(voter_counts(&world).iter().all(|size| *size == 3));
         write(&mut world, leader, 0..50, 40);
         world.start(gone);
         settle(&mut world);
         world.run_for(Duration::from_secs(1));
         settle(&mut world);
-        let back = world.member(gone).expect("it runs");
+        let back = world.member(gone).expect("the peer runs");
         let committed = world.configurations();
-        let last = committed.last().expect("there are some");
+        let last = committed.last().expect("a configuration");
         assert!(last.is_learner(back), "{storage:?}: {back:?} in {last:?}");
         assert_eq!(voters(&world), 3);
     }
 }
 
 #[test]
-fn a_voter_cut_off_while_it_is_replaced_disturbs_nobody_when_it_is_back() {
+fn a_voter_replaced_during_a_partition_does_not_depose_the_leader() {
     let mut world = growing(3, 3, 1, |scenario| {
         scenario.profile.voters = 3;
         scenario.profile.replace_after = Duration::from_secs(1);
@@ -253,26 +253,26 @@ fn a_voter_cut_off_while_it_is_replaced_disturbs_nobody_when_it_is_back() {
     world.run_for(Duration::from_secs(4));
     settle(&mut world);
     world.run_for(Duration::from_millis(500));
-    let leader = world.leader().expect("a settled group has one");
+    let leader = world.leader().expect("a leader");
     let gone = (leader + 1) % 3;
-    let member = world.member(gone).expect("it runs");
-    let ways = world.ways_of(gone);
-    world.cut(&ways);
+    let member = world.member(gone).expect("the peer runs");
+    let paths = world.ways_of(gone);
+    world.cut(&paths);
     wait(&mut world, 8, "replacement", |world| {
         let committed = world.configurations();
         committed
             .last()
             .is_some_and(|one| !one.is_voter(member) && !one.is_joint())
     });
-    let term = world.view(leader).expect("it runs").ballot.term;
-    // It has asked for votes all the time, by the configuration in its own log.
+    let term = world.view(leader).expect("the peer runs").ballot.term;
+    // The replaced voter keeps campaigning, because its own log still lists it as a voter.
     world.run_for(Duration::from_secs(2));
-    world.mend(&ways);
+    world.mend(&paths);
     settle(&mut world);
     assert_eq!(world.leader(), Some(leader));
-    let view = world.view(leader).expect("it runs");
+    let view = world.view(leader).expect("the peer runs");
     assert_eq!(view.ballot.term, term, "the leader was deposed");
-    let back = world.member(gone).expect("it runs");
+    let back = world.member(gone).expect("the peer runs");
     assert!(
         view.configuration.is_learner(back),
         "{:?}",
@@ -281,15 +281,15 @@ fn a_voter_cut_off_while_it_is_replaced_disturbs_nobody_when_it_is_back() {
 }
 
 #[test]
-fn readers_stay_learners_and_the_leader_knows_why() {
+fn readers_stay_learners_and_the_leader_reports_the_reason() {
     let mut world = growing(5, 1, 2, |scenario| {
         scenario.profile.reader = true;
     });
     world.run_for(Duration::from_secs(4));
-    sound(&world);
-    // The founder votes, for without it there is no group; the others only say that they do not.
-    assert_eq!(sizes(&world), [1]);
-    let view = world.view(0).expect("it runs");
+    assert_no_violation(&world);
+    // The bootstrapping peer votes although it is a reader, because a group needs a voter.
+    assert_eq!(voter_counts(&world), [1]);
+    let view = world.view(0).expect("the peer runs");
     let why: Vec<_> = view
         .members()
         .iter()
@@ -298,56 +298,58 @@ fn readers_stay_learners_and_the_leader_knows_why() {
     assert_eq!(why, [quorate_core::LearnerReason::Reader; 2]);
     world.run_for(Duration::from_secs(5));
     write(&mut world, 2, 0..10, 40);
-    assert_eq!(sizes(&world), [1]);
-    sound(&world);
+    assert_eq!(voter_counts(&world), [1]);
+    assert_no_violation(&world);
 }
 
 #[test]
-fn there_are_never_fewer_than_three_voters_by_themselves() {
+fn a_group_never_shrinks_below_three_voters_automatically() {
     let mut world = growing(4, 3, 0, |scenario| {
         scenario.profile.replace_after = Duration::from_millis(600);
     });
     settle(&mut world);
-    let leader = world.leader().expect("a settled group has one");
-    let ways = world.ways_of((leader + 1) % 3);
-    world.cut(&ways);
+    let leader = world.leader().expect("a leader");
+    let paths = world.ways_of((leader + 1) % 3);
+    world.cut(&paths);
     world.run_for(Duration::from_secs(6));
     write(&mut world, leader, 0..10, 40);
-    assert_eq!(sizes(&world), [3]);
-    world.mend(&ways);
+    assert_eq!(voter_counts(&world), [3]);
+    world.mend(&paths);
     settle(&mut world);
-    assert_eq!(sizes(&world), [3]);
+    assert_eq!(voter_counts(&world), [3]);
 }
 
 #[test]
-fn the_lead_is_handed_over_in_the_middle_of_a_change() {
+fn leadership_transfers_during_a_joint_change() {
     let mut reached = 0;
     for step in 0..16 {
         let mut world = growing(step % 4, 3, 2, |_| {});
         world.run_for(Duration::from_millis(2_900));
         let leader = until_joint(&mut world);
         world.run_for(Duration::from_micros(step * 60));
-        // To a new voter of the change under way.
-        let wish = world.transfer(leader, Some(3), PATIENCE).expect("it runs");
+        // The target is a new voter of the joint configuration.
+        let request = world
+            .transfer(leader, Some(3), TIMEOUT)
+            .expect("the peer runs");
         wait(&mut world, 5, "answer", |world| {
-            world.granted(wish).is_some()
+            world.granted(request).is_some()
         });
-        let granted = world.granted(wish);
+        let granted = world.granted(request);
         assert_eq!(granted, Some(&Reply::Done), "step {step}");
         reached += u32::from(marked(&world, "transfer.while_joint"));
         settle(&mut world);
         assert_eq!(voters(&world), 5, "step {step}");
     }
-    assert!(reached > 2, "{reached} were handed over while joint");
+    assert!(reached > 2, "only {reached} transfers while joint");
 }
 
 #[test]
-fn a_target_that_lags_gets_the_lead_once_it_has_the_log() {
+fn a_lagging_transfer_target_leads_once_it_has_caught_up() {
     let mut lagged = 0;
     for seed in 0..6 {
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
-        let leader = world.leader().expect("a settled group has one");
+        let leader = world.leader().expect("a leader");
         let target = (leader + 1) % 3;
         world.inject(FaultKind::SlowDisk {
             peer: target,
@@ -357,12 +359,12 @@ fn a_target_that_lags_gets_the_lead_once_it_has_the_log() {
         let mut load = Load::new(&[0, 1, 2]);
         let until = world.now() + Duration::from_millis(300);
         load.until(&mut world, 2, "time", |world| world.now() > until);
-        let wish = world.transfer(leader, Some(target), PATIENCE);
-        let wish = wish.expect("it runs");
+        let request = world.transfer(leader, Some(target), TIMEOUT);
+        let request = request.expect("the peer runs");
         load.until(&mut world, 5, "answer", |world| {
-            world.granted(wish).is_some()
+            world.granted(request).is_some()
         });
-        assert_eq!(world.granted(wish), Some(&Reply::Done), "seed {seed}");
+        assert_eq!(world.granted(request), Some(&Reply::Done), "seed {seed}");
         lagged += u32::from(marked(&world, "transfer.target_lags"));
         world.heal();
         settle(&mut world);
@@ -382,11 +384,11 @@ fn a_member_leaves_while_others_become_voters() {
         } else {
             (leader + 1) % 3
         };
-        let wish = world.leave(leaver, false, PATIENCE).expect("it runs");
+        let request = world.leave(leaver, false, TIMEOUT).expect("the peer runs");
         wait(&mut world, 5, "answer", |world| {
-            world.granted(wish).is_some()
+            world.granted(request).is_some()
         });
-        assert_eq!(world.granted(wish), Some(&Reply::Done), "step {step}");
+        assert_eq!(world.granted(request), Some(&Reply::Done), "step {step}");
         assert_eq!(voters(&world), 4, "step {step}");
         world.stop(leaver);
         world.start(leaver);

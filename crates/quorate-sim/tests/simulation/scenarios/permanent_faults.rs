@@ -1,14 +1,14 @@
-//! How a cluster comes back while some of it stays broken, and that this is really demanded.
+//! A quorum recovers while the other peers stay broken, and the liveness check enforces that.
 
 use quorate_core::{Bootstrap, Role};
 use quorate_sim::{Canary, PermanentFault, PermanentFaultKind, Scenario, Storage, World};
 
 use crate::{
-    cluster::{settle, sound, world, write},
+    cluster::{assert_no_violation, settle, world, write},
     scaled,
 };
 
-const AILMENTS: [PermanentFaultKind; 7] = [
+const FAULT_KINDS: [PermanentFaultKind; 7] = [
     PermanentFaultKind::Down,
     PermanentFaultKind::Paused,
     PermanentFaultKind::Apart,
@@ -18,7 +18,7 @@ const AILMENTS: [PermanentFaultKind; 7] = [
     PermanentFaultKind::SlowDisk,
 ];
 
-/// A settled group of five that has written something.
+/// Returns five converged voters with a few writes.
 fn five(seed: u64, storage: Storage, change: impl FnOnce(&mut Scenario)) -> World {
     let mut world = world(seed, &[Bootstrap::Expect(5); 5], |scenario| {
         scenario.storage = storage;
@@ -31,11 +31,11 @@ fn five(seed: u64, storage: Storage, change: impl FnOnce(&mut Scenario)) -> Worl
 }
 
 #[test]
-fn a_majority_comes_back_beside_any_two_that_stay_broken() {
+fn a_majority_recovers_while_two_peers_stay_broken() {
     let cases = [(0, Storage::Disk), (1, Storage::Memory), (2, Storage::Disk)];
     for (seed, storage) in cases.into_iter().take(scaled(1, cases.len())) {
-        for one in AILMENTS {
-            for other in AILMENTS {
+        for one in FAULT_KINDS {
+            for other in FAULT_KINDS {
                 let broken = [(1, one), (3, other)];
                 let mut world = five(seed, storage, |scenario| {
                     scenario.broken = broken
@@ -43,7 +43,7 @@ fn a_majority_comes_back_beside_any_two_that_stay_broken() {
                         .into();
                 });
                 world.come_back();
-                sound(&world);
+                assert_no_violation(&world);
                 let marks = world.marks();
                 assert_eq!(marks.get("liveness: a quorum alone"), Some(&1));
                 assert_eq!(marks.get("liveness: too many to stay broken"), None);
@@ -54,22 +54,22 @@ fn a_majority_comes_back_beside_any_two_that_stay_broken() {
 
 #[test]
 fn a_leader_that_stays_broken_is_replaced() {
-    for how in AILMENTS {
+    for how in FAULT_KINDS {
         let alike = five(5, Storage::Disk, |_| {});
-        let leader = alike.leader().expect("a settled group has one");
+        let leader = alike.leader().expect("a leader");
         let mut world = five(5, Storage::Disk, |scenario| {
             scenario.broken = vec![PermanentFault { peer: leader, how }];
         });
         assert_eq!(world.leader(), Some(leader));
         world.come_back();
-        sound(&world);
+        assert_no_violation(&world);
         let view = world.view(leader).expect("all are healed at the end");
         assert_ne!(view.role, Role::Leader, "{how:?}");
     }
 }
 
 #[test]
-fn no_more_stay_broken_than_the_others_can_do_without() {
+fn the_simulator_leaves_at_most_a_minority_broken() {
     let mut world = five(3, Storage::Disk, |scenario| {
         scenario.broken = (0..5)
             .map(|peer| PermanentFault {
@@ -79,7 +79,7 @@ fn no_more_stay_broken_than_the_others_can_do_without() {
             .collect();
     });
     world.come_back();
-    sound(&world);
+    assert_no_violation(&world);
     let marks = world.marks();
     assert_eq!(
         marks.get("liveness: without one that is down"),
@@ -90,7 +90,7 @@ fn no_more_stay_broken_than_the_others_can_do_without() {
 }
 
 #[test]
-fn a_group_that_waits_for_all_its_voters_comes_back_only_once_all_are_healed() {
+fn the_liveness_check_catches_a_group_that_needs_all_its_voters() {
     let run = |broken: Vec<PermanentFault>| {
         let mut world = five(4, Storage::Disk, |scenario| {
             scenario.bug = Canary::named("all-must-have-it");
@@ -101,7 +101,6 @@ fn a_group_that_waits_for_all_its_voters_comes_back_only_once_all_are_healed() {
     };
     assert_eq!(run(Vec::new()), None);
     let (peer, how) = (2, PermanentFaultKind::Down);
-    let detail =
-        run(vec![PermanentFault { peer, how }]).expect("a group that waits for all stands");
+    let detail = run(vec![PermanentFault { peer, how }]).expect("a liveness violation");
     assert!(detail.contains("a quorum"), "{detail}");
 }

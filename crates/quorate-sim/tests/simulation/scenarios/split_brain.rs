@@ -1,5 +1,4 @@
-//! Two histories of one group meet: one is given up for the other, or both say that they do not
-//! mix.
+//! Two histories of one group meet: one dissolves, or both report a split brain.
 
 use std::time::Duration;
 
@@ -7,13 +6,13 @@ use quorate_core::{Bootstrap, GenesisId, GroupEvent, HistoryStatus};
 use quorate_sim::{Storage, World};
 
 use crate::{
-    cluster::{events, settle, sound, wait, world, write},
+    cluster::{assert_no_violation, events, settle, wait, world, write},
     scaled,
 };
 
-/// Two histories: peers 0 to 2 are on one side, the rest on the other, and each side settles.
-fn apart(seed: u64, forms: &[Bootstrap], storage: Storage) -> World {
-    let mut world = world(seed, forms, |scenario| {
+/// Partitions peers 0 to 2 from the rest, and waits until each side has a history and a leader.
+fn split_brain(seed: u64, modes: &[Bootstrap], storage: Storage) -> World {
+    let mut world = world(seed, modes, |scenario| {
         scenario.apart = true;
         scenario.storage = storage;
         scenario.profile.keep_log = storage == Storage::Disk;
@@ -28,16 +27,16 @@ fn apart(seed: u64, forms: &[Bootstrap], storage: Storage) -> World {
 
 /// Cuts the first `count` peers off from the rest.
 fn cut(world: &mut World, count: usize) {
-    let ways = ways(world, count);
-    world.cut(&ways);
+    let paths = paths(world, count);
+    world.cut(&paths);
 }
 
-fn mend(world: &mut World, count: usize) {
-    let ways = ways(world, count);
-    world.mend(&ways);
+fn heal(world: &mut World, count: usize) {
+    let paths = paths(world, count);
+    world.mend(&paths);
 }
 
-fn ways(world: &World, count: usize) -> Vec<(usize, usize)> {
+fn paths(world: &World, count: usize) -> Vec<(usize, usize)> {
     let across = |one| (count..world.peers()).flat_map(move |two| [(one, two), (two, one)]);
     (0..count).flat_map(across).collect()
 }
@@ -46,7 +45,7 @@ fn history(world: &World, peer: usize) -> Option<GenesisId> {
     world.view(peer)?.genesis
 }
 
-/// Returns what each peer's history dissolved into, by what it told its user.
+/// Returns the old and the new history of each `Dissolved` event of a peer.
 fn dissolved(world: &World, peer: usize) -> Vec<(GenesisId, GenesisId)> {
     events(world, peer, |event| match event {
         GroupEvent::Dissolved { genesis, into } => Some((*genesis, *into)),
@@ -58,10 +57,10 @@ fn marked(world: &World, mark: &str) -> bool {
     world.marks().contains_key(mark)
 }
 
-/// Three founders on either side.
+/// Three peers bootstrap on each side.
 const TWO_GROUPS: [Bootstrap; 6] = [Bootstrap::Expect(3); 6];
 
-/// One founder on either side; two joiners with the first.
+/// One peer bootstraps on each side, and two peers join the first side.
 const TWO_ALONE: [Bootstrap; 4] = [
     Bootstrap::Alone,
     Bootstrap::Join,
@@ -70,12 +69,12 @@ const TWO_ALONE: [Bootstrap; 4] = [
 ];
 
 #[test]
-fn of_two_empty_histories_the_higher_dissolves() {
+fn the_empty_history_with_the_higher_id_dissolves() {
     for seed in 0..6 {
         for storage in [Storage::Memory, Storage::Disk] {
-            let mut world = apart(seed, &TWO_GROUPS, storage);
+            let mut world = split_brain(seed, &TWO_GROUPS, storage);
             let (one, two) = (history(&world, 0).unwrap(), history(&world, 5).unwrap());
-            mend(&mut world, 3);
+            heal(&mut world, 3);
             settle(&mut world);
             assert_eq!(history(&world, 0), Some(one.min(two)));
             assert!(marked(&world, "meeting.dissolve_higher_id"));
@@ -88,13 +87,13 @@ fn of_two_empty_histories_the_higher_dissolves() {
 }
 
 #[test]
-fn an_empty_history_dissolves_into_one_that_is_used() {
+fn an_empty_history_dissolves_into_one_with_writes() {
     for seed in 0..6 {
-        let mut world = apart(seed, &TWO_ALONE, Storage::Memory);
+        let mut world = split_brain(seed, &TWO_ALONE, Storage::Memory);
         let used = usize::try_from(seed % 2 * 3).unwrap();
         write(&mut world, used, 0..20, 30);
         let stays = history(&world, used);
-        mend(&mut world, 3);
+        heal(&mut world, 3);
         settle(&mut world);
         assert_eq!(history(&world, 3 - used), stays);
         assert!(marked(&world, "meeting.dissolve_into_used"));
@@ -104,24 +103,24 @@ fn an_empty_history_dissolves_into_one_that_is_used() {
 }
 
 #[test]
-fn two_used_histories_go_on_and_say_that_they_do_not_mix() {
-    let mut world = apart(3, &TWO_GROUPS, Storage::Memory);
+fn two_histories_with_writes_stay_available_and_report_a_conflict() {
+    let mut world = split_brain(3, &TWO_GROUPS, Storage::Memory);
     write(&mut world, 0, 0..10, 30);
     write(&mut world, 5, 0..10, 30);
     let before = (history(&world, 0), history(&world, 5));
-    mend(&mut world, 3);
+    heal(&mut world, 3);
     settle(&mut world);
     assert_eq!((history(&world, 0), history(&world, 5)), before);
     for peer in 0..6 {
         let other = history(&world, if peer < 3 { 5 } else { 0 }).unwrap();
-        let told = events(&world, peer, |event| match event {
+        let reported = events(&world, peer, |event| match event {
             GroupEvent::Conflict { other } => Some(*other),
             _ => None,
         });
-        assert_eq!(told, [other], "peer {peer}");
+        assert_eq!(reported, [other], "peer {peer}");
         write(&mut world, peer, 20..25, 30);
     }
-    // Out of sight, there is no conflict to speak of.
+    // The conflict ends when the other history is unreachable.
     cut(&mut world, 3);
     wait(&mut world, 10, "end of the conflict", |world| {
         (0..6).all(|peer| {
@@ -130,20 +129,20 @@ fn two_used_histories_go_on_and_say_that_they_do_not_mix() {
                 .is_some_and(|view| view.conflicts().is_empty())
         })
     });
-    sound(&world);
+    assert_no_violation(&world);
 }
 
 #[test]
-fn a_late_member_is_told_whenever_it_comes_back() {
+fn a_returning_member_learns_that_its_history_has_dissolved() {
     for storage in [Storage::Memory, Storage::Disk] {
-        let mut told = 0;
+        let mut reported = 0;
         for seed in 0..8 {
-            let mut world = apart(seed, &TWO_GROUPS, storage);
+            let mut world = split_brain(seed, &TWO_GROUPS, storage);
             let (one, two) = (history(&world, 0).unwrap(), history(&world, 5).unwrap());
             let late = if one < two { 4 } else { 1 };
             let away = world.ways_of(late);
             world.cut(&away);
-            mend(&mut world, 3);
+            heal(&mut world, 3);
             wait(&mut world, 20, "end of one history", |world| {
                 (0..6).all(|peer| peer == late || history(world, peer) == Some(one.min(two)))
             });
@@ -152,21 +151,21 @@ fn a_late_member_is_told_whenever_it_comes_back() {
             world.run_for(Duration::from_millis(200 * seed));
             world.mend(&away);
             settle(&mut world);
-            told += u32::from(marked(&world, "meeting.late_member_told"));
+            reported += u32::from(marked(&world, "meeting.late_member_told"));
         }
-        assert!(told > 0, "nobody was told ({storage:?})");
+        assert!(reported > 0, "nobody was told ({storage:?})");
     }
 }
 
 #[test]
-fn whoever_crashes_while_its_history_dissolves_comes_back_into_the_other_one() {
+fn a_peer_that_crashes_while_its_history_dissolves_joins_the_other_history() {
     for seed in (0..60).step_by(scaled(3, 1)) {
-        let mut world = apart(seed % 4, &TWO_GROUPS, Storage::Disk);
+        let mut world = split_brain(seed % 4, &TWO_GROUPS, Storage::Disk);
         let (one, two) = (history(&world, 0).unwrap(), history(&world, 5).unwrap());
         let first = if one < two { 3 } else { 0 };
-        mend(&mut world, 3);
+        heal(&mut world, 3);
         world.run_for(Duration::from_micros(seed * 2_300));
-        // Any one of the losers, or all of them at once.
+        // Crash one member of the dissolving history, or all of them.
         for peer in first..first + 3 {
             if seed % 4 == 3 || peer == first + usize::try_from(seed % 4).unwrap() {
                 world.crash(peer, Duration::from_millis(30 + seed * 7));
@@ -178,17 +177,17 @@ fn whoever_crashes_while_its_history_dissolves_comes_back_into_the_other_one() {
 }
 
 #[test]
-fn a_chain_of_histories_ends_in_one() {
+fn three_empty_histories_converge_on_the_lowest_id() {
     for seed in 0..10 {
-        let forms = [Bootstrap::Alone; 3];
-        let mut world = world(seed, &forms, |scenario| scenario.apart = true);
+        let modes = [Bootstrap::Alone; 3];
+        let mut world = world(seed, &modes, |scenario| scenario.apart = true);
         let alone = [(0, 1), (1, 0), (1, 2), (2, 1), (0, 2), (2, 0)];
         world.cut(&alone);
         wait(&mut world, 5, "three histories", |world| {
             (0..3).all(|peer| world.view(peer).is_some_and(|view| view.leader.is_some()))
         });
         let mut ids: Vec<_> = (0..3).filter_map(|peer| history(&world, peer)).collect();
-        // Two meet first, the third one while they may be in the middle of it.
+        // Two histories meet first. The third may arrive while one of them is dissolving.
         let first = usize::try_from(seed % 3).unwrap() * 2;
         world.mend(&alone[first..first + 2]);
         world.run_for(Duration::from_millis(seed * 30));
@@ -202,14 +201,14 @@ fn a_chain_of_histories_ends_in_one() {
 }
 
 #[test]
-fn nobody_founds_again_when_the_winner_is_lost() {
-    let mut world = apart(2, &TWO_ALONE, Storage::Disk);
+fn no_peer_bootstraps_again_while_the_surviving_history_is_unreachable() {
+    let mut world = split_brain(2, &TWO_ALONE, Storage::Disk);
     write(&mut world, 3, 0..5, 30);
-    mend(&mut world, 3);
+    heal(&mut world, 3);
     wait(&mut world, 10, "end of the empty history", |world| {
         (0..3).all(|peer| !dissolved(world, peer).is_empty())
     });
-    // Gone before anybody else votes.
+    // The surviving history's only voter becomes unreachable before it promotes another peer.
     cut(&mut world, 3);
     let winner = history(&world, 3);
     world.crash(0, Duration::from_millis(100));
@@ -222,7 +221,7 @@ fn nobody_founds_again_when_the_winner_is_lost() {
         let other = formed.iter().filter(|one| Some(**one) != winner).count();
         assert!(other <= 2, "peer {peer} formed {formed:?}");
     }
-    mend(&mut world, 3);
+    heal(&mut world, 3);
     settle(&mut world);
     assert_eq!(history(&world, 0), winner);
 }

@@ -1,28 +1,27 @@
-//! How a group forms that nobody was told how to form: one genesis, whoever starts when.
+//! Automatic bootstrap produces one genesis, whatever the order in which peers start.
 
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, GroupEvent};
 use quorate_sim::World;
 
-use crate::cluster::{events, settle, sound, wait, world, write};
+use crate::cluster::{assert_no_violation, events, settle, wait, world, write};
 
 const LOCKED: Bootstrap = Bootstrap::Auto { locked: true };
 
-/// When peers are started, in milliseconds: at once, a little later, within the time in which a
-/// founder looks around, and after it.
+/// Start times in milliseconds: at once, slightly later, during the discovery wait, and after it.
 const STARTS: [u64; 4] = [0, 3, 300, 800];
 
-/// Makes a world of these forms, started at these times.
-fn started(seed: u64, forms: &[Bootstrap], starts: &[u64]) -> World {
-    world(seed, forms, |scenario| {
+/// Creates a world whose peers have these bootstrap modes and start times.
+fn started(seed: u64, modes: &[Bootstrap], starts: &[u64]) -> World {
+    world(seed, modes, |scenario| {
         for (peer, start) in scenario.peers.iter_mut().zip(starts) {
             peer.start = Duration::from_millis(*start);
         }
     })
 }
 
-/// Returns every way of starting `peers` peers.
+/// Returns every combination of start times for `peers` peers.
 fn all_starts(peers: u32) -> impl Iterator<Item = Vec<u64>> {
     (0..STARTS.len().pow(peers)).map(move |number| {
         (0..peers)
@@ -31,9 +30,9 @@ fn all_starts(peers: u32) -> impl Iterator<Item = Vec<u64>> {
     })
 }
 
-/// Checks that all peers take part in one history, and that nobody ever had another one.
+/// Checks that the peers have only ever reported one genesis.
 #[track_caller]
-fn one_genesis(world: &World) {
+fn assert_one_genesis(world: &World) {
     let mut formed: Vec<_> = (0..world.peers())
         .flat_map(|peer| {
             events(world, peer, |event| match event {
@@ -45,7 +44,7 @@ fn one_genesis(world: &World) {
     formed.sort_unstable();
     formed.dedup();
     assert_eq!(formed.len(), 1, "geneses: {formed:?}");
-    sound(world);
+    assert_no_violation(world);
 }
 
 #[test]
@@ -53,22 +52,22 @@ fn with_a_lock_one_group_forms_in_every_order_of_starts() {
     for (number, starts) in (0..).zip(all_starts(3)) {
         let mut world = started(number, &[LOCKED; 3], &starts);
         settle(&mut world);
-        one_genesis(&world);
+        assert_one_genesis(&world);
     }
 }
 
 #[test]
-fn without_a_lock_the_lowest_in_sight_founds() {
-    let forms = [Bootstrap::Auto { locked: false }; 3];
+fn without_a_lock_one_group_forms_in_every_order_of_starts() {
+    let modes = [Bootstrap::Auto { locked: false }; 3];
     for (number, starts) in (0..).zip(all_starts(3)) {
-        let mut world = started(number, &forms, &starts);
+        let mut world = started(number, &modes, &starts);
         settle(&mut world);
-        one_genesis(&world);
+        assert_one_genesis(&world);
     }
 }
 
 #[test]
-fn a_peer_alone_founds_after_it_has_looked_around() {
+fn a_lone_peer_bootstraps_after_the_discovery_wait() {
     let mut world = started(1, &[LOCKED], &[0]);
     world.run_for(Duration::from_millis(500));
     assert!(world.view(0).is_none_or(|view| view.genesis.is_none()));
@@ -82,8 +81,10 @@ fn the_lock_passes_on_when_its_holder_dies_at_any_moment() {
     for moment in 0..60 {
         let starts = [0, moment % 4 * 150, moment % 3 * 250];
         let mut world = started(moment, &[LOCKED; 3], &starts);
-        wait(&mut world, 2, "founder", |world| world.founder().is_some());
-        let first = world.founder().expect("it was waited for");
+        wait(&mut world, 2, "lock holder", |world| {
+            world.founder().is_some()
+        });
+        let first = world.founder().expect("the wait succeeded");
         world.run_for(Duration::from_millis(moment * 12));
         if world.kill(first) {
             passed += 1;
@@ -91,49 +92,52 @@ fn the_lock_passes_on_when_its_holder_dies_at_any_moment() {
             world.start(first);
         }
         settle(&mut world);
-        one_genesis(&world);
+        assert_one_genesis(&world);
         write(&mut world, first, 0..3, 20);
     }
-    // Later than that it has founded, and a memory peer that founded alone must not die.
+    // Later kills are skipped, because the holder has bootstrapped and has the only copy of the
+    // log.
     assert!(passed > 30, "only {passed} holders died");
 }
 
 #[test]
-fn holders_that_die_one_after_the_other_do_not_found_twice() {
+fn successive_crashes_of_lock_holders_cause_no_split_brain() {
     for seed in 0..20 {
         let mut world = started(seed, &[LOCKED; 4], &[0, 50, 100, 150]);
         for _ in 0..6 {
-            wait(&mut world, 2, "founder", |world| world.founder().is_some());
-            let founder = world.founder().expect("it was waited for");
+            wait(&mut world, 2, "lock holder", |world| {
+                world.founder().is_some()
+            });
+            let holder = world.founder().expect("the wait succeeded");
             world.run_for(Duration::from_millis(100 + seed * 20));
-            world.crash(founder, Duration::from_millis(700));
+            world.crash(holder, Duration::from_millis(700));
         }
         settle(&mut world);
-        one_genesis(&world);
+        assert_one_genesis(&world);
     }
 }
 
 #[test]
-fn a_holder_joins_founders_that_expect_each_other() {
+fn a_lock_holder_joins_peers_that_bootstrap_with_expect() {
     for (number, starts) in (0..).zip(all_starts(3)) {
-        let forms = [Bootstrap::Expect(2), LOCKED, Bootstrap::Expect(2)];
-        // Whoever is alone for longer than it looks around founds: start it within that time.
+        let modes = [Bootstrap::Expect(2), LOCKED, Bootstrap::Expect(2)];
+        // The lock holder bootstraps alone unless the other peers start during its discovery wait.
         if starts[1] + 300 < starts[0].max(starts[2]) {
             continue;
         }
-        let mut world = started(number, &forms, &starts);
+        let mut world = started(number, &modes, &starts);
         settle(&mut world);
-        one_genesis(&world);
-        let founders = world.configurations()[0].voters.len();
-        assert_eq!(founders, 2, "started at {starts:?}");
+        assert_one_genesis(&world);
+        let voters = world.configurations()[0].voters.len();
+        assert_eq!(voters, 2, "started at {starts:?}");
     }
 }
 
 #[test]
-fn founders_that_come_after_a_holder_has_founded_join_it() {
-    let forms = [LOCKED, Bootstrap::Expect(2), Bootstrap::Expect(2)];
-    let mut world = started(3, &forms, &[0, 2_000, 2_300]);
+fn peers_with_expect_join_a_group_that_the_lock_holder_has_bootstrapped() {
+    let modes = [LOCKED, Bootstrap::Expect(2), Bootstrap::Expect(2)];
+    let mut world = started(3, &modes, &[0, 2_000, 2_300]);
     settle(&mut world);
-    one_genesis(&world);
+    assert_one_genesis(&world);
     assert_eq!(world.configurations()[0].voters.len(), 1);
 }

@@ -1,4 +1,4 @@
-//! Machines that are no functions of state and command.
+//! State machines that are nondeterministic or panic.
 
 use std::sync::{
     Arc,
@@ -10,14 +10,14 @@ use quorate_state::{ApplyContext, StateMachine, Table, View};
 
 const LAST: Table<u64, u64> = Table::new(1);
 
-/// What a machine does wrong.
+/// The bug of a state machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mistake {
-    /// It numbers what it answers, in itself.
-    AnswersFromItself,
-    /// It numbers what it stores, in itself.
-    StoresFromItself,
-    /// It cannot do with a certain number.
+    /// The outcome depends on a counter outside the replicated state.
+    ReturnsHiddenState,
+    /// The stored value depends on a counter outside the replicated state.
+    StoresHiddenState,
+    /// The command 7 causes a panic.
     Panics,
 }
 
@@ -39,17 +39,17 @@ impl StateMachine for Counter {
     fn apply(&self, cx: &mut ApplyContext<'_>, command: u64) -> u64 {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let stored = match self.mistake {
-            Mistake::StoresFromItself => count,
+            Mistake::StoresHiddenState => count,
             _ => command,
         };
         LAST.try_insert(cx, &0, &stored).unwrap();
         match self.mistake {
-            Mistake::AnswersFromItself => count,
+            Mistake::ReturnsHiddenState => count,
             Mistake::Panics => {
                 assert_ne!(command, 7, "seven is too much");
                 0
             }
-            Mistake::StoresFromItself => 0,
+            Mistake::StoresHiddenState => 0,
         }
     }
 
@@ -67,8 +67,8 @@ fn findings_of(mistake: Mistake, count: fn() -> Arc<AtomicU64>) -> Findings {
 }
 
 #[test]
-fn what_is_kept_outside_of_the_state_is_found_by_applying_twice() {
-    for mistake in [Mistake::AnswersFromItself, Mistake::StoresFromItself] {
+fn hidden_state_in_an_instance_is_found_by_applying_twice() {
+    for mistake in [Mistake::ReturnsHiddenState, Mistake::StoresHiddenState] {
         let findings = findings_of(mistake, Arc::default);
         let finding = &findings.found[0];
         assert_eq!(finding.violation.invariant, "apply-is-repeatable");
@@ -79,27 +79,27 @@ fn what_is_kept_outside_of_the_state_is_found_by_applying_twice() {
 }
 
 #[test]
-fn what_all_instances_share_is_found_too() {
+fn hidden_state_shared_by_all_instances_is_found() {
     static SHARED: std::sync::LazyLock<Arc<AtomicU64>> = std::sync::LazyLock::new(Arc::default);
-    let findings = findings_of(Mistake::AnswersFromItself, || SHARED.clone());
+    let findings = findings_of(Mistake::ReturnsHiddenState, || SHARED.clone());
     assert_eq!(findings.found[0].violation.invariant, "apply-is-repeatable");
     assert_eq!(findings.found[0].after, (1, 0, 1), "{findings}");
 }
 
 #[test]
-fn a_panic_is_told_with_its_command_and_place() {
+fn a_panic_is_reported_with_its_command_and_location() {
     let findings = findings_of(Mistake::Panics, Arc::default);
     let finding = &findings.found[0];
     assert_eq!(finding.violation.invariant, "apply-does-not-panic");
     assert_eq!(finding.after, (1, 0, 1), "{findings}");
     let detail = &finding.violation.detail;
     assert!(detail.starts_with("7 at ("), "{detail}");
-    assert!(detail.contains("careless.rs:"), "{detail}");
+    assert!(detail.contains("nondeterminism.rs:"), "{detail}");
     assert!(detail.contains("seven is too much"), "{detail}");
 }
 
 #[test]
-fn an_invariant_may_panic_and_is_broken_then() {
+fn a_panic_in_an_invariant_is_a_violation() {
     let make = || Counter {
         mistake: Mistake::Panics,
         count: Arc::default(),
