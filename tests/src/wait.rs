@@ -28,6 +28,10 @@ pub fn settles<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) ->
 }
 
 /// Sleeps. Use it only where the time is an input of the test, such as the length of an outage.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "this is the one sleep of the tests"
+)]
 pub fn pause(time: Duration) {
     std::thread::sleep(time);
 }

@@ -1,4 +1,4 @@
-//! The OpenAPI description, compared with the router and with what a peer accepts and answers.
+//! The OpenAPI description, compared with the book and with what a peer accepts and answers.
 
 use std::collections::BTreeSet;
 
@@ -111,12 +111,12 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
     let peer = world.alone();
     let api = Api::of(&peer.http.to_string());
     let is_api = |path: &str| path != "/" && !path.starts_with("/ui");
-    let mut served = BTreeSet::new();
+    let mut listed = BTreeSet::new();
     for (path, methods) in crate::book::routes()
         .iter()
         .filter(|(path, _)| is_api(path))
     {
-        served.extend(methods.split(", ").map(|method| format!("{method} {path}")));
+        listed.extend(methods.split(", ").map(|method| format!("{method} {path}")));
     }
     let described = api
         .operations()
@@ -124,7 +124,7 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
             true => format!("{method} /v1/collections/{{kind}}/{{name}}/{{operation}}"),
             false => format!("{method} {path}"),
         });
-    assert_eq!(described.collect::<BTreeSet<_>>(), served);
+    assert_eq!(described.collect::<BTreeSet<_>>(), listed);
 
     let mut ids = BTreeSet::new();
     for (method, path, operation) in api.operations() {

@@ -9,12 +9,10 @@ use std::{
     thread,
 };
 
+use quorate_tests::{Ran, Request, Up, World, eventually, finish};
 use serde_json::json;
 
-use crate::{
-    common::{Ran, Request, Up, World, eventually, finish},
-    locks::said,
-};
+use crate::command_line::locks::said;
 
 /// A status and a body. `None` closes the connection without a response.
 type Reply = Option<(u16, String)>;
