@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use crate::common::{
     PATIENCE,
     bank::{Ask, Bank, deposit_to},
-    meeting_place, small_reserve, soon,
+    rendezvous_dir, short_log, soon,
 };
 
 const SECRET: [u8; 32] = [9; 32];
@@ -39,12 +39,12 @@ struct Member {
 
 impl Site {
     fn quic() -> Self {
-        let (root, memory) = (meeting_place(), None);
+        let (root, memory) = (rendezvous_dir(), None);
         Self { root, memory }
     }
 
     fn in_process() -> Self {
-        let (root, memory) = (meeting_place(), Some(MemoryNetwork::new()));
+        let (root, memory) = (rendezvous_dir(), Some(MemoryNetwork::new()));
         Self { root, memory }
     }
 
@@ -103,7 +103,7 @@ impl Site {
 impl Member {
     async fn open(net: Network, bootstrap: Bootstrap) -> Self {
         let group = net.group(GroupKey::secret("bank", SECRET)).machine(Bank);
-        let group = group.bootstrap(bootstrap).profile(small_reserve());
+        let group = group.bootstrap(bootstrap).profile(short_log());
         let group = soon(group.open()).await.unwrap();
         let access = group.access();
         access.admit(SECRET, |_, _| async { false });

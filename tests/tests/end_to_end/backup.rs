@@ -19,7 +19,7 @@ use quorate::{
     testing::Cluster,
 };
 
-use crate::common::{small_reserve, soon};
+use crate::common::{short_log, soon};
 
 const NETWORK: &str = "test";
 const NEVER: Duration = Duration::from_secs(3_600);
@@ -31,7 +31,7 @@ fn key() -> GroupKey {
 /// Starts peers whose logs retain only 64 entries, unless a backup holds more.
 async fn cluster(peers: usize) -> Cluster {
     let builder = Cluster::builder(peers).memory().network(NETWORK).key(key());
-    let builder = builder.profile(small_reserve()).timeout(NEVER);
+    let builder = builder.profile(short_log()).timeout(NEVER);
     let cluster = soon(builder.start()).await.unwrap();
     // The leader's first entry is committed before a test counts entries.
     let read = cluster.peer(0).group.snapshot(Read::Linearizable);
@@ -121,9 +121,16 @@ async fn restore_into(dir: &Path, store: &StoreConfig, target: Target) {
 }
 
 async fn restored_keys(store: &StoreConfig, target: Target) -> Vec<u64> {
-    let dir = tempfile::tempdir().unwrap();
-    restore_into(dir.path(), store, target).await;
-    keys_in(dir.path()).await
+    let (dir, store) = (tempfile::tempdir().unwrap(), store.clone());
+    // A paused clock would not wait for the disk thread of the restored peer.
+    let on_the_real_clock = tokio::task::spawn_blocking(move || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap().block_on(async {
+            restore_into(dir.path(), &store, target).await;
+            keys_in(dir.path()).await
+        })
+    });
+    on_the_real_clock.await.unwrap()
 }
 
 /// Checks every byte of the store, and replays its log.

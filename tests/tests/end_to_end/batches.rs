@@ -9,9 +9,9 @@ use quorate::{
 
 use crate::common::soon;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_is_applied_at_one_cursor_or_not_at_all() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let group = &cluster.peer(1).group;
     let client = soon(group.client()).await.unwrap();
     let map = group.map::<String, u64>("kv");
@@ -41,9 +41,9 @@ async fn a_batch_is_applied_at_one_cursor_or_not_at_all() {
     assert_eq!(soon(map.get("a", Read::Linearizable)).await, Ok(Some(3)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_limits_of_a_batch_are_exact() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let group = &cluster.peer(0).group;
     let client = soon(group.client()).await.unwrap();
     let map = group.map::<u64, String>("kv");
@@ -78,9 +78,9 @@ async fn the_limits_of_a_batch_are_exact() {
     assert!(matches!(error, WriteError::TooLarge), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_that_replaces_more_than_a_reply_holds_is_never_reported_as_not_applied() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     for peer in 0..3 {
         let group = &cluster.peer(peer).group;
         let map = group.map::<u64, String>("kv");

@@ -11,7 +11,7 @@ use quorate::{
     testing::Cluster,
 };
 
-use crate::common::{meeting_place, soon};
+use crate::common::{poll_until, rendezvous_dir, soon};
 
 const SECRET: [u8; 32] = [3; 32];
 
@@ -61,7 +61,7 @@ async fn a_ticket_a_named_peer_and_a_host_each_lead_to_the_catalog() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_on_one_machine_ignore_a_peer_that_is_only_in_the_mesh() {
-    let place = meeting_place();
+    let place = rendezvous_dir();
     let here = || Network::builder("catalog").rendezvous(place.path());
     let (_visitor, seen_from) = join(here().mesh_only()).await;
     let net = here().build().await.unwrap();
@@ -113,7 +113,7 @@ async fn a_mounted_peer_accepts_the_mesh_on_the_applications_router() {
     assert!(mesh.is_closed() && !router.endpoint().is_closed());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_in_process_cluster_kills_and_partitions_its_mesh() {
     let mut cluster = Cluster::builder(3).memory().mesh().start().await.unwrap();
     lists(&cluster.mesh(0), 3).await;
@@ -158,12 +158,7 @@ async fn a_peer_joins_once_may_join_again_and_departs_when_its_network_closes() 
     ) {}
     // The handle of the mesh does not hold the port.
     drop(net);
-    soon(async {
-        while UdpSocket::bind(port).is_err() {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    poll_until(|| UdpSocket::bind(port).is_ok()).await;
     assert!(mesh.is_closed());
 }
 

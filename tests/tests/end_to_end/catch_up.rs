@@ -1,4 +1,4 @@
-//! Peers that lag behind are brought up to date from all the others, whatever happens meanwhile.
+//! A lagging peer catches up from the other peers while writes continue.
 
 use std::{
     collections::BTreeSet,
@@ -7,7 +7,8 @@ use std::{
 };
 
 use crate::common::{
-    assert_equal, fill, meeting_place, peer_in, small_reserve, soon, wait_caught_up, wait_for,
+    assert_equal, fill, peer_in, preload, rendezvous_dir, short_log, soon, steady, wait_caught_up,
+    wait_for,
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
@@ -16,18 +17,26 @@ use quorate::{
 };
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-/// Writes one key after the other until it is told to stop; returns those acknowledged.
-async fn write_on(map: Map<u64, u64>, first: u64, mut stop: oneshot::Receiver<()>) -> Vec<u64> {
+/// Writes consecutive keys until it is stopped, and returns the acknowledged keys.
+async fn write_until_stopped(
+    map: Map<u64, u64>,
+    first: u64,
+    mut stop: oneshot::Receiver<()>,
+) -> Vec<u64> {
     let mut acknowledged = Vec::new();
     let mut key = first;
+    // A paused clock advances only while the writers wait.
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
     while stop.try_recv() == Err(TryRecvError::Empty) {
+        ticks.tick().await;
         match soon(map.insert(key, key).timeout(Duration::from_secs(1))).await {
             Ok(_) => acknowledged.push(key),
             Err(WriteError::Closed { .. }) => break,
-            // Whether it was applied or not: this key is not written again.
+            // The outcome is unknown, so the key is skipped.
             Err(_) => {}
         }
         key += 1;
+        ticks.reset();
     }
     acknowledged
 }
@@ -44,13 +53,13 @@ pub(crate) fn write_through(
         let (stop, stopped) = oneshot::channel();
         let map = cluster.peer(*i).group.map("n");
         let first = (*i as u64 + 1) << 32;
-        (stop, tokio::spawn(write_on(map, first, stopped)))
+        (stop, tokio::spawn(write_until_stopped(map, first, stopped)))
     };
     peers.iter().map(start).unzip()
 }
 
-/// Checks that all running peers hold the same, and every acknowledged key.
-pub(crate) async fn assert_held(cluster: &Cluster, keys: &[u64]) {
+/// Checks that all running peers have the same state, with every key in `keys`.
+pub(crate) async fn assert_replicated(cluster: &Cluster, keys: &[u64]) {
     assert_equal(cluster).await;
     let any = &cluster.peer(cluster.living()[0]).group;
     let snapshot = any.snapshot(Read::Local).await.unwrap();
@@ -62,9 +71,9 @@ pub(crate) async fn assert_held(cluster: &Cluster, keys: &[u64]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_peer_restores_from_several_while_writes_go_on() {
-    let cluster = Cluster::builder(3).profile(small_reserve()).start();
+    let cluster = Cluster::builder(3).profile(steady()).start();
     let mut cluster = soon(cluster).await.unwrap();
-    fill(&cluster.peer(0).group.map("n"), 0..20_000).await;
+    preload(&cluster.peer(0).group.map("n"), 20_000).await;
     let (stops, writers) = write_through(&cluster, &[0, 1, 2]);
     let late = cluster.add().await.unwrap();
     let mut events = cluster.events(late);
@@ -86,8 +95,8 @@ async fn a_late_peer_restores_from_several_while_writes_go_on() {
     .await;
     assert!(anchor > Cursor::ZERO);
     assert!(providers.len() > 1, "from {providers:?} only");
-    // What led to the snapshot was never here: a watcher is told what it brought, and goes on
-    // behind it.
+    // The late peer never had the entries before the snapshot. A watcher receives the snapshot's
+    // items, and then the later changes.
     let lagged = soon(feed.next()).await.unwrap().unwrap_err();
     assert_eq!(lagged, ChangesError::Lagged(anchor));
     let mut brought = BTreeSet::new();
@@ -102,14 +111,14 @@ async fn a_late_peer_restores_from_several_while_writes_go_on() {
     assert!(next.cursor > anchor);
     assert!((0..20_000).all(|key| brought.contains(&key)));
     soon(wait_caught_up(&mut events)).await;
-    // Whoever looks only now is told how it stands, and that it is over.
+    // A stream that is first read now still reports the end of the catch-up.
     while soon(catch_up.next()).await.unwrap().is_some() {}
     drop(stops);
     let acknowledged = soon(join_all(writers)).await;
     let acknowledged: Vec<u64> = acknowledged.into_iter().flat_map(Result::unwrap).collect();
     assert!(!acknowledged.is_empty());
     let keys: Vec<u64> = (0..20_000).chain(acknowledged).collect();
-    assert_held(&cluster, &keys).await;
+    assert_replicated(&cluster, &keys).await;
     // The late peer takes writes like any other.
     soon(cluster.peer(late).group.map::<u64, u64>("n").insert(7, 8))
         .await
@@ -117,23 +126,23 @@ async fn a_late_peer_restores_from_several_while_writes_go_on() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_peers_behind_the_first_share_a_snapshot() {
-    // The first request has its marker at once, and those within a heartbeat share the next.
+#[tokio::test(start_paused = true)]
+async fn late_peers_after_the_first_share_a_snapshot() {
+    // The first request gets a marker at once. Later requests within a heartbeat share one marker.
     let profile = GroupProfile {
         heartbeat: Duration::from_secs(1),
         election_min: Duration::from_secs(3),
         election_max: Duration::from_secs(6),
-        ..small_reserve()
+        ..short_log()
     };
-    let cluster = Cluster::builder(3).profile(profile).start();
+    let cluster = Cluster::builder(3).memory().profile(profile).start();
     let mut cluster = soon(cluster).await.unwrap();
-    fill(&cluster.peer(0).group.map("n"), 0..5_000).await;
-    // A founder that is not level yet would restore as well, instead of cutting a snapshot.
+    preload(&cluster.peer(0).group.map("n"), 5_000).await;
+    // A lagging voter would restore a snapshot instead of cutting one.
     assert_equal(&cluster).await;
-    let mut founders = Vec::new();
+    let mut voters = Vec::new();
     for i in 0..3 {
-        founders.push(cluster.peer(i).group.events().await.unwrap());
+        voters.push(cluster.peer(i).group.events().await.unwrap());
     }
     let mut late = Vec::new();
     for _ in 0..5 {
@@ -149,7 +158,7 @@ async fn late_peers_behind_the_first_share_a_snapshot() {
     anchors.sort_unstable();
     let shared = anchors.windows(2).find(|pair| pair[0] == pair[1]);
     let shared = shared.unwrap_or_else(|| panic!("each has its own: {anchors:?}"))[0];
-    for cuts in &mut founders {
+    for cuts in &mut voters {
         let cut = wait_for(cuts, |event| match event {
             GroupEvent::SnapshotCut { anchor, .. } if anchor >= shared => Some(anchor),
             _ => None,
@@ -160,11 +169,16 @@ async fn late_peers_behind_the_first_share_a_snapshot() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_killed_during_the_catch_up_delays_it_and_loses_nothing() {
-    let cluster = Cluster::builder(5).profile(small_reserve()).start();
+    // The rate limit keeps the restore running until the leader is killed.
+    let profile = GroupProfile {
+        catch_up_rate: Some(250_000),
+        ..short_log()
+    };
+    let cluster = Cluster::builder(5).memory().profile(profile).start();
     let mut cluster = soon(cluster).await.unwrap();
-    fill(&cluster.peer(0).group.map("n"), 0..40_000).await;
+    preload(&cluster.peer(0).group.map("n"), 20_000).await;
     let (stops, writers) = write_through(&cluster, &[0, 1, 2, 3, 4]);
     let late = cluster.add().await.unwrap();
     let mut events = cluster.events(late);
@@ -181,13 +195,12 @@ async fn a_leader_killed_during_the_catch_up_delays_it_and_loses_nothing() {
     drop(stops);
     let acknowledged = soon(join_all(writers)).await;
     let acknowledged: Vec<u64> = acknowledged.into_iter().flat_map(Result::unwrap).collect();
-    let keys: Vec<u64> = (0..40_000).chain(acknowledged).collect();
-    assert_held(&cluster, &keys).await;
+    let keys: Vec<u64> = (0..20_000).chain(acknowledged).collect();
+    assert_replicated(&cluster, &keys).await;
 }
 
-/// A peer on a thread of its own that stands still, from its first part of a snapshot on, until it
-/// is told to go on. Meanwhile neither its driver nor its endpoint does anything, as if its
-/// process were stopped.
+/// A peer whose thread blocks after the first snapshot chunk, until it is woken. Its driver and its
+/// endpoint both stop, as under `SIGSTOP`.
 struct Sleeper {
     asleep: Receiver<()>,
     wake: std::sync::mpsc::SyncSender<()>,
@@ -243,22 +256,22 @@ fn start_sleeper(directory: std::path::PathBuf, key: GroupKey, profile: GroupPro
     }
 }
 
-/// Waits for a message from another thread without standing in the way of this one's tasks.
-async fn from<T: Send + 'static>(told: Receiver<T>) -> T {
+/// Waits for a message from another thread without blocking the runtime.
+async fn receive<T: Send + 'static>(told: Receiver<T>) -> T {
     let wait = tokio::task::spawn_blocking(move || told.recv_timeout(Duration::from_secs(60)));
-    wait.await.unwrap().expect("the other thread says so")
+    wait.await.unwrap().expect("the other thread sends")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn when_all_snapshots_expire_the_late_peer_asks_again() {
-    let directory = meeting_place();
+    let directory = rendezvous_dir();
     let key = GroupKey::named("expiring");
     let profile = GroupProfile {
         snapshot_ttl: Duration::from_millis(400),
         batch_items: 100,
-        ..small_reserve()
+        ..steady()
     };
-    let founders = (0..3).map(|_| {
+    let voters = (0..3).map(|_| {
         peer_in(
             directory.path(),
             key.clone(),
@@ -266,23 +279,23 @@ async fn when_all_snapshots_expire_the_late_peer_asks_again() {
             profile.clone(),
         )
     });
-    let founders = join_all(founders).await;
-    let map = founders[0].1.map::<u64, u64>("n");
-    soon(founders[0].1.when().leader_elected()).await.unwrap();
-    fill(&map, 0..30_000).await;
-    // A founder that is not level yet would restore as well, instead of cutting a snapshot.
-    let applied = founders.iter().map(|(_, group)| group.status().applied);
+    let voters = join_all(voters).await;
+    let map = voters[0].1.map::<u64, u64>("n");
+    soon(voters[0].1.when().leader_elected()).await.unwrap();
+    preload(&map, 30_000).await;
+    // A lagging voter would restore a snapshot instead of cutting one.
+    let applied = voters.iter().map(|(_, group)| group.status().applied);
     let last = applied.max().unwrap();
-    for (_, group) in &founders {
+    for (_, group) in &voters {
         soon(group.when().applied(last)).await.unwrap();
     }
     let mut watched = Vec::new();
-    for (_, group) in &founders {
+    for (_, group) in &voters {
         watched.push(group.events().await.unwrap());
     }
     let sleeper = start_sleeper(directory.path().to_owned(), key, profile);
-    from(sleeper.asleep).await;
-    // Every founder forgets every snapshot that it has cut.
+    receive(sleeper.asleep).await;
+    // Wait until the snapshots of every voter have expired.
     for events in &mut watched {
         let mut open = BTreeSet::new();
         soon(wait_for(events, |event| match event {
@@ -298,22 +311,22 @@ async fn when_all_snapshots_expire_the_late_peer_asks_again() {
         }))
         .await;
     }
-    // What is written meanwhile cannot be in the old snapshot.
+    // The expired snapshot lacks these keys.
     fill(&map, 30_000..30_100).await;
     sleeper.wake.send(()).unwrap();
-    let (anchors, len) = from(sleeper.caught_up).await;
+    let (anchors, len) = receive(sleeper.caught_up).await;
     assert!(anchors.len() > 1, "restored from {anchors:?}");
     assert!(anchors[0] < anchors[1]);
     assert!(len >= 30_000);
     drop(sleeper.done);
-    for (net, _) in founders {
+    for (net, _) in voters {
         net.close().await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_small_gap_is_replayed_from_the_log() {
-    let mut cluster = soon(Cluster::local(3)).await.unwrap();
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     fill(&cluster.peer(0).group.map("n"), 0..100).await;
     let late = cluster.add().await.unwrap();
     let mut events = cluster.events(late);

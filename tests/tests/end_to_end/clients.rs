@@ -1,4 +1,4 @@
-//! Clients: writes that are applied once, whatever happens on the way.
+//! A write with an idempotency key is applied once, across retries and failovers.
 
 use std::{
     future::{Future, poll_fn},
@@ -8,16 +8,16 @@ use std::{
 };
 
 use crate::common::{
-    bank::{Ask, bankers, deposit_to},
-    meeting_place, soon,
+    bank::{Ask, bank_peers, deposit_to},
+    soon,
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
-    ClientId, Committed, GenesisId, Group, IdempotencyKey, Index, Read, WriteError,
+    ClientId, Committed, GenesisId, IdempotencyKey, Index, MemoryNetwork, Read, WriteError,
     testing::Cluster,
 };
 
-fn named(client: ClientId, sequence: u64, open: u64) -> IdempotencyKey {
+fn key_of(client: ClientId, sequence: u64, open: u64) -> IdempotencyKey {
     IdempotencyKey {
         client,
         sequence,
@@ -25,16 +25,16 @@ fn named(client: ClientId, sequence: u64, open: u64) -> IdempotencyKey {
     }
 }
 
-/// Long enough for any number of elections on a loaded machine.
+/// Long enough for any number of elections.
 const LONG: Duration = Duration::from_secs(60);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_write_repeated_through_another_peer_after_the_leaders_death_is_applied_once() {
-    let mut cluster = soon(Cluster::local(3)).await.unwrap();
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let client = soon(cluster.peer(leader).group.client()).await.unwrap();
     let map = |cluster: &Cluster, i: usize| cluster.peer(i).group.map::<u64, u64>("n");
-    let name = named(client.id(), 1, 1);
+    let name = key_of(client.id(), 1, 1);
     let first = soon(map(&cluster, leader).insert(1, 10).idempotency_key(name)).await;
     let first: Committed<Option<u64>> = first.unwrap();
     assert_eq!(first.outcome, None);
@@ -42,7 +42,7 @@ async fn a_write_repeated_through_another_peer_after_the_leaders_death_is_applie
 
     cluster.kill(leader);
     let other = (leader + 1) % 3;
-    // The text form is what travels between processes.
+    // Processes exchange the key as text.
     let name: IdempotencyKey = name.to_string().parse().unwrap();
     let again = map(&cluster, other)
         .insert(1, 10)
@@ -51,7 +51,7 @@ async fn a_write_repeated_through_another_peer_after_the_leaders_death_is_applie
     assert_eq!(
         soon(again).await.unwrap(),
         first,
-        "what came of it the first time"
+        "the retry returns the first outcome"
     );
     let now = map(&cluster, other)
         .get(&1, Read::Linearizable)
@@ -60,14 +60,14 @@ async fn a_write_repeated_through_another_peer_after_the_leaders_death_is_applie
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn no_deposit_is_lost_or_made_twice_when_the_leader_dies_under_load() {
     const EACH: u64 = 400;
-    let directory = meeting_place();
-    let mut peers = bankers(directory.path(), 3).await;
+    let memory = MemoryNetwork::new();
+    let mut peers = bank_peers(&memory, 3).await;
     let leader = soon(peers[0].1.when().leader_elected()).await.unwrap();
     let at = peers.iter().position(|(net, _)| net.peer() == leader.peer);
-    let (killed, _) = peers.remove(at.unwrap());
+    let killed = peers.remove(at.unwrap());
 
     let mut writers = Vec::new();
     for (_, group) in &peers {
@@ -85,29 +85,18 @@ async fn no_deposit_is_lost_or_made_twice_when_the_leader_dies_under_load() {
             seen
         }));
     }
-    let total = |group: &Group<_>| group.query(Ask::Total, Read::Local);
-    // Some of them are through and most are not.
-    loop {
-        let applied = soon(
-            peers[0]
-                .1
-                .when()
-                .holds(|status| status.applied.index.0 > 50),
-        )
-        .await;
-        applied.unwrap();
-        if soon(total(&peers[0].1)).await.unwrap() > 10 {
-            break;
-        }
-        tokio::task::yield_now().await;
-    }
-    // All handles are gone without a goodbye: a crash.
+
+    // Wait until some deposits are applied, while most are still pending.
+    let when = peers[0].1.when();
+    let status = soon(when.holds(|it| it.applied.index.0 > 50)).await;
+    assert!(status.unwrap().applied.index.0 < 2 * EACH);
+    // Dropping the last handle crashes the peer.
     drop(killed);
     let mut sums: Vec<u64> = Vec::new();
     for seen in soon(join_all(writers)).await {
         sums.extend(seen.unwrap());
     }
-    // Each deposit was told another sum: none was applied twice, none told another's outcome.
+    // Distinct sums show that no deposit was applied twice or got the outcome of another.
     sums.sort_unstable();
     assert!(sums.iter().copied().eq(1..=2 * EACH), "{sums:?}");
     let fresh = peers[1]
@@ -118,9 +107,9 @@ async fn no_deposit_is_lost_or_made_twice_when_the_leader_dies_under_load() {
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_that_nobody_has_or_has_any_more_apply_nothing() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn unknown_and_outdated_idempotency_keys_apply_nothing() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let group = &cluster.peer(0).group;
     let client = soon(group.client()).await.unwrap();
     let map = group.map::<u64, u64>("n");
@@ -134,30 +123,30 @@ async fn names_that_nobody_has_or_has_any_more_apply_nothing() {
         index: Index(client.id().index.0 + 1_000),
         ..client.id()
     };
-    let nobody = ClientId {
+    let index_zero = ClientId {
         index: Index(0),
         ..client.id()
     };
-    for id in [of_another_history, unknown, nobody] {
-        match write(named(id, 1, 1)).await {
+    for id in [of_another_history, unknown, index_zero] {
+        match write(key_of(id, 1, 1)).await {
             Err(WriteError::Expired { value }) => assert_eq!(value, (7, 7)),
             other => panic!("{other:?}"),
         }
     }
-    let third = write(named(client.id(), 3, 3)).await.unwrap();
+    let third = write(key_of(client.id(), 3, 3)).await.unwrap();
     assert_eq!(third.outcome, None);
-    // It has said that it would not repeat anything below 3.
-    match write(named(client.id(), 2, 2)).await {
+    // The client has declared that it retries no sequence number below 3.
+    match write(key_of(client.id(), 2, 2)).await {
         Err(WriteError::Dropped { value }) => assert_eq!(value, (7, 7)),
         other => panic!("{other:?}"),
     }
-    assert_eq!(write(named(client.id(), 3, 3)).await.unwrap(), third);
+    assert_eq!(write(key_of(client.id(), 3, 3)).await.unwrap(), third);
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_numbers_its_writes_and_closes_what_is_dropped() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn a_client_numbers_its_writes_and_releases_the_numbers_of_dropped_writes() {
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let group = &cluster.peer(0).group;
     let client = soon(group.client()).await.unwrap();
     let map = group.map::<u64, u64>("n");
@@ -169,12 +158,12 @@ async fn a_client_numbers_its_writes_and_closes_what_is_dropped() {
         assert!(polled.is_pending());
     }
     let second = soon(client.write(map.insert(2, 2))).await.unwrap();
-    // The second one was sent as the lowest that is open.
-    match soon(map.insert(1, 1).idempotency_key(named(client.id(), 1, 1))).await {
+    // The second write declared 2 as the lowest open sequence number.
+    match soon(map.insert(1, 1).idempotency_key(key_of(client.id(), 1, 1))).await {
         Err(WriteError::Dropped { .. }) => {}
         other => panic!("{other:?}"),
     }
-    let again = map.insert(2, 2).idempotency_key(named(client.id(), 2, 2));
+    let again = map.insert(2, 2).idempotency_key(key_of(client.id(), 2, 2));
     assert_eq!(soon(again).await.unwrap(), second);
     let other = client.clone();
     let writes = (3..500).map(|key| other.write(map.insert(key, key)));
@@ -185,15 +174,15 @@ async fn a_client_numbers_its_writes_and_closes_what_is_dropped() {
     assert!(matches!(dropped, None | Some(1)), "applied or not");
     assert!(soon(map.len(Read::Linearizable)).await.unwrap() >= 498);
 
-    // A client of one group is nobody in another.
+    // A client id is valid only in its own group.
     let net = &cluster.peer(0).net;
-    let stranger = net.group(quorate::GroupKey::named("other"));
-    let stranger = stranger
+    let foreign = net.group(quorate::GroupKey::named("other"));
+    let foreign = foreign
         .bootstrap(quorate::Bootstrap::Alone)
         .open()
         .await
         .unwrap();
-    let elsewhere = stranger.map::<u64, u64>("n").insert(1, 1).timeout(LONG);
+    let elsewhere = foreign.map::<u64, u64>("n").insert(1, 1).timeout(LONG);
     let refused = soon(client.write(elsewhere)).await.unwrap_err();
     assert!(matches!(refused, WriteError::Expired { .. }), "{refused}");
 
@@ -205,9 +194,9 @@ async fn a_client_numbers_its_writes_and_closes_what_is_dropped() {
     assert!(soon(group.client()).await.is_err());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn without_a_quorum_a_clients_write_ends_at_its_deadline() {
-    let mut cluster = soon(Cluster::local(3)).await.unwrap();
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     let group = cluster.peer(0).group.clone();
     let client = soon(group.client()).await.unwrap();
     cluster.kill(1);

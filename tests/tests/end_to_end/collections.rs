@@ -12,13 +12,16 @@ use quorate::{
     testing::Cluster,
 };
 
-use crate::common::{PATIENCE, assert_equal, soon};
+use crate::common::{PATIENCE, assert_equal, soon, steady};
 
 pub(crate) const FRESH: Read = Read::Linearizable;
 
 /// Starts a group whose operations do not time out on a busy machine.
 pub(crate) async fn start(peers: usize) -> (Cluster, Group) {
-    let builder = Cluster::builder(peers).memory().timeout(PATIENCE);
+    let builder = Cluster::builder(peers)
+        .memory()
+        .profile(steady())
+        .timeout(PATIENCE);
     let cluster = soon(builder.start()).await.unwrap();
     let group = cluster.peer(peers - 1).group.clone();
     (cluster, group)
@@ -35,7 +38,7 @@ pub(crate) async fn refusal<I: Debug, O: Debug>(write: Write<I, O>) -> WriteRefu
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_map_writes_many_keys_and_ranges() {
     let (cluster, group) = start(3).await;
     let map = group.map::<u64, u64>("squares");
@@ -62,7 +65,7 @@ async fn a_map_writes_many_keys_and_ranges() {
     assert_equal(&cluster).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_key_of_a_new_group_has_revisions() {
     let (_cluster, group) = start(1).await;
     let map = group.map::<u8, u8>("m");
@@ -104,7 +107,7 @@ async fn concurrent_updates_lose_nothing_and_keep_the_ttl() {
     assert_eq!(map.len(FRESH).await, Ok(0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_set_keeps_ordered_keys() {
     let (_cluster, group) = start(3).await;
     let set = group.set::<String>("tags");
@@ -125,7 +128,7 @@ async fn a_set_keeps_ordered_keys() {
     assert_eq!(outcome(set.clear()).await, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_list_is_edited_at_both_ends_and_by_index() {
     let (_cluster, group) = start(3).await;
     let list = group.list::<char>("letters");
@@ -154,7 +157,7 @@ async fn a_list_is_edited_at_both_ends_and_by_index() {
     assert_eq!(list.back(FRESH).await, Ok(Some('c')));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cell_compares_values_and_not_their_encodings() {
     let (_cluster, group) = start(1).await;
     let cell = group.cell::<HashMap<u8, u8>>("config");
@@ -168,7 +171,7 @@ async fn a_cell_compares_values_and_not_their_encodings() {
     assert_eq!(cell.get(FRESH).await, Ok(None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_write_of_a_once_wins_and_wakes_the_waiters() {
     let (cluster, group) = start(3).await;
     let waiter = tokio::spawn(group.once::<usize>("owner").read_only().wait());
@@ -182,7 +185,7 @@ async fn one_write_of_a_once_wins_and_wakes_the_waiters() {
     assert_eq!(group.once("owner").get(FRESH).await, Ok(Some(winner)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_counter_checks_its_bounds_and_counts_a_retry_once() {
     const SEATS: Named<Counter> = Named::<Counter>::new("seats").with_bounds(0, 3);
     let (cluster, group) = start(3).await;
@@ -203,7 +206,7 @@ async fn a_counter_checks_its_bounds_and_counts_a_retry_once() {
     assert_eq!(seats.get(FRESH).await, Ok(i64::MAX));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_priority_queue_has_two_ends_and_a_capacity() {
     let (_cluster, group) = start(3).await;
     let queue = group.priority_queue::<char, i32, u8>("bids");
@@ -228,7 +231,7 @@ async fn a_priority_queue_has_two_ends_and_a_capacity() {
     assert_eq!(queue.len(FRESH).await, Ok(0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_name_has_one_kind_until_it_is_dropped() {
     const STOCK: Named<Map<u8, u8, ReadOnly>> = Named::new("stock");
     let (cluster, group) = start(3).await;
@@ -263,7 +266,7 @@ async fn a_name_has_one_kind_until_it_is_dropped() {
     assert_equal(&cluster).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_wait_follows_the_changes_and_ends_with_the_network() {
     let (mut cluster, group) = start(3).await;
     let hits = group.counter("hits");

@@ -1,24 +1,25 @@
-//! Peers with data directories: what they acknowledged survives them, and they come back as
-//! themselves.
+//! A peer with a data directory keeps its identity and all acknowledged writes across restarts.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-use crate::common::{PATIENCE, fill, meeting_place, soon};
+use crate::common::{PATIENCE, eventually, fill, rendezvous_dir, soon};
 use quorate::{
     Bootstrap, BuildError, CheckpointPolicy, Group, GroupBuilder, GroupKey, GroupStatus,
-    Incarnation, Network, PeerId, Read, StallReason,
+    Incarnation, MemoryNetwork, Network, PeerId, Read, StallReason,
     data_dir::{self, DataDirError, Held},
 };
 use tempfile::TempDir;
 
-/// Three data directories and a place where their peers meet.
-pub(crate) struct Ground {
-    meeting: TempDir,
+/// The data directories and the rendezvous directory of one test's peers.
+pub(crate) struct Directories {
+    rendezvous: TempDir,
+    /// `None` for QUIC on loopback.
+    memory: Option<MemoryNetwork>,
     data: TempDir,
-    /// When they keep their states, unless as by default.
+    /// `None` for the default policy.
     policy: Option<CheckpointPolicy>,
 }
 
@@ -27,22 +28,24 @@ pub(crate) struct Running {
     pub(crate) group: Group,
 }
 
-impl Ground {
+impl Directories {
     fn new() -> Self {
         Self {
-            meeting: meeting_place(),
+            rendezvous: rendezvous_dir(),
             data: tempfile::tempdir().unwrap(),
+            memory: None,
             policy: None,
         }
     }
 
-    /// Peers that keep their states each time that so many entries were applied.
-    pub(crate) fn keeping(entries: u64) -> Self {
+    /// Makes the peers connect in process, and write a checkpoint every `entries` entries.
+    pub(crate) fn checkpoint_every(entries: u64) -> Self {
         let policy = CheckpointPolicy {
             entries: Some(entries),
             ..CheckpointPolicy::default()
         };
         Self {
+            memory: Some(MemoryNetwork::new()),
             policy: Some(policy),
             ..Self::new()
         }
@@ -53,10 +56,13 @@ impl Ground {
     }
 
     async fn build(&self, nth: usize) -> Result<Network, BuildError> {
-        Network::builder("test")
-            .rendezvous(self.meeting.path())
+        let builder = match &self.memory {
+            Some(memory) => Network::builder("test").in_process(memory),
+            None => Network::builder("test").rendezvous(self.rendezvous.path()),
+        };
+        builder
             .data_dir(self.directory(nth))
-            // A machine that is busy with other tests is no reason to give up.
+            // Operations must not time out on a busy machine.
             .timeout(PATIENCE)
             .build()
             .await
@@ -66,27 +72,23 @@ impl Ground {
         self.start_with(nth, |group| group).await
     }
 
-    /// Starts a peer whose group is set up as `with` says.
+    /// Starts a peer whose group `with` configures.
     pub(crate) async fn start_with(
         &self,
         nth: usize,
         with: impl FnOnce(GroupBuilder) -> GroupBuilder,
     ) -> Running {
-        // The disk of whoever used the directory before may still do what it was asked for.
-        let net = soon(async {
-            loop {
-                match self.build(nth).await {
-                    Err(BuildError::DataDir(DataDirError::Locked { .. })) => {}
-                    built => break built.unwrap(),
-                }
-            }
+        // The disk thread of the previous peer may stall hold the lock.
+        let net = eventually(async || match self.build(nth).await {
+            Err(BuildError::DataDir(DataDirError::Locked { .. })) => None,
+            built => Some(built.unwrap()),
         });
         let net = net.await;
         let mut group = net
             .group(GroupKey::named("durable"))
             .bootstrap(Bootstrap::Expect(3));
         if let Some(policy) = self.policy {
-            // Hardly more log than the checkpoints leave.
+            // Retain few of the entries that the checkpoints cover.
             group = group.checkpoints(policy).log_retention(16, 1 << 20);
         }
         let group = soon(with(group).open()).await.unwrap();
@@ -101,17 +103,12 @@ impl Ground {
         peers
     }
 
-    /// Holds the directory of a peer that was dropped, once its disk has done what it was asked
-    /// for.
+    /// Locks the directory of a dropped peer, once its disk thread has finished.
     pub(crate) async fn hold(&self, nth: usize) -> Held {
         let directory = self.directory(nth);
-        let held = soon(async {
-            loop {
-                match data_dir::hold(&directory) {
-                    Err(DataDirError::Locked { .. }) => tokio::task::yield_now().await,
-                    held => break held.unwrap(),
-                }
-            }
+        let held = eventually(async || match data_dir::hold(&directory) {
+            Err(DataDirError::Locked { .. }) => None,
+            held => Some(held.unwrap()),
         });
         held.await
     }
@@ -122,7 +119,7 @@ impl Running {
         self.net.peer()
     }
 
-    fn life(&self) -> Incarnation {
+    fn incarnation(&self) -> Incarnation {
         self.net.recovery().unwrap().incarnation
     }
 
@@ -132,7 +129,7 @@ impl Running {
     }
 }
 
-/// The files of a directory's log that begin with `prefix`, the newest last.
+/// Returns the log files whose names start with `prefix`, oldest first.
 fn files(directory: &Path, prefix: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory.join("log")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
@@ -146,25 +143,25 @@ fn files(directory: &Path, prefix: &str) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_survives_the_death_of_all_at_once() {
-    let ground = Ground::new();
+async fn acknowledged_writes_survive_a_crash_of_all_peers() {
+    let dirs = Directories::new();
     let mut total = 0;
     let mut ids: Option<Vec<(PeerId, Incarnation)>> = None;
     for round in 0..3 {
-        let peers = ground.start_all().await;
+        let peers = dirs.start_all().await;
         let now: Vec<_> = peers
             .iter()
-            .map(|peer| (peer.peer(), peer.life()))
+            .map(|peer| (peer.peer(), peer.incarnation()))
             .collect();
         let before = ids.get_or_insert_with(|| now.clone());
-        assert_eq!(*before, now, "they come back as themselves");
+        assert_eq!(*before, now, "the peers keep their identities");
         assert_eq!(peers[round].len().await, total);
         fill(&peers[round].group.map("n"), total..total + 500).await;
         total += 500;
-        // Nobody says goodbye.
+        // Dropping the peers crashes them.
         drop(peers);
     }
-    let peers = ground.start_all().await;
+    let peers = dirs.start_all().await;
     assert_eq!(peers[1].len().await, total);
     for peer in &peers {
         assert!(!peer.net.recovery().unwrap().fresh);
@@ -174,24 +171,24 @@ async fn what_was_acknowledged_survives_the_death_of_all_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_graceful_stop_keeps_the_membership_and_transfers_leadership() {
-    let ground = Ground::new();
-    let mut peers = ground.start_all().await;
+    let dirs = Directories::new();
+    let mut peers = dirs.start_all().await;
     fill(&peers[0].group.map("n"), 0..300).await;
     let leader = soon(peers[0].group.when().leader_elected()).await.unwrap();
     let leader = leader.peer;
     let at = peers.iter().position(|peer| peer.peer() == leader).unwrap();
     let gone = peers.remove(at);
-    let life = gone.life();
+    let incarnation = gone.incarnation();
     soon(gone.net.close()).await;
     drop(gone);
     fill(&peers[0].group.map("n"), 300..400).await;
     let status = peers[0].group.status();
     assert!(status.configuration.is_voter(quorate::Member {
         peer: leader,
-        incarnation: life
+        incarnation: incarnation
     }));
-    let back = ground.start(at).await;
-    assert_eq!((back.peer(), back.life()), (leader, life));
+    let back = dirs.start(at).await;
+    assert_eq!((back.peer(), back.incarnation()), (leader, incarnation));
     let report = back.net.recovery().unwrap();
     assert!(
         report.torn.is_none() && report.damage.is_empty(),
@@ -203,38 +200,38 @@ async fn a_graceful_stop_keeps_the_membership_and_transfers_leadership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_torn_tail_is_cut_and_damage_is_fetched_from_the_others() {
-    let ground = Ground::new();
-    let peers = ground.start_all().await;
+    let dirs = Directories::new();
+    let peers = dirs.start_all().await;
     fill(&peers[0].group.map("n"), 0..1_000).await;
     for peer in &peers {
         soon(peer.net.close()).await;
     }
     drop(peers);
     for nth in 0..3 {
-        drop(ground.hold(nth).await);
+        drop(dirs.hold(nth).await);
     }
-    // One peer lost the end of what it was writing; another one has a bit flipped below its seal.
-    let torn = files(&ground.directory(1), "log-").pop().unwrap();
+    // Peer 1 gets a torn write, and peer 2 a flipped bit in the sealed part of its log.
+    let torn = files(&dirs.directory(1), "log-").pop().unwrap();
     let mut bytes = fs::read(&torn).unwrap();
     bytes.extend_from_slice(&bytes.clone()[40..100]);
     fs::write(&torn, bytes).unwrap();
-    let damaged = files(&ground.directory(2), "log-").remove(0);
+    let damaged = files(&dirs.directory(2), "log-").remove(0);
     let mut bytes = fs::read(&damaged).unwrap();
-    // What is written; behind it there is room in zeros.
-    let whole = data_dir::inspect(&ground.directory(2)).unwrap().log;
+    // The file is padded with zeros, so the middle is that of the written bytes.
+    let whole = data_dir::inspect(&dirs.directory(2)).unwrap().log;
     bytes[whole.segments[0].bytes as usize / 2] ^= 1;
     fs::write(&damaged, bytes).unwrap();
-    let bad_copy = files(&ground.directory(0), "superblock-a").remove(0);
+    let bad_copy = files(&dirs.directory(0), "superblock-a").remove(0);
     fs::write(&bad_copy, "nothing of a superblock").unwrap();
 
-    let inspected = data_dir::inspect(&ground.directory(2)).unwrap();
+    let inspected = data_dir::inspect(&dirs.directory(2)).unwrap();
     assert!(inspected.is_damaged() && inspected.log.damage[0].index.is_some());
-    let inspected = data_dir::inspect(&ground.directory(1)).unwrap();
+    let inspected = data_dir::inspect(&dirs.directory(1)).unwrap();
     assert!(!inspected.is_damaged() && inspected.log.torn.is_some());
-    let inspected = data_dir::inspect(&ground.directory(0)).unwrap();
+    let inspected = data_dir::inspect(&dirs.directory(0)).unwrap();
     assert!(!inspected.is_damaged() && inspected.log.bad_copies == 1);
 
-    let peers = ground.start_all().await;
+    let peers = dirs.start_all().await;
     let reports: Vec<_> = peers
         .iter()
         .map(|peer| peer.net.recovery().unwrap())
@@ -249,62 +246,65 @@ async fn a_torn_tail_is_cut_and_damage_is_fetched_from_the_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_without_a_good_superblock_joins_as_a_new_incarnation() {
-    let ground = Ground::new();
-    let peers = ground.start_all().await;
+    let dirs = Directories::new();
+    let peers = dirs.start_all().await;
     fill(&peers[0].group.map("n"), 0..200).await;
-    let life = peers[2].life();
+    let incarnation = peers[2].incarnation();
     drop(peers);
-    drop(ground.hold(2).await);
-    for path in files(&ground.directory(2), "superblock-") {
+    drop(dirs.hold(2).await);
+    for path in files(&dirs.directory(2), "superblock-") {
         fs::write(path, "gone").unwrap();
     }
-    let peers = ground.start_all().await;
+    let peers = dirs.start_all().await;
     let report = peers[2].net.recovery().unwrap();
-    assert!(report.ended && report.incarnation != life, "{report:?}");
+    assert!(
+        report.ended && report.incarnation != incarnation,
+        "{report:?}"
+    );
     assert_eq!(peers[2].len().await, 200);
     soon(peers[2].group.when().voter()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sole_peer_that_lost_both_superblocks_says_why_it_does_not_bootstrap() {
-    let ground = Ground::new();
+    let dirs = Directories::new();
     let alone = |group: GroupBuilder| group.bootstrap(Bootstrap::Alone);
-    let peer = ground.start_with(0, alone).await;
+    let peer = dirs.start_with(0, alone).await;
     fill(&peer.group.map("n"), 0..20).await;
     drop(peer);
-    drop(ground.hold(0).await);
-    for path in files(&ground.directory(0), "superblock-") {
+    drop(dirs.hold(0).await);
+    for path in files(&dirs.directory(0), "superblock-") {
         fs::write(path, "gone").unwrap();
     }
-    let peer = ground.start_with(0, alone).await;
-    let told = peer.group.when().holds(|status| {
-        let still = status.stall();
-        still.is_some_and(|still| still.cause == StallReason::EarlierLifeOver)
+    let peer = dirs.start_with(0, alone).await;
+    let stalled = peer.group.when().holds(|status| {
+        let stall = status.stall();
+        stall.is_some_and(|stall| stall.cause == StallReason::EarlierLifeOver)
     });
-    soon(told).await.unwrap();
+    soon(stalled).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_whose_peers_are_all_stopped_is_not_founded_once_more_but_joined() {
-    let ground = Ground::new();
-    let by_itself = |group: GroupBuilder| group.bootstrap(Bootstrap::Auto { locked: true });
-    let first = ground.start_with(0, by_itself).await;
+async fn a_new_peer_waits_for_a_stopped_group_instead_of_bootstrapping() {
+    let dirs = Directories::new();
+    let automatic = |group: GroupBuilder| group.bootstrap(Bootstrap::Auto { locked: true });
+    let first = dirs.start_with(0, automatic).await;
     fill(&first.group.map("n"), 0..20).await;
     soon(first.net.close()).await;
     drop(first);
 
-    let second = ground.start_with(1, by_itself).await;
+    let second = dirs.start_with(1, automatic).await;
     let waits = |status: &GroupStatus| match status.stall()?.cause {
         StallReason::HistoryElsewhere { directory } => Some(directory),
         _ => None,
     };
     let when = second.group.when();
-    let told = when.holds(move |status| status.genesis.is_some() || waits(status).is_some());
-    let status = soon(told).await.unwrap();
-    assert_eq!(status.genesis, None, "founded once more");
-    assert_eq!(waits(&status), Some(ground.directory(0)));
+    let stalled = when.holds(move |status| status.genesis.is_some() || waits(status).is_some());
+    let status = soon(stalled).await.unwrap();
+    assert_eq!(status.genesis, None, "split brain");
+    assert_eq!(waits(&status), Some(dirs.directory(0)));
 
-    let first = ground.start_with(0, by_itself).await;
+    let first = dirs.start_with(0, automatic).await;
     assert_eq!(second.len().await, 20);
     let genesis = |peer: &Running| peer.group.status().genesis;
     assert_eq!(genesis(&first), genesis(&second));
@@ -314,10 +314,10 @@ async fn a_group_whose_peers_are_all_stopped_is_not_founded_once_more_but_joined
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_its_last_peer_has_left_or_whose_directory_was_moved_is_founded_anew() {
-    let ground = Ground::new();
-    let by_itself = |group: GroupBuilder| group.bootstrap(Bootstrap::Auto { locked: true });
-    let first = ground
+async fn a_new_peer_bootstraps_if_the_group_was_dissolved_or_its_directory_moved() {
+    let dirs = Directories::new();
+    let automatic = |group: GroupBuilder| group.bootstrap(Bootstrap::Auto { locked: true });
+    let first = dirs
         .start_with(0, |group| group.bootstrap(Bootstrap::Alone))
         .await;
     fill(&first.group.map("n"), 0..20).await;
@@ -325,26 +325,26 @@ async fn a_group_that_its_last_peer_has_left_or_whose_directory_was_moved_is_fou
     soon(first.net.close()).await;
     drop(first);
 
-    let second = ground.start_with(1, by_itself).await;
+    let second = dirs.start_with(1, automatic).await;
     assert_eq!(second.len().await, 0);
     soon(second.net.close()).await;
     drop(second);
-    drop(ground.hold(1).await);
-    fs::rename(ground.directory(1), ground.directory(9)).unwrap();
+    drop(dirs.hold(1).await);
+    fs::rename(dirs.directory(1), dirs.directory(9)).unwrap();
 
-    let third = ground.start_with(2, by_itself).await;
+    let third = dirs.start_with(2, automatic).await;
     assert_eq!(third.len().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn directories_that_are_not_this_peers_are_refused_and_left_as_they_are() {
-    let ground = Ground::new();
+async fn locked_foreign_and_damaged_directories_are_refused_and_left_unchanged() {
+    let dirs = Directories::new();
     let refusal = |built: Result<Network, BuildError>| match built {
         Err(BuildError::DataDir(error)) => error,
         other => panic!("{other:?}"),
     };
-    let first = soon(ground.build(0)).await.unwrap();
-    let error = refusal(soon(ground.build(0)).await);
+    let first = soon(dirs.build(0)).await.unwrap();
+    let error = refusal(soon(dirs.build(0)).await);
     let pid = Some(std::process::id());
     assert!(
         matches!(error, DataDirError::Locked { holder, .. } if holder == pid),
@@ -354,7 +354,7 @@ async fn directories_that_are_not_this_peers_are_refused_and_left_as_they_are() 
     drop(first);
 
     let other = Network::builder("another").without_rendezvous();
-    let other = other.data_dir(ground.directory(0)).build().await;
+    let other = other.data_dir(dirs.directory(0)).build().await;
     let error = refusal(other);
     assert!(
         error
@@ -365,51 +365,48 @@ async fn directories_that_are_not_this_peers_are_refused_and_left_as_they_are() 
     let other = Network::builder("test")
         .without_rendezvous()
         .secret_key([9; 32]);
-    let error = refusal(other.data_dir(ground.directory(0)).build().await);
+    let error = refusal(other.data_dir(dirs.directory(0)).build().await);
     assert!(matches!(error, DataDirError::OtherPeer { .. }), "{error}");
 
-    // Neither for a file that happens to be called as one of ours.
-    fs::create_dir(ground.directory(1)).unwrap();
-    fs::write(ground.directory(1).join("lock"), "mine").unwrap();
-    let mine = ground.directory(1).join("thesis.txt");
+    // An unrelated directory is refused even if it has a file named `lock`.
+    fs::create_dir(dirs.directory(1)).unwrap();
+    fs::write(dirs.directory(1).join("lock"), "mine").unwrap();
+    let mine = dirs.directory(1).join("thesis.txt");
     fs::write(&mine, "mine").unwrap();
-    let error = refusal(soon(ground.build(1)).await);
+    let error = refusal(soon(dirs.build(1)).await);
     assert!(matches!(error, DataDirError::Foreign { .. }), "{error}");
-    assert_eq!(fs::read_dir(ground.directory(1)).unwrap().count(), 2);
-    let lock = fs::read_to_string(ground.directory(1).join("lock")).unwrap();
+    assert_eq!(fs::read_dir(dirs.directory(1)).unwrap().count(), 2);
+    let lock = fs::read_to_string(dirs.directory(1).join("lock")).unwrap();
     assert_eq!(lock, "mine");
 
-    let begun = soon(ground.build(2)).await.unwrap();
+    let begun = soon(dirs.build(2)).await.unwrap();
     soon(begun.close()).await;
-    let log = ground.directory(2).join("log");
-    fs::rename(&log, ground.directory(2).join("elsewhere")).unwrap();
-    let error = refusal(soon(ground.build(2)).await);
+    let log = dirs.directory(2).join("log");
+    fs::rename(&log, dirs.directory(2).join("elsewhere")).unwrap();
+    let error = refusal(soon(dirs.build(2)).await);
     assert!(error.to_string().contains("the log is missing"), "{error}");
-    fs::rename(ground.directory(2).join("elsewhere"), &log).unwrap();
+    fs::rename(dirs.directory(2).join("elsewhere"), &log).unwrap();
     for name in ["identity-a", "identity-b"] {
-        fs::remove_file(ground.directory(2).join(name)).unwrap();
+        fs::remove_file(dirs.directory(2).join(name)).unwrap();
     }
-    let error = refusal(soon(ground.build(2)).await);
+    let error = refusal(soon(dirs.build(2)).await);
     assert!(matches!(error, DataDirError::Damaged { .. }), "{error}");
-    assert_eq!(files(&ground.directory(2), "superblock-").len(), 2);
+    assert_eq!(files(&dirs.directory(2), "superblock-").len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_that_a_crash_left_half_made_is_begun_again() {
-    let ground = Ground::new();
-    let whole = soon(ground.build(0)).await.unwrap();
+async fn an_interrupted_initialization_of_a_directory_starts_again() {
+    let dirs = Directories::new();
+    let whole = soon(dirs.build(0)).await.unwrap();
     let peer = whole.peer();
     soon(whole.close()).await;
     drop(whole);
-    // As a crash leaves it: before anything, with a lock, with an identity, with an empty log, and
-    // with half of the first superblock.
+    // Crash points: before any file, and after the lock, the empty log, the identity and half of
+    // the first superblock.
     let copy = |nth: usize, names: &[&str]| {
-        fs::create_dir(ground.directory(nth)).unwrap();
+        fs::create_dir(dirs.directory(nth)).unwrap();
         for name in names {
-            let (from, to) = (
-                ground.directory(0).join(name),
-                ground.directory(nth).join(name),
-            );
+            let (from, to) = (dirs.directory(0).join(name), dirs.directory(nth).join(name));
             if *name == "log" {
                 fs::create_dir(to).unwrap();
             } else {
@@ -422,29 +419,26 @@ async fn a_directory_that_a_crash_left_half_made_is_begun_again() {
     copy(3, &["lock", "log"]);
     copy(4, &["lock", "log", "identity-a"]);
     copy(5, &["lock", "log", "identity-a"]);
-    fs::write(ground.directory(5).join("log/superblock-a"), "quors").unwrap();
-    fs::write(ground.directory(5).join("log/superblock-b"), "").unwrap();
+    fs::write(dirs.directory(5).join("log/superblock-a"), "quors").unwrap();
+    fs::write(dirs.directory(5).join("log/superblock-b"), "").unwrap();
     for nth in 1..6 {
-        let net = soon(ground.build(nth)).await.unwrap();
+        let net = soon(dirs.build(nth)).await.unwrap();
         assert!(net.recovery().unwrap().fresh, "{nth}");
         assert_eq!(net.peer() == peer, nth >= 4);
         soon(net.close()).await;
         drop(net);
-        let again = soon(ground.build(nth)).await.unwrap();
+        let again = soon(dirs.build(nth)).await.unwrap();
         assert!(!again.recovery().unwrap().fresh, "{nth}");
         soon(again.close()).await;
     }
 }
 
 #[tokio::test]
-async fn checkpoints_without_the_identity_of_their_peer_are_not_taken_for_a_new_directory() {
-    let ground = Ground::new();
-    let kept = ground
-        .directory(0)
-        .join("checkpoints")
-        .join("0a".repeat(16));
+async fn a_directory_with_checkpoints_but_no_identity_is_refused() {
+    let dirs = Directories::new();
+    let kept = dirs.directory(0).join("checkpoints").join("0a".repeat(16));
     fs::create_dir_all(&kept).unwrap();
-    let refused = ground.build(0).await.unwrap_err().to_string();
+    let refused = dirs.build(0).await.unwrap_err().to_string();
     assert!(refused.contains("identity-a"), "{refused}");
     assert!(kept.exists());
 }

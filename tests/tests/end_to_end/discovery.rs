@@ -1,6 +1,6 @@
 //! Discovery without a rendezvous directory: hosts, peers added later, saved options and probes.
 
-use std::{net::UdpSocket, time::Duration};
+use std::net::UdpSocket;
 
 use quorate::{
     AddPeerError, Address, Bootstrap, BuildError, CloseCode, Group, GroupKey, Network,
@@ -11,7 +11,7 @@ use quorate::{
     presets::Loopback,
 };
 
-use crate::common::soon;
+use crate::common::{eventually, soon};
 
 fn builder() -> NetworkBuilder {
     Network::builder("shop").without_rendezvous()
@@ -35,17 +35,7 @@ fn localhost(net: &Network) -> HostPort {
 
 /// Polls, because the discovery status has no subscription.
 async fn until(net: &Network, holds: impl Fn(&DiscoveryStatus) -> bool) -> DiscoveryStatus {
-    let mut ticks = tokio::time::interval(Duration::from_millis(20));
-    soon(async {
-        loop {
-            ticks.tick().await;
-            let status = net.discovery().await.unwrap();
-            if holds(&status) {
-                return status;
-            }
-        }
-    })
-    .await
+    eventually(async || Some(net.discovery().await.unwrap()).filter(&holds)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -157,16 +147,7 @@ mod on_own_addresses {
         let address = socket(&net);
         net.close().await;
         drop(net);
-        let mut ticks = tokio::time::interval(Duration::from_millis(20));
-        soon(async {
-            loop {
-                ticks.tick().await;
-                if let Ok(socket) = UdpSocket::bind(address) {
-                    return socket;
-                }
-            }
-        })
-        .await
+        eventually(async || UdpSocket::bind(address).ok()).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,17 +1,15 @@
-//! A machine that is not deterministic is found out when a late peer comes.
+//! A late peer's catch-up detects a nondeterministic state machine.
 
-use std::path::Path;
-
-use crate::common::{PATIENCE, meeting_place, small_reserve, soon};
+use crate::common::{PATIENCE, short_log, soon};
 use quorate::{
-    ApplyContext, Bootstrap, DivergenceState, Group, GroupKey, GroupProfile, GroupStatus, Network,
-    Read, StateMachine, Table, View,
+    ApplyContext, Bootstrap, DivergenceState, Group, GroupKey, GroupProfile, GroupStatus,
+    MemoryNetwork, Network, Read, StateMachine, Table, View,
 };
 
 const SUM: Table<u64, u64> = Table::new(1);
 const WRITES: u64 = 200;
 
-/// Counts from a number that should be the same everywhere.
+/// Counts up from its bias, so peers with different biases diverge.
 struct Biased(u64);
 
 impl StateMachine for Biased {
@@ -34,23 +32,23 @@ impl StateMachine for Biased {
     }
 }
 
-async fn open(directory: &Path, form: Bootstrap, bias: u64) -> (Network, Group<Biased>) {
-    let net = Network::builder("test").rendezvous(directory);
+async fn open(memory: &MemoryNetwork, bootstrap: Bootstrap, bias: u64) -> (Network, Group<Biased>) {
+    let net = Network::builder("test").in_process(memory);
     let net = net.build().await.unwrap();
     let group = net.group(GroupKey::named("sum")).machine(Biased(bias));
-    let group = group.bootstrap(form).profile(GroupProfile {
+    let group = group.bootstrap(bootstrap).profile(GroupProfile {
         voters: 3,
-        ..small_reserve()
+        ..short_log()
     });
     let group = group.open().await.unwrap();
     (net, group)
 }
 
-/// Three voters that have each applied all of a log that is gone, and a late peer.
-async fn group(directory: &Path, biases: [u64; 3]) -> Vec<(Network, Group<Biased>)> {
+/// Starts three voters, writes until their logs are compacted, and adds a late peer.
+async fn group(memory: &MemoryNetwork, biases: [u64; 3]) -> Vec<(Network, Group<Biased>)> {
     let mut peers = Vec::new();
     for bias in biases {
-        peers.push(open(directory, Bootstrap::Expect(3), bias).await);
+        peers.push(open(memory, Bootstrap::Expect(3), bias).await);
     }
     for _ in 0..WRITES {
         let done = soon(peers[0].1.execute(())).await.unwrap();
@@ -58,20 +56,20 @@ async fn group(directory: &Path, biases: [u64; 3]) -> Vec<(Network, Group<Biased
             soon(group.when().applied(done.cursor)).await.unwrap();
         }
     }
-    peers.push(open(directory, Bootstrap::Join, 0).await);
+    peers.push(open(memory, Bootstrap::Join, 0).await);
     peers
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_differs_from_two_others_is_named_by_all_and_gets_their_state() {
-    let directory = meeting_place();
-    let peers = group(directory.path(), [1_000, 0, 0]).await;
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_diverges_from_the_majority_is_reported_and_repaired() {
+    let memory = MemoryNetwork::new();
+    let peers = group(&memory, [1_000, 0, 0]).await;
     let odd = peers[0].0.peer();
     for (_, group) in &peers[..3] {
         let names =
             move |status: &GroupStatus| status.diverged.is_some_and(|(peer, _)| peer == odd);
         soon(group.when().holds(names)).await.unwrap();
-        // Where the state is the wrong one, this waits for the right one.
+        // On the diverged peer, the read waits until the state is replaced.
         let sum = soon(group.query((), Read::Linearizable).timeout(PATIENCE)).await;
         assert_eq!(sum, Ok(Some(WRITES)));
     }
@@ -79,22 +77,22 @@ async fn who_differs_from_two_others_is_named_by_all_and_gets_their_state() {
     assert_eq!(soon(late).await, Ok(Some(WRITES)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_that_all_differ_say_so_and_wait_until_two_have_left() {
-    let directory = meeting_place();
-    let peers = group(directory.path(), [0, 1, 2]).await;
+#[tokio::test(start_paused = true)]
+async fn three_different_states_stall_the_group_until_two_peers_leave() {
+    let memory = MemoryNetwork::new();
+    let peers = group(&memory, [0, 1, 2]).await;
     for (bias, (_, group)) in (0..3).zip(&peers) {
         let disputed =
             |status: &GroupStatus| matches!(status.doubt, Some((DivergenceState::Disputed, _)));
         let status = soon(group.when().holds(disputed)).await.unwrap();
-        let said = status.stall().unwrap().to_string();
+        let message = status.stall().unwrap().to_string();
         assert!(
-            said.contains("no state is known to have a majority"),
-            "{said}"
+            message.contains("no state is known to have a majority"),
+            "{message}"
         );
         assert!(
-            said.contains("have each peer with a different state leave"),
-            "{said}"
+            message.contains("have each peer with a different state leave"),
+            "{message}"
         );
         let sum = soon(group.query((), Read::Local)).await;
         assert_eq!(sum, Ok(Some(WRITES + bias)));

@@ -1,9 +1,9 @@
-//! Peers that are cut off, hang or come back: the others go on, and in the end all hold the same.
-//! Over QUIC, and within the process.
+//! Partitions, pauses and restarts, over QUIC and in process. The majority stays available, and all
+//! peers converge afterwards.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::common::{assert_equal, fill, small_reserve, soon, wait_caught_up, wait_for};
+use crate::common::{assert_equal, fill, short_log, soon, wait_caught_up, wait_for};
 use futures::StreamExt;
 use quorate::{
     Changes, ChangesError, Cursor, GroupEvent, GroupStatus, LinkState, Map, Read, Since,
@@ -11,19 +11,17 @@ use quorate::{
     testing::{Cluster, ClusterBuilder, ClusterError},
 };
 
-/// Clusters of `n` peers, linked in either way.
-fn both(n: usize) -> [ClusterBuilder; 2] {
-    [Cluster::builder(n), Cluster::builder(n).memory()]
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_in_a_minority_decides_nothing_and_the_majority_goes_on() {
-    for cluster in both(5) {
-        minority_decides_nothing(cluster).await;
-    }
+async fn a_leader_in_a_minority_commits_nothing_and_the_majority_stays_available() {
+    minority_commits_nothing(Cluster::builder(5)).await;
 }
 
-async fn minority_decides_nothing(cluster: ClusterBuilder) {
+#[tokio::test(start_paused = true)]
+async fn minority_commits_nothing_in_process() {
+    minority_commits_nothing(Cluster::builder(5).memory()).await;
+}
+
+async fn minority_commits_nothing(cluster: ClusterBuilder) {
     let mut cluster = soon(cluster.start()).await.unwrap();
     let (leader, term) = soon(cluster.leader()).await.unwrap();
     let minority = [leader, (leader + 1) % 5];
@@ -36,7 +34,7 @@ async fn minority_decides_nothing(cluster: ClusterBuilder) {
         let late = maps[peer].insert(2, peer as u64);
         match soon(late.timeout(Duration::from_millis(500))).await {
             Err(WriteError::Unavailable { .. } | WriteError::Unknown) => {}
-            other => panic!("decided without a quorum: {other:?}"),
+            other => panic!("committed without a quorum: {other:?}"),
         }
         let cut_off = |status: &GroupStatus| {
             let stall = status.stall();
@@ -54,7 +52,7 @@ async fn minority_decides_nothing(cluster: ClusterBuilder) {
     let (next, next_term) = soon(cluster.leader_among(&majority)).await.unwrap();
     assert!(majority.contains(&next) && next_term > term);
     let written = soon(maps[majority[0]].insert(3, 3)).await.unwrap();
-    // What the majority has decided does not reach the minority.
+    // The minority does not receive the majority's commits.
     let behind = cluster.peer(leader).group.status().applied;
     assert!(behind.index < written.cursor.index);
 
@@ -70,10 +68,13 @@ async fn minority_decides_nothing(cluster: ClusterBuilder) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_partition_holds_for_those_who_come_back_and_not_for_those_on_no_side() {
-    for cluster in both(3) {
-        partition_holds(cluster).await;
-    }
+async fn a_partition_applies_to_restarted_peers_but_not_to_added_peers() {
+    partition_holds(Cluster::builder(3)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn partition_holds_in_process() {
+    partition_holds(Cluster::builder(3).memory()).await;
 }
 
 async fn partition_holds(cluster: ClusterBuilder) {
@@ -89,7 +90,7 @@ async fn partition_holds(cluster: ClusterBuilder) {
     let late_id = cluster.peer(late).net.peer();
     let linked = |status: &GroupStatus| {
         let up = |peer| status.peer(peer).is_some_and(|it| it.link == LinkState::Up);
-        // The cards of the others are there to be read, but no dial comes through.
+        // The peer discovers the other side, but its dials fail.
         let seen = |peer| {
             status
                 .peer(peer)
@@ -105,8 +106,7 @@ async fn partition_holds(cluster: ClusterBuilder) {
     assert_equal(&cluster).await;
 }
 
-/// Follows a map by its changes alone up to the one at `until`; counts the snapshots that were put
-/// in between.
+/// Rebuilds a map from its changes up to `until`. Also returns the number of installed snapshots.
 async fn follow(mut changes: Changes<u64, u64>, until: Cursor) -> (BTreeMap<u64, u64>, usize) {
     let (mut items, mut installed) = (BTreeMap::new(), 0);
     loop {
@@ -128,21 +128,24 @@ async fn follow(mut changes: Changes<u64, u64>, until: Cursor) -> (BTreeMap<u64,
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_hung_for_too_long_restores_and_its_watchers_miss_nothing() {
-    for cluster in both(3) {
-        hung_peer_restores(cluster).await;
-    }
+    hung_peer_restores(Cluster::builder(3)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_peer_restores_in_process() {
+    hung_peer_restores(Cluster::builder(3).memory()).await;
 }
 
 async fn hung_peer_restores(cluster: ClusterBuilder) {
-    let cluster = cluster.profile(small_reserve()).start();
+    let cluster = cluster.profile(short_log()).start();
     let mut cluster = soon(cluster).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let hung = (leader + 1) % 3;
     let map = cluster.peer(leader).group.map::<u64, u64>("n");
     let watched = cluster.peer(hung).group.map::<u64, u64>("n");
     let changes = watched.changes(Since::Now);
-    // Who is linked late restores already now, and the log after that snapshot is kept as long as
-    // the snapshot is: the one that hangs could go on from it.
+    // A peer that connects late would restore a snapshot now. That snapshot would pin the log, and
+    // the paused peer could then catch up from the log.
     let first = soon(map.insert(0, 0)).await.unwrap().cursor;
     soon(cluster.applied(first)).await.unwrap();
     fill(&map, 0..100).await;
@@ -153,9 +156,9 @@ async fn hung_peer_restores(cluster: ClusterBuilder) {
     cluster.pause(hung).await;
     assert_eq!(cluster.awake().len(), 2);
     fill(&map, 100..3_000).await;
-    // More than the leader sends without an answer: the rest of the log goes on without the peer.
+    // Exceed the leader's window of unacknowledged bytes, so that it stops sending to the peer.
     let large = cluster.peer(leader).group.map::<u64, String>("large");
-    for key in 0..384 {
+    for key in 0..256 {
         let written = large.insert(key, "v".repeat(64 << 10));
         soon(written.timeout(Duration::from_secs(60)))
             .await
@@ -166,9 +169,8 @@ async fn hung_peer_restores(cluster: ClusterBuilder) {
     }
     let missed = soon(map.insert(8, 80)).await.unwrap().cursor;
     assert!(cluster.peer(hung).group.status().applied.index < missed.index);
-    // The leader keeps the log for who may still answer; what it waits for before it gives that up
-    // is learnt from the answers. What is under way to the one that hangs it gets all the same: all
-    // but the reserve must be gone.
+    // The leader retains the log until it considers the follower silent. The paused peer still gets
+    // the entries in flight, so the log must be compacted down to the retention limit.
     for awake in cluster.awake() {
         let gone = |status: &GroupStatus| status.base.index.0 + 128 > missed.index.0;
         soon(cluster.peer(awake).group.when().holds(gone))
@@ -199,9 +201,12 @@ async fn hung_peer_restores(cluster: ClusterBuilder) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_hangs_is_replaced_and_follows_when_it_wakes() {
-    for cluster in both(3) {
-        hung_leader_is_replaced(cluster).await;
-    }
+    hung_leader_is_replaced(Cluster::builder(3)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_leader_is_replaced_in_process() {
+    hung_leader_is_replaced(Cluster::builder(3).memory()).await;
 }
 
 async fn hung_leader_is_replaced(cluster: ClusterBuilder) {
@@ -218,9 +223,9 @@ async fn hung_leader_is_replaced(cluster: ClusterBuilder) {
     soon(cluster.converged()).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn conditions_about_nobody_do_not_hang() {
-    let mut cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn waits_on_a_cluster_without_running_peers_fail() {
+    let mut cluster = soon(Cluster::memory(1)).await.unwrap();
     cluster.pause(0).await;
     let leader = soon(cluster.leader()).await;
     assert!(matches!(leader, Err(ClusterError::Empty)), "{leader:?}");

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::common::{assert_equal, meeting_place, peer_in, soon};
+use crate::common::{assert_equal, peer_in, poll_until, rendezvous_dir, soon, steady};
 use futures::StreamExt;
 use quorate::{
-    Bootstrap, GroupKey, GroupProfile, Network, OpenError, Read, WriteError,
+    Bootstrap, GroupKey, GroupProfile, MemoryNetwork, Network, OpenError, Read, WriteError,
     iroh::{
         Endpoint,
         endpoint::Connection,
@@ -16,7 +16,9 @@ use quorate::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_peer_of_a_formed_group_takes_writes() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+    let cluster = soon(Cluster::builder(3).profile(steady()).start())
+        .await
+        .unwrap();
     for i in 0..3 {
         let map = cluster.peer(i).group.map::<u64, String>("who");
         let done = soon(map.insert(i as u64, format!("peer {i}")))
@@ -39,8 +41,8 @@ async fn every_peer_of_a_formed_group_takes_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_alone_is_a_group() {
-    let directory = meeting_place();
+async fn a_single_peer_forms_a_group() {
+    let directory = rendezvous_dir();
     let key = GroupKey::named("alone");
     let (net, group) = peer_in(directory.path(), key, Bootstrap::Alone, GroupProfile::lan()).await;
     soon(group.when().leader_elected()).await.unwrap();
@@ -51,9 +53,9 @@ async fn a_peer_alone_is_a_group() {
     net.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn joiners_become_voters_up_to_the_next_odd_number() {
-    let mut cluster = soon(Cluster::local(1)).await.unwrap();
+    let mut cluster = soon(Cluster::memory(1)).await.unwrap();
     cluster.add().await.unwrap();
     cluster.add().await.unwrap();
     let status = soon(cluster.peer(0).group.when().voters(3)).await.unwrap();
@@ -103,7 +105,7 @@ async fn peers_that_know_each_other_need_no_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_network_lives_beside_the_applications_own_protocols() {
+async fn a_network_shares_an_endpoint_with_the_applications_protocols() {
     #[derive(Debug)]
     struct Echo;
 
@@ -118,7 +120,7 @@ async fn a_network_lives_beside_the_applications_own_protocols() {
         }
     }
 
-    let directory = meeting_place();
+    let directory = rendezvous_dir();
     let endpoint = loopback().await;
     let builder = Network::builder("test").rendezvous(directory.path());
     let (net, protocol) = builder.mount(endpoint.clone()).await.unwrap();
@@ -163,7 +165,7 @@ async fn a_network_lives_beside_the_applications_own_protocols() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_whose_endpoint_has_closed_says_so_and_stops() {
+async fn a_peer_stops_and_reports_the_cause_when_its_endpoint_closes() {
     let endpoint = loopback().await;
     let builder = Network::builder("test").without_rendezvous();
     let (net, protocol) = builder.mount(endpoint.clone()).await.unwrap();
@@ -177,7 +179,7 @@ async fn a_peer_whose_endpoint_has_closed_says_so_and_stops() {
     soon(group.map::<u64, u64>("n").insert(1, 1)).await.unwrap();
     assert_eq!(net.endpoint_failure(), None);
 
-    // As it does by itself when its address is gone.
+    // An endpoint also closes by itself when it loses its address.
     endpoint.close().await;
     while soon(events.next()).await.is_some() {}
     assert!(group.status().closed);
@@ -190,7 +192,7 @@ async fn a_peer_whose_endpoint_has_closed_says_so_and_stops() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_are_found_again_after_their_directory_was_removed() {
-    let place = meeting_place();
+    let place = rendezvous_dir();
     let directory = place.path().join("peers");
     let start = async || {
         let net = Network::builder("test").rendezvous(&directory);
@@ -204,7 +206,7 @@ async fn peers_are_found_again_after_their_directory_was_removed() {
     soon(two.when().caught_up()).await.unwrap();
     soon(one.map::<u64, u64>("n").insert(1, 1)).await.unwrap();
 
-    // At once, so that nothing is put back into what is being removed.
+    // A rename is atomic, so no peer can write into a half-removed directory.
     std::fs::rename(&directory, place.path().join("removed")).unwrap();
     let (third, three) = start().await;
     soon(three.when().caught_up()).await.unwrap();
@@ -213,13 +215,8 @@ async fn peers_are_found_again_after_their_directory_was_removed() {
     assert_eq!(value, Ok(Some(1)));
     let mut peers = [&first, &second, &third].map(Network::peer);
     peers.sort_unstable();
-    soon(async {
-        let listed = || quorate::rendezvous::live("test", Some(&directory)).unwrap();
-        while !listed().iter().map(|(peer, _)| *peer).eq(peers) {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    let listed = || quorate::rendezvous::live("test", Some(&directory)).unwrap();
+    poll_until(|| listed().iter().map(|(peer, _)| *peer).eq(peers)).await;
     for net in [first, second, third] {
         net.close().await;
     }
@@ -230,9 +227,9 @@ async fn loopback() -> Endpoint {
     Endpoint::builder(preset).bind().await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_network_says_so_and_gives_the_value_back() {
-    let mut cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn a_closed_network_refuses_a_write_and_returns_its_value() {
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     let peer = cluster.peer(0).clone();
     let mut events = cluster.events(0);
     let map = peer.group.map::<String, u64>("stock");
@@ -247,7 +244,7 @@ async fn a_closed_network_says_so_and_gives_the_value_back() {
     while soon(events.next()).await.is_some() {}
     let again = peer.net.group(GroupKey::named("more")).open().await;
     assert_eq!(again.unwrap_err(), OpenError::Closed);
-    // The others are a majority and go on.
+    // The other two peers still have a quorum.
     let other = cluster.peer(1).group.map::<String, u64>("stock");
     let pear = other
         .insert("pear".to_owned(), 3)
@@ -256,16 +253,16 @@ async fn a_closed_network_says_so_and_gives_the_value_back() {
     peer.net.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_quorum_a_write_is_refused_and_comes_back() {
-    let mut cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn without_a_quorum_a_write_fails_and_returns_its_value() {
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     let write = cluster.peer(0).group.map::<u64, u64>("n").insert(1, 1);
     let done = soon(write).await.unwrap();
     soon(cluster.applied(done.cursor)).await.unwrap();
     cluster.kill(1);
     cluster.kill(2);
     let alone = cluster.peer(0).group.clone();
-    // A leader finds out that it has lost its quorum; a follower that it has lost its leader.
+    // A leader steps down without a quorum, and a follower times out without a leader.
     soon(alone.when().holds(|status| status.leader.is_none()))
         .await
         .unwrap();
@@ -285,7 +282,7 @@ async fn without_a_quorum_a_write_is_refused_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_no_group_could_live_with_is_refused_at_once() {
+async fn invalid_group_options_are_refused() {
     let net = Network::builder("none")
         .without_rendezvous()
         .build()
@@ -310,13 +307,13 @@ async fn what_no_group_could_live_with_is_refused_at_once() {
     net.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn two_groups_share_their_peers_and_nothing_else() {
-    let directory = meeting_place();
+    let memory = MemoryNetwork::new();
     let mut nets = Vec::new();
     for _ in 0..3 {
         let net = Network::builder("test")
-            .rendezvous(directory.path())
+            .in_process(&memory)
             .build()
             .await
             .unwrap();
@@ -329,7 +326,7 @@ async fn two_groups_share_their_peers_and_nothing_else() {
         nets.push(net);
     }
     for name in ["red", "blue"] {
-        // Opening it again finds it open.
+        // A second `open` returns the group that is already open.
         let group = nets[0].group(GroupKey::named(name)).open().await.unwrap();
         soon(group.when().leader_elected()).await.unwrap();
         let map = group.map::<u64, String>("name");
@@ -347,8 +344,8 @@ async fn two_groups_share_their_peers_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_of_many_groups_is_met_in_any_of_them() {
-    let directory = meeting_place();
+async fn a_peer_with_many_groups_accepts_joiners_in_any_of_them() {
+    let directory = rendezvous_dir();
     let network = || Network::builder("test").rendezvous(directory.path());
     let name = |number: u32| GroupKey::named(&format!("group {number}"));
     let busy = network().build().await.unwrap();
@@ -356,7 +353,7 @@ async fn a_peer_of_many_groups_is_met_in_any_of_them() {
         let group = busy.group(name(number)).bootstrap(Bootstrap::Alone);
         group.open().await.unwrap();
     }
-    // Its proofs of most of them do not fit into the first frame of a link.
+    // The first frame of a link has room for the key proofs of only some groups.
     for number in [0, 200, 399] {
         let net = network().build().await.unwrap();
         let group = net.group(name(number)).bootstrap(Bootstrap::Join);

@@ -35,7 +35,7 @@ async fn a_mounted_peer_serves_calls() {
     assert_eq!(caller.call(&()).await, Ok(7));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_call_in_the_in_process_cluster_moves_on_when_its_handler_is_killed() {
     let cluster = Cluster::builder(3).memory().mesh().start();
     let mut cluster = soon(cluster).await.unwrap();

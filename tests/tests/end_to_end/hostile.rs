@@ -1,8 +1,6 @@
-//! Whoever knocks with nonsense loses the own link; the group does not notice.
+//! An invalid frame, a wrong key or a wrong network closes one link and does not affect the group.
 
-use std::time::Duration;
-
-use crate::common::{meeting_place, peer_in, soon};
+use crate::common::{peer_in, refused, rendezvous_dir, soon};
 use futures::StreamExt;
 use quorate::{
     ALPN, Bootstrap, CloseCode, Event, GroupKey, GroupProfile, Network, NetworkId,
@@ -19,7 +17,7 @@ use quorate_core::wire::{Control, Hello, PROTOCOL_VERSION, encode_control};
 /// The tag that a control stream begins with.
 const CONTROL: u8 = 1;
 
-async fn stranger() -> Endpoint {
+async fn bare_endpoint() -> Endpoint {
     Endpoint::builder(Loopback::default()).bind().await.unwrap()
 }
 
@@ -55,12 +53,12 @@ fn hello(version: u16, network: &str) -> Vec<u8> {
     framed(&frame)
 }
 
-/// Says `bytes` to a peer and returns what the peer answers by closing the link.
-async fn told_by(at: &ClusterPeer, bytes: &[u8]) -> Option<CloseCode> {
-    let endpoint = stranger().await;
-    // A dropped receiving end would tell the peer to stop speaking.
+/// Sends `bytes` to a peer, and returns the code with which the peer closes the link.
+async fn close_code_for(at: &ClusterPeer, bytes: &[u8]) -> Option<CloseCode> {
+    let endpoint = bare_endpoint().await;
+    // Dropping the receive stream would send STOP_SENDING.
     let (connection, mut send, _recv) = connect_to(&endpoint, at).await;
-    // The peer may close the link while we still speak.
+    // The peer may close the link during the write.
     send.write_all(bytes).await.unwrap_or_default();
     let closed = soon(connection.closed()).await;
     endpoint.close().await;
@@ -73,8 +71,8 @@ async fn told_by(at: &ClusterPeer, bytes: &[u8]) -> Option<CloseCode> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nonsense_closes_the_link_it_came_over_and_nothing_else() {
-    // Patient, so that the lead changes for no busy machine but only for what is sent here.
+async fn an_invalid_frame_closes_only_its_own_link() {
+    // Long timeouts keep a busy machine from causing an election.
     let cluster = Cluster::builder(3)
         .network("hostile")
         .profile(GroupProfile::wan())
@@ -83,20 +81,20 @@ async fn nonsense_closes_the_link_it_came_over_and_nothing_else() {
     let (leader, term) = soon(cluster.leader()).await.unwrap();
     let mut events = cluster.events(leader);
     let target = cluster.peer(leader).clone();
-    let nothing = told_by(&target, &framed(&[0xff; 40])).await;
-    assert_eq!(nothing, Some(CloseCode::BadFrame));
-    let empty = told_by(&target, &[0, 0, 0, 0]).await;
+    let garbage = close_code_for(&target, &framed(&[0xff; 40])).await;
+    assert_eq!(garbage, Some(CloseCode::BadFrame));
+    let empty = close_code_for(&target, &[0, 0, 0, 0]).await;
     assert_eq!(empty, Some(CloseCode::BadFrame));
-    let oversized = told_by(&target, &u32::MAX.to_le_bytes()).await;
+    let oversized = close_code_for(&target, &u32::MAX.to_le_bytes()).await;
     assert_eq!(oversized, Some(CloseCode::TooLarge));
-    let version = told_by(&target, &hello(PROTOCOL_VERSION + 1, "hostile")).await;
+    let version = close_code_for(&target, &hello(PROTOCOL_VERSION + 1, "hostile")).await;
     assert_eq!(version, Some(CloseCode::UnknownVersion));
-    let network = told_by(&target, &hello(PROTOCOL_VERSION, "another")).await;
+    let network = close_code_for(&target, &hello(PROTOCOL_VERSION, "another")).await;
     assert_eq!(network, Some(CloseCode::WrongNetwork));
-    let silent = told_by(&target, &hello(PROTOCOL_VERSION, "hostile")).await;
+    let silent = close_code_for(&target, &hello(PROTOCOL_VERSION, "hostile")).await;
     assert_eq!(silent, Some(CloseCode::Stranger));
 
-    // The group went on: the same leader in the same term, no link of its own lost.
+    // The group has the same leader and term, and has lost no link between members.
     let map = cluster.peer((leader + 1) % 3).group.map::<u64, u64>("n");
     soon(map.insert(1, 1)).await.unwrap();
     assert_eq!(soon(cluster.leader()).await.unwrap(), (leader, term));
@@ -104,26 +102,26 @@ async fn nonsense_closes_the_link_it_came_over_and_nothing_else() {
     target.net.close().await;
     while let Some(event) = soon(events.next()).await {
         if let Ok(Event::PeerDown { peer, code }) = event {
-            // Two that dialed each other at once when they met still give up one of their links.
-            let lawful = [Some(CloseCode::Shutdown), Some(CloseCode::Duplicate)];
-            let ours = members.contains(&peer) && !lawful.contains(&code);
+            // Two members that dialed each other at the same time close the duplicate link.
+            let harmless = [Some(CloseCode::Shutdown), Some(CloseCode::Duplicate)];
+            let ours = members.contains(&peer) && !harmless.contains(&code);
             assert!(!ours, "{peer:?} {code:?}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_group_key_is_named_on_both_sides_and_lets_nobody_in() {
-    let directory = meeting_place();
+async fn a_wrong_group_key_is_refused_and_reported_on_both_sides() {
+    let directory = rendezvous_dir();
     let right = GroupKey::secret("orders", [1; 32]);
     let wrong = GroupKey::secret("orders", [2; 32]);
     let profile = GroupProfile::lan;
     let (net, group) = peer_in(directory.path(), right, Bootstrap::Alone, profile()).await;
     soon(group.when().leader_elected()).await.unwrap();
     let mut events = net.events().await.unwrap();
-    let (other, stranger) = peer_in(directory.path(), wrong, Bootstrap::Join, profile()).await;
+    let (other, joiner) = peer_in(directory.path(), wrong, Bootstrap::Join, profile()).await;
 
-    let refused = soon(stranger.when().holds(|status| status.refused.is_some()))
+    let refused = soon(joiner.when().holds(|status| status.refused.is_some()))
         .await
         .unwrap();
     assert_eq!(refused.refused, Some((net.peer(), CloseCode::WrongKey)));
@@ -145,8 +143,8 @@ async fn a_wrong_group_key_is_named_on_both_sides_and_lets_nobody_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_network_is_another_world() {
-    let directory = meeting_place();
+async fn a_peer_of_another_network_cannot_join_with_the_same_group_key() {
+    let directory = rendezvous_dir();
     let key = GroupKey::named("same key");
     let build = |name| Network::builder(name).rendezvous(directory.path()).build();
     let (red, blue) = (build("red").await.unwrap(), build("blue").await.unwrap());
@@ -157,18 +155,26 @@ async fn another_network_is_another_world() {
         .await
         .unwrap();
     let two = blue
-        .group(key)
+        .group(key.clone())
         .bootstrap(Bootstrap::Join)
         .open()
         .await
         .unwrap();
     soon(one.when().leader_elected()).await.unwrap();
-    let write = two
-        .map::<u64, u64>("n")
-        .insert(1, 1)
-        .timeout(Duration::from_millis(500));
-    assert!(soon(write).await.is_err());
+    // The control peer starts last, and differs from the blue peer only in its network.
+    let control = build("red").await.unwrap();
+    let joined = control.group(key).bootstrap(Bootstrap::Join).open().await;
+    let status = soon(joined.unwrap().when().caught_up()).await.unwrap();
+    assert_eq!(status.genesis, one.status().genesis);
+
+    // The rendezvous directory hides other networks, so only a named peer is dialed.
+    assert_eq!(blue.discovery().await.unwrap().peers, []);
+    let mut events = blue.events().await.unwrap();
+    blue.add_peer(red.peer(), red.addresses()).await.unwrap();
+    assert_eq!(soon(refused(&mut events)).await, CloseCode::WrongNetwork);
+    assert_eq!(one.status().configuration.life_of(blue.peer()), None);
     assert!(two.status().genesis.is_none());
+    control.close().await;
     red.close().await;
     blue.close().await;
 }

@@ -9,11 +9,11 @@ use quorate::{
 };
 use tokio::time::{Instant, timeout};
 
-use crate::common::{PATIENCE, assert_equal, meeting_place, soon};
+use crate::common::{PATIENCE, assert_equal, rendezvous_dir, soon};
 
 /// A TTL for leases that must expire.
 pub(crate) const SHORT: Duration = Duration::from_millis(300);
-/// A TTL for leases that must be renewed in time on a busy machine, and then expire.
+/// A TTL for leases that must be renewed for a while, and then expire.
 pub(crate) const MEDIUM: Duration = Duration::from_secs(3);
 /// A TTL that outlasts every wait of a test.
 pub(crate) const LONG: Duration = Duration::from_secs(3_600);
@@ -40,7 +40,7 @@ async fn keys(group: &Group, len: u64) {
         .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_key_expires_on_every_peer_and_then_the_group_is_idle() {
     let (cluster, groups) = cluster(3).await;
     let map = groups[0].map::<u64, u64>("m");
@@ -63,7 +63,7 @@ async fn a_key_expires_on_every_peer_and_then_the_group_is_idle() {
     assert!(timeout(SHORT, written).await.is_err());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_handle_keeps_its_lease_alive_until_its_peer_dies() {
     let (mut cluster, groups) = cluster(3).await;
     // The holder is the leader, so its successor has to finish the countdown.
@@ -88,7 +88,7 @@ async fn a_handle_keeps_its_lease_alive_until_its_peer_dies() {
     assert!(!lease.is_valid());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_lease_survives_an_outage_that_is_longer_than_its_ttl() {
     let (mut cluster, groups) = cluster(3).await;
     let lease = groups[0].lease(MEDIUM).await.unwrap();
@@ -109,7 +109,7 @@ async fn a_lease_survives_an_outage_that_is_longer_than_its_ttl() {
     assert_eq!(map.get(&0, Read::Linearizable).await, Ok(Some(0)));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_revoked_or_dropped_lease_takes_its_keys_with_it() {
     let (_cluster, groups) = cluster(1).await;
     let (group, map) = (&groups[0], groups[0].map::<u64, u64>("m"));
@@ -142,9 +142,9 @@ async fn a_revoked_or_dropped_lease_takes_its_keys_with_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_history_releases_leases_and_locks_and_has_greater_tokens() {
-    let (meeting, root) = (meeting_place(), tempfile::tempdir().unwrap());
+    let (rendezvous, root) = (rendezvous_dir(), tempfile::tempdir().unwrap());
     let open = async |name: &str| {
-        let net = Network::builder("test").rendezvous(meeting.path());
+        let net = Network::builder("test").rendezvous(rendezvous.path());
         let net = net.data_dir(root.path().join(name)).timeout(PATIENCE);
         let net = net.build().await.unwrap();
         let group = net.group(GroupKey::named("g")).bootstrap(Bootstrap::Alone);
@@ -176,4 +176,26 @@ async fn a_new_history_releases_leases_and_locks_and_has_greater_tokens() {
     keys(&group, 1).await;
     let kept = group.map::<u64, u64>("m").get(&1, Read::Linearizable).await;
     assert_eq!(kept, Ok(Some(1)));
+}
+
+#[tokio::test]
+async fn an_http_clients_insert_if_absent_attaches_only_a_new_key_to_its_lease() {
+    const TOKEN: &str = "the-administrators-token";
+    let (cluster, groups) = cluster(1).await;
+    let listener = quorate_http::Server::builder().token(TOKEN).bind().await;
+    let listener = listener.unwrap();
+    let client = quorate_client::Client::builder().addresses([listener.local_addr().to_string()]);
+    let client = client.token(TOKEN).timeout(PATIENCE).build().unwrap();
+    let _server = listener.serve(&cluster.peer(0).net, &groups[0]);
+
+    let (map, lease) = (client.map::<u8>("m"), client.lease(LONG).await.unwrap());
+    map.insert("old", &1).await.unwrap();
+    let insert = |key: &str| map.insert_if_absent_with(key, &2, lease.expiry());
+    assert!(!insert("old").await.unwrap());
+    assert!(insert("new").await.unwrap());
+    assert_eq!(map.get("new").await.unwrap(), Some(2));
+
+    lease.revoke().await.unwrap();
+    assert_eq!(map.get("old").await.unwrap(), Some(1));
+    assert_eq!(map.get("new").await.unwrap(), None);
 }

@@ -1,4 +1,4 @@
-//! Leaving on purpose: handing over, giving up seats, closing; and forming without a word.
+//! Leadership transfer, leaving a group, graceful shutdown and automatic bootstrap.
 
 use std::{
     collections::BTreeSet,
@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::common::{meeting_place, soon};
+use crate::common::{rendezvous_dir, soon};
 use futures::future::join_all;
 use quorate::{
     Group, GroupKey, LeaveError, Network, PeerId, Read, TransferError, WriteError, testing::Cluster,
@@ -18,7 +18,7 @@ fn numbers(group: &Group) -> quorate::Map<u64, u64> {
     group.map("n")
 }
 
-/// Starts a peer that says nothing of how the group comes to be.
+/// Starts a peer with the default bootstrap mode.
 async fn plain(directory: &Path) -> (Network, Group) {
     let net = Network::builder("test").rendezvous(directory);
     let net = net.build().await.unwrap();
@@ -79,7 +79,7 @@ async fn a_leader_closes_under_load_and_writes_go_on() {
     };
     soon(survivor.when().holds(gone)).await.unwrap();
     assert_eq!(voters(&survivor).len(), 2);
-    // And the two that are left go on.
+    // The two remaining voters accept writes.
     let done = numbers(&survivor).insert(u64::MAX, 1).timeout(LONG);
     soon(done).await.unwrap();
     stop.send(true).unwrap();
@@ -87,7 +87,7 @@ async fn a_leader_closes_under_load_and_writes_go_on() {
     for writer in soon(join_all(writers)).await {
         let (count, longest) = writer.unwrap();
         written += count;
-        // Far more than handing over takes, far less than a group without a leader waits.
+        // A leadership transfer takes far less time than this.
         assert!(longest < Duration::from_secs(5), "a write took {longest:?}");
     }
     let len = numbers(&survivor).len(Read::Linearizable).timeout(LONG);
@@ -99,7 +99,7 @@ async fn a_leader_closes_under_load_and_writes_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_peers_leave_one_by_one_and_come_back() {
-    let directory = meeting_place();
+    let directory = rendezvous_dir();
     let mut peers = Vec::new();
     for _ in 0..3 {
         peers.push(plain(directory.path()).await);
@@ -145,7 +145,7 @@ async fn three_peers_leave_one_by_one_and_come_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_voter_dissolves_the_group_and_the_next_peer_bootstraps_another() {
-    let directory = meeting_place();
+    let directory = rendezvous_dir();
     let (net, group) = plain(directory.path()).await;
     soon(group.when().leader_elected()).await.unwrap();
     let genesis = group.status().genesis;
@@ -161,7 +161,7 @@ async fn the_last_voter_dissolves_the_group_and_the_next_peer_bootstraps_another
         "the network is open"
     );
 
-    // Beside the one that has left, and again once both are gone.
+    // A new peer bootstraps while the former member runs, and again after both have closed.
     let (next, group) = plain(directory.path()).await;
     soon(group.when().leader_elected()).await.unwrap();
     assert_ne!(group.status().genesis, genesis);
@@ -173,9 +173,9 @@ async fn the_last_voter_dissolves_the_group_and_the_next_peer_bootstraps_another
     last.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_goes_to_whom_it_is_handed() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn leadership_is_transferred_to_the_requested_voter() {
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let (next, asked) = ((leader + 1) % 3, (leader + 2) % 3);
     let peer = cluster.peer(next).net.peer();
@@ -186,8 +186,8 @@ async fn leadership_goes_to_whom_it_is_handed() {
     let request = cluster.peer(next).group.transfer_leader(None);
     soon(request.timeout(LONG)).await.unwrap();
     assert_ne!(soon(cluster.leader()).await.unwrap().0, next);
-    let stranger = Some(PeerId([1; 32]));
-    let request = cluster.peer(asked).group.transfer_leader(stranger);
+    let unknown = Some(PeerId([1; 32]));
+    let request = cluster.peer(asked).group.transfer_leader(unknown);
     assert_eq!(
         soon(request.timeout(LONG)).await,
         Err(TransferError::NotVoter)
@@ -200,10 +200,10 @@ async fn leadership_goes_to_whom_it_is_handed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_that_start_without_a_word_form_one_group() {
+async fn peers_with_the_default_bootstrap_mode_form_one_group() {
     for round in 0..3 {
-        let directory = meeting_place();
-        // At once, or each after the one before has a leader, or something in between.
+        let directory = rendezvous_dir();
+        // The rounds start the peers at once, after the first election, or after the first join.
         let first = plain(directory.path()).await;
         if round == 1 {
             soon(first.1.when().leader_elected()).await.unwrap();
@@ -232,9 +232,9 @@ async fn peers_that_start_without_a_word_form_one_group() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_right_to_found_goes_on_when_its_holder_dies() {
-    let directory = meeting_place();
-    // It has half a second to look around, and dies before it has.
+async fn the_bootstrap_lock_is_released_when_its_holder_crashes() {
+    let directory = rendezvous_dir();
+    // The peer crashes during the 500 ms of discovery that precede a bootstrap.
     drop(plain(directory.path()).await);
     let others = [plain(directory.path()).await, plain(directory.path()).await];
     for (_, group) in &others {

@@ -19,7 +19,7 @@ async fn contenders(queue: LockQueue, count: usize) {
     soon(waiting).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn tasks_exclude_each_other_even_under_one_lease() {
     let (_cluster, groups) = cluster(3).await;
     let lease = groups[0].lease(LONG).await.unwrap();
@@ -50,7 +50,7 @@ async fn tasks_exclude_each_other_even_under_one_lease() {
     assert!(tokens.is_sorted_by(|a, b| a < b));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn waiters_are_served_in_order_and_a_cancelled_one_leaves() {
     let (_cluster, groups) = cluster(3).await;
     let lock = |i: usize| groups[i].lock("l").with_ttl(LONG);
@@ -85,7 +85,7 @@ async fn waiters_are_served_in_order_and_a_cancelled_one_leaves() {
     assert_eq!(refusal(long), Some(WriteRefusal::Name));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_holder_that_is_cut_off_knows_before_its_successor_starts_and_is_fenced() {
     let (mut cluster, groups) = cluster(3).await;
     let old = groups[0].lock("l").with_ttl(MEDIUM).lock().await.unwrap();
@@ -107,7 +107,7 @@ async fn a_holder_that_is_cut_off_knows_before_its_successor_starts_and_is_fence
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_guard_learns_that_its_lease_was_revoked() {
     let (_cluster, groups) = cluster(3).await;
     let lease = groups[0].lease(LONG).await.unwrap();
@@ -123,7 +123,7 @@ async fn a_guard_learns_that_its_lease_was_revoked() {
     assert_eq!(refusal(again), Some(LeaseRefusal::Expired.into()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_observer_follows_campaigns_proclamations_and_resignations() {
     let (_cluster, groups) = cluster(3).await;
     let election = |i: usize| groups[i].election::<u16>("e").with_ttl(LONG);
@@ -154,7 +154,7 @@ async fn an_observer_follows_campaigns_proclamations_and_resignations() {
     assert_eq!(next().await, None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_job_comes_back_until_it_is_acknowledged() {
     let (mut cluster, groups) = cluster(3).await;
     let queue = |i: usize| groups[i].queue::<u8>("q");
@@ -186,7 +186,7 @@ async fn a_job_comes_back_until_it_is_acknowledged() {
     assert_eq!(events[8], QueueEvent::Removed(id));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_claim_with_bad_arguments_fails_without_waiting() {
     let (_cluster, groups) = cluster(1).await;
     let claim = |name: &str, ttl| soon(groups[0].queue::<u8>(name).claim(ttl));

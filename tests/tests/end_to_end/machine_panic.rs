@@ -1,4 +1,4 @@
-//! A machine that panics costs its peer the state of its group, and nothing else.
+//! After a panic in a state machine, the peer rebuilds the state. Its other groups keep running.
 
 use std::sync::{
     Arc,
@@ -7,21 +7,21 @@ use std::sync::{
 
 use crate::common::{
     bank::{Ask, bank, deposit_to},
-    meeting_place, soon, wait_for,
+    soon, wait_for,
 };
 use quorate::{
-    ApplyContext, Bootstrap, GroupEvent, GroupKey, Network, Read, StateMachine, Table, View,
-    WriteError,
+    ApplyContext, Bootstrap, GroupEvent, GroupKey, MemoryNetwork, Network, Read, StateMachine,
+    Table, View, WriteError,
 };
 
 const COUNT: Table<u64, u64> = Table::new(1);
 
-/// Counts; panics in the middle of a command when it is told to.
+/// A counter that can panic in the middle of a command.
 struct Fragile {
     panics_once: Arc<AtomicBool>,
 }
 
-/// The command that it always panics at.
+/// The command that always panics.
 const POISON: u64 = u64::MAX;
 
 impl StateMachine for Fragile {
@@ -55,10 +55,10 @@ fn lost(event: GroupEvent) -> Option<String> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_panics_costs_its_peer_the_state_and_nothing_else() {
-    let directory = meeting_place();
-    let net = Network::builder("fragile").rendezvous(directory.path());
+#[tokio::test(start_paused = true)]
+async fn one_panic_rebuilds_the_state_and_a_repeated_panic_poisons_only_its_group() {
+    let memory = MemoryNetwork::new();
+    let net = Network::builder("fragile").in_process(&memory);
     let net = net.build().await.unwrap();
     let panics_once = Arc::new(AtomicBool::new(false));
     let machine = Fragile {
@@ -72,7 +72,7 @@ async fn a_machine_that_panics_costs_its_peer_the_state_and_nothing_else() {
         assert_eq!(soon(group.execute(1)).await.unwrap().outcome, count);
     }
     panics_once.store(true, Ordering::Relaxed);
-    // What becomes of the command that met the panic is not said, or is once it was applied again.
+    // The command's outcome is either unknown, or that of its replay.
     let met = soon(group.execute(1)).await;
     assert!(matches!(met, Ok(_) | Err(WriteError::Unknown)), "{met:?}");
     assert_eq!(soon(wait_for(&mut events, lost)).await, "once");
@@ -82,7 +82,7 @@ async fn a_machine_that_panics_costs_its_peer_the_state_and_nothing_else() {
     assert_eq!(count, Ok(22));
     assert_eq!(group.status().poisoned, None);
 
-    // Where it panics each time, the group here ends; another group of the peer does not.
+    // A repeated panic poisons this group, but no other group of the peer.
     let refused = soon(group.execute(POISON)).await;
     assert!(refused.is_err(), "{refused:?}");
     let poisoned = |event| matches!(event, GroupEvent::Poisoned { .. }).then_some(());

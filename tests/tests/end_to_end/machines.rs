@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use crate::common::{
-    bank::{Ask, Bank, Refused, bank, banker, bankers, deposit_to},
-    meeting_place, small_reserve, soon, wait_for,
+    bank::{Ask, Bank, Refused, bank, bank_peer, bank_peers, deposit_to},
+    scaled, short_log, soon, wait_for,
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
-    ApplyContext, Bootstrap, GroupEvent, GroupKey, Network, OpenError, Read, StateMachine, View,
-    WriteError,
+    ApplyContext, Bootstrap, GroupEvent, GroupKey, MemoryNetwork, Network, OpenError, Read,
+    StateMachine, View, WriteError,
 };
 
 use crate::common::bank::Order;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn typed_commands_have_typed_outcomes_through_every_peer() {
-    let directory = meeting_place();
-    let peers = bankers(directory.path(), 3).await;
+    let memory = MemoryNetwork::new();
+    let peers = bank_peers(&memory, 3).await;
     let mut sum = 0;
     for (_, group) in &peers {
         sum += 100;
@@ -56,10 +56,10 @@ async fn typed_commands_have_typed_outcomes_through_every_peer() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_peer_restores_the_state_of_an_own_machine() {
-    let directory = meeting_place();
-    let peers = bankers(directory.path(), 3).await;
+#[tokio::test(start_paused = true)]
+async fn a_late_peer_restores_the_state_of_a_custom_machine() {
+    let memory = MemoryNetwork::new();
+    let peers = bank_peers(&memory, 3).await;
     let group = peers[0].1.clone();
     let orders = (0..2_000).map(|i| group.execute(deposit_to(&format!("account {}", i % 500), 1)));
     let mut under_way = futures::stream::iter(orders).buffer_unordered(256);
@@ -67,12 +67,10 @@ async fn a_late_peer_restores_the_state_of_an_own_machine() {
         assert!(done.unwrap().outcome.is_ok());
     }
 
-    let net = Network::builder("test").rendezvous(directory.path());
+    let net = Network::builder("test").in_process(&memory);
     let net = net.build().await.unwrap();
     let mut events = net.events().await.unwrap();
-    let late = bank(&net)
-        .bootstrap(Bootstrap::Join)
-        .profile(small_reserve());
+    let late = bank(&net).bootstrap(Bootstrap::Join).profile(short_log());
     let late = late.open().await.unwrap();
     let restored = wait_for(&mut events, |event| match event {
         GroupEvent::Restored { anchor, .. } => Some(anchor),
@@ -84,7 +82,7 @@ async fn a_late_peer_restores_the_state_of_an_own_machine() {
     let seven = Ask::Balance("account 7".to_owned());
     assert_eq!(soon(late.query(seven, Read::Local)).await, Ok(4));
 
-    // It applies what comes after like everybody else.
+    // The late peer applies the commands after the snapshot.
     let done = soon(late.execute(deposit_to("account 7", 1)))
         .await
         .unwrap();
@@ -100,39 +98,40 @@ async fn a_late_peer_restores_the_state_of_an_own_machine() {
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn submitted_commands_arrive_and_submitters_get_backpressure() {
-    const MANY: u64 = 3 * quorate::limits::SUBMITTED_COMMANDS as u64;
-    let directory = meeting_place();
-    let peers = bankers(directory.path(), 3).await;
+    let many = quorate::limits::SUBMITTED_COMMANDS as u64 + scaled(256, 8_192);
+    let memory = MemoryNetwork::new();
+    let peers = bank_peers(&memory, 3).await;
     let feeders = peers.iter().take(2).map(|(_, group)| {
         let group = group.clone();
-        tokio::spawn(async move {
-            for _ in 0..MANY {
+        // Without tokio's task budget, only backpressure makes the feeder yield.
+        tokio::spawn(tokio::task::unconstrained(async move {
+            for _ in 0..many {
                 group.submit(deposit_to("pot", 1)).await.unwrap();
             }
-        })
+        }))
     });
     for feeder in soon(join_all(feeders)).await {
         feeder.unwrap();
     }
-    // Nobody says when what was fed is applied: a command after it does.
+    // `submit` reports no outcome, so a later command serves as a barrier.
     for (_, group) in peers.iter().take(2) {
         soon(group.execute(deposit_to("pot", 0))).await.unwrap();
     }
     let total = peers[2].1.query(Ask::Total, Read::Linearizable);
-    assert_eq!(soon(total).await, Ok(2 * MANY));
+    assert_eq!(soon(total).await, Ok(2 * many));
     let huge = deposit_to(&"x".repeat(17 << 20), 1);
     let refused = soon(peers[0].1.submit(huge)).await.unwrap_err();
     assert!(matches!(refused, WriteError::TooLarge), "{refused}");
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_machines_name_is_part_of_the_groups_identity() {
-    struct SessionCommand(&'static str);
+    struct NamedMachine(&'static str);
 
-    impl StateMachine for SessionCommand {
+    impl StateMachine for NamedMachine {
         type Command = ();
         type Outcome = ();
         type Query = ();
@@ -149,13 +148,13 @@ async fn a_machines_name_is_part_of_the_groups_identity() {
         }
     }
 
-    let directory = meeting_place();
-    let (net, bank) = banker(directory.path(), Bootstrap::Alone, small_reserve()).await;
+    let memory = MemoryNetwork::new();
+    let (net, bank) = bank_peer(&memory, Bootstrap::Alone, short_log()).await;
     let key = || {
         net.group(GroupKey::named("bank"))
             .bootstrap(Bootstrap::Alone)
     };
-    let open = |name| key().machine(SessionCommand(name)).open();
+    let open = |name| key().machine(NamedMachine(name)).open();
     let one = open("one").await.unwrap();
     let ids = [bank.id(), one.id(), key().open().await.unwrap().id()];
     assert!(ids[0] != ids[1] && ids[1] != ids[2] && ids[0] != ids[2]);
@@ -169,7 +168,7 @@ async fn a_machines_name_is_part_of_the_groups_identity() {
             other => panic!("{other:?}"),
         }
     }
-    // Its commands are none of the bank's.
+    // The other machine's commands did not reach the bank.
     assert_eq!(soon(bank.query(Ask::Total, Read::Local)).await, Ok(0));
     let _: &quorate::Group<Bank> = &bank;
     net.close().await;

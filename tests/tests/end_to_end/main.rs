@@ -1,11 +1,9 @@
-//! Groups of peers in one process, end to end: over QUIC on loopback, or at a switchboard.
+//! End-to-end tests of groups in one process, over QUIC on loopback or on an in-process network.
 //!
-//! All in one program: linked once, they are built in a fraction of the time. What needs a process
-//! of its own stands beside this directory.
-#![allow(clippy::unwrap_used)] // All of it is tests.
-
-#[path = "../common/mod.rs"]
-mod common;
+//! The tests share one executable, so that they are linked once. Unless a test needs sockets,
+//! disks or threads, prefer the in-process network and a paused clock, which a busy machine cannot
+//! disturb. `QUORATE_SOAK=1` increases some loads.
+#![allow(clippy::unwrap_used, clippy::print_stdout)] // Test helpers may unwrap and print.
 
 mod access;
 mod backup;
@@ -15,6 +13,7 @@ mod catch_up;
 mod checkpoints;
 mod clients;
 mod collections;
+mod common;
 mod data_dir;
 mod discovery;
 mod divergence;
@@ -23,10 +22,10 @@ mod formation;
 mod functions;
 mod history;
 mod hostile;
-mod insider;
 mod leases;
 mod leaving;
 mod locks;
+mod logs;
 mod machine_panic;
 mod machines;
 mod maps;
@@ -37,9 +36,11 @@ mod movable;
 mod new_history;
 mod offline;
 mod opaque;
+mod outbox_model;
 mod ranges;
 mod restart;
 mod safeguards;
+mod scripted_peer;
 mod shared_endpoint;
 mod stall;
 mod streams;

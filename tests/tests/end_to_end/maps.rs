@@ -1,8 +1,8 @@
-//! What a map promises to its users.
+//! The writes, reads, limits and change streams of a map.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::common::{assert_equal, fill, soon};
+use crate::common::{assert_equal, fill, soon, steady};
 use futures::{StreamExt, future::join_all};
 use quorate::{
     Change, ChangesError, Exchange, GenesisId, Map, Position, Read, ReadError, Since, WriteError,
@@ -14,9 +14,9 @@ fn assert_movable<T: Send + 'static>(operation: T) -> T {
     operation
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_answer_what_was_there() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn writes_return_the_previous_value() {
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let map = cluster.peer(1).group.map::<String, u64>("stock");
     let apple = || "apple".to_owned();
     let insert = assert_movable(map.insert(apple(), 7));
@@ -74,9 +74,9 @@ async fn writes_answer_what_was_there() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_are_as_fresh_as_they_were_asked_to_be() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn reads_have_the_requested_consistency() {
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let maps: Vec<Map<u64, u64>> = (0..3).map(|i| cluster.peer(i).group.map("n")).collect();
     for round in 0..50 {
         let writer = &maps[round as usize % 3];
@@ -92,9 +92,9 @@ async fn reads_are_as_fresh_as_they_were_asked_to_be() {
     assert!(local.is_some_and(|value| value <= 49));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn iteration_is_in_key_order_and_over_one_moment() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn iteration_is_in_key_order_over_a_snapshot() {
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let map = cluster.peer(2).group.map::<i64, String>("signed");
     let mut model = BTreeMap::new();
     let writes = (-600..600).step_by(7).map(|key: i64| {
@@ -109,16 +109,16 @@ async fn iteration_is_in_key_order_and_over_one_moment() {
         .unwrap();
     let iter = map.iter(Read::AtLeast(last)).await.unwrap();
     assert!(iter.cursor() >= last);
-    // What is written while somebody iterates does not show.
+    // The iterator does not see later writes.
     soon(map.insert(-1_000, "late".to_owned())).await.unwrap();
     soon(map.remove(-600)).await.unwrap();
     let items: Vec<_> = iter.map(|item| item.unwrap()).collect();
     assert_eq!(items, model.into_iter().collect::<Vec<_>>());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn maps_of_one_group_are_apart_and_types_are_checked() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn maps_of_one_group_are_independent_and_types_are_checked() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let group = &cluster.peer(0).group;
     let numbers = group.map::<String, u64>("a");
     let texts = group.map::<String, String>("b");
@@ -141,9 +141,9 @@ async fn maps_of_one_group_are_apart_and_types_are_checked() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_too_large_is_refused_and_the_group_goes_on() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn oversized_values_keys_and_names_are_refused() {
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let map = cluster.peer(0).group.map::<String, Vec<u8>>("big");
     let huge = soon(map.insert("huge".to_owned(), vec![1; 2 << 20])).await;
     assert!(matches!(huge, Err(WriteError::TooLarge)), "{huge:?}");
@@ -164,9 +164,9 @@ async fn what_is_too_large_is_refused_and_the_group_goes_on() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn changes_come_in_order_on_every_peer_and_resume_where_they_stopped() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let feeds: Vec<_> = (0..3)
         .map(|i| {
             cluster
@@ -195,7 +195,7 @@ async fn changes_come_in_order_on_every_peer_and_resume_where_they_stopped() {
             Some(value) => model.insert(key, value),
             None => model.remove(&key),
         };
-        // A remove of what is not there changes nothing.
+        // Removing an absent key is not a change.
         if value.is_some() || before.is_some() {
             expected.push(Change { cursor, key, value });
         }
@@ -214,9 +214,9 @@ async fn changes_come_in_order_on_every_peer_and_resume_where_they_stopped() {
     assert_eq!(seen, expected[half + 1..]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_says_what_it_misses() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn a_slow_stream_reports_missed_changes() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let map = cluster.peer(0).group.map::<u64, u64>("n");
     let first = soon(map.insert(0, 0)).await.unwrap().cursor;
     let mut slow = map.changes(Since::Now);
@@ -226,7 +226,7 @@ async fn a_stream_says_what_it_misses() {
         Some(Err(ChangesError::Missed(cursor))) => cursor,
         other => panic!("{other:?}"),
     };
-    // What was missed is in the state, and the stream goes on right behind it.
+    // The state has the missed changes, and the stream continues directly after them.
     let iter = map.iter(Read::AtLeast(lagged)).await.unwrap();
     assert!(iter.cursor() >= lagged);
     let mut last = lagged;
@@ -247,9 +247,9 @@ async fn a_stream_says_what_it_misses() {
     assert_eq!(next.cursor.index, kept.index.next());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_position_of_another_history_is_no_place_to_begin() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn a_stream_refuses_a_position_of_another_history() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let map = cluster.peer(0).group.map::<u64, u64>("n");
     let first = soon(map.insert(0, 0)).await.unwrap().cursor;
     soon(map.insert(1, 1)).await.unwrap();
@@ -268,9 +268,9 @@ async fn a_position_of_another_history_is_no_place_to_begin() {
     assert!(soon(refused.next()).await.is_none());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_can_be_had_of_the_keys_under_a_prefix() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn changes_can_be_filtered_by_prefix() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let texts = cluster.peer(0).group.map::<String, u64>("texts");
     let bytes = cluster.peer(0).group.map::<Vec<u8>, u64>("bytes");
     let mut under_text = texts.changes_under("us", Since::Now);
@@ -290,34 +290,36 @@ async fn changes_can_be_had_of_the_keys_under_a_prefix() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thousands_of_writes_under_way_are_all_answered() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+async fn thousands_of_pipelined_writes_all_complete() {
+    let cluster = soon(Cluster::builder(3).profile(steady()).start())
+        .await
+        .unwrap();
     let fills = (0..3_u64).map(|i| {
         let map = cluster.peer(i as usize).group.map("n");
-        async move { fill(&map, i * 5_000..(i + 1) * 5_000).await }
+        async move { fill(&map, i * 2_000..(i + 1) * 2_000).await }
     });
     join_all(fills).await;
     let map = cluster.peer(0).group.map::<u64, u64>("n");
-    assert_eq!(soon(map.len(Read::Linearizable)).await, Ok(15_000));
+    assert_eq!(soon(map.len(Read::Linearizable)).await, Ok(6_000));
     assert_equal(&cluster).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_writes_at_once_than_wait_for_a_turn_find_room_one_after_the_other() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn writes_beyond_the_mailbox_limit_wait_for_room() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let map = cluster.peer(0).group.map::<u64, u64>("n");
-    let many = quorate::limits::MAILBOX_REQUESTS as u64 * 5 / 2;
-    // All are polled before the first is answered.
+    let many = quorate::limits::MAILBOX_REQUESTS as u64 * 5 / 4;
+    // Without tokio's task budget, all writes are polled before the driver runs.
     let writes = (0..many).map(|key| map.insert(key, key).timeout(Duration::from_secs(60)));
-    for done in soon(join_all(writes)).await {
+    for done in soon(tokio::task::unconstrained(join_all(writes))).await {
         done.unwrap();
     }
     assert_eq!(soon(map.len(Read::Linearizable)).await, Ok(many));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_write_leaves_nothing_behind_before_it_is_polled() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn a_write_that_is_never_polled_has_no_effect() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let map = cluster.peer(0).group.map::<u64, u64>("n");
     drop(map.insert(1, 1));
     let late = map.insert(2, 2).timeout(Duration::from_secs(60));

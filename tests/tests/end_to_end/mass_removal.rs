@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use quorate::{Expiry, Group, GroupProfile, Map, Read, Term, testing::Cluster};
 
-use crate::common::{PATIENCE, soon};
+use crate::common::{PATIENCE, scaled, soon};
 
-const KEYS: u64 = 60_000;
 const BATCH: u64 = 4_000;
+
+fn keys() -> u64 {
+    scaled(12_000, 60_000)
+}
 
 /// Starts three peers whose election timeout is long enough for a busy test machine.
 async fn cluster() -> (Cluster, Group, Map<u64, u64>) {
@@ -28,7 +31,7 @@ async fn cluster() -> (Cluster, Group, Map<u64, u64>) {
 /// Inserts the keys, and returns the term of the first write.
 async fn fill(group: &Group, map: &Map<u64, u64>, expiry: Expiry) -> Term {
     let mut terms = Vec::new();
-    for first in (0..KEYS).step_by(BATCH as usize) {
+    for first in (0..keys()).step_by(BATCH as usize) {
         let inserts = (first..first + BATCH).map(|key| map.insert_with(key, key, expiry));
         let done = soon(group.atomically(Vec::from_iter(inserts))).await;
         terms.push(done.unwrap().cursor.term);
@@ -48,7 +51,7 @@ async fn assert_empty_in_term(cluster: &Cluster, map: &Map<u64, u64>, term: Term
 async fn a_clear_is_one_entry_and_holds_no_election() {
     let (cluster, group, map) = cluster().await;
     let term = fill(&group, &map, Expiry::Ttl(Duration::from_secs(3_600))).await;
-    assert_eq!(soon(map.clear()).await.unwrap().outcome, KEYS);
+    assert_eq!(soon(map.clear()).await.unwrap().outcome, keys());
     assert_eq!(soon(map.len(Read::Linearizable)).await, Ok(0));
     assert_empty_in_term(&cluster, &map, term).await;
 }
@@ -62,7 +65,7 @@ async fn the_keys_of_one_lease_expire_over_many_entries_and_hold_no_election() {
     let revoked = soon(group.leases().revoke(lease)).await.unwrap().cursor;
     let empty = soon(map.wait_until(|map| Ok(map.is_empty()))).await;
     let entries = empty.unwrap().cursor().index.since(revoked.index) + 1;
-    assert!(entries >= KEYS / BATCH, "only {entries} entries");
+    assert!(entries >= keys() / BATCH, "only {entries} entries");
     assert_empty_in_term(&cluster, &map, term).await;
 }
 

@@ -1,6 +1,6 @@
-//! Peers of one process at a switchboard: groups without sockets, and without anybody to name.
+//! Groups on the in-process network, which has no sockets or addresses.
 
-use crate::common::{assert_equal, fill, small_reserve, soon, wait_restored};
+use crate::common::{assert_equal, poll_until, preload, short_log, soon, wait_restored};
 use futures::future::{join_all, select_all};
 use quorate::{
     Bootstrap, BuildError, Group, GroupKey, GroupStatus, MemoryNetwork, Network, NetworkBuilder,
@@ -11,17 +11,17 @@ fn peer(memory_network: &MemoryNetwork) -> NetworkBuilder {
     Network::builder("test").in_process(memory_network)
 }
 
-async fn open(net: &Network, form: Option<Bootstrap>) -> Group {
+async fn open(net: &Network, bootstrap: Option<Bootstrap>) -> Group {
     let group = net.group(GroupKey::named("orders"));
-    let group = match form {
-        Some(form) => group.bootstrap(form),
+    let group = match bootstrap {
+        Some(bootstrap) => group.bootstrap(bootstrap),
         None => group,
     };
     soon(group.open()).await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_that_are_told_nothing_become_one_group() {
+#[tokio::test(start_paused = true)]
+async fn peers_with_default_options_form_one_group() {
     let memory_network = MemoryNetwork::new();
     let start = async || {
         let net = soon(peer(&memory_network).build()).await.unwrap();
@@ -29,7 +29,7 @@ async fn peers_that_are_told_nothing_become_one_group() {
         (net, group)
     };
     let peers = join_all((0..5).map(|_| start())).await;
-    // Those who met late may have founded apart: what nobody has used dissolves into one.
+    // Peers may bootstrap separate groups. Groups without writes then merge into one.
     let history = loop {
         let mut seen = Vec::new();
         for (net, group) in &peers {
@@ -53,7 +53,7 @@ async fn peers_that_are_told_nothing_become_one_group() {
         let map = group.map::<u64, u64>("n");
         assert_eq!(soon(map.get(&1, Read::Linearizable)).await, Ok(Some(2)));
     }
-    // What is plugged in elsewhere is out of reach.
+    // A peer on another in-process network is unreachable.
     let elsewhere = MemoryNetwork::new();
     let other = soon(peer(&elsewhere).build()).await.unwrap();
     let alone = open(&other, None).await;
@@ -62,13 +62,13 @@ async fn peers_that_are_told_nothing_become_one_group() {
     assert_ne!(status.genesis, history);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_rendezvous_only_who_is_named_is_dialed() {
+#[tokio::test(start_paused = true)]
+async fn without_rendezvous_only_named_peers_are_dialed() {
     let memory_network = MemoryNetwork::new();
     let blind = || peer(&memory_network).without_rendezvous();
     let first = soon(blind().build()).await.unwrap();
-    let founder = open(&first, Some(Bootstrap::Alone)).await;
-    soon(founder.when().leader_elected()).await.unwrap();
+    let leader = open(&first, Some(Bootstrap::Alone)).await;
+    soon(leader.when().leader_elected()).await.unwrap();
     let second = blind().add_peer(first.peer(), first.addresses());
     let second = soon(second.build()).await.unwrap();
     let joiner = open(&second, Some(Bootstrap::Join)).await;
@@ -76,15 +76,15 @@ async fn without_rendezvous_only_who_is_named_is_dialed() {
     let third = soon(blind().build()).await.unwrap();
     let nobody = open(&third, Some(Bootstrap::Join)).await;
     assert!(nobody.status().peers.is_empty());
-    // A ticket names a peer as well as anything.
+    // A ticket also names a peer.
     let fourth = blind().ticket(&first.ticket([7; 32])).build();
     let fourth = soon(fourth).await.unwrap();
     let guest = open(&fourth, None).await;
     soon(guest.when().caught_up()).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_identity_is_there_once_and_free_when_its_peer_is_gone() {
+#[tokio::test(start_paused = true)]
+async fn an_identity_is_exclusive_until_its_peer_stops() {
     let memory_network = MemoryNetwork::new();
     let keyed = || peer(&memory_network).secret_key([3; 32]);
     let first = soon(keyed().build()).await.unwrap();
@@ -97,18 +97,18 @@ async fn an_identity_is_there_once_and_free_when_its_peer_is_gone() {
     }
     soon(first.close()).await;
     let second = soon(keyed().build()).await.unwrap();
-    // As a crash.
+    // Dropping the handle crashes the peer.
     drop(second);
     soon(keyed().build()).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_late_peer_restores_from_all_the_others() {
-    let cluster = Cluster::builder(3).memory().profile(small_reserve());
+    let cluster = Cluster::builder(3).memory().profile(short_log());
     let mut cluster = soon(cluster.start()).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let map = cluster.peer(leader).group.map::<u64, u64>("n");
-    fill(&map, 0..20_000).await;
+    preload(&map, 20_000).await;
     let late = cluster.add().await.unwrap();
     let mut events = cluster.events(late);
     wait_restored(&mut events).await;
@@ -116,8 +116,8 @@ async fn a_late_peer_restores_from_all_the_others() {
     soon(cluster.close()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_comes_back_under_its_key_is_found_again() {
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_restarts_with_its_key_is_rediscovered() {
     let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let map = cluster.peer((leader + 1) % 3).group.map::<u64, u64>("n");
@@ -129,18 +129,13 @@ async fn a_peer_that_comes_back_under_its_key_is_found_again() {
     soon(cluster.converged()).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metrics_tell_of_links_that_have_no_endpoint() {
+#[tokio::test(start_paused = true)]
+async fn metrics_report_in_process_links() {
     let cluster = soon(Cluster::memory(3)).await.unwrap();
     let metrics = cluster.peer(0).net.metrics();
     // A leader needs one of the two links, not both.
     let linked = || metrics.openmetrics().contains("quorate_link_up 2\n");
-    soon(async {
-        while !linked() {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    poll_until(linked).await;
     let text = metrics.openmetrics();
     assert!(!text.contains("socket_"), "{text}");
 }

@@ -1,11 +1,11 @@
-//! Metrics are there, in a form that can be read, and move when something happens.
+//! The metrics are valid OpenMetrics text, and follow writes and catch-ups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::common::{assert_equal, fill, small_reserve, soon};
+use crate::common::{assert_equal, fill, preload, short_log, soon, steady};
 use quorate::{GroupStatus, testing::Cluster};
 
-/// What a scraper reads: values by name and labels, and the type of each family.
+/// One scrape: the values by name and labels, and the type of each family.
 #[derive(Debug, Default)]
 struct Scraped {
     values: BTreeMap<(String, BTreeMap<String, String>), f64>,
@@ -13,7 +13,7 @@ struct Scraped {
 }
 
 impl Scraped {
-    /// Reads a text as the format's grammar has it; panics at what is none.
+    /// Parses OpenMetrics text, and panics if it is invalid.
     fn read(text: &str) -> Self {
         let body = text.strip_suffix("# EOF\n").expect("the text has its end");
         let mut scraped = Self::default();
@@ -46,7 +46,7 @@ impl Scraped {
         scraped
     }
 
-    /// Checks that every series belongs to a family and ends as its type wants.
+    /// Checks that every series belongs to a family, and has a suffix of the family's type.
     fn check_types(&self) {
         for (name, _) in self.values.keys() {
             let family = |ends: &[&str], kind: &str| {
@@ -61,7 +61,7 @@ impl Scraped {
             let fits = family(&[""], "gauge")
                 || family(&["_total"], "counter")
                 || family(&["_bucket", "_sum", "_count"], "histogram");
-            assert!(fits, "{name} is of no type");
+            assert!(fits, "{name} has no type");
         }
     }
 
@@ -92,8 +92,10 @@ fn scrape(cluster: &Cluster, peer: usize) -> Scraped {
 const GROUP: &[(&str, &str)] = &[("group", "cluster")];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_group_does_shows_in_its_metrics() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+async fn metrics_report_roles_writes_and_links() {
+    let cluster = soon(Cluster::builder(3).profile(steady()).start())
+        .await
+        .unwrap();
     let (leader, term) = soon(cluster.leader()).await.unwrap();
     let before = scrape(&cluster, leader);
     fill(&cluster.peer(leader).group.map("n"), 0..1_000).await;
@@ -135,23 +137,9 @@ async fn what_a_group_does_shows_in_its_metrics() {
         after.one(&format!("quorate_group_{name}"), GROUP);
     }
 
-    let linked = after.all("quorate_link_round_trip_microseconds", &[]);
-    assert_eq!((linked.len(), after.one("quorate_link_up", &[])), (2, 2.0));
-    assert!(
-        linked
-            .iter()
-            .all(|(_, micros)| *micros > 0.0 && *micros < 1e6)
-    );
-    assert_eq!(after.all("quorate_link_queue_bytes", &[]).len(), 2);
-    let turns = |of: &Scraped| of.one("quorate_driver_turns_total", &[]);
-    assert!(turns(&after) > turns(&before));
-    after.one("quorate_driver_door_requests", &[]);
-    after.one("quorate_driver_door_bytes", &[]);
-    // The endpoint's own stand beside ours.
-    let sent = "endpoint_socket_send_ipv4_total";
-    assert!(after.one(sent, &[]) > before.one(sent, &[]), "{after:?}");
+    assert_link_and_driver_metrics(&before, &after);
 
-    // A follower of the same process has its own.
+    // A follower in the same process has separate metrics.
     let follower = (leader + 1) % 3;
     let other = scrape(&cluster, follower);
     assert_eq!(
@@ -167,12 +155,12 @@ async fn what_a_group_does_shows_in_its_metrics() {
     assert!(other.one("quorate_group_apply_seconds_count", GROUP) >= 1.0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_catch_up_shows_who_served_what() {
-    let cluster = Cluster::builder(3).profile(small_reserve()).start();
+#[tokio::test(start_paused = true)]
+async fn metrics_report_the_providers_of_a_catch_up() {
+    let cluster = Cluster::builder(3).memory().profile(short_log()).start();
     let mut cluster = soon(cluster).await.unwrap();
-    fill(&cluster.peer(0).group.map("n"), 0..20_000).await;
-    // A founder that is not level yet would restore as well, instead of cutting a snapshot.
+    preload(&cluster.peer(0).group.map("n"), 20_000).await;
+    // A lagging voter would restore a snapshot instead of cutting one.
     assert_equal(&cluster).await;
     let late = cluster.add().await.unwrap();
     soon(cluster.peer(late).group.when().caught_up())
@@ -208,4 +196,22 @@ async fn a_catch_up_shows_who_served_what() {
         held >= 1.0 && served > 0.0,
         "{held} held, {served} bytes served"
     );
+}
+
+fn assert_link_and_driver_metrics(before: &Scraped, after: &Scraped) {
+    let linked = after.all("quorate_link_round_trip_microseconds", &[]);
+    assert_eq!((linked.len(), after.one("quorate_link_up", &[])), (2, 2.0));
+    assert!(
+        linked
+            .iter()
+            .all(|(_, micros)| *micros > 0.0 && *micros < 1e6)
+    );
+    assert_eq!(after.all("quorate_link_queue_bytes", &[]).len(), 2);
+    let turns = |of: &Scraped| of.one("quorate_driver_turns_total", &[]);
+    assert!(turns(after) > turns(before));
+    after.one("quorate_driver_door_requests", &[]);
+    after.one("quorate_driver_door_bytes", &[]);
+    // The text includes the metrics of the iroh endpoint.
+    let sent = "endpoint_socket_send_ipv4_total";
+    assert!(after.one(sent, &[]) > before.one(sent, &[]), "{after:?}");
 }

@@ -11,7 +11,7 @@ use quorate::{
     Since, StateMachine, iroh::Endpoint,
 };
 
-/// What an application hands to `tokio::spawn`.
+/// Has the bounds of `tokio::spawn`.
 fn movable<F: Future<Output: Send> + Send + 'static>(_: F) {}
 
 fn movable_stream<S: Stream<Item: Send> + Send + Unpin + 'static>(_: S) {}

@@ -10,31 +10,28 @@ use quorate::{
 use crate::common::{
     PATIENCE,
     bank::{Ask, Bank, bank, deposit_to},
-    fill, meeting_place, soon,
+    fill, poll_until, rendezvous_dir, soon,
 };
 
-async fn peer(meeting: &Path, data: &Path) -> Result<Network, BuildError> {
-    let builder = Network::builder("test").rendezvous(meeting).data_dir(data);
+async fn peer(rendezvous: &Path, data: &Path) -> Result<Network, BuildError> {
+    let builder = Network::builder("test")
+        .rendezvous(rendezvous)
+        .data_dir(data);
     builder.timeout(PATIENCE).build().await
 }
 
 /// Closes a peer and waits until it has unlocked its directory.
 async fn close(net: Network, data: &Path) {
     net.close().await;
-    soon(async {
-        while data_dir::is_in_use(data) {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    poll_until(|| !data_dir::is_in_use(data)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_group_with_its_own_machine_is_recovered_and_the_other_is_untouched() {
-    let (meeting, data) = (meeting_place(), tempfile::tempdir().unwrap());
-    let (meeting, data) = (meeting.path(), data.path());
+    let (rendezvous, data) = (rendezvous_dir(), tempfile::tempdir().unwrap());
+    let (rendezvous, data) = (rendezvous.path(), data.path());
     let maps = |net: &Network| net.group(GroupKey::named("maps"));
-    let net = peer(meeting, data).await.unwrap();
+    let net = peer(rendezvous, data).await.unwrap();
     let group = bank(&net).bootstrap(Bootstrap::Alone).open().await.unwrap();
     let other = maps(&net).bootstrap(Bootstrap::Alone).open().await.unwrap();
     group.execute(deposit_to("a", 7)).await.unwrap();
@@ -54,7 +51,7 @@ async fn one_group_with_its_own_machine_is_recovered_and_the_other_is_untouched(
     let (survivor, history) = recovery.accept_data_loss().await.unwrap();
     assert_eq!((survivor.epoch, survivor.genesis), (0, client.genesis));
 
-    let net = peer(meeting, data).await.unwrap();
+    let net = peer(rendezvous, data).await.unwrap();
     let group = bank(&net).open().await.unwrap();
     let paid = group.execute(deposit_to("a", 1)).await.unwrap();
     assert_eq!(paid.outcome, Ok(8));
@@ -72,10 +69,10 @@ async fn one_group_with_its_own_machine_is_recovered_and_the_other_is_untouched(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_becomes_a_new_data_directory_that_others_join() {
-    let (meeting, root) = (meeting_place(), tempfile::tempdir().unwrap());
-    let (meeting, data) = (meeting.path(), |name: &str| root.path().join(name));
+    let (rendezvous, root) = (rendezvous_dir(), tempfile::tempdir().unwrap());
+    let (rendezvous, data) = (rendezvous.path(), |name: &str| root.path().join(name));
     let maps = |net: &Network| net.group(GroupKey::named("maps"));
-    let net = peer(meeting, &data("old")).await.unwrap();
+    let net = peer(rendezvous, &data("old")).await.unwrap();
     let group = maps(&net).bootstrap(Bootstrap::Alone).open().await.unwrap();
     fill(&group.map("m"), 0..2_000).await;
     let snapshot = group.snapshot(Read::Linearizable).await.unwrap();
@@ -87,7 +84,7 @@ async fn a_snapshot_becomes_a_new_data_directory_that_others_join() {
     fs::create_dir(data("new")).unwrap();
     fs::write(data("new/checkpoints"), "").unwrap();
     history.clone().create(&data("new")).await.unwrap_err();
-    let refused = peer(meeting, &data("new")).await.unwrap_err();
+    let refused = peer(rendezvous, &data("new")).await.unwrap_err();
     assert!(matches!(
         refused,
         BuildError::DataDir(DataDirError::Unfinished { .. })
@@ -97,9 +94,9 @@ async fn a_snapshot_becomes_a_new_data_directory_that_others_join() {
     let created = later.create(&data("new")).await.unwrap();
     assert_eq!((created.epoch, created.retired), (u64::MAX / 2 + 1, None));
 
-    let first = peer(meeting, &data("new")).await.unwrap();
+    let first = peer(rendezvous, &data("new")).await.unwrap();
     let _first = maps(&first).open().await.unwrap();
-    let second = peer(meeting, &data("joiner")).await.unwrap();
+    let second = peer(rendezvous, &data("joiner")).await.unwrap();
     let joiner = maps(&second)
         .bootstrap(Bootstrap::Join)
         .open()

@@ -4,12 +4,12 @@ mod last_known;
 mod model;
 mod outbox;
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{fs, path::PathBuf};
 
 use quorate::{Cursor, Group, Position, data_dir, offline::LastKnown, testing::Cluster};
 use tempfile::TempDir;
 
-use crate::common::{PATIENCE, small_reserve, soon};
+use crate::common::{PATIENCE, poll_until, short_log, soon};
 
 /// Three durable peers in one process.
 struct Peers {
@@ -21,7 +21,7 @@ impl Peers {
     async fn start() -> Self {
         let data = tempfile::tempdir().unwrap();
         let builder = Cluster::builder(3).memory().data_dirs(data.path());
-        let starting = builder.profile(small_reserve()).timeout(PATIENCE).start();
+        let starting = builder.profile(short_log()).timeout(PATIENCE).start();
         let cluster = soon(starting).await.unwrap();
         Self { cluster, data }
     }
@@ -54,7 +54,7 @@ impl Peers {
             true => soon(self.cluster.stop(i)).await,
             false => self.cluster.kill(i),
         }
-        until(|| data_dir::hold(&self.directory(i)).is_ok()).await;
+        poll_until(|| data_dir::hold(&self.directory(i)).is_ok()).await;
     }
 
     async fn restart(&mut self, i: usize) -> Group {
@@ -90,16 +90,6 @@ impl Peers {
             fs::write(path, format!("{body}check {}\n", &check[..32])).unwrap();
         }
     }
-}
-
-async fn until(mut holds: impl FnMut() -> bool) {
-    let mut looks = tokio::time::interval(Duration::from_millis(5));
-    soon(async {
-        while !holds() {
-            looks.tick().await;
-        }
-    })
-    .await;
 }
 
 fn items(known: &LastKnown) -> Vec<(u64, u64)> {

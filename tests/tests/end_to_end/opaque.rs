@@ -1,4 +1,4 @@
-//! Machines that keep their state in a structure of their own: snapshots, checkpoints, catch-ups.
+//! Snapshots, checkpoints and catch-ups of machines with an opaque state.
 
 use std::{
     collections::BTreeSet,
@@ -12,18 +12,18 @@ use std::{
     time::Duration,
 };
 
-use crate::common::{meeting_place, small_reserve, soon, wait_for};
+use crate::common::{eventually, rendezvous_dir, soon, steady, wait_for};
 use futures::future::join_all;
 use quorate::{
     ApplyContext, Bootstrap, BuildError, Cursor, Group, GroupEvent, GroupKey, GroupProfile,
-    Network, OpaqueMachine, PeerId, Read, StateMachine, data_dir::DataDirError,
+    MemoryNetwork, Network, OpaqueMachine, PeerId, Read, StateMachine, data_dir::DataDirError,
 };
 
 /// A book of pages, each of which is made from a number.
 #[derive(Default)]
 struct Book<const CANONICAL: bool>;
 
-/// Bytes of a page.
+/// The size of a page in bytes.
 const PAGE: usize = 100_000;
 
 fn page(from: u64) -> Vec<u8> {
@@ -31,12 +31,12 @@ fn page(from: u64) -> Vec<u8> {
     numbers.flat_map(u64::to_be_bytes).take(PAGE).collect()
 }
 
-/// Makes the bytes of each book that is written other ones, unless they are canonical.
+/// A counter that makes each serialization of a non-canonical book different.
 static WRITTEN: AtomicU64 = AtomicU64::new(0);
 
 impl<const CANONICAL: bool> OpaqueMachine for Book<CANONICAL> {
     type Command = u64;
-    /// How many pages there are.
+    /// The number of pages.
     type Outcome = usize;
     type Query = usize;
     type Answer = Option<Arc<[u8]>>;
@@ -80,33 +80,38 @@ impl<const CANONICAL: bool> OpaqueMachine for Book<CANONICAL> {
 }
 
 async fn open<M: StateMachine + Default>(
-    directory: &Path,
-    form: Bootstrap,
+    memory: &MemoryNetwork,
+    bootstrap: Bootstrap,
     profile: GroupProfile,
 ) -> (Network, Group<M>) {
-    let net = Network::builder("test").rendezvous(directory);
+    let net = Network::builder("test").in_process(memory);
     let net = net.build().await.unwrap();
     let group = net.group(GroupKey::named("book")).machine(M::default());
-    let group = group.bootstrap(form).profile(profile).open().await.unwrap();
+    let group = group
+        .bootstrap(bootstrap)
+        .profile(profile)
+        .open()
+        .await
+        .unwrap();
     (net, group)
 }
 
-/// Founds a group with three peers, whose book has so many pages.
-async fn founders<M>(
-    directory: &Path,
+/// Bootstraps a group of three peers, and writes `pages` pages.
+async fn voters<M>(
+    memory: &MemoryNetwork,
     profile: &GroupProfile,
     pages: u64,
 ) -> Vec<(Network, Group<M>)>
 where
     M: StateMachine<Command = u64, Outcome = usize> + Default,
 {
-    let start = || open(directory, Bootstrap::Expect(3), profile.clone());
+    let start = || open(memory, Bootstrap::Expect(3), profile.clone());
     let peers = join_all([start(), start(), start()]).await;
     for number in 0..pages {
         let done = soon(peers[number as usize % 3].1.execute(number)).await;
         assert_eq!(done.unwrap().outcome as u64, number + 1);
     }
-    // Who is not level yet would restore as well, instead of cutting a snapshot.
+    // A lagging voter would restore a snapshot instead of cutting one.
     let last = peers.iter().map(|(_, group)| group.status().applied).max();
     for (_, group) in &peers {
         soon(group.when().applied(last.unwrap())).await.unwrap();
@@ -114,7 +119,7 @@ where
     peers
 }
 
-/// Waits until a peer has restored a state; returns who brought parts of it.
+/// Returns a future that waits for a restore, and yields its anchor and its providers.
 async fn restored(net: &Network) -> impl Future<Output = (Cursor, BTreeSet<PeerId>)> + use<> {
     let mut events = net.events().await.unwrap();
     async move {
@@ -132,19 +137,19 @@ async fn restored(net: &Network) -> impl Future<Output = (Cursor, BTreeSet<PeerI
     }
 }
 
-/// Has a fourth peer restore a book of 60 pages; returns from how many others, and all peers.
+/// Restores 80 pages on a fourth peer. Returns the number of providers, and all peers.
 async fn restore_from<const CANONICAL: bool>(
-    directory: &Path,
+    memory: &MemoryNetwork,
 ) -> (usize, Vec<(Network, Group<Book<CANONICAL>>)>) {
-    let mut peers = founders::<Book<CANONICAL>>(directory, &small_reserve(), 80).await;
-    let net = Network::builder("test").rendezvous(directory);
+    let mut peers = voters::<Book<CANONICAL>>(memory, &steady(), 80).await;
+    let net = Network::builder("test").in_process(memory);
     let net = net.build().await.unwrap();
     let restored = restored(&net).await;
     let late = net.group(GroupKey::named("book"));
     let late = late
         .machine(Book)
         .bootstrap(Bootstrap::Join)
-        .profile(small_reserve());
+        .profile(steady());
     let late = late.open().await.unwrap();
     let (_, providers) = restored.await;
     soon(late.when().caught_up()).await.unwrap();
@@ -152,20 +157,22 @@ async fn restore_from<const CANONICAL: bool>(
         let found = soon(late.query(number, Read::Local)).await.unwrap();
         assert_eq!(found.as_deref(), Some(&page(number as u64)[..]));
     }
-    // It applies what comes after like everybody else.
+    // The late peer applies the commands after the snapshot.
     let done = soon(late.execute(7)).await.unwrap();
     assert_eq!(done.outcome, 81);
     let fresh = Read::AtLeast(done.cursor);
     let found = soon(peers[0].1.query(80, fresh)).await.unwrap();
     assert_eq!(found.as_deref(), Some(&page(7)[..]));
+    // A follower may receive the outcome before it applies the command.
+    soon(late.when().applied(done.cursor)).await.unwrap();
     peers.push((net, late));
     (providers.len(), peers)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_late_peer_restores_an_opaque_state_from_several() {
-    let directory = meeting_place();
-    let (providers, peers) = restore_from::<true>(directory.path()).await;
+    let memory = MemoryNetwork::new();
+    let (providers, peers) = restore_from::<true>(&memory).await;
     assert!(providers > 1, "from {providers} only");
     let last = peers[3].1.status().applied;
     let mut digests = Vec::new();
@@ -173,53 +180,53 @@ async fn a_late_peer_restores_an_opaque_state_from_several() {
         soon(group.when().applied(last)).await.unwrap();
         digests.push(soon(group.digest()).await.unwrap());
     }
-    assert!(digests.iter().all(|one| one.digest == digests[0].digest));
+    assert!(
+        digests.iter().all(|one| one.digest == digests[0].digest),
+        "{digests:?}"
+    );
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_state_without_canonical_bytes_is_restored_from_one() {
-    let directory = meeting_place();
-    let (providers, peers) = restore_from::<false>(directory.path()).await;
+    let memory = MemoryNetwork::new();
+    let (providers, peers) = restore_from::<false>(&memory).await;
     assert_eq!(providers, 1);
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
-/// Starts a peer with a directory of its own, once nobody else has that.
-async fn durable(meeting: &Path, own: &Path) -> Network {
-    loop {
-        let net = Network::builder("test").rendezvous(meeting).data_dir(own);
-        match soon(net.build()).await {
-            Err(BuildError::DataDir(DataDirError::Locked { .. })) => {}
-            built => return built.unwrap(),
-        }
-    }
+/// Starts a peer with the data directory `own`, once that directory is unlocked.
+async fn durable(memory: &MemoryNetwork, own: &Path) -> Network {
+    let net = Network::builder("test").in_process(memory).data_dir(own);
+    eventually(async || match net.clone().build().await {
+        Err(BuildError::DataDir(DataDirError::Locked { .. })) => None,
+        built => Some(built.unwrap()),
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_dies_while_it_restores_begins_again_and_keeps_what_it_has() {
-    let (directory, own) = (meeting_place(), meeting_place());
-    let peers = founders::<Book<true>>(directory.path(), &small_reserve(), 80).await;
+async fn a_peer_that_crashes_during_a_restore_restores_again_and_writes_a_checkpoint() {
+    let (memory, own) = (MemoryNetwork::new(), rendezvous_dir());
+    let peers = voters::<Book<true>>(&memory, &steady(), 80).await;
     let join = |net: &Network| {
         let late = net.group(GroupKey::named("book")).machine(Book::<true>);
-        late.bootstrap(Bootstrap::Join)
-            .profile(small_reserve())
-            .open()
+        late.bootstrap(Bootstrap::Join).profile(steady()).open()
     };
-    let net = durable(directory.path(), own.path()).await;
+    let net = durable(&memory, own.path()).await;
     let mut events = net.events().await.unwrap();
     let late = join(&net).await.unwrap();
     let begun = |event| matches!(event, GroupEvent::RestoreProgress { .. }).then_some(());
     soon(wait_for(&mut events, begun)).await;
     drop((net, late, events));
 
-    let net = durable(directory.path(), own.path()).await;
+    let net = durable(&memory, own.path()).await;
     let late = join(&net).await.unwrap();
     soon(late.when().caught_up()).await.unwrap();
     let kept = soon(late.checkpoint()).await.unwrap();
     drop((net, late));
 
-    let net = durable(directory.path(), own.path()).await;
+    let net = durable(&memory, own.path()).await;
     let late = join(&net).await.unwrap();
     soon(late.when().caught_up()).await.unwrap();
     let from = late.checkpoints().unwrap().started_from;
@@ -232,11 +239,11 @@ async fn a_peer_that_dies_while_it_restores_begins_again_and_keeps_what_it_has()
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
-/// A sum that takes its time to be read.
+/// A counter whose deserialization blocks on [`GATE`].
 #[derive(Default)]
 struct Slow;
 
-/// Says that the next state is being read, and waits until it may go on.
+/// The next deserialization signals on the sender, and then waits on the receiver.
 static GATE: Mutex<Option<(SyncSender<()>, Receiver<()>)>> = Mutex::new(None);
 
 impl OpaqueMachine for Slow {
@@ -275,32 +282,32 @@ impl OpaqueMachine for Slow {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_install_may_take_longer_than_any_timeout() {
-    let directory = meeting_place();
+    let memory = MemoryNetwork::new();
     let profile = GroupProfile {
         snapshot_ttl: Duration::from_millis(900),
         request_timeout: Duration::from_millis(600),
         fetch_timeout: Duration::from_millis(300),
-        ..small_reserve()
+        ..steady()
     };
-    let peers = founders::<Slow>(directory.path(), &profile, 200).await;
+    let peers = voters::<Slow>(&memory, &profile, 200).await;
     let mut watched = Vec::new();
     for (_, group) in &peers {
         watched.push(group.events().await.unwrap());
     }
     let ((tell, reads), (go_on, may_go_on)) = (sync_channel(1), sync_channel(1));
     *GATE.lock().unwrap() = Some((tell, may_go_on));
-    let (net, late) = open::<Slow>(directory.path(), Bootstrap::Join, profile).await;
+    let (net, late) = open::<Slow>(&memory, Bootstrap::Join, profile).await;
     let mut events = net.events().await.unwrap();
     let reads = tokio::task::spawn_blocking(move || reads.recv_timeout(Duration::from_secs(60)));
     reads.await.unwrap().expect("it restores");
 
-    // All others forget what it restores, and write on.
+    // The snapshot expires on all providers, and writes continue.
     for events in &mut watched {
         let forgotten = |event| matches!(event, GroupEvent::SnapshotForgotten { .. }).then_some(());
         soon(wait_for(events, forgotten)).await;
     }
     assert_eq!(soon(peers[0].1.execute(0)).await.unwrap().outcome, 201);
-    // It does everything else meanwhile.
+    // The blocked install does not block the peer's other groups.
     let beside = net
         .group(GroupKey::named("beside"))
         .bootstrap(Bootstrap::Alone);

@@ -8,9 +8,9 @@ fn keys(page: &Page<String, u64>) -> Vec<&str> {
     page.items.iter().map(|(key, _)| key.as_str()).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_map_pages_through_the_live_state_and_a_snapshot_through_one_cursor() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let writer = cluster.peer(0).group.map::<String, u64>("kv");
     let items = ["a", "b/1", "b/2", "b/3", "b/4", "b0"].map(|key| (key.to_owned(), 1));
     let written = soon(writer.insert_many(items)).await.unwrap().cursor;

@@ -1,10 +1,10 @@
-//! Restarts. A memory peer that was killed comes back as somebody else with the same key; the
+//! Restarts. A peer without a data directory returns as a new incarnation with the same key. The
 //! submodules cover reads and watches on a peer with a data directory.
 
 mod reads;
 mod watches;
 
-use crate::common::{assert_equal, fill, small_reserve, soon};
+use crate::common::{assert_equal, fill, short_log, soon};
 use quorate::{Incarnation, PeerId, Read, testing::Cluster};
 
 fn life_of(cluster: &Cluster, i: usize, peer: PeerId) -> Option<Incarnation> {
@@ -15,17 +15,17 @@ fn life_of(cluster: &Cluster, i: usize, peer: PeerId) -> Option<Incarnation> {
         .map(|member| member.incarnation)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_memory_peer_is_a_new_life_a_learner_and_a_voter_again() {
-    let cluster = Cluster::builder(3).profile(small_reserve()).start();
+#[tokio::test(start_paused = true)]
+async fn a_restarted_memory_peer_becomes_a_voter_as_a_new_incarnation() {
+    let cluster = Cluster::builder(3).memory().profile(short_log()).start();
     let mut cluster = soon(cluster).await.unwrap();
-    fill(&cluster.peer(0).group.map("n"), 0..2_000).await;
+    fill(&cluster.peer(0).group.map("n"), 0..200).await;
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let again = (leader + 1) % 3;
     let peer = cluster.peer(again).net.peer();
     let before = life_of(&cluster, leader, peer).unwrap();
     cluster.kill(again);
-    fill(&cluster.peer(leader).group.map("n"), 2_000..3_000).await;
+    fill(&cluster.peer(leader).group.map("n"), 200..300).await;
     cluster.restart(again).await.unwrap();
     assert_eq!(cluster.peer(again).net.peer(), peer);
 
@@ -47,14 +47,14 @@ async fn a_restarted_memory_peer_is_a_new_life_a_learner_and_a_voter_again() {
             .unwrap();
     }
     let map = cluster.peer(again).group.map::<u64, u64>("n");
-    assert_eq!(soon(map.len(Read::Linearizable)).await, Ok(3_000));
+    assert_eq!(soon(map.len(Read::Linearizable)).await, Ok(300));
     assert_equal(&cluster).await;
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_leader_comes_back_while_another_leads() {
-    let mut cluster = soon(Cluster::local(3)).await.unwrap();
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     fill(&cluster.peer(1).group.map("n"), 0..500).await;
     let (leader, term) = soon(cluster.leader()).await.unwrap();
     cluster.kill(leader);

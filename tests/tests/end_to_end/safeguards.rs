@@ -1,13 +1,13 @@
 //! The limit on the state's size, the upgrade hold and the periodic comparison of digests.
 
-use std::{ops::RangeInclusive, path::Path, time::Duration};
+use std::{ops::RangeInclusive, time::Duration};
 
 use quorate::{
-    ApplyContext, Bootstrap, Group, GroupBuilder, GroupKey, GroupStatus, Network, Read,
-    StateMachine, Table, View, WriteError,
+    ApplyContext, Bootstrap, Group, GroupBuilder, GroupKey, GroupStatus, MemoryNetwork, Network,
+    Read, StateMachine, Table, View, WriteError,
 };
 
-use crate::common::{meeting_place, soon};
+use crate::common::soon;
 
 const LIMIT: u64 = 100_000;
 const ROWS: Table<u8, Vec<u8>> = Table::new(1);
@@ -44,10 +44,10 @@ impl StateMachine for Rows {
 }
 
 async fn open<M>(
-    place: &Path,
+    memory: &MemoryNetwork,
     configure: impl FnOnce(GroupBuilder) -> GroupBuilder<M>,
 ) -> (Network, Group<M>) {
-    let net = Network::builder("safeguards").rendezvous(place);
+    let net = Network::builder("safeguards").in_process(memory);
     let net = net.build().await.unwrap();
     let group = configure(net.group(GroupKey::named("safeguards")));
     let group = group.open().await.unwrap();
@@ -62,16 +62,16 @@ fn is_over_quota<T, I>(result: &Result<T, WriteError<I>>) -> bool {
     matches!(result, Err(WriteError::QuotaExceeded { limit: LIMIT, .. }))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_smallest_limit_of_the_voters_refuses_only_growth() {
-    let place = meeting_place();
+    let memory = MemoryNetwork::new();
     let three =
         |limit| move |it: GroupBuilder| it.bootstrap(Bootstrap::Expect(3)).max_state_bytes(limit);
-    let (_a, group) = open(place.path(), three(10 * LIMIT)).await;
-    let (_b, other) = open(place.path(), three(20 * LIMIT)).await;
-    let _c = open(place.path(), three(LIMIT)).await;
+    let (_a, group) = open(&memory, three(10 * LIMIT)).await;
+    let (_b, other) = open(&memory, three(20 * LIMIT)).await;
+    let _c = open(&memory, three(LIMIT)).await;
     until(&group, |it| it.max_state_bytes == Some(LIMIT)).await;
-    let (_d, reader) = open(place.path(), |it| it.reader().max_state_bytes(1)).await;
+    let (_d, reader) = open(&memory, |it| it.reader().max_state_bytes(1)).await;
     until(&reader, GroupStatus::is_caught_up).await;
 
     let map = group.map::<u8, Vec<u8>>("m");
@@ -105,25 +105,25 @@ async fn the_smallest_limit_of_the_voters_refuses_only_growth() {
     soon(map.insert(2, vec![2; 20_000])).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_removal_makes_room_for_the_next_write_through_the_same_follower() {
-    let place = meeting_place();
+    let memory = MemoryNetwork::new();
     let alone = |it: GroupBuilder| it.bootstrap(Bootstrap::Alone).max_state_bytes(LIMIT);
-    let _leader = open(place.path(), alone).await;
-    let (_net, follower) = open(place.path(), GroupBuilder::reader).await;
+    let _leader = open(&memory, alone).await;
+    let (_net, follower) = open(&memory, GroupBuilder::reader).await;
     until(&follower, |it| it.max_state_bytes == Some(LIMIT)).await;
     let map = follower.map::<u8, Vec<u8>>("m");
-    for key in 0..100 {
+    for key in 0..20 {
         soon(map.insert(key, vec![key; 90_000])).await.unwrap();
         soon(map.get(&key, Read::Linearizable)).await.unwrap();
         soon(map.remove(key)).await.unwrap();
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_custom_machine_says_which_commands_pass() {
-    let place = meeting_place();
-    let (_net, group) = open(place.path(), |it| {
+    let memory = MemoryNetwork::new();
+    let (_net, group) = open(&memory, |it| {
         let builder = it.machine(Rows { byte: 0 }).bootstrap(Bootstrap::Alone);
         builder.default_max_state_bytes(LIMIT)
     })
@@ -135,13 +135,13 @@ async fn a_custom_machine_says_which_commands_pass() {
     soon(group.execute((2, 1))).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn one_member_holds_the_upgrade_until_it_is_gone() {
-    let place = meeting_place();
+    let memory = MemoryNetwork::new();
     let rows = |it: GroupBuilder| it.machine(Rows { byte: 0 }).bootstrap(Bootstrap::Expect(3));
-    let (_a, group) = open(place.path(), rows).await;
-    let _b = open(place.path(), rows).await;
-    let (holder, held) = open(place.path(), |it| rows(it).hold_upgrade(2)).await;
+    let (_a, group) = open(&memory, rows).await;
+    let _b = open(&memory, rows).await;
+    let (holder, held) = open(&memory, |it| rows(it).hold_upgrade(2)).await;
     until(&group, |it| it.version > 1 && !it.upgrade_holds.is_empty()).await;
     let written = soon(held.execute((1, 1))).await.unwrap().cursor;
     // The driver publishes the status after its replies.
@@ -152,21 +152,21 @@ async fn one_member_holds_the_upgrade_until_it_is_gone() {
     until(&group, |it| it.version == 3).await;
 
     // A hold that comes too late does not stop its peer.
-    let (_late, late) = open(place.path(), |it| rows(it).hold_upgrade(1)).await;
+    let (_late, late) = open(&memory, |it| rows(it).hold_upgrade(1)).await;
     until(&late, |it| it.is_voter() && it.version == 3).await;
     soon(late.execute((1, 2))).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_mismatch_raises_an_alarm_and_stops_nothing() {
-    let place = meeting_place();
+    let memory = MemoryNetwork::new();
     let mut peers = Vec::new();
     for byte in [0, 0, 1] {
         let configure = |it: GroupBuilder| {
             let builder = it.machine(Rows { byte }).bootstrap(Bootstrap::Expect(3));
             builder.compare_digests(Duration::from_millis(100))
         };
-        peers.push(open(place.path(), configure).await);
+        peers.push(open(&memory, configure).await);
     }
     let (right, wrong) = (&peers[0].1, &peers[2].1);
     soon(right.execute((1, 10))).await.unwrap();

@@ -8,7 +8,7 @@ use quorate::{
     presets::Loopback,
 };
 
-use crate::common::{meeting_place, soon};
+use crate::common::{rendezvous_dir, soon};
 
 /// Far more than the window of an unauthenticated Quorate peer.
 const MESSAGE_BYTES: usize = 200_000;
@@ -46,7 +46,7 @@ async fn start(rendezvous: &std::path::Path, lookup: &MemoryLookup) -> Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gossip_and_a_group_work_on_one_endpoint() {
-    let (rendezvous, lookup) = (meeting_place(), MemoryLookup::new());
+    let (rendezvous, lookup) = (rendezvous_dir(), MemoryLookup::new());
     let a = start(rendezvous.path(), &lookup).await;
     let b = start(rendezvous.path(), &lookup).await;
 

@@ -1,34 +1,34 @@
 //! A stalled group reports the reason, the missing voters and the start time.
 
-use crate::common::{fill, meeting_place, peer_in, small_reserve, soon};
+use crate::common::{peer_in, preload, rendezvous_dir, short_log, soon};
 use quorate::{
     Bootstrap, Group, GroupKey, GroupProfile, GroupStatus, LinkState, SessionPhase, Stall,
     StallReason, testing::Cluster,
 };
 
-/// Waits until a group stands still for a reason of this kind.
-async fn stands(group: &Group, kind: impl Fn(&StallReason) -> bool + Sync) -> Stall {
-    let still = |status: &GroupStatus| {
+/// Waits until a group stalls for a reason that satisfies `kind`.
+async fn wait_stalled(group: &Group, kind: impl Fn(&StallReason) -> bool + Sync) -> Stall {
+    let is_stalled = |status: &GroupStatus| {
         let stall = status.stall();
         stall.is_some_and(|it| kind(&it.cause))
     };
-    let status = soon(group.when().holds(still)).await.unwrap();
+    let status = soon(group.when().holds(is_stalled)).await.unwrap();
     status.stall().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_has_no_group_says_what_it_waits_for() {
-    let place = meeting_place();
+async fn a_peer_without_a_group_reports_why_it_waits() {
+    let place = rendezvous_dir();
     let key = || GroupKey::named("orders");
     let lan = GroupProfile::lan;
     let (_first_net, first) = peer_in(place.path(), key(), Bootstrap::Expect(3), lan()).await;
     let founding = |here| StallReason::Founding { wanted: 3, here };
-    stands(&first, |cause| *cause == founding(1)).await;
+    wait_stalled(&first, |cause| *cause == founding(1)).await;
     let (_second_net, second) = peer_in(place.path(), key(), Bootstrap::Expect(3), lan()).await;
-    stands(&first, |cause| *cause == founding(2)).await;
-    let elsewhere = meeting_place();
+    wait_stalled(&first, |cause| *cause == founding(2)).await;
+    let elsewhere = rendezvous_dir();
     let (_lonely_net, lonely) = peer_in(elsewhere.path(), key(), Bootstrap::Join, lan()).await;
-    let nobody = stands(&lonely, |cause| *cause == StallReason::NobodyInSight).await;
+    let nobody = wait_stalled(&lonely, |cause| *cause == StallReason::NobodyInSight).await;
     assert!(
         nobody
             .to_string()
@@ -36,14 +36,14 @@ async fn whoever_has_no_group_says_what_it_waits_for() {
     );
     let (_third_net, _third) = peer_in(place.path(), key(), Bootstrap::Expect(3), lan()).await;
     for group in [&first, &second] {
-        let decides = |status: &GroupStatus| status.stall().is_none();
-        soon(group.when().holds(decides)).await.unwrap();
+        let is_available = |status: &GroupStatus| status.stall().is_none();
+        soon(group.when().holds(is_available)).await.unwrap();
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_quorum_names_the_missing_and_a_goodbye_is_one() {
-    let mut cluster = soon(Cluster::local(3)).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn a_lost_quorum_names_the_crashed_voters() {
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     let ids: Vec<_> = (0..3).map(|i| cluster.peer(i).net.peer()).collect();
     let left = cluster.peer(0).group.clone();
     assert_eq!(left.status().stall(), None);
@@ -52,10 +52,10 @@ async fn a_lost_quorum_names_the_missing_and_a_goodbye_is_one() {
         up(ids[1]) && up(ids[2])
     };
     soon(left.when().holds(linked)).await.unwrap();
-    // Two voters crash: those who are left know nothing but that the links are gone.
+    // Two voters crash, so the third sees only that its links are down.
     cluster.kill(1);
     cluster.kill(2);
-    let stall = stands(&left, |cause| *cause == StallReason::NoQuorum { voters: 3 });
+    let stall = wait_stalled(&left, |cause| *cause == StallReason::NoQuorum { voters: 3 });
     let stall = stall.await;
     let mut missing: Vec<_> = stall.missing.iter().map(|it| it.peer).collect();
     missing.sort_unstable();
@@ -63,14 +63,14 @@ async fn a_lost_quorum_names_the_missing_and_a_goodbye_is_one() {
     expected.sort_unstable();
     assert_eq!(missing, expected);
     assert!(stall.missing.iter().all(|it| !it.said_goodbye()));
-    let said = stall.to_string();
+    let message = stall.to_string();
     for peer in expected {
-        assert!(said.contains(&peer.short()), "{said}");
+        assert!(message.contains(&peer.short()), "{message}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_stops_in_good_order_is_known_to_have() {
+async fn other_peers_report_a_graceful_stop() {
     let cluster = soon(Cluster::local(3)).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let gone = &cluster.peer((leader + 1) % 3).net;
@@ -85,11 +85,16 @@ async fn a_peer_that_stops_in_good_order_is_known_to_have() {
     assert_eq!(closed.stall().unwrap().cause, StallReason::Closed);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_catch_up_shows_how_far_it_is() {
-    let cluster = Cluster::builder(3).profile(small_reserve()).start();
+#[tokio::test(start_paused = true)]
+async fn a_catch_up_reports_its_progress() {
+    // The rate limit makes the restore take simulated time.
+    let profile = GroupProfile {
+        catch_up_rate: Some(100_000),
+        ..short_log()
+    };
+    let cluster = Cluster::builder(3).memory().profile(profile).start();
     let mut cluster = soon(cluster).await.unwrap();
-    fill(&cluster.peer(0).group.map("n"), 0..20_000).await;
+    preload(&cluster.peer(0).group.map("n"), 20_000).await;
     let late = cluster.add().await.unwrap();
     let group = cluster.peer(late).group.clone();
     let far = |status: &GroupStatus| {
@@ -97,7 +102,7 @@ async fn a_catch_up_shows_how_far_it_is() {
             let brought: u64 = progress.sources.iter().map(|it| it.bytes).sum();
             assert_eq!(brought, progress.bytes);
             assert!(progress.items <= progress.items_total);
-            progress.phase == SessionPhase::Restoring && progress.items > 0
+            progress.phase == SessionPhase::Restoring && progress.items > 10_000
         })
     };
     let status = soon(group.when().holds(far)).await.unwrap();

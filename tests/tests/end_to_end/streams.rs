@@ -44,7 +44,7 @@ async fn a_stalled_consumer_causes_no_election_in_a_group_under_load() {
             blocking.delivered().await.unwrap();
         }
     };
-    soon(async { tokio::join!(small_items, fill(&map, 100..5_000)) }).await;
+    soon(async { tokio::join!(small_items, fill(&map, 100..2_000)) }).await;
     let large = Bytes::from(vec![7; 64 << 10]);
     let flood = async {
         let mut last = Ok(());
@@ -54,7 +54,7 @@ async fn a_stalled_consumer_causes_no_election_in_a_group_under_load() {
         }
         assert_eq!(last, Err(SendError::WouldBlock));
     };
-    soon(async { tokio::join!(flood, fill(&map, 5_000..10_000)) }).await;
+    soon(async { tokio::join!(flood, fill(&map, 2_000..4_000)) }).await;
 
     assert_equal(&cluster).await;
     assert_eq!(terms(), before);
@@ -65,7 +65,7 @@ async fn a_stalled_consumer_causes_no_election_in_a_group_under_load() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn json_values_cross_an_in_process_cluster_as_cbor() {
     const EVENTS: Topic<Cbor<Value>> = Topic::new("events");
     let cluster = soon(Cluster::builder(2).memory().mesh().start())

@@ -1,8 +1,8 @@
-//! Tickets, notes and identities: how peers beyond one directory find each other.
+//! Tickets, rendezvous notes and identities, also between peers in different directories.
 
 use std::time::Duration;
 
-use crate::common::{PATIENCE, meeting_place, soon};
+use crate::common::{PATIENCE, rendezvous_dir, soon};
 use quorate::{
     Address, Bootstrap, BuildError, Group, GroupStatus, LinkState, Network, NetworkBuilder, PeerId,
     Read, Ticket, TicketError,
@@ -17,7 +17,7 @@ fn builder(directory: &tempfile::TempDir) -> NetworkBuilder {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_ticket_lets_a_peer_of_another_directory_in() {
-    let (here, there) = (meeting_place(), meeting_place());
+    let (here, there) = (rendezvous_dir(), rendezvous_dir());
     let first = builder(&here).build().await.unwrap();
     let ticket = first.ticket(SECRET);
     let key = ticket.group_key("orders");
@@ -47,31 +47,31 @@ async fn a_ticket_lets_a_peer_of_another_directory_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_that_came_by_tickets_get_to_know_each_other_and_survive_the_first() {
-    let places = [meeting_place(), meeting_place(), meeting_place()];
+async fn peers_that_join_by_ticket_connect_to_each_other_and_survive_the_first_peer() {
+    let places = [rendezvous_dir(), rendezvous_dir(), rendezvous_dir()];
     let first = builder(&places[0]).build().await.unwrap();
     let ticket = first.ticket(SECRET);
     let open = |net: &Network| net.group(ticket.group_key("orders"));
-    let founder = open(&first)
+    let leader = open(&first)
         .bootstrap(Bootstrap::Alone)
         .open()
         .await
         .unwrap();
-    soon(founder.when().leader_elected()).await.unwrap();
+    soon(leader.when().leader_elected()).await.unwrap();
     let second = builder(&places[1]).ticket(&ticket).build().await.unwrap();
     let early = open(&second).open().await.unwrap();
     soon(early.when().caught_up()).await.unwrap();
-    // Whoever joined by a ticket lets others in by its own: the leader is somebody else.
+    // A ticket also works if a follower has issued it.
     let other = second.ticket(SECRET);
     let third = builder(&places[2]).ticket(&other).build().await.unwrap();
     let late = open(&third).open().await.unwrap();
-    // Not as long as the old voters count, too.
+    // The wait includes the end of the joint configuration.
     soon(late.when().voters(3)).await.unwrap();
     let map = early.map::<u64, u64>("n");
     soon(map.insert(1, 1)).await.unwrap();
 
     // Without a link between the other two there would be no majority.
-    drop((first, founder));
+    drop((first, leader));
     let elected = late.when().leader_other_than(ticket.peer);
     soon(elected).await.unwrap();
     let write = late.map::<u64, u64>("n").insert(2, 2);
@@ -80,37 +80,37 @@ async fn peers_that_came_by_tickets_get_to_know_each_other_and_survive_the_first
     second.close().await;
 }
 
-/// Three machines, each with a directory to meet in and a data directory.
+/// Three machines, each with its own rendezvous directory and data directory.
 struct Machines {
     places: [tempfile::TempDir; 3],
-    /// Names the peer of the first one.
+    /// The ticket of the first machine's peer.
     ticket: Ticket,
 }
 
 type Running = (Network, Group);
 
 impl Machines {
-    /// Starts a group of three, one on each; the first one founds it.
+    /// Starts one peer on each machine. The first peer bootstraps the group.
     async fn start() -> (Self, [Running; 3]) {
-        let places = [meeting_place(), meeting_place(), meeting_place()];
+        let places = [rendezvous_dir(), rendezvous_dir(), rendezvous_dir()];
         let data = places[0].path().join("data");
         let first = builder(&places[0]).data_dir(data).build().await.unwrap();
         let ticket = first.ticket(SECRET);
         let machines = Self { places, ticket };
         let key = machines.ticket.group_key("orders");
-        let founder = first
+        let leader = first
             .group(key)
             .bootstrap(Bootstrap::Alone)
             .open()
             .await
             .unwrap();
-        soon(founder.when().leader_elected()).await.unwrap();
+        soon(leader.when().leader_elected()).await.unwrap();
         let second = machines.run(1, |net| net.ticket(&machines.ticket)).await;
         let third = machines.run(2, |net| net.ticket(&machines.ticket)).await;
-        soon(founder.when().voters(3)).await.unwrap();
-        let write = founder.map::<u64, u64>("n").insert(1, 1);
+        soon(leader.when().voters(3)).await.unwrap();
+        let write = leader.map::<u64, u64>("n").insert(1, 1);
         soon(write).await.unwrap();
-        (machines, [(first, founder), second, third])
+        (machines, [(first, leader), second, third])
     }
 
     async fn run(&self, nth: usize, how: impl Fn(NetworkBuilder) -> NetworkBuilder) -> Running {
@@ -123,14 +123,14 @@ impl Machines {
     }
 }
 
-/// Ends a peer in good order; its port is free once nobody holds it.
+/// Closes a peer and drops its handles, which frees its port.
 async fn end((net, _): Running) {
     net.close().await;
 }
 
-/// Two peers are the majority, and can only go on if they have found each other.
-async fn go_on(two: [Running; 2], without: PeerId) {
-    // A write that was on its way to that one would wait for its answer.
+/// Checks that two peers form a quorum, which needs a link between them.
+async fn assert_quorum(two: [Running; 2], without: PeerId) {
+    // A write that is forwarded to the crashed leader would wait for its reply.
     let elected = two[0].1.when().leader_other_than(without);
     soon(elected).await.unwrap();
     let write = two[0].1.map::<u64, u64>("n").insert(2, 2);
@@ -143,27 +143,27 @@ async fn go_on(two: [Running; 2], without: PeerId) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_of_several_machines_find_each_other_after_the_one_that_let_them_in_is_gone() {
+async fn restarted_peers_reconnect_without_the_issuer_of_their_ticket() {
     let (machines, [first, second, third]) = Machines::start().await;
     drop(first);
     let addresses = [&second, &third].map(|(net, _)| match net.addresses()[0] {
         Address::Ip(address) => address,
         ref other => panic!("{other}"),
     });
-    // Neither was ever given the other's ticket, and nobody is left to tell.
+    // Neither peer has the other's ticket, and the peer that introduced them is gone.
     end(second).await;
     end(third).await;
     let second = machines.run(1, |net| net.listen(addresses[0])).await;
     let third = machines.run(2, |net| net.listen(addresses[1])).await;
-    go_on([second, third], machines.ticket.peer).await;
+    assert_quorum([second, third], machines.ticket.peer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_that_start_again_elsewhere_are_found_through_one_that_stayed() {
+async fn restarted_peers_reconnect_while_a_third_keeps_running() {
     let (machines, [first, second, third]) = Machines::start().await;
     end(second).await;
     end(third).await;
-    // What they remember of each other is not true any more: both have a new port.
+    // The peers restart without `listen`, so their addresses may change.
     let second = machines.run(1, |net| net).await;
     let third = machines.run(2, |net| net).await;
     let other = third.0.peer();
@@ -173,22 +173,22 @@ async fn peers_that_start_again_elsewhere_are_found_through_one_that_stayed() {
     };
     soon(second.1.when().holds(linked)).await.unwrap();
     drop(first);
-    go_on([second, third], machines.ticket.peer).await;
+    assert_quorum([second, third], machines.ticket.peer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ticket_of_another_network_is_refused_by_both_names() {
-    let directory = meeting_place();
+async fn a_ticket_of_another_network_is_refused_with_both_names() {
+    let directory = rendezvous_dir();
     let net = Network::builder("bar").rendezvous(directory.path());
     let net = net.build().await.unwrap();
     let ticket = net.ticket(SECRET);
     let error = builder(&directory).ticket(&ticket).build().await;
     let error = error.unwrap_err();
     assert!(matches!(error, BuildError::TicketOfAnotherNetwork { .. }));
-    let said = error.to_string();
+    let message = error.to_string();
     assert!(
-        said.contains("\"bar\"") && said.contains("\"shop\""),
-        "{said}"
+        message.contains("\"bar\"") && message.contains("\"shop\""),
+        "{message}"
     );
     let text = ticket.to_string();
     let cut = text[..text.len() / 2].parse::<Ticket>();
@@ -197,8 +197,8 @@ async fn a_ticket_of_another_network_is_refused_by_both_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_identity_is_in_use_once_on_a_machine() {
-    let directory = meeting_place();
+async fn an_identity_is_exclusive_on_a_machine() {
+    let directory = rendezvous_dir();
     let identity = || builder(&directory).secret_key([7; 32]);
     let first = identity().build().await.unwrap();
     let error = soon(Box::pin(identity().build())).await.unwrap_err();
@@ -209,11 +209,11 @@ async fn an_identity_is_in_use_once_on_a_machine() {
         }
         other => panic!("{other:?}"),
     }
-    let said = error.to_string();
-    assert!(said.contains(&first.peer().short()), "{said}");
-    assert!(said.contains(&own.to_string()), "{said}");
+    let message = error.to_string();
+    assert!(message.contains(&first.peer().short()), "{message}");
+    assert!(message.contains(&own.to_string()), "{message}");
 
-    // Whoever takes another's place waits until it has gone.
+    // A peer with the same key waits until its predecessor has closed.
     let (again, ()) = tokio::join!(identity().build(), first.close());
     let again = again.unwrap();
     assert_eq!(again.peer(), first.peer());
@@ -221,8 +221,8 @@ async fn an_identity_is_in_use_once_on_a_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn notes_are_found_by_whoever_looks_and_go_with_the_peer() {
-    let directory = meeting_place();
+async fn rendezvous_notes_are_listed_until_their_peer_closes() {
+    let directory = rendezvous_dir();
     let look = |network| live(network, Some(directory.path())).unwrap();
     assert_eq!(look("shop"), []);
     let net = builder(&directory)
@@ -245,8 +245,8 @@ async fn notes_are_found_by_whoever_looks_and_go_with_the_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_no_peer_can_be_made_of_is_refused_by_name() {
-    let directory = meeting_place();
+async fn invalid_network_options_are_refused() {
+    let directory = rendezvous_dir();
     for name in ["pid", "two words", ""] {
         let error = builder(&directory).note(name, "text").build().await;
         assert!(error.unwrap_err().to_string().contains(name));

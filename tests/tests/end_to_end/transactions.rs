@@ -13,7 +13,7 @@ use crate::{
     common::{assert_equal, soon},
 };
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_branch_is_applied_with_typed_outcomes() {
     let (cluster, group) = start(3).await;
     let stock = group.map::<String, u64>("stock");
@@ -48,7 +48,7 @@ async fn holds(group: &Group, condition: Condition) -> bool {
     outcome(transaction.commit()).await.succeeded()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_condition_and_its_negation() {
     let (_cluster, group) = start(1).await;
     let (map, set) = (group.map::<u8, u8>("map"), group.set::<u8>("set"));
@@ -91,7 +91,7 @@ async fn each_condition_and_its_negation() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_through_another_peer_gets_the_first_outcome() {
     let (cluster, group) = start(3).await;
     let client = soon(group.client()).await.unwrap().id();
@@ -110,7 +110,7 @@ async fn a_retry_through_another_peer_gets_the_first_outcome() {
     assert_eq!(hits.get(FRESH).await, Ok(1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_bad_transaction_changes_nothing() {
     let (cluster, group) = start(1).await;
     let (map, hits) = (group.map::<u8, Vec<u8>>("map"), group.counter("hits"));
@@ -141,7 +141,7 @@ async fn a_bad_transaction_changes_nothing() {
     assert_eq!(group.collections(FRESH).await, Ok(Vec::new()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn different_operations_can_be_collected_at_run_time() {
     let (_cluster, group) = start(1).await;
     let map = group.map::<u8, u8>("map");
@@ -154,7 +154,7 @@ async fn different_operations_can_be_collected_at_run_time() {
     assert_eq!(outcome(group.atomically(operations)).await, ["None", "1"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_fencing_token_guards_both_forms() {
     let (_cluster, group) = start(3).await;
     let sold = group.counter("sold");

@@ -1,57 +1,58 @@
-//! Whatever happens while a peer catches up, it ends with what all the others hold, and nothing
-//! acknowledged is lost.
+//! Faults during a catch-up. The late peer converges, and no acknowledged write is lost.
 //!
-//! Where something is to happen in the middle of a catch-up, the late peer is an insider whose
-//! state waits there for the test: so it is the middle, however busy the machine is.
+//! To inject a fault in the middle of a catch-up on any machine, the late peer is a
+//! [`ScriptedPeer`] that blocks there until the test releases it.
 
 use std::time::Duration;
 
 use crate::{
-    catch_up::{assert_held, write_through},
-    common::{assert_equal, fill, report_bytes, served, small_reserve, soon, wait_restored},
-    insider::{Conduct, HONEST, Insider, Lie, Seen},
+    catch_up::{assert_replicated, write_through},
+    common::{assert_equal, preload, report_bytes, scaled, served, soon, steady, wait_restored},
+    scripted_peer::{Behaviour, HONEST, Lie, ScriptedPeer, Seen},
 };
 use futures::{StreamExt, future::join_all};
-use quorate::{GroupEvent, GroupKey, GroupProfile, GroupStatus, Map, Refusal, testing::Cluster};
+use quorate::{
+    GroupEvent, GroupKey, GroupProfile, GroupStatus, Map, Refusal,
+    testing::{Cluster, ClusterBuilder},
+};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 const ITEMS: u64 = 10_000;
 
-/// For something that a busy machine does in its time.
+/// A timeout that a busy machine does not reach.
 const LONG: Duration = Duration::from_secs(60);
 
 /// The pace of a restore that waits for a provider to take part.
 const CHUNK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Restores come in many small parts, and those who come late do not vote.
-fn small_parts() -> GroupProfile {
+/// Returns a profile with many small snapshot chunks, in which late peers do not vote.
+fn small_chunks() -> GroupProfile {
     GroupProfile {
         batch_items: 100,
         voters: 3,
-        ..small_reserve()
+        ..steady()
     }
 }
 
 /// Starts a group that holds [`ITEMS`] items, far more than its logs do.
-async fn filled(peers: usize, profile: &GroupProfile) -> Cluster {
-    let cluster = Cluster::builder(peers).profile(profile.clone()).start();
+async fn filled(builder: ClusterBuilder, profile: &GroupProfile) -> Cluster {
+    let cluster = builder.profile(profile.clone()).start();
     let cluster = soon(cluster).await.unwrap();
-    fill(&cluster.peer(0).group.map("n"), 0..ITEMS).await;
-    // A founder that is not level yet would restore as well, instead of cutting a snapshot.
+    preload(&cluster.peer(0).group.map("n"), ITEMS).await;
+    // A lagging voter would restore a snapshot instead of cutting one.
     assert_equal(&cluster).await;
     cluster
 }
 
-/// Returns a late peer that has a part of the state, and others from every peer of the cluster
-/// that it does not look at before it is told to.
-async fn halfway(cluster: &Cluster, profile: &GroupProfile) -> Insider {
-    let slow = Conduct {
+/// Returns a late peer that has chunks from every provider, and has stopped verifying them.
+async fn halfway(cluster: &Cluster, profile: &GroupProfile) -> ScriptedPeer {
+    let slow = Behaviour {
         verifies: 1,
         ..HONEST
     };
-    let late = Insider::join(cluster, profile, slow).await;
+    let late = ScriptedPeer::join(cluster, profile, slow).await;
     let providers = cluster.living().len();
-    late.hears(|event| matches!(event, GroupEvent::RestoreProgress { .. }))
+    late.wait_for_event(|event| matches!(event, GroupEvent::RestoreProgress { .. }))
         .await;
     verify_until(&late, |seen| seen.served_by.len() == providers).await;
     late
@@ -59,20 +60,23 @@ async fn halfway(cluster: &Cluster, profile: &GroupProfile) -> Insider {
 
 /// Lets `late` verify one chunk after another until `holds` is true. Unverified chunks occupy the
 /// window, so a peer that verifies nothing never asks the providers whose offers came last.
-async fn verify_until(late: &Insider, holds: impl Fn(&Seen) -> bool) {
+async fn verify_until(late: &ScriptedPeer, holds: impl Fn(&Seen) -> bool) {
     for verifies in 1.. {
-        if timeout(CHUNK_INTERVAL, late.sees(&holds)).await.is_ok() {
+        if timeout(CHUNK_INTERVAL, late.wait_until(&holds))
+            .await
+            .is_ok()
+        {
             return;
         }
         assert!(
             verifies < ITEMS / 100,
             "the restore needed no other provider"
         );
-        late.conduct(Conduct { verifies, ..HONEST });
+        late.set_behaviour(Behaviour { verifies, ..HONEST });
     }
 }
 
-/// Writes through one peer until it is stopped.
+/// Tasks that write through some peers until they are stopped.
 struct Writers {
     stops: Vec<oneshot::Sender<()>>,
     tasks: Vec<JoinHandle<Vec<u64>>>,
@@ -84,29 +88,29 @@ impl Writers {
         Self { stops, tasks }
     }
 
-    /// Lets a late peer catch up while they write, and checks that all is everywhere.
-    async fn end_with(self, cluster: &Cluster, late: &Insider) {
-        late.conduct(HONEST);
-        late.hears(|event| matches!(event, GroupEvent::CaughtUp { .. }))
+    /// Lets `late` catch up, stops the writers, and checks that every peer has every write.
+    async fn end_with(self, cluster: &Cluster, late: &ScriptedPeer) {
+        late.set_behaviour(HONEST);
+        late.wait_for_event(|event| matches!(event, GroupEvent::CaughtUp { .. }))
             .await;
         drop(self.stops);
         let written = soon(join_all(self.tasks)).await;
         let written: Vec<u64> = written.into_iter().flat_map(Result::unwrap).collect();
         assert!(!written.is_empty());
         let keys: Vec<u64> = (0..ITEMS).chain(written).collect();
-        assert_held(cluster, &keys).await;
-        late.agrees_with(cluster).await;
+        assert_replicated(cluster, &keys).await;
+        late.assert_same_state(cluster).await;
         report_bytes(cluster);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_five_providers_two_may_die_in_one_catch_up() {
+async fn a_catch_up_survives_the_crash_of_two_of_five_providers() {
     let profile = GroupProfile {
         voters: 5,
-        ..small_parts()
+        ..small_chunks()
     };
-    let mut cluster = filled(5, &profile).await;
+    let mut cluster = filled(Cluster::builder(5), &profile).await;
     let late = halfway(&cluster, &profile).await;
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let writers = Writers::start(&cluster, &[leader]);
@@ -117,39 +121,41 @@ async fn of_five_providers_two_may_die_in_one_catch_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_that_come_after_every_timeout_harm_nobody() {
+async fn replies_that_arrive_after_every_timeout_are_ignored() {
     let profile = GroupProfile {
         snapshot_ttl: Duration::from_secs(1),
         request_timeout: Duration::from_millis(500),
         fetch_timeout: Duration::from_millis(500),
-        ..small_parts()
+        ..small_chunks()
     };
-    let mut cluster = filled(3, &profile).await;
+    let mut cluster = filled(Cluster::builder(3), &profile).await;
     let late = halfway(&cluster, &profile).await;
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let hung = (leader + 1) % 3;
     cluster.pause(hung).await;
     let writers = Writers::start(&cluster, &[leader]);
-    late.conduct(HONEST);
-    late.hears(|event| matches!(event, GroupEvent::CaughtUp { .. }))
+    late.set_behaviour(HONEST);
+    late.wait_for_event(|event| matches!(event, GroupEvent::CaughtUp { .. }))
         .await;
-    // Nobody would wait for it any more.
+    // Wait until the snapshot has expired, which outlasts every request to the paused peer.
     let forgotten = |status: &GroupStatus| status.snapshots.is_empty();
     let others = cluster.peer(leader).group.when().holds(forgotten);
     soon(others).await.unwrap();
     cluster.resume(hung);
-    late.sees(|seen| seen.marks.contains("session.answer_without_session"))
+    late.wait_until(|seen| seen.marks.contains("session.answer_without_session"))
         .await;
     writers.end_with(&cluster, &late).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn when_all_snapshots_expire_at_once_the_rest_is_of_a_newer_one() {
+async fn a_catch_up_continues_from_a_newer_snapshot_when_all_snapshots_expire() {
     let profile = GroupProfile {
         snapshot_ttl: Duration::from_secs(1),
-        ..small_parts()
+        request_timeout: Duration::from_secs(2),
+        fetch_timeout: Duration::from_secs(2),
+        ..small_chunks()
     };
-    let cluster = filled(3, &profile).await;
+    let cluster = filled(Cluster::builder(3), &profile).await;
     let late = halfway(&cluster, &profile).await;
     for i in 0..3 {
         let forgotten = |status: &GroupStatus| status.snapshots.is_empty();
@@ -158,7 +164,7 @@ async fn when_all_snapshots_expire_at_once_the_rest_is_of_a_newer_one() {
     }
     let writers = Writers::start(&cluster, &[0, 1, 2]);
     writers.end_with(&cluster, &late).await;
-    let seen = late.sees(|_| true).await;
+    let seen = late.wait_until(|_| true).await;
     let restores = seen.events.iter().filter_map(|event| match event {
         GroupEvent::RestoreStarted { anchor, .. } => Some(*anchor),
         _ => None,
@@ -168,9 +174,9 @@ async fn when_all_snapshots_expire_at_once_the_rest_is_of_a_newer_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_changes_of_the_leader_cost_a_catch_up_nothing_that_it_has() {
-    let profile = small_parts();
-    let cluster = filled(3, &profile).await;
+async fn three_leadership_transfers_do_not_restart_a_catch_up() {
+    let profile = small_chunks();
+    let cluster = filled(Cluster::builder(3), &profile).await;
     let late = halfway(&cluster, &profile).await;
     let writers = Writers::start(&cluster, &[0, 1, 2]);
     for _ in 0..3 {
@@ -178,22 +184,25 @@ async fn three_changes_of_the_leader_cost_a_catch_up_nothing_that_it_has() {
         let next = cluster.peer((leader + 1) % 3).net.peer();
         let request = cluster.peer(leader).group.transfer_leader(Some(next));
         soon(request.timeout(LONG)).await.unwrap();
-        late.sees(|seen| {
+        late.wait_until(|seen| {
             seen.leader
                 .is_some_and(|it| it != cluster.peer(leader).net.peer())
         })
         .await;
     }
     writers.end_with(&cluster, &late).await;
-    let seen = late.sees(|_| true).await;
+    let seen = late.wait_until(|_| true).await;
     let started = |event: &&GroupEvent| matches!(event, GroupEvent::RestoreStarted { .. });
     assert_eq!(seen.events.iter().filter(started).count(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn ten_late_peers_at_once_all_catch_up() {
-    let profile = small_parts();
-    let mut cluster = filled(3, &profile).await;
+    let profile = GroupProfile {
+        batch_items: 500,
+        ..small_chunks()
+    };
+    let mut cluster = filled(Cluster::builder(3).memory(), &profile).await;
     let writers = write_through(&cluster, &[0]);
     let mut late = Vec::new();
     for _ in 0..10 {
@@ -205,22 +214,23 @@ async fn ten_late_peers_at_once_all_catch_up() {
     drop(writers.0);
     let written = soon(join_all(writers.1)).await.swap_remove(0).unwrap();
     let keys: Vec<u64> = (0..ITEMS).chain(written).collect();
-    assert_held(&cluster, &keys).await;
+    assert_replicated(&cluster, &keys).await;
     report_bytes(&cluster);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_peers_take_work_off_the_only_member() {
-    // Whoever asks within one heartbeat shares a marker.
+#[tokio::test(start_paused = true)]
+async fn late_peers_serve_chunks_to_each_other() {
+    // Requests within one heartbeat share a marker.
     let profile = GroupProfile {
         heartbeat: Duration::from_secs(1),
         election_min: Duration::from_secs(5),
         election_max: Duration::from_secs(10),
         serve_rate: Some(110_000),
+        batch_items: 500,
         voters: 1,
-        ..small_parts()
+        ..small_chunks()
     };
-    let mut cluster = filled(1, &profile).await;
+    let mut cluster = filled(Cluster::builder(1).memory(), &profile).await;
     for _ in 0..10 {
         cluster.add().await.unwrap();
     }
@@ -233,7 +243,7 @@ async fn late_peers_take_work_off_the_only_member() {
     assert!(by_the_late > cluster.peer(0).group.status().bytes);
 }
 
-/// Writes as much as a peer takes, until it is stopped; returns what was acknowledged.
+/// Pipelines writes until it is stopped, and returns the acknowledged keys.
 async fn flood(map: Map<u64, u64>, first: u64, mut stop: oneshot::Receiver<()>) -> Vec<u64> {
     let writes = futures::stream::iter(first..).map(|key| {
         let write = map.insert(key, key).timeout(LONG);
@@ -251,7 +261,7 @@ async fn flood(map: Map<u64, u64>, first: u64, mut stop: oneshot::Receiver<()>) 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_peer_catches_up_with_a_flood_of_writes() {
-    let mut cluster = filled(3, &small_parts()).await;
+    let mut cluster = filled(Cluster::builder(3), &small_chunks()).await;
     let (stops, floods): (Vec<_>, Vec<_>) = (0..3)
         .map(|i| {
             let (stop, stopped) = oneshot::channel();
@@ -270,32 +280,45 @@ async fn a_late_peer_catches_up_with_a_flood_of_writes() {
     let written = written.into_iter().flat_map(Result::unwrap);
     let keys: Vec<u64> = (0..ITEMS).chain(written).collect();
     assert!(keys.len() as u64 > ITEMS + 1_000);
-    assert_held(&cluster, &keys).await;
+    assert_replicated(&cluster, &keys).await;
     report_bytes(&cluster);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_a_provider_sends_instead_the_state_is_the_right_one() {
+async fn a_restore_rejects_damaged_and_truncated_chunks() {
+    assert_restores_despite([Lie::Damaged, Lie::CutShort]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_rejects_a_wrong_chunk_and_a_wrong_anchor() {
+    assert_restores_despite([Lie::OtherChunk, Lie::OtherAnchor]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_rejects_garbage_and_unrequested_chunks() {
+    assert_restores_despite([Lie::Garbage, Lie::Stray]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_survives_short_replies_and_a_wrong_digest() {
+    assert_restores_despite([Lie::OneItem, Lie::OtherDigest]).await;
+}
+
+/// Restores one late peer for each of `lies`, which one of four providers tells.
+async fn assert_restores_despite(lies: [Lie; 2]) {
     let profile = GroupProfile {
         snapshot_ttl: Duration::from_secs(1),
-        ..small_parts()
+        request_timeout: Duration::from_secs(2),
+        fetch_timeout: Duration::from_secs(2),
+        ..small_chunks()
     };
-    let cluster = filled(3, &profile).await;
-    let liar = Insider::join(&cluster, &profile, HONEST).await;
+    let cluster = filled(Cluster::builder(3), &profile).await;
+    let liar = ScriptedPeer::join(&cluster, &profile, HONEST).await;
     let id = liar.peer();
-    liar.hears(|event| matches!(event, GroupEvent::CaughtUp { .. }))
+    liar.wait_for_event(|event| matches!(event, GroupEvent::CaughtUp { .. }))
         .await;
-    for lie in [
-        Lie::OtherChunk,
-        Lie::Damaged,
-        Lie::CutShort,
-        Lie::Garbage,
-        Lie::OtherAnchor,
-        Lie::Stray,
-        Lie::Scant,
-        Lie::OtherDigest,
-    ] {
-        liar.conduct(Conduct {
+    for lie in lies {
+        liar.set_behaviour(Behaviour {
             lie: Some(lie),
             ..HONEST
         });
@@ -305,24 +328,25 @@ async fn whatever_a_provider_sends_instead_the_state_is_the_right_one() {
             let group = &cluster.peer(i).group;
             soon(group.when().holds(forgotten)).await.unwrap();
         }
-        let waits = Conduct {
+        let waits = Behaviour {
             verifies: 0,
             ..HONEST
         };
-        let late = Insider::join(&cluster, &profile, waits).await;
+        let late = ScriptedPeer::join(&cluster, &profile, waits).await;
         let diverged =
             |event: &GroupEvent| matches!(event, GroupEvent::Diverged { peer, .. } if *peer == id);
         if lie == Lie::OtherDigest {
-            late.sees(|seen| seen.events.iter().any(diverged)).await;
+            late.wait_until(|seen| seen.events.iter().any(diverged))
+                .await;
         } else {
             eprintln!("the liar sends {lie:?}");
             verify_until(&late, |seen| seen.served_by.contains(&id)).await;
         }
-        late.conduct(HONEST);
+        late.set_behaviour(HONEST);
         let seen = late
-            .hears(|event| matches!(event, GroupEvent::CaughtUp { .. }))
+            .wait_for_event(|event| matches!(event, GroupEvent::CaughtUp { .. }))
             .await;
-        late.agrees_with(&cluster).await;
+        late.assert_same_state(&cluster).await;
         let named = seen.events.contains(&GroupEvent::ProviderSetAside {
             peer: id,
             reason: Refusal::WrongChunk,
@@ -336,17 +360,17 @@ async fn whatever_a_provider_sends_instead_the_state_is_the_right_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_reads_nothing_in_mid_catch_up_disturbs_no_group() {
-    // A deaf peer must not cause an election; a busy machine must not either.
+async fn a_peer_that_stops_reading_during_a_catch_up_causes_no_election() {
+    // Neither the unresponsive peer nor a busy machine may cause an election.
     let profile = GroupProfile {
         heartbeat: Duration::from_millis(100),
-        election_min: Duration::from_millis(1_000),
-        election_max: Duration::from_millis(2_000),
-        // It is deaf until its snapshot has expired.
-        snapshot_ttl: Duration::from_secs(10),
-        ..small_parts()
+        election_min: Duration::from_secs(2),
+        election_max: Duration::from_secs(3),
+        // The peer is unresponsive until its snapshot has expired.
+        snapshot_ttl: Duration::from_secs(scaled(4, 10)),
+        ..small_chunks()
     };
-    let cluster = filled(3, &profile).await;
+    let cluster = filled(Cluster::builder(3), &profile).await;
     let other = GroupKey::named("other");
     let others = (0..3).map(|i| {
         let group = cluster.peer(i).net.group(other.clone());
@@ -361,11 +385,11 @@ async fn who_reads_nothing_in_mid_catch_up_disturbs_no_group() {
     let led = others[0].status();
     let term = soon(cluster.leader()).await.unwrap();
     let late = halfway(&cluster, &profile).await;
-    late.conduct(Conduct {
-        deaf: true,
+    late.set_behaviour(Behaviour {
+        unresponsive: true,
         ..HONEST
     });
-    // More than may be on the way to it, and for longer than any timeout.
+    // Write more than may be in flight to the peer, and outlast its snapshot.
     let writers = Writers::start(&cluster, &[0, 1, 2]);
     let large = cluster.peer(0).group.map::<u64, String>("large");
     for key in 0..40 {
@@ -387,11 +411,21 @@ async fn who_reads_nothing_in_mid_catch_up_disturbs_no_group() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_clock_is_an_hour_off_brings_late_peers_up_to_date() {
-    let profile = small_parts();
-    let mut cluster = filled(1, &profile).await;
+    let profile = small_chunks();
+    let mut cluster = filled(Cluster::builder(1), &profile).await;
     let mut voters = Vec::new();
-    for ahead in [-1, 1] {
-        voters.push(Insider::join(&cluster, &profile, Conduct { ahead, ..HONEST }).await);
+    for skew_hours in [-1, 1] {
+        voters.push(
+            ScriptedPeer::join(
+                &cluster,
+                &profile,
+                Behaviour {
+                    skew_hours,
+                    ..HONEST
+                },
+            )
+            .await,
+        );
     }
     let group = cluster.peer(0).group.clone();
     soon(group.when().voters(3)).await.unwrap();
@@ -405,6 +439,6 @@ async fn a_leader_whose_clock_is_an_hour_off_brings_late_peers_up_to_date() {
         assert_eq!(led_by.map(|it| it.peer), Some(leader.peer()));
     }
     for voter in &voters {
-        voter.agrees_with(&cluster).await;
+        voter.assert_same_state(&cluster).await;
     }
 }

@@ -3,10 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     fmt::Debug,
-    sync::{
-        Mutex,
-        atomic::{AtomicU8, Ordering},
-    },
+    sync::atomic::{AtomicU8, Ordering},
 };
 
 use futures::future::join_all;
@@ -16,9 +13,9 @@ use quorate::{
 };
 use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Value, json};
-use tracing::{Event, Level, Metadata, Subscriber, field::Field, span};
+use tracing::Level;
 
-use crate::common::soon;
+use crate::common::{log_capture::Capture, soon};
 
 #[track_caller]
 fn assert_unreadable<T: Debug, I: Debug>(result: Result<T, WriteError<I>>) {
@@ -27,9 +24,9 @@ fn assert_unreadable<T: Debug, I: Debug>(result: Result<T, WriteError<I>>) {
     assert!(error.to_string().contains("`quorate::Cbor`"), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_map_refuses_json_values_unless_they_are_wrapped() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let group = &cluster.peer(0).group;
     let client = soon(group.client()).await.unwrap();
     let document = || json!({"name": "Ada", "tags": [1, null, 2.5]});
@@ -95,9 +92,9 @@ struct NewUser {
     visits: u32,
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_unchanged_value_is_exchanged_although_its_bytes_differ() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let group = &cluster.peer(1).group;
     assert_exchanges(group, squares(40), squares(41)).await;
     assert_exchanges(group, squares(40), BTreeMap::from([(1_u32, 1_u32)])).await;
@@ -110,9 +107,9 @@ async fn an_unchanged_value_is_exchanged_although_its_bytes_differ() {
     assert_exchanges(group, Cbor(OldUser { name }), Cbor(NewUser::default())).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn concurrent_exchanges_of_a_hash_map_lose_no_update() {
-    let cluster = soon(Cluster::local(3)).await.unwrap();
+    let cluster = soon(Cluster::memory(3)).await.unwrap();
     let map = |peer| cluster.peer(peer).group.map::<u8, HashMap<u32, u32>>("m");
     soon(map(0).insert(0, squares(40))).await.unwrap();
     let writers = (0..3).map(|peer| async move {
@@ -149,9 +146,9 @@ impl Serialize for Bag {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_exchange_that_cannot_be_decided_names_the_cause() {
-    let cluster = soon(Cluster::local(1)).await.unwrap();
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
     let group = &cluster.peer(0).group;
     let bags = group.map::<u8, Bag>("bags");
     soon(bags.insert(0, Bag((0..100).collect()))).await.unwrap();
@@ -206,14 +203,14 @@ impl StateMachine for Lenient {
 }
 
 async fn lenient() -> (Network, Group<Lenient>) {
-    let net = Network::builder("test").without_rendezvous();
+    let net = Network::builder("test").in_process(&quorate::MemoryNetwork::new());
     let net = net.build().await.unwrap();
     let group = net.group(GroupKey::named("rows")).machine(Lenient);
     let group = group.bootstrap(Bootstrap::Alone).open().await.unwrap();
     (net, group)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_command_that_peers_could_not_decode_is_not_proposed() {
     let (net, group) = lenient().await;
     assert_unreadable(soon(group.execute(Some(json!(1)))).await);
@@ -221,61 +218,30 @@ async fn a_command_that_peers_could_not_decode_is_not_proposed() {
     net.close().await;
 }
 
-/// Collects the messages of errors.
-#[derive(Default)]
-struct ErrorLog(Mutex<Vec<String>>);
-
-impl Subscriber for ErrorLog {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && *metadata.level() == Level::ERROR
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        event.record(&mut |field: &Field, value: &dyn Debug| {
-            if field.name() == "message" {
-                self.0.lock().unwrap().push(format!("{value:?}"));
-            }
-        });
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
-}
-
-// The runtime has one thread, so the driver logs to this thread's subscriber.
-#[tokio::test]
-async fn a_skipped_row_raises_an_alarm_in_the_log_and_the_metrics() {
-    let log = std::sync::Arc::new(ErrorLog::default());
-    let _subscribed = tracing::subscriber::set_default(log.clone());
-    let (net, group) = lenient().await;
-    let assert_counted = |count: u64| {
-        let line = format!("quorate_group_undecodable_rows_total{{group=\"rows\"}} {count}\n");
-        let metrics = net.metrics().openmetrics();
-        assert!(metrics.contains(&line), "{metrics}");
-    };
-    soon(group.execute(None)).await.unwrap();
-    assert_counted(0);
-    for _ in 0..5 {
+#[test]
+fn a_skipped_row_raises_an_alarm_in_the_log_and_the_metrics() {
+    Capture::run(async |capture| {
+        let (net, group) = lenient().await;
+        let assert_counted = |count: u64| {
+            let line = format!("quorate_group_undecodable_rows_total{{group=\"rows\"}} {count}\n");
+            let metrics = net.metrics().openmetrics();
+            assert!(metrics.contains(&line), "{metrics}");
+        };
         soon(group.execute(None)).await.unwrap();
-    }
-    assert_counted(5);
-    assert_eq!(soon(group.query((), Read::Local)).await, Ok(None));
-    assert_counted(6);
-    net.close().await;
+        assert_counted(0);
+        for _ in 0..5 {
+            soon(group.execute(None)).await.unwrap();
+        }
+        assert_counted(5);
+        assert_eq!(soon(group.query((), Read::Local)).await, Ok(None));
+        assert_counted(6);
+        net.close().await;
 
-    // The log has a line at the totals 1, 2 and 4.
-    let log = log.0.lock().unwrap();
-    let alarms = log
-        .iter()
-        .filter(|line| line.contains("sequence 3 does not decode"));
-    assert_eq!(alarms.count(), 3, "{log:?}");
+        // The log has a line at the totals 1, 2 and 4.
+        let log = capture.take();
+        let errors = log.iter().filter(|it| it.level == Level::ERROR);
+        let alarms =
+            errors.filter(|it| it.fields["message"].contains("sequence 3 does not decode"));
+        assert_eq!(alarms.count(), 3, "{log:?}");
+    });
 }

@@ -58,7 +58,7 @@ async fn only_an_invited_peer_joins_in_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_invitation_admits_one_of_two_at_once_and_nobody_after_its_end() {
+async fn an_invitation_admits_one_of_two_racing_peers_and_none_once_revoked_or_expired() {
     let site = Site::in_process();
     let [a, b] = site.closed_group(["a", "b"]).await;
     let start = async || site.builder().build().await.unwrap();

@@ -218,7 +218,7 @@ fn assert_creates_every_kind(changes: &[Change]) {
     assert_eq!(changes.len() as u64, VALUES + 11);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_log_and_a_snapshot_give_the_same_typed_changes() {
     let (cluster, (_, store)) = (cluster(1).await, faulty(0));
     let group = &cluster.peer(0).group;
@@ -254,7 +254,7 @@ async fn the_log_and_a_snapshot_give_the_same_typed_changes() {
     assert_creates_every_kind(&recorder.changes);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_expiry_and_each_key_of_a_large_clear_reach_the_log_and_the_live_feed() {
     const KEYS: u64 = 5_000;
     let (cluster, (_, store)) = (cluster(1).await, faulty(0));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{join_all, select_all};
 use quorate::{
-    GroupKey, Index,
+    GroupKey, Hold, Index,
     backup::{
         Backup, BackupError, BackupRole,
         store::{BackupKey, Reader, StoreConfig, StoreError, Target, testing::Faults},
@@ -14,7 +14,7 @@ use quorate::{
 use super::{
     Model, NEVER, assert_verifies, cluster, faulty, options, restored_keys, started, until,
 };
-use crate::common::soon;
+use crate::common::{poll_until, scaled, soon};
 
 const OFFLINE: fn() -> Faults = || Faults {
     offline: true,
@@ -30,7 +30,7 @@ async fn segment_ends(reader: &Reader) -> Vec<u64> {
     spans.unwrap().iter().map(|it| it.last.index.0).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn segments_and_snapshots_end_at_multiples_and_realign() {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), cluster(1).await);
     let (store, group) = (StoreConfig::directory(dir.path()), &cluster.peer(0).group);
@@ -69,7 +69,7 @@ async fn segments_and_snapshots_end_at_multiples_and_realign() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_that_is_split_for_a_snapshot_returns_every_outcome() {
     let (cluster, (_, store)) = (cluster(1).await, faulty(0));
     let group = &cluster.peer(0).group;
@@ -83,7 +83,7 @@ async fn a_batch_that_is_split_for_a_snapshot_returns_every_outcome() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_single_write_is_uploaded_and_an_idle_group_uploads_nothing() {
     let (cluster, (faults, store)) = (cluster(1).await, faulty(0));
     let (peer, mut model) = (cluster.peer(0), Model::default());
@@ -96,10 +96,7 @@ async fn a_single_write_is_uploaded_and_an_idle_group_uploads_nothing() {
     assert_eq!((status.lag_entries, status.lag), (0, Duration::ZERO));
 
     let idle = faults.counts();
-    let mut ticks = tokio::time::interval(Duration::from_millis(20));
-    while faults.counts().gets < idle.gets + 30 {
-        ticks.tick().await;
-    }
+    poll_until(|| faults.counts().gets >= idle.gets + 30).await;
     assert_eq!(faults.counts().puts, idle.puts);
     let metrics = peer.net.metrics().openmetrics();
     let index = model.last().0;
@@ -114,6 +111,7 @@ async fn a_single_write_is_uploaded_and_an_idle_group_uploads_nothing() {
     }
 }
 
+// On a paused clock, the lag can still be zero after two failures.
 #[tokio::test]
 async fn a_failed_upload_repeats_no_work_that_succeeded() {
     let (cluster, (faults, store)) = (cluster(1).await, faulty(0));
@@ -140,9 +138,9 @@ async fn a_failed_upload_repeats_no_work_that_succeeded() {
     assert_eq!(ends[ends.len() - 5..], [20, 40, 60, 80, 100]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn errors_lost_replies_and_restarts_leave_a_complete_backup() {
-    join_all((0..20).map(|seed| async move {
+    join_all((0..scaled(5, 20)).map(|seed| async move {
         let (cluster, (faults, store)) = (cluster(1).await, faulty(seed));
         let (group, mut model) = (&cluster.peer(0).group, Model::default());
         faults.set(Faults {
@@ -171,7 +169,7 @@ async fn errors_lost_replies_and_restarts_leave_a_complete_backup() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_writes_and_a_standby_continues_without_a_gap() {
     let (mut cluster, (_, store)) = (cluster(3).await, faulty(0));
     let (leader, _) = cluster.leader().await.unwrap();
@@ -202,7 +200,7 @@ async fn a_follower_writes_and_a_standby_continues_without_a_gap() {
     assert_eq!(keys, model.keys_at(Index(333)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_outage_holds_the_log_up_to_the_limit_and_then_records_a_gap() {
     let (cluster, (faults, store)) = (cluster(1).await, faulty(0));
     let (group, mut model) = (&cluster.peer(0).group, Model::default());
@@ -236,7 +234,7 @@ async fn an_outage_holds_the_log_up_to_the_limit_and_then_records_a_gap() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_after_few_changes_uploads_a_small_share() {
     const ITEMS: u64 = 64 << 10;
     let (cluster, (_, store)) = (cluster(1).await, faulty(0));
@@ -263,7 +261,7 @@ async fn a_snapshot_after_few_changes_uploads_a_small_share() {
     assert!(second.new_bytes * 20 < second.bytes, "{second:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_start_refuses_a_wrong_key_and_a_foreign_store_but_not_an_outage() {
     let (cluster, (faults, store)) = (cluster(1).await, faulty(0));
     let peer = cluster.peer(0);
@@ -290,4 +288,26 @@ async fn the_start_refuses_a_wrong_key_and_a_foreign_store_but_not_an_outage() {
     soon(backup.flush()).await.unwrap();
     peer.net.close().await;
     until(&backup, |it| it.role == BackupRole::Stopped).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_configuration_has_the_holds_of_removed_and_demoted_members() {
+    let (cluster, (_, store)) = (cluster(3).await, faulty(0));
+    let (leader, _) = soon(cluster.leader()).await.unwrap();
+    let peers = [0, 1, 2].map(|it| cluster.peer((leader + it) % 3).net.peer());
+    let group = &cluster.peer(leader).group;
+    soon(cluster.converged()).await.unwrap();
+    let backup = started(group, options(&store)).await;
+    soon(group.demote_member(peers[1])).await.unwrap();
+    soon(group.remove_member(peers[2])).await.unwrap();
+    Model::default().write(group, 0..1).await;
+    soon(backup.flush()).await.unwrap();
+
+    let reader = Reader::open(&store).await.unwrap();
+    let plan = reader.plan(None, Target::Latest).await.unwrap();
+    let stored = plan.configuration.unwrap().configuration;
+    let holds = peers.map(|peer| stored.stored_hold(peer));
+    assert_eq!(holds, [None, Some(Hold::Demoted), Some(Hold::Removed)]);
+    let members = stored.without_holds();
+    assert_eq!(peers.map(|peer| members.stored_hold(peer)), [None; 3]);
 }

@@ -163,7 +163,7 @@ impl OpaqueMachine for Sum {
 }
 
 #[tokio::test]
-async fn an_own_machine_is_restored_and_a_replay_finds_a_changed_machine() {
+async fn a_custom_machine_is_restored_and_a_replay_finds_a_changed_machine() {
     let (root, cluster) = (tempfile::tempdir().unwrap(), cluster(1).await);
     let store = StoreConfig::directory(root.path().join("store"));
     let group = cluster.peer(0).net.group(key()).machine(Sum(1));
@@ -198,7 +198,7 @@ async fn an_own_machine_is_restored_and_a_replay_finds_a_changed_machine() {
     assert_eq!(soon(group.query((), Read::Linearizable)).await, Ok(5_050));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replay_skips_what_a_prune_removes_meanwhile() {
     let (cluster, (_, store)) = (cluster(1).await, faulty(0));
     let (group, mut model) = (&cluster.peer(0).group, Model::default());

@@ -12,8 +12,8 @@ use quorate::{
 
 use super::{outcome, start};
 use crate::{
-    common::{PATIENCE, fill, small_reserve, soon},
-    data_dir::Ground,
+    common::{PATIENCE, eventually, fill, short_log, soon},
+    data_dir::Directories,
 };
 
 async fn next<T>(watch: &mut Watch<T>) -> T {
@@ -24,7 +24,7 @@ async fn events<E>(watch: &mut Watch<Batch<E>>) -> Vec<E> {
     next(watch).await.events
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_collection_reports_its_own_events() {
     let (_cluster, group) = start(3).await;
     let (set, list) = (group.set::<u8>("set"), group.list::<u8>("list"));
@@ -64,7 +64,7 @@ async fn each_collection_reports_its_own_events() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_transaction_across_collections_is_one_item() {
     let (cluster, group) = start(3).await;
     let (stock, sold) = (group.map::<u8, u8>("stock"), group.counter("sold"));
@@ -91,8 +91,8 @@ async fn a_transaction_across_collections_is_one_item() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_that_resumes_from_the_log_splits_no_transaction() {
-    let ground = Ground::keeping(1_000_000);
-    let peer = ground.start_with(0, |group| group.bootstrap(Bootstrap::Alone));
+    let dirs = Directories::checkpoint_every(1_000_000);
+    let peer = dirs.start_with(0, |group| group.bootstrap(Bootstrap::Alone));
     let peer = peer.await;
     let list = peer.group.list::<usize>("list");
     let (size, mut cursors) = (BUFFERED_CHANGES / 3, Vec::new());
@@ -111,7 +111,7 @@ async fn a_watch_that_resumes_from_the_log_splits_no_transaction() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_expiry_is_an_event_of_its_own_and_a_removal_for_changes() {
     let (_cluster, group) = start(3).await;
     let map = group.map::<String, u8>("sessions");
@@ -128,7 +128,7 @@ async fn an_expiry_is_an_event_of_its_own_and_a_removal_for_changes() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_watcher_learns_of_small_and_large_removals() {
     let (_cluster, group) = start(1).await;
     let map = group.map::<u64, ()>("m");
@@ -155,9 +155,9 @@ async fn every_watcher_learns_of_small_and_large_removals() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_differences_after_a_snapshot_are_one_item_or_marked_slices() {
-    let builder = Cluster::builder(3).memory().profile(small_reserve());
+    let builder = Cluster::builder(3).memory().profile(short_log());
     let mut cluster = soon(builder.timeout(PATIENCE).start()).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();
     let (lagging, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -170,9 +170,11 @@ async fn the_differences_after_a_snapshot_are_one_item_or_marked_slices() {
     fill(&group.map("m"), 0..keys as u64).await;
     // The leader keeps the log for a follower until it has been silent for a while.
     let filled = group.status().last;
-    while group.status().base < filled {
-        fill(&group.map("other"), 0..256).await;
-    }
+    eventually(async || {
+        fill(&group.map("other"), 0..16).await;
+        (group.status().base >= filled).then_some(())
+    })
+    .await;
     cluster.heal();
 
     for watch in [&mut whole, &mut sliced] {

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::common::{
     bank::{Bank, Order, Refused, bank, deposit_to},
-    small_reserve, soon,
+    eventually, short_log, soon, steady,
 };
 
 fn docs(group: &Group) -> Recovery {
@@ -67,7 +67,7 @@ async fn add_reader(cluster: &Cluster) -> (Network, Group) {
     let net = net.build().await.unwrap();
     let profile = GroupProfile {
         reader: true,
-        ..small_reserve()
+        ..steady()
     };
     let group = net.group(GroupKey::named("docs")).profile(profile);
     let group = group.bootstrap(Bootstrap::Join).open().await.unwrap();
@@ -77,7 +77,11 @@ async fn add_reader(cluster: &Cluster) -> (Network, Group) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_peers_serve_their_logs_over_quic_even_if_one_never_answers() {
-    let cluster = Cluster::builder(3).network("history");
+    let profile = GroupProfile {
+        reserve_entries: 8_192,
+        ..steady()
+    };
+    let cluster = Cluster::builder(3).network("history").profile(profile);
     let mut cluster = cluster.key(GroupKey::named("docs")).start().await.unwrap();
     let (net, group) = add_reader(&cluster).await;
     let mut expected = write(&group, 0..1_500).await;
@@ -99,9 +103,9 @@ async fn other_peers_serve_their_logs_over_quic_even_if_one_never_answers() {
     drop((net, cluster));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_compacted_log_is_an_error_and_the_live_state_is_a_snapshot() {
-    let (_cluster, group) = alone(small_reserve()).await;
+    let (_cluster, group) = alone(short_log()).await;
     write(&group, 0..2_000).await;
     let error = soon(recover(docs(&group))).await.unwrap_err();
     assert!(
@@ -120,7 +124,7 @@ async fn a_compacted_log_is_an_error_and_the_live_state_is_a_snapshot() {
     assert_eq!(seen.unwrap(), items);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_peers_continue_a_backup_and_replace_one_that_never_answers() {
     let ((_cluster, group), (store, config)) = (alone(GroupProfile::lan()).await, faulty_store(1));
     let (backup, reader) = back_up(&group, &config).await;
@@ -139,7 +143,7 @@ async fn the_peers_continue_a_backup_and_replace_one_that_never_answers() {
     assert_eq!(soon(recover(recovery)).await.unwrap(), expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn entries_from_peers_must_match_the_chain_of_the_backup() {
     let (_cluster, group) = alone(GroupProfile::lan()).await;
     write(&group, 0..50).await;
@@ -168,9 +172,9 @@ async fn entries_from_peers_must_match_the_chain_of_the_backup() {
     assert!(database.seen().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn live_changes_follow_without_a_gap_after_the_buffer_and_the_log_have_moved_on() {
-    let ((_cluster, group), (_, config)) = (alone(small_reserve()).await, faulty_store(2));
+    let ((_cluster, group), (_, config)) = (alone(short_log()).await, faulty_store(2));
     let (_backup, reader) = back_up(&group, &config).await;
     let mut expected = write(&group, 0..300).await;
     let (mut handler, mut database) = (Recorder::<1>::default(), Database::default());
@@ -194,7 +198,7 @@ async fn live_changes_follow_without_a_gap_after_the_buffer_and_the_log_have_mov
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_subscriber_misses_nothing_and_another_history_is_refused() {
     let profile = GroupProfile {
         reserve_entries: 1 << 20,
@@ -219,9 +223,9 @@ async fn a_slow_subscriber_misses_nothing_and_another_history_is_refused() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_installs_a_snapshot_still_delivers_every_change() {
-    let cluster = Cluster::builder(3).memory().profile(small_reserve());
+    let cluster = Cluster::builder(3).memory().profile(short_log());
     let mut cluster = cluster.start().await.unwrap();
     let (leader, _) = cluster.leader().await.unwrap();
     let (late, third) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -236,9 +240,11 @@ async fn a_peer_that_installs_a_snapshot_still_delivers_every_change() {
     cluster.partition(&[&[leader, third], &[late]]);
     let mut expected = Vec::new();
     // The same keys are overwritten, so the differences between two states would lose changes.
-    while group.status().base.index <= follower.status().last.index {
-        expected.extend(write(&group, 0..500).await);
-    }
+    eventually(async || {
+        expected.extend(write(&group, 0..50).await);
+        (group.status().base.index > follower.status().last.index).then_some(())
+    })
+    .await;
     cluster.heal();
     for (index, key, _) in expected {
         let update = soon(updates.next()).await.unwrap().unwrap();
@@ -247,7 +253,7 @@ async fn a_peer_that_installs_a_snapshot_still_delivers_every_change() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_spawned_recovery_follows_until_the_network_closes() {
     let (cluster, group) = alone(GroupProfile::lan()).await;
     let (recovery, mut handler) = (docs(&group), Recorder::<1>::default());
@@ -295,7 +301,7 @@ async fn a_custom_machine_replays_from_a_local_checkpoint_with_its_outcomes() {
     let net = Network::builder("history").without_rendezvous();
     let net = net.data_dir(directory.path()).build().await.unwrap();
     let group = bank(&net).bootstrap(Bootstrap::Expect(1));
-    let group = group.profile(small_reserve()).open().await.unwrap();
+    let group = group.profile(short_log()).open().await.unwrap();
     soon(group.when().caught_up()).await.unwrap();
     let mut deposits = 0;
     while group.status().base.index == Index(0) {

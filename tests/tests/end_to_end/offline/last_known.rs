@@ -4,11 +4,11 @@ use std::{fs, time::Duration};
 
 use quorate::{Bootstrap, Cursor, MemoryNetwork, Network, Position, Read, ReadError};
 
-use super::{Peers, items, until};
+use super::{Peers, items};
 use crate::common::{
     PATIENCE,
     bank::{Ask, bank, deposit_to},
-    fill, soon,
+    fill, poll_until, soon,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,7 +48,7 @@ async fn a_crash_keeps_the_recorded_state_of_a_compacted_log() {
     let cursor = peers.write(0, 400, 400).await;
     let compacted = group.when().holds(|status| status.base > Cursor::ZERO);
     soon(compacted).await.unwrap();
-    until(|| peers.recorded(0) >= cursor).await;
+    poll_until(|| peers.recorded(0) >= cursor).await;
     peers.stop(0, false).await;
     peers.isolate(0);
 

@@ -10,7 +10,7 @@ use quorate::{
 };
 
 use super::Peers;
-use crate::common::{PATIENCE, soon};
+use crate::common::{PATIENCE, poll_until, soon};
 
 async fn restart(peers: &mut Peers, is_clean: bool) -> (Group, Outbox) {
     peers.stop(0, is_clean).await;
@@ -126,7 +126,7 @@ async fn an_old_copy_stops_with_its_writes_until_it_is_restarted() {
     let copy = peers.data.path().join("copy");
     peers.stop(0, true).await;
     let closed = Some(OutboxError::Closed.to_string());
-    super::until(|| outbox.status().problem == closed).await;
+    poll_until(|| outbox.status().problem == closed).await;
     fs::copy(&file, &copy).unwrap();
     let (group, outbox) = restart(&mut peers, true).await;
     let first = outbox.push("first", group.counter("visits").add(1)).await;

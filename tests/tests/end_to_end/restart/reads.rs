@@ -16,7 +16,7 @@ use crate::{
         bank::{Ask, Bank},
         fill, soon,
     },
-    data_dir::{Ground, Running},
+    data_dir::{Directories, Running},
 };
 
 /// The deadline of reads that can only fail.
@@ -44,32 +44,32 @@ async fn assert_does_not_know(peer: &Running) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_without_a_quorum_does_not_deny_an_acknowledged_key() {
-    let ground = Ground::keeping(1_000_000);
-    let peers = ground.start_all().await;
+    let dirs = Directories::checkpoint_every(1_000_000);
+    let peers = dirs.start_all().await;
     write(&peers, 7).await;
     drop(peers);
 
-    let alone = ground.start(0).await;
+    let alone = dirs.start(0).await;
     assert_does_not_know(&alone).await;
     let map = alone.group.map::<u64, u64>("n");
     let linearizable = soon(map.get(&1, Read::Linearizable).timeout(BRIEF)).await;
     assert_eq!(linearizable, Err(ReadError::Unavailable));
 
     // A read that is already waiting gets the value once a quorum is back.
-    let (read, _other) = tokio::join!(soon(map.get(&1, Read::Local)), ground.start(1));
+    let (read, _other) = tokio::join!(soon(map.get(&1, Read::Local)), dirs.start(1));
     assert_eq!(read, Ok(Some(7)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_does_not_serve_the_older_value_of_a_checkpoint() {
-    let ground = Ground::keeping(1_000_000);
-    let peers = ground.start_all().await;
+    let dirs = Directories::checkpoint_every(1_000_000);
+    let peers = dirs.start_all().await;
     write(&peers, 1).await;
     let checkpoint = soon(peers[0].group.checkpoint()).await.unwrap();
     write(&peers, 2).await;
     drop(peers);
 
-    let alone = ground.start(0).await;
+    let alone = dirs.start(0).await;
     soon(alone.group.when().applied(checkpoint)).await.unwrap();
     assert_does_not_know(&alone).await;
     // A reader may ask for the checkpoint explicitly. Local reads must not inherit that snapshot.
@@ -78,7 +78,7 @@ async fn a_restart_does_not_serve_the_older_value_of_a_checkpoint() {
     assert_eq!(old, Ok(Some(1)));
     assert_does_not_know(&alone).await;
 
-    let other = ground.start(1).await;
+    let other = dirs.start(1).await;
     assert_eq!(soon(map.get(&1, Read::Local)).await, Ok(Some(2)));
     // A peer that has caught up once keeps serving without a quorum.
     soon(alone.group.when().caught_up()).await.unwrap();
@@ -89,12 +89,12 @@ async fn a_restart_does_not_serve_the_older_value_of_a_checkpoint() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_peer_does_not_answer_from_its_empty_state() {
-    let ground = Ground::keeping(40);
-    let peers = ground.start_all().await;
+    let dirs = Directories::checkpoint_every(40);
+    let peers = dirs.start_all().await;
     let map = peers[0].group.map::<u64, u64>("n");
     fill(&map, 0..500).await;
 
-    let late = ground.start(3).await;
+    let late = dirs.start(3).await;
     let len = soon(late.group.map::<u64, u64>("n").len(Read::Local)).await;
     assert_eq!(len, Ok(500));
 }

@@ -10,34 +10,34 @@ use quorate::{
 };
 
 use crate::{
-    common::{fill, soon},
-    data_dir::{Ground, Running},
+    common::{eventually, fill, soon},
+    data_dir::{Directories, Running},
 };
 
 /// A group of one durable peer, which writes checkpoints only on request.
 struct Single {
-    ground: Ground,
+    dirs: Directories,
     peer: Running,
     map: Map<u64, u64>,
 }
 
 impl Single {
     async fn new() -> Self {
-        Self::start(Ground::keeping(1_000_000)).await
+        Self::start(Directories::checkpoint_every(1_000_000)).await
     }
 
-    async fn start(ground: Ground) -> Self {
-        let peer = ground
+    async fn start(dirs: Directories) -> Self {
+        let peer = dirs
             .start_with(0, |group| group.bootstrap(Bootstrap::Alone))
             .await;
         let map = peer.group.map("n");
-        Self { ground, peer, map }
+        Self { dirs, peer, map }
     }
 
     /// Returns as soon as the group is open, usually before the checkpoint is loaded.
     async fn restart(self) -> Self {
         self.peer.net.close().await;
-        Self::start(self.ground).await
+        Self::start(self.dirs).await
     }
 
     /// Writes `key -> key` in order of the keys, and returns the last cursor.
@@ -60,7 +60,7 @@ impl Single {
     }
 
     fn chunks(&self) -> BTreeSet<PathBuf> {
-        let vaults = fs::read_dir(self.ground.directory(0).join("checkpoints")).unwrap();
+        let vaults = fs::read_dir(self.dirs.directory(0).join("checkpoints")).unwrap();
         let chunks =
             vaults.flat_map(|vault| fs::read_dir(vault.unwrap().path().join("chunk")).unwrap());
         chunks.map(|chunk| chunk.unwrap().path()).collect()
@@ -203,13 +203,9 @@ async fn a_replay_over_the_limit_is_refused_until_another_is_dropped() {
     assert_eq!(error, ChangesError::TooManyReplays { limit });
     assert!(error.to_string().contains(&limit.to_string()), "{error}");
     drop(unread);
-    let admitted = soon(async {
-        loop {
-            match next(&mut subscribe()).await {
-                Err(ChangesError::TooManyReplays { .. }) => {}
-                other => break other,
-            }
-        }
+    let admitted = eventually(async || match next(&mut subscribe()).await {
+        Err(ChangesError::TooManyReplays { .. }) => None,
+        other => Some(other),
     });
     assert_eq!(admitted.await.unwrap().key, 0);
 }
@@ -238,8 +234,8 @@ async fn a_damaged_checkpoint_makes_its_cursors_forgotten() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_that_resumes_without_a_quorum_continues_when_it_is_back() {
-    let ground = Ground::keeping(1_000_000);
-    let peers = ground.start_all().await;
+    let dirs = Directories::checkpoint_every(1_000_000);
+    let peers = dirs.start_all().await;
     let map = peers[0].group.map::<u64, u64>("n");
     let seen = soon(map.insert(0, 0)).await.unwrap().cursor;
     let missed = soon(map.insert(1, 1)).await.unwrap().cursor;
@@ -248,14 +244,14 @@ async fn a_watch_that_resumes_without_a_quorum_continues_when_it_is_back() {
     fill(&map, 2..3).await;
     drop(peers);
 
-    let alone = ground.start(0).await;
+    let alone = dirs.start(0).await;
     let mut changes = alone.group.map("n").changes(Since::Cursor(seen));
     assert_keys(&mut changes, 1..2).await;
-    let _other = ground.start(1).await;
+    let _other = dirs.start(1).await;
     assert_keys(&mut changes, 2..3).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_watcher_learns_that_its_peer_is_cut_off() {
     let mut cluster = soon(Cluster::memory(3)).await.unwrap();
     let group = cluster.peer(2).group.clone();

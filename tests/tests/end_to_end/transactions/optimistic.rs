@@ -85,7 +85,7 @@ async fn other_collections_conflict_by_member_or_as_a_whole() {
     assert!(!conflicts(&group, contains, deferred).await);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_closure_sees_its_own_writes_and_can_abort() {
     let (_cluster, group) = start(3).await;
     let (list, hits) = (group.list::<u8>("list"), group.counter("hits"));
@@ -137,7 +137,7 @@ async fn endless_conflicts_end_at_the_timeout() {
     assert_eq!(hits.get(FRESH).await, Ok(attempts.into()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn concurrent_transfers_keep_the_total_across_a_leader_change() {
     let (cluster, group) = start(3).await;
     let accounts = group.map::<u8, u64>("accounts");

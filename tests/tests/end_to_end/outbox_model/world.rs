@@ -9,11 +9,11 @@ use quorate::{Cbor, Group, GroupProfile, Read, access::Grant, data_dir, testing:
 use quorate_http::Server;
 use tempfile::TempDir;
 
-use crate::{
-    common::{small_reserve, soon},
+use super::{
     device::{Device, Handle, ITEMS, ZERO, count_of, log_of},
     link::{Link, Mode, SharedNet},
 };
+use crate::common::{eventually, short_log, soon};
 
 const NAMES: [&str; 3] = ["phone", "laptop", "member"];
 
@@ -34,27 +34,12 @@ pub(crate) struct World {
     data: TempDir,
 }
 
-/// Repeats `attempt` until it has a result.
-pub(crate) async fn until<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut ticks = tokio::time::interval(Duration::from_millis(10));
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    soon(Box::pin(async {
-        loop {
-            ticks.tick().await;
-            if let Some(result) = attempt().await {
-                return result;
-            }
-        }
-    }))
-    .await
-}
-
 async fn leader(cluster: &Cluster) -> &Group {
     &cluster.peer(soon(cluster.leader()).await.unwrap().0).group
 }
 
 async fn revoke(cluster: &Cluster, client: usize) {
-    until(async || {
+    eventually(async || {
         let access = leader(cluster).await.access();
         let revoked = access.revoke_token(NAMES[client]).await;
         let is_gone = matches!(revoked, Err(quorate::access::AccessError::Refused(_)));
@@ -74,7 +59,7 @@ pub(crate) async fn create_token(cluster: &Cluster, client: usize) -> String {
         let prefix = Vec::new();
         grants.push(Grant::Write { collection, prefix });
     }
-    until(async || {
+    eventually(async || {
         // An attempt with an unknown outcome may have created the token.
         revoke(cluster, client).await;
         let access = leader(cluster).await.access();
@@ -89,14 +74,14 @@ impl World {
         let data = tempfile::tempdir().unwrap();
         let profile = GroupProfile {
             reserve_entries: 16,
-            ..small_reserve()
+            ..short_log()
         };
         let builder = Cluster::builder(3).memory().data_dirs(data.path());
         let builder = builder.profile(profile).timeout(Duration::from_secs(2));
         let cluster = soon(builder.start()).await.unwrap();
         let group = cluster.peer(MEMBER).group.clone();
         let items = group.map::<String, Cbor<i64>>(ITEMS);
-        until(async || items.mark_json().await.ok()).await;
+        eventually(async || items.mark_json().await.ok()).await;
         let mut world = Self {
             cluster,
             devices: Vec::new(),
@@ -116,14 +101,14 @@ impl World {
                 .push(create_token(&world.cluster, client).await);
             world.links.push(Link::start(&world.net).await);
             let handle = world.open(client, &world.client_directory(client)).await;
-            until(async || handle.synced().await).await;
+            eventually(async || handle.synced().await).await;
             world.devices.push(Device::new(name, handle));
         }
         let member = Device::new(NAMES[MEMBER], Handle::member(&group).await);
         world.devices.push(member);
         // Each device must know the history, and two batches must exist to be repeated.
         for device in &mut world.devices {
-            device.push(crate::Kind::Plain).await;
+            device.push(super::Kind::Plain).await;
         }
         world.settle().await;
         world
@@ -173,7 +158,7 @@ impl World {
         self.route();
         self.cluster.kill(peer);
         server.unwrap().shutdown().await;
-        until(async || data_dir::hold(&self.peer_directory(peer)).ok()).await;
+        eventually(async || data_dir::hold(&self.peer_directory(peer)).ok()).await;
     }
 
     pub(crate) async fn restart(&mut self, peer: usize) {
@@ -207,7 +192,7 @@ impl World {
         for peer in 0..MEMBER {
             let group = &self.cluster.peer(peer).group;
             let (last, filler) = (group.status().applied, group.counter("filler"));
-            until(async || {
+            eventually(async || {
                 futures::future::join_all((0..32).map(|_| filler.add(1))).await;
                 group.checkpoint().await.ok()?;
                 (group.status().base >= last).then_some(())
@@ -224,7 +209,7 @@ impl World {
 
     /// Checks the devices again and again until `condition` holds.
     pub(crate) async fn wait(&mut self, condition: impl Fn(&Self) -> bool) {
-        until(async || {
+        eventually(async || {
             self.check().await;
             condition(self).then_some(())
         })
@@ -242,15 +227,15 @@ impl World {
         };
         self.wait(|it| it.devices.iter().all(is_drained)).await;
         let group = &self.cluster.peer(MEMBER).group;
-        let state = until(async || group.snapshot(Read::Linearizable).await.ok()).await;
+        let state = eventually(async || group.snapshot(Read::Linearizable).await.ok()).await;
         let items = state.iter::<String, Cbor<i64>>(ITEMS).map(Result::unwrap);
         let items = items.map(|(key, value)| (key, value.0)).collect();
         for device in &mut self.devices {
             let log = group.list::<Cbor<i64>>(&log_of(device.name));
-            let log = until(async || log.range(.., Read::Linearizable).await.ok()).await;
+            let log = eventually(async || log.range(.., Read::Linearizable).await.ok()).await;
             let log = Vec::from_iter(log.iter().map(|it| it.0));
             assert_eq!(log, device.log(), "{}", device.name);
-            let mirrored = until(async || device.handle.synced().await).await;
+            let mirrored = eventually(async || device.handle.synced().await).await;
             assert_eq!(mirrored, items, "{}", device.name);
             (device.may_lack, device.has_crashed) = (0, false);
             device.check().await;

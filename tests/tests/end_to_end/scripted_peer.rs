@@ -1,10 +1,8 @@
-//! A peer of the real protocol that is in the hands of its test: slow, deaf, of another time, or a
-//! liar.
+//! A member that a test can make slow, unresponsive, skewed in time or dishonest.
 //!
-//! What applications are given cannot do wrong, and a stranger is not listened to. So this is a
-//! driver of its own, the smallest that works, over the same core, state and endpoint as every
-//! other peer's. It is a member of the group like any other; what the test says of it with
-//! [`Conduct`] holds from the next moment on.
+//! The public API cannot misbehave, and members ignore unauthenticated peers. This module is
+//! therefore a minimal driver for the real core, state and transport. A change of its [`Behaviour`]
+//! takes effect at once.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -33,86 +31,90 @@ use crate::common::soon;
 
 /// How a peer behaves.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Conduct {
-    /// How many chunks its state verifies; with the next one the state stands still.
+pub(crate) struct Behaviour {
+    /// The number of chunks that the peer verifies before its state blocks.
     pub(crate) verifies: u64,
-    /// Whether it reads nothing that it is sent, and does nothing.
-    pub(crate) deaf: bool,
-    /// What it makes of what others fetch from it.
+    /// Whether the peer stops handling messages and timers.
+    pub(crate) unresponsive: bool,
+    /// How the peer corrupts the snapshots that it serves.
     pub(crate) lie: Option<Lie>,
-    /// By how many hours its wall clock is ahead.
-    pub(crate) ahead: i32,
+    /// The offset of the peer's wall clock, in hours.
+    pub(crate) skew_hours: i32,
 }
 
-/// Nothing is wrong with it.
-pub(crate) const HONEST: Conduct = Conduct {
+/// The behaviour of a correct peer.
+pub(crate) const HONEST: Behaviour = Behaviour {
     verifies: u64::MAX,
-    deaf: false,
+    unresponsive: false,
     lie: None,
-    ahead: 0,
+    skew_hours: 0,
 };
 
-/// What a provider may send that is not what it was asked for.
+/// A wrong response from a snapshot provider.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lie {
-    /// The chunk that it sent first, whatever is asked for.
+    /// The first chunk again, for every request.
     OtherChunk,
-    /// A chunk with one bit turned.
+    /// A chunk with one flipped bit.
     Damaged,
     /// The first half of a chunk.
     CutShort,
-    /// Bytes that mean nothing.
+    /// A chunk that is overwritten with a constant byte.
     Garbage,
-    /// The right chunk, said to be of another anchor.
+    /// The right chunk with a wrong anchor.
     OtherAnchor,
-    /// The right chunk, as the answer to what nobody has asked.
+    /// The right chunk with an unknown request id.
     Stray,
-    /// As little as there can be, of what it was asked for.
-    Scant,
+    /// Only the first of the requested items.
+    OneItem,
     /// An offer with another digest.
     OtherDigest,
 }
 
-/// What can be seen of it.
+/// The peer's state, as a test observes it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Seen {
     pub(crate) applied: Cursor,
     pub(crate) leader: Option<PeerId>,
-    /// What its group has told, from the start on.
+    /// All group events since the start.
     pub(crate) events: Vec<GroupEvent>,
-    /// Situations that its core has reached.
+    /// The coverage marks that the core has reached.
     pub(crate) marks: BTreeSet<&'static str>,
-    /// Who has sent it chunks.
+    /// The peers that have sent chunks to this peer.
     pub(crate) served_by: BTreeSet<PeerId>,
 }
 
-/// A peer of a cluster's group that the test drives; dropped, it is gone as in a crash.
-pub(crate) struct Insider {
+/// A member of a cluster's group that the test controls. Dropping it crashes the peer.
+pub(crate) struct ScriptedPeer {
     transport: Transport,
-    conduct: watch::Sender<Conduct>,
+    behaviour: watch::Sender<Behaviour>,
     seen: watch::Receiver<Seen>,
     state: Arc<Mutex<Replica>>,
     driver: tokio::task::JoinHandle<()>,
     _router: Router,
 }
 
-impl Drop for Insider {
+impl Drop for ScriptedPeer {
     fn drop(&mut self) {
         self.transport.crash();
         self.driver.abort();
     }
 }
 
-impl Insider {
-    /// Joins the group of a cluster, whose running peers tell of those who come later.
-    pub(crate) async fn join(cluster: &Cluster, profile: &GroupProfile, conduct: Conduct) -> Self {
+impl ScriptedPeer {
+    /// Joins the group of a cluster. The running peers introduce any later peers.
+    pub(crate) async fn join(
+        cluster: &Cluster,
+        profile: &GroupProfile,
+        behaviour: Behaviour,
+    ) -> Self {
         let running = cluster.living().into_iter().map(|i| &cluster.peer(i).net);
         let known: Vec<_> = running.map(|net| (net.peer(), net.addresses())).collect();
         let secret = quorate::iroh::SecretKey::generate().to_bytes();
         let endpoint = quorate_net::bind(Loopback::default(), &secret);
         let (transport, events) = Transport::new(endpoint.await.unwrap(), Tuning::lan());
         let router = transport.serve();
-        let (conduct, conducted) = watch::channel(conduct);
+        let (behaviour, behaviours) = watch::channel(behaviour);
         let (show, seen) = watch::channel(Seen::default());
         let state = Arc::new(Mutex::new(Replica::new(Arc::new(Collections))));
         let key = GroupKey::named("cluster");
@@ -125,7 +127,7 @@ impl Insider {
             state: Arc::clone(&state),
             asked: VecDeque::new(),
             done: VecDeque::new(),
-            conduct: conducted,
+            behaviour: behaviours,
             verified: 0,
             first_chunk: None,
             show,
@@ -138,10 +140,10 @@ impl Insider {
             form: Bootstrap::Join,
             profile: profile.clone(),
         })));
-        driver.hear_of(known);
+        driver.discover(known);
         Self {
             transport,
-            conduct,
+            behaviour,
             seen,
             state,
             driver: tokio::spawn(driver.run(events)),
@@ -149,34 +151,36 @@ impl Insider {
         }
     }
 
-    /// Returns its id.
     pub(crate) fn peer(&self) -> PeerId {
         self.transport.peer()
     }
 
-    /// Has it behave otherwise from now on.
-    pub(crate) fn conduct(&self, conduct: Conduct) {
-        self.conduct.send_replace(conduct);
+    /// Changes the peer's behaviour.
+    pub(crate) fn set_behaviour(&self, behaviour: Behaviour) {
+        self.behaviour.send_replace(behaviour);
     }
 
-    /// Waits until it has seen something.
+    /// Waits until the observed state satisfies `what`.
     #[track_caller]
-    pub(crate) fn sees(&self, what: impl FnMut(&Seen) -> bool) -> impl Future<Output = Seen> {
+    pub(crate) fn wait_until(&self, what: impl FnMut(&Seen) -> bool) -> impl Future<Output = Seen> {
         let mut seen = self.seen.clone();
         soon(async move { seen.wait_for(what).await.unwrap().clone() })
     }
 
-    /// Waits until something was told of its group.
+    /// Waits until any group event since the start satisfies `what`.
     #[track_caller]
-    pub(crate) fn hears(&self, what: fn(&GroupEvent) -> bool) -> impl Future<Output = Seen> {
-        self.sees(move |seen| seen.events.iter().any(what))
+    pub(crate) fn wait_for_event(
+        &self,
+        what: fn(&GroupEvent) -> bool,
+    ) -> impl Future<Output = Seen> {
+        self.wait_until(move |seen| seen.events.iter().any(what))
     }
 
-    /// Checks that it and all peers of the cluster hold the same.
-    pub(crate) async fn agrees_with(&self, cluster: &Cluster) {
+    /// Checks that this peer has the same state as all peers of the cluster.
+    pub(crate) async fn assert_same_state(&self, cluster: &Cluster) {
         loop {
             let held = soon(cluster.converged()).await.unwrap();
-            self.sees(|seen| seen.applied >= held.cursor).await;
+            self.wait_until(|seen| seen.applied >= held.cursor).await;
             let (cursor, digest) = self.digest();
             if cursor == held.cursor {
                 return assert_eq!(digest, held.digest, "at {cursor}");
@@ -213,14 +217,14 @@ struct Driver {
     peer: Peer,
     group: GroupId,
     transport: Transport,
-    /// Where others can be reached.
+    /// The addresses of the other peers.
     known: BTreeMap<PeerId, Vec<Address>>,
     links: BTreeMap<LinkId, PeerId>,
     state: Arc<Mutex<Replica>>,
-    /// What the state is still to do, in order.
+    /// The pending state operations, in order.
     asked: VecDeque<StateOp>,
     done: VecDeque<Input>,
-    conduct: watch::Receiver<Conduct>,
+    behaviour: watch::Receiver<Behaviour>,
     verified: u64,
     first_chunk: Option<Bytes>,
     show: watch::Sender<Seen>,
@@ -231,8 +235,11 @@ impl Driver {
     async fn run(mut self, mut events: quorate_net::Events) {
         loop {
             self.turn();
-            let hears = self.conduct.wait_for(|conduct| !conduct.deaf).await;
-            if hears.map(drop).is_err() {
+            let resumed = self
+                .behaviour
+                .wait_for(|behaviour| !behaviour.unresponsive)
+                .await;
+            if resumed.map(drop).is_err() {
                 return;
             }
             let due = self.peer.deadline().filter(|due| *due != Time::NEVER);
@@ -240,7 +247,7 @@ impl Driver {
             let happens = async {
                 tokio::select! {
                     event = events.recv() => event,
-                    _ = self.conduct.changed() => None,
+                    _ = self.behaviour.changed() => None,
                 }
             };
             let event = match due {
@@ -257,11 +264,11 @@ impl Driver {
     }
 
     fn now(&self) -> Now {
-        let ahead = i64::from(self.conduct.borrow().ahead) * 3_600_000;
+        let skew_hours = i64::from(self.behaviour.borrow().skew_hours) * 3_600_000;
         let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
         Now {
             time: Time(self.origin.elapsed().as_nanos() as u64),
-            wall: Wall(wall.saturating_add_signed(ahead)),
+            wall: Wall(wall.saturating_add_signed(skew_hours)),
         }
     }
 
@@ -292,20 +299,20 @@ impl Driver {
             quorate_net::Event::LinkDown { link, code, .. } => Input::LinkDown { link, code },
             quorate_net::Event::DialFailed { peer, .. } => Input::DialFailed(peer),
             quorate_net::Event::Introduced { peers, .. } => {
-                self.hear_of(peers);
+                self.discover(peers);
                 return None;
             }
             _ => return None,
         })
     }
 
-    fn hear_of(&mut self, peers: Vec<(PeerId, Vec<Address>)>) {
+    fn discover(&mut self, peers: Vec<(PeerId, Vec<Address>)>) {
         let found = peers.iter().map(|(peer, _)| Input::Found(*peer));
         self.done.extend(found);
         self.known.extend(peers);
     }
 
-    /// Goes on until nothing follows from what has happened.
+    /// Handles inputs until the core has no more effects.
     fn turn(&mut self) {
         let mut output = PeerOutput::default();
         let now = self.now().time;
@@ -323,7 +330,7 @@ impl Driver {
                 break;
             }
             for effect in output.effects.drain(..) {
-                self.carry_out(effect);
+                self.execute(effect);
             }
         }
         let applied = self.state.lock().unwrap().applied();
@@ -336,9 +343,9 @@ impl Driver {
         });
     }
 
-    /// Has the state do what it was asked for, up to the chunk that it does not verify.
+    /// Executes state operations, up to the first chunk beyond [`Behaviour::verifies`].
     fn work(&mut self) {
-        let Conduct { verifies, lie, .. } = *self.conduct.borrow();
+        let Behaviour { verifies, lie, .. } = *self.behaviour.borrow();
         let mut state = self.state.lock().unwrap();
         while let Some(mut op) = self.asked.pop_front() {
             match &mut op {
@@ -350,7 +357,7 @@ impl Driver {
                     part: Part::Items { start, end, .. },
                     max_items,
                     ..
-                } if lie == Some(Lie::Scant) => (*end, *max_items) = (*start + 1, 1),
+                } if lie == Some(Lie::OneItem) => (*end, *max_items) = (*start + 1, 1),
                 _ => {}
             }
             let group = self.group;
@@ -360,18 +367,18 @@ impl Driver {
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Send { link, lane, frame } => {
-                let frame = match self.conduct.borrow().lie {
+                let frame = match self.behaviour.borrow().lie {
                     Some(lie) if lane == Lane::Bulk => {
                         let first = self.first_chunk.get_or_insert_with(|| frame.clone());
-                        instead_of_chunk(&frame, first, lie)
+                        corrupt_chunk(&frame, first, lie)
                     }
                     Some(Lie::OtherDigest) if lane == Lane::Control => with_other_digests(&frame),
                     _ => frame,
                 };
-                // A link that does not take it is down, which comes as an event.
+                // A send fails only if the link is down, which an event reports.
                 self.transport.send(link, lane, frame).unwrap_or_default();
             }
             Effect::Dial(peer) => {
@@ -400,8 +407,8 @@ impl Driver {
     }
 }
 
-/// Returns what a liar sends instead of a chunk.
-fn instead_of_chunk(frame: &Bytes, first: &Bytes, lie: Lie) -> Bytes {
+/// Returns the chunk in `frame`, corrupted according to `lie`.
+fn corrupt_chunk(frame: &Bytes, first: &Bytes, lie: Lie) -> Bytes {
     let mut sent = decode_bulk(frame.clone()).unwrap();
     let mut bytes = sent.chunk.to_vec();
     match lie {
@@ -411,13 +418,13 @@ fn instead_of_chunk(frame: &Bytes, first: &Bytes, lie: Lie) -> Bytes {
         Lie::Garbage => bytes.fill(0xa5),
         Lie::OtherAnchor => sent.anchor.index = sent.anchor.index.next(),
         Lie::Stray => sent.fetch += 1_000_000,
-        Lie::Scant | Lie::OtherDigest => {}
+        Lie::OneItem | Lie::OtherDigest => {}
     }
     let chunk = bytes.into();
     encode_bulk(&BulkChunk { chunk, ..sent })
 }
 
-/// Returns a control frame whose offers are of something that does not exist.
+/// Returns `frame` with a wrong digest in each snapshot offer.
 fn with_other_digests(frame: &Bytes) -> Bytes {
     let mut messages = decode_control(frame).unwrap();
     for message in &mut messages {
@@ -429,6 +436,6 @@ fn with_other_digests(frame: &Bytes) -> Bytes {
     }
     let mut frames = Vec::new();
     encode_control(&messages, |frame| frames.push(frame));
-    assert_eq!(frames.len(), 1, "it is as long as it was");
+    assert_eq!(frames.len(), 1, "the size is unchanged");
     frames.swap_remove(0)
 }

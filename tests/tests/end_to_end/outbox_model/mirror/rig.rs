@@ -17,10 +17,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::{
-    common::{PATIENCE, fill, small_reserve, soon},
-    world::until,
-};
+use crate::common::{PATIENCE, eventually, fill, short_log, soon};
 
 const ADMIN: &str = "the-administrators-token";
 
@@ -61,7 +58,7 @@ impl Rig {
         // Groups with the same seed could have the same history.
         let seed = blake3::hash(data.path().as_os_str().as_encoded_bytes());
         let seed = u64::from_le_bytes(seed.as_bytes()[..8].try_into().unwrap());
-        let builder = builder.seed(seed).profile(small_reserve());
+        let builder = builder.seed(seed).profile(short_log());
         let cluster = soon(Box::pin(builder.start())).await.unwrap();
         let http = Server::builder().token(ADMIN).bind().await.unwrap();
         let (server, peer) = (http.local_addr(), cluster.peer(0));
@@ -157,7 +154,7 @@ impl Rig {
     pub(super) async fn compact(&self) {
         fill(&self.group.map("numbers"), 0..BUFFERED_CHANGES as u64 + 1).await;
         let (last, filler) = (self.group.status().applied, self.group.counter("filler"));
-        until(async || {
+        eventually(async || {
             futures::future::join_all((0..64).map(|_| filler.add(1))).await;
             self.group.checkpoint().await.ok()?;
             (self.group.status().base > last).then_some(())

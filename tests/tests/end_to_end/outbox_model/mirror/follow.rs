@@ -5,10 +5,7 @@ use std::time::{Duration, SystemTime};
 use quorate_client::{ErrorKind, Expiry, collections::End, offline::Mirror};
 
 use super::rig::{EVERYTHING, MAP, Rig, reaches, text};
-use crate::{
-    common::{PATIENCE, soon},
-    world::until,
-};
+use crate::common::{PATIENCE, eventually, soon};
 
 /// More keys than two pages have.
 const MANY: usize = 2_100;
@@ -124,7 +121,7 @@ async fn a_restarted_mirror_reads_offline_and_resumes_by_cursor() {
 /// Waits for a load of several pages, and returns its keys with a value other than 0. The writes
 /// end the mirror's wait for an idle position.
 async fn loaded(rig: &Rig, mirror: &Mirror<i64>, size: usize) -> Vec<String> {
-    let items = until(async || {
+    let items = eventually(async || {
         rig.admin.map(MAP).insert("0500", &0).await.unwrap();
         let items = mirror.stored().ok()?.items().unwrap();
         (items.len() > 1_000).then_some(items)

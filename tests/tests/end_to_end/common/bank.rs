@@ -1,16 +1,15 @@
-//! A machine of an application's own: accounts, between which money is moved but never made.
+//! A custom state machine with accounts, deposits and transfers.
 
 use quorate::{
-    ApplyContext, Bootstrap, Group, GroupBuilder, GroupKey, GroupProfile, ItemError, Network,
-    StateMachine, Table, View,
+    ApplyContext, Bootstrap, Group, GroupBuilder, GroupKey, GroupProfile, ItemError, MemoryNetwork,
+    Network, StateMachine, Table, View,
 };
 use serde::{Deserialize, Serialize};
-use std::path::Path;
 
-pub struct Bank;
+pub(crate) struct Bank;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Order {
+pub(crate) enum Order {
     Deposit {
         to: String,
         amount: u64,
@@ -23,14 +22,14 @@ pub enum Order {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Refused {
+pub(crate) enum Refused {
     Balance(u64),
     Overflow,
     Item(ItemError),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Ask {
+pub(crate) enum Ask {
     Balance(String),
     Total,
 }
@@ -50,7 +49,7 @@ fn deposit(cx: &mut ApplyContext<'_>, to: &str, amount: u64) -> Result<u64, Refu
 
 impl StateMachine for Bank {
     type Command = Order;
-    /// What is on the account that was paid to.
+    /// The new balance of the credited account.
     type Outcome = Result<u64, Refused>;
     type Query = Ask;
     type Answer = u64;
@@ -81,7 +80,7 @@ impl StateMachine for Bank {
     }
 }
 
-pub fn deposit_to(account: &str, amount: u64) -> Order {
+pub(crate) fn deposit_to(account: &str, amount: u64) -> Order {
     Order::Deposit {
         to: account.to_owned(),
         amount,
@@ -89,31 +88,35 @@ pub fn deposit_to(account: &str, amount: u64) -> Order {
 }
 
 /// Opens the bank on a network.
-pub fn bank(net: &Network) -> GroupBuilder<Bank> {
+pub(crate) fn bank(net: &Network) -> GroupBuilder<Bank> {
     net.group(GroupKey::named("bank")).machine(Bank)
 }
 
-/// Starts a peer of the bank that meets others in `directory`.
-pub async fn banker(
-    directory: &Path,
-    form: Bootstrap,
+/// Starts a peer that runs the bank.
+pub(crate) async fn bank_peer(
+    memory: &MemoryNetwork,
+    bootstrap: Bootstrap,
     profile: GroupProfile,
 ) -> (Network, Group<Bank>) {
-    let net = Network::builder("test").rendezvous(directory);
+    let net = Network::builder("test").in_process(memory);
     let net = net.build().await.unwrap();
-    let group = bank(&net).bootstrap(form).profile(profile).open().await;
+    let group = bank(&net)
+        .bootstrap(bootstrap)
+        .profile(profile)
+        .open()
+        .await;
     (net, group.unwrap())
 }
 
-/// Starts `n` peers that found the bank together.
-pub async fn bankers(directory: &Path, n: usize) -> Vec<(Network, Group<Bank>)> {
+/// Starts `n` peers that bootstrap the bank together.
+pub(crate) async fn bank_peers(memory: &MemoryNetwork, n: usize) -> Vec<(Network, Group<Bank>)> {
     let mut peers = Vec::new();
     for _ in 0..n {
         let profile = GroupProfile {
             reserve_entries: 64,
             ..GroupProfile::lan()
         };
-        peers.push(banker(directory, Bootstrap::Expect(n), profile).await);
+        peers.push(bank_peer(memory, Bootstrap::Expect(n), profile).await);
     }
     for (_, group) in &peers {
         super::soon(group.when().leader_elected()).await.unwrap();

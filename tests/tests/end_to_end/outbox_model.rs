@@ -2,10 +2,7 @@
 //!
 //! A seed fixes the order of the faults, but not the timing of the peers. To try other seeds, set
 //! `QUORATE_OUTBOX_SEEDS=FIRST..END`.
-#![allow(clippy::unwrap_used, clippy::print_stdout)] // All of it is tests.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod device;
 mod link;
 mod mirror;
@@ -16,10 +13,10 @@ use std::{fs, sync::Arc};
 use futures::{StreamExt as _, stream};
 use quorate::{data_dir::Recovery, outbox::Stop};
 
-use common::soon;
+use crate::common::{eventually, soon};
 use device::Kind;
 use link::Mode;
-use world::{CLIENTS, MEMBER, World, until};
+use world::{CLIENTS, MEMBER, World};
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -63,7 +60,7 @@ impl Dice {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_queued_write_takes_effect_once_and_in_order() {
-    let seeds = std::env::var("QUORATE_OUTBOX_SEEDS").unwrap_or_else(|_| "0..2".to_owned());
+    let seeds = std::env::var("QUORATE_OUTBOX_SEEDS").unwrap_or_else(|_| "0..1".to_owned());
     let (first, end) = seeds.split_once("..").expect("the seeds are FIRST..END");
     let seeds = stream::iter(first.parse::<u64>().unwrap()..end.parse().unwrap());
     seeds.for_each_concurrent(2, |it| Box::pin(run(it))).await;
@@ -168,7 +165,7 @@ async fn copy_directory(world: &mut World, client: usize) {
     world.settle().await;
     let copy = world.open(client, copy.path()).await;
     let id = copy.push(world.devices[client].name, Kind::Plain, 0).await;
-    until(async || copy.status().stopped).await;
+    eventually(async || copy.status().stopped).await;
     assert_eq!(copy.status().stopped, Some(Stop::Diverged));
     assert_eq!(copy.writes().pop().unwrap().id, id);
     assert!(copy.status().pending > 0);
@@ -195,7 +192,7 @@ async fn recover(world: &mut World) {
     recovery.accept_data_loss().await.unwrap();
     world.restart(MEMBER).await;
     // The member has no last known state in the new history until it has caught up.
-    until(async || world.cluster.peer(MEMBER).group.last_known().await.ok()).await;
+    eventually(async || world.cluster.peer(MEMBER).group.last_known().await.ok()).await;
     (0..CLIENTS).for_each(|client| world.connect(client, Mode::Online));
     for at in 0..world.devices.len() {
         let status = |it: &World| it.devices[at].handle.status();

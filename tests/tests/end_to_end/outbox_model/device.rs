@@ -60,7 +60,7 @@ macro_rules! with_outbox {
 /// Waits for a member's view. After a restart, its checkpoint may load for longer than one timeout.
 async fn view(outbox: &quorate::outbox::Outbox) -> quorate::outbox::OutboxView {
     let is_loaded = |it: &Result<_, _>| !matches!(it, Err(quorate::ReadError::Unavailable));
-    let view = crate::world::until(async || Some(outbox.view().await).filter(is_loaded));
+    let view = crate::common::eventually(async || Some(outbox.view().await).filter(is_loaded));
     view.await.unwrap()
 }
 
