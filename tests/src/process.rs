@@ -99,7 +99,7 @@ impl World {
         command
     }
 
-    /// Copies the program to `self.path("quorate")`, because other users may not reach the checkout.
+    /// Copies the program to `self.path("quorate")`, where other users can reach it.
     pub fn install_program(&self) {
         // If this process wrote the file, another test's fork could keep it open and unexecutable.
         let mut copy = Command::new("cp");

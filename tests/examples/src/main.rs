@@ -2,6 +2,10 @@
 //! executables would each compile the library's generic code again, and take 100 MB.
 
 #![forbid(unsafe_code)]
+#![expect(
+    clippy::module_inception,
+    reason = "the example `bank` has a module `bank`"
+)]
 
 #[path = "../../../examples/admission/src/main.rs"]
 mod admission;

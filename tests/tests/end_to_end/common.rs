@@ -67,12 +67,6 @@ pub(crate) fn steady() -> GroupProfile {
     }
 }
 
-/// Returns `soak` if `QUORATE_SOAK` is 1, and otherwise `usual`.
-pub(crate) fn scaled(usual: u64, soak: u64) -> u64 {
-    let is_soak = std::env::var("QUORATE_SOAK").is_ok_and(|it| it == "1");
-    if is_soak { soak } else { usual }
-}
-
 /// Like [`fill`] for `0..keys`, but in only 200 entries. That still overruns a [`short_log`].
 pub(crate) async fn preload(map: &Map<u64, u64>, keys: u64) {
     let batch = |n| (keys * n / 200..keys * (n + 1) / 200).map(|key| (key, key));

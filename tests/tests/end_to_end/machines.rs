@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use crate::common::{
     bank::{Ask, Bank, Refused, bank, bank_peer, bank_peers, deposit_to},
-    scaled, short_log, soon, wait_for,
+    short_log, soon, wait_for,
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
     ApplyContext, Bootstrap, GroupEvent, GroupKey, MemoryNetwork, Network, OpenError, Read,
     StateMachine, View, WriteError,
 };
+use quorate_tests::rounds;
 
 use crate::common::bank::Order;
 
@@ -100,7 +101,7 @@ async fn a_late_peer_restores_the_state_of_a_custom_machine() {
 
 #[tokio::test(start_paused = true)]
 async fn submitted_commands_arrive_and_submitters_get_backpressure() {
-    let many = quorate::limits::SUBMITTED_COMMANDS as u64 + scaled(256, 8_192);
+    let many = quorate::limits::SUBMITTED_COMMANDS as u64 + rounds(256, 8_192);
     let memory = MemoryNetwork::new();
     let peers = bank_peers(&memory, 3).await;
     let feeders = peers.iter().take(2).map(|(_, group)| {

@@ -41,6 +41,7 @@ mod ranges;
 mod restart;
 mod safeguards;
 mod scripted_peer;
+#[cfg(feature = "networks")]
 mod shared_endpoint;
 mod stall;
 mod streams;

@@ -5,13 +5,14 @@
 use std::time::Duration;
 
 use quorate::{Expiry, Group, GroupProfile, Map, Read, Term, testing::Cluster};
+use quorate_tests::rounds;
 
-use crate::common::{PATIENCE, scaled, soon};
+use crate::common::{PATIENCE, soon};
 
 const BATCH: u64 = 4_000;
 
 fn keys() -> u64 {
-    scaled(12_000, 60_000)
+    rounds(12_000, 60_000)
 }
 
 /// Starts three peers whose election timeout is long enough for a busy test machine.

@@ -12,6 +12,7 @@ use std::{fs, sync::Arc};
 
 use futures::{StreamExt as _, stream};
 use quorate::{data_dir::Recovery, outbox::Stop};
+use quorate_tests::Dice;
 
 use crate::common::{eventually, soon};
 use device::Kind;
@@ -48,16 +49,6 @@ const FAULTS: [(Fault, usize); 11] = [
     (Fault::CopyDirectory, 1),
 ];
 
-struct Dice(blake3::OutputReader);
-
-impl Dice {
-    fn below(&mut self, end: usize) -> usize {
-        let mut bytes = [0; 4];
-        self.0.fill(&mut bytes);
-        u32::from_le_bytes(bytes) as usize % end
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_queued_write_takes_effect_once_and_in_order() {
     let seeds = std::env::var("QUORATE_OUTBOX_SEEDS").unwrap_or_else(|_| "0..1".to_owned());
@@ -67,8 +58,7 @@ async fn every_queued_write_takes_effect_once_and_in_order() {
 }
 
 async fn run(seed: u64) {
-    let mut hasher = blake3::Hasher::new();
-    let mut dice = Dice(hasher.update(&seed.to_le_bytes()).finalize_xof());
+    let mut dice = Dice::new(seed);
     let mut world = Box::pin(World::start()).await;
     let mut faults = FAULTS.map(|(fault, count)| vec![fault; count]).concat();
     while !faults.is_empty() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::{
     catch_up::{assert_replicated, write_through},
-    common::{assert_equal, preload, report_bytes, scaled, served, soon, steady, wait_restored},
+    common::{assert_equal, preload, report_bytes, served, soon, steady, wait_restored},
     scripted_peer::{Behaviour, HONEST, Lie, ScriptedPeer, Seen},
 };
 use futures::{StreamExt, future::join_all};
@@ -15,6 +15,7 @@ use quorate::{
     GroupEvent, GroupKey, GroupProfile, GroupStatus, Map, Refusal,
     testing::{Cluster, ClusterBuilder},
 };
+use quorate_tests::rounds;
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 const ITEMS: u64 = 10_000;
@@ -367,7 +368,7 @@ async fn a_peer_that_stops_reading_during_a_catch_up_causes_no_election() {
         election_min: Duration::from_secs(2),
         election_max: Duration::from_secs(3),
         // The peer is unresponsive until its snapshot has expired.
-        snapshot_ttl: Duration::from_secs(scaled(4, 10)),
+        snapshot_ttl: Duration::from_secs(rounds(4, 10)),
         ..small_chunks()
     };
     let cluster = filled(Cluster::builder(3), &profile).await;

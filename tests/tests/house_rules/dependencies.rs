@@ -70,16 +70,15 @@ const LAYERS: [(&str, &[&str]); 16] = [
             "quorate-store",
         ],
     ),
-    // Not published either: benchmarks of single components.
+    // Not published either: the examples in one executable.
     (
-        "quorate-bench-components",
+        "all-examples",
         &[
             "quorate",
-            "quorate-core",
-            "quorate-net",
+            "quorate-client",
+            "quorate-http",
             "quorate-sim",
             "quorate-state",
-            "quorate-store",
         ],
     ),
 ];

@@ -11,18 +11,15 @@ fn every_example_has_a_tested_transcript() {
         .iter()
         .filter_map(|file| file.path.split('/').nth(1))
         .collect();
+    let tests = files(|path| path.starts_with("tests/examples/tests/"));
     let mut violations = Vec::new();
     for example in examples {
-        let has = |path: &str, text: &str| {
-            let path = format!("examples/{example}/{path}");
-            below
-                .iter()
-                .any(|file| file.path.starts_with(&path) && file.text.contains(text))
-        };
-        if !has("README.md", "```console\n$ cargo run -p ") {
+        let path = format!("examples/{example}/README.md");
+        let readme = below.iter().find(|it| it.path == path);
+        if !readme.is_some_and(|it| it.text.contains("```console\n$ cargo run -p ")) {
             violations.push(format!("{example}: a README.md with a transcript"));
         }
-        if !has("tests/", "include_str!(\"../README.md\")") {
+        if !tests.iter().any(|it| it.text.contains(&path)) {
             violations.push(format!("{example}: a test of the README's transcripts"));
         }
     }

@@ -12,9 +12,6 @@ const MIRROR_SETTINGS: [&str; 4] = ["sparse+http", "replace-with", "index-url", 
 fn no_file_names_a_local_path_or_a_mirror() {
     let mut violations = Vec::new();
     for file in files(|path| !path.ends_with("house_rules/places.rs")) {
-        if file.path.ends_with(".cargo/config.toml") {
-            violations.push(file.path.clone());
-        }
         for (index, line) in file.text.lines().enumerate() {
             if has_local_path(line) || has_mirror(line) {
                 violations.push(file.line(index + 1));

@@ -3,10 +3,8 @@
 use std::{
     ffi::OsStr,
     fs,
-    io::{self, Write},
     os::unix::{ffi::OsStrExt, fs::symlink},
     path::Path,
-    process::Command,
 };
 
 use quorate::data_dir::hold;

@@ -141,6 +141,7 @@ async fn only_json_and_exposed_rust_types_are_shared_over_http() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::too_many_lines, reason = "most of it is a table")]
 async fn bad_input_names_its_cause_and_changes_nothing() {
     let shop = Shop::start(|it| it).await;
     result(&shop.post("/list/log/push", &json!({"value": 1})));

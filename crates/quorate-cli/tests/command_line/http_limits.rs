@@ -1,6 +1,6 @@
 //! At a limit, a peer refuses at once and names the limit and its value.
 
-use std::{net::TcpStream, process::Command};
+use std::net::TcpStream;
 
 use quorate_tests::{Request, Stream, Up, World, eventually};
 

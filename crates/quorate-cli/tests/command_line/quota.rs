@@ -1,7 +1,5 @@
 //! The limit on the size of the state, and its default under a memory cap.
 
-use std::process::Command;
-
 use quorate_tests::{Request, Response, Up, World, eventually};
 
 /// A write may wait for checkpoints.

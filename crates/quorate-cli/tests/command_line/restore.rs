@@ -5,7 +5,6 @@ mod mistakes;
 use std::{
     collections::BTreeMap,
     fs,
-    io::Write as _,
     net::SocketAddr,
     path::Path,
     process::{Command, Stdio},

@@ -4,7 +4,6 @@
 use std::{
     fs,
     os::unix::process::{CommandExt as _, ExitStatusExt as _},
-    process::{Command, Stdio},
 };
 
 use quorate_tests::{Up, World, eventually, skip};

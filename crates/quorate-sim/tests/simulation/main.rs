@@ -11,8 +11,8 @@ mod subjects;
 
 /// Returns `soak` if `QUORATE_SOAK=1` is set, and otherwise `quick`.
 ///
-/// The quick run has a subset of the soak's seeds and cases, which includes each case that has
-/// exposed a bug. It keeps no event diagram, because formatting every event is slow. Repeat a
+/// The quick run has a subset of the soak's seeds and cases, and all stored
+/// scenarios. It keeps no event diagram, because formatting every event is slow. Repeat a
 /// failed test with `QUORATE_SOAK=1` to get the diagram.
 fn scaled<T>(quick: T, soak: T) -> T {
     match std::env::var_os("QUORATE_SOAK") {

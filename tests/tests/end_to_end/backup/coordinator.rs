@@ -10,11 +10,12 @@ use quorate::{
         store::{BackupKey, Reader, StoreConfig, StoreError, Target, testing::Faults},
     },
 };
+use quorate_tests::rounds;
 
 use super::{
     Model, NEVER, assert_verifies, cluster, faulty, options, restored_keys, started, until,
 };
-use crate::common::{poll_until, scaled, soon};
+use crate::common::{poll_until, soon};
 
 const OFFLINE: fn() -> Faults = || Faults {
     offline: true,
@@ -140,7 +141,7 @@ async fn a_failed_upload_repeats_no_work_that_succeeded() {
 
 #[tokio::test(start_paused = true)]
 async fn errors_lost_replies_and_restarts_leave_a_complete_backup() {
-    join_all((0..scaled(5, 20)).map(|seed| async move {
+    join_all((0..rounds(5, 20)).map(|seed| async move {
         let (cluster, (faults, store)) = (cluster(1).await, faulty(seed));
         let (group, mut model) = (&cluster.peer(0).group, Model::default());
         faults.set(Faults {
