@@ -116,7 +116,7 @@ impl TaskChecker {
                 }
                 Some((request, sent)) => {
                     let answer = requests::answer(request, commit.outcome);
-                    models.apply(request, *sent, &answer, marks)?;
+                    models.apply(request, *sent, commit.cursor, &answer, marks)?;
                 }
                 None => {}
             }
@@ -139,12 +139,13 @@ impl Models {
         &mut self,
         request: &Request,
         sent: u64,
+        cursor: Cursor,
         answer: &Answer,
         marks: &mut Marks,
     ) -> Result<(), Found> {
         match *request {
             Request::Transact(ref transaction) => {
-                self.transactions.apply(transaction, answer, marks)
+                self.transactions.apply(transaction, cursor, answer, marks)
             }
             Request::Grant { lease, ttl } => self.leases.grant(lease, ttl, sent, answer),
             Request::KeepAlive { lease } => self.leases.keep_alive(lease, sent, answer),

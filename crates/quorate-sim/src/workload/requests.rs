@@ -74,7 +74,7 @@ pub(crate) struct Transaction {
 pub(crate) struct KeyRead {
     pub(crate) key: u32,
     pub(crate) value: Option<u64>,
-    modified: Option<Revision>,
+    pub(crate) modified: Option<Revision>,
 }
 
 /// The outcome of a [`Request`].

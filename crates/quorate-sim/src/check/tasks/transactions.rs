@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use quorate_state::View;
+use quorate_core::Cursor;
+use quorate_state::{View, collections::Revision};
 
 use super::{Marks, expect, mark};
 use crate::{
     util::violation::Found,
-    workload::requests::{self, Answer, Tables, Transaction},
+    workload::requests::{self, Answer, KeyRead, Tables, Transaction},
 };
 
 const SERIALIZABLE: &str = "serializable";
@@ -21,6 +22,9 @@ pub(super) struct Transactions {
     values: BTreeMap<u32, u64>,
     committed: u64,
     last: Option<u64>,
+    /// The cursor at which each value was written in this history.
+    written: BTreeMap<u64, Cursor>,
+    is_recovered: bool,
 }
 
 impl Transactions {
@@ -30,18 +34,25 @@ impl Transactions {
             values: tables.values,
             committed: tables.journal_len,
             last: tables.journal_last,
+            written: BTreeMap::new(),
+            is_recovered: true,
         }
     }
 
     pub(super) fn apply(
         &mut self,
         transaction: &Transaction,
+        cursor: Cursor,
         answer: &Answer,
         marks: &mut Marks,
     ) -> Result<(), Found> {
         let reads = &transaction.reads;
         let current = Vec::from_iter(reads.iter().map(|read| self.values.get(&read.key).copied()));
-        let expected = if reads.iter().map(|read| &read.value).eq(&current) {
+        let holds = |(read, current): (&KeyRead, &Option<u64>)| {
+            read.value == *current || (transaction.by_cursor && self.collides(read, *current))
+        };
+        let expected = if reads.iter().zip(&current).all(holds) {
+            self.written.insert(transaction.id, cursor);
             mark(marks, "transactions: committed");
             self.values
                 .extend(reads.first().map(|read| (read.key, transaction.id)));
@@ -52,6 +63,16 @@ impl Transactions {
             Answer::Conflict(current)
         };
         expect(SERIALIZABLE, transaction, answer, &expected)
+    }
+
+    /// Returns true if `read` is from the other side of a split brain, and has the revision of
+    /// `current`. Simulated histories all start at term 2, unlike those of the real driver; see
+    /// [`quorate_core::Peer::with_distinct_terms`].
+    fn collides(&self, read: &KeyRead, current: Option<u64>) -> bool {
+        let is_foreign = read.value.is_some_and(|it| !self.written.contains_key(&it));
+        let cursor = current.and_then(|it| self.written.get(&it));
+        let is_equal = cursor.is_some_and(|it| read.modified == Some(Revision::new(0, *it)));
+        is_foreign && is_equal && !self.is_recovered
     }
 
     /// Checks that the state has all writes of each committed transaction, and no others.
