@@ -185,7 +185,7 @@ async fn a_graceful_stop_keeps_the_membership_and_transfers_leadership() {
     let status = peers[0].group.status();
     assert!(status.configuration.is_voter(quorate::Member {
         peer: leader,
-        incarnation: incarnation
+        incarnation
     }));
     let back = dirs.start(at).await;
     assert_eq!((back.peer(), back.incarnation()), (leader, incarnation));

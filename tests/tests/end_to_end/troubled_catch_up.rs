@@ -340,7 +340,7 @@ async fn assert_restores_despite(lies: [Lie; 2]) {
             late.wait_until(|seen| seen.events.iter().any(diverged))
                 .await;
         } else {
-            eprintln!("the liar sends {lie:?}");
+            println!("the liar sends {lie:?}");
             verify_until(&late, |seen| seen.served_by.contains(&id)).await;
         }
         late.set_behaviour(HONEST);

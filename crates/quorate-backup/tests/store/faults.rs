@@ -32,7 +32,7 @@ async fn write(config: &StoreConfig) -> Result<(), StoreError> {
     }
     while let Some(stored) = writer.position().log.filter(|log| log.0 < LAST) {
         let due = stored.0 / 10 * 10;
-        let (segment, state) = futures::join!(
+        let (segment, state) = tokio::join!(
             append(&writer, stored.0 + 1..=stored.0 + 2),
             snapshot(&writer, due)
         );
@@ -94,7 +94,7 @@ async fn verify_passes_at_any_moment_and_nothing_is_lost() {
         };
         let pruning = keep_maintaining(connect(&memory, seed + 100, 3), true, &done);
         let compacting = keep_maintaining(connect(&memory, seed + 200, 3), false, &done);
-        let all = async { futures::join!(writing, verifying, pruning, compacting) };
+        let all = async { tokio::join!(writing, verifying, pruning, compacting) };
         Box::pin(all).await;
         let reader = assert_all_points_restore(&memory.config()).await;
         assert_eq!(restore(&reader, Target::Latest).await.unwrap(), LAST);

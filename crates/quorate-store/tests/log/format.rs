@@ -220,7 +220,7 @@ fn the_segment_is_as_described() {
             kinds.push((kind, group));
             read_body(kind, Bytes(records.take(body - 16)));
         }
-        assert_eq!(records.0, []);
+        assert_eq!(records.0, [0_u8; 0]);
     }
     assert_eq!(kinds, [(1, 1), (2, 2), (3, 1), (4, 1)]);
 }
@@ -270,7 +270,7 @@ fn read_body(kind: u8, mut body: Bytes<'_>) {
             members(&mut body, 0);
         }
     }
-    assert_eq!(body.0, []);
+    assert_eq!(body.0, [0_u8; 0]);
 }
 
 #[test]
@@ -319,5 +319,5 @@ fn the_superblock_is_as_described() {
     assert_eq!(bytes.number(8), 0x0123_4567_89ab_cdef, "the start's nonce");
     assert_eq!((bytes.take(32), bytes.number(8)), (&[3; 32][..], 3 << 8));
     assert_eq!((bytes.number(8), bytes.number(8)), (6, 0x55aa));
-    assert_eq!(bytes.0, []);
+    assert_eq!(bytes.0, [0_u8; 0]);
 }
