@@ -36,7 +36,7 @@ fn prune(json: &mut Value) -> Option<()> {
     let mut trait_items = HashSet::new();
     index.retain(|_, item| {
         let Some(block) = item["inner"].get("impl") else {
-            return !(item["name"] == "unstable" && item["inner"]["module"].is_object());
+            return item["name"] != "unstable" && item["inner"]["use"]["name"] != "unstable";
         };
         let Some(name) = block["trait"]["path"].as_str() else {
             return true;

@@ -102,7 +102,7 @@ fn write(vault: &Path, name: Name, bytes: &[u8], error: Error) -> Result<(), Err
 }
 
 fn write_and_rename(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    platform::replace_file(path, temporary, &mut File::options(), bytes)?;
+    platform::unstable::replace_file(path, temporary, &mut File::options(), bytes)?;
     // The backend may have created the subdirectory just before it failed.
     path.ancestors().nth(2).map_or(Ok(()), sync_directory)
 }

@@ -8,11 +8,12 @@
 
 #[cfg(unix)]
 mod unix;
+pub mod unstable;
 #[cfg(windows)]
 mod windows;
 
 use std::{
-    fs::{self, File, OpenOptions, TryLockError},
+    fs::{File, TryLockError},
     io::{self, Read as _, Seek as _, Write as _},
     path::Path,
 };
@@ -33,28 +34,6 @@ pub(crate) const BACKEND_SYNCS_DIRECTORIES: bool = cfg!(unix);
 /// Makes the entries of a directory survive a power loss.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     Directory::open(path)?.sync()
-}
-
-/// Creates or replaces the file at `path`, atomically and durably.
-///
-/// The bytes are first written to `draft`, which must be in the same directory and is opened with
-/// `options`. A failure or a crash can leave the draft behind.
-pub fn replace_file(
-    path: &Path,
-    draft: &Path,
-    options: &mut OpenOptions,
-    bytes: &[u8],
-) -> io::Result<()> {
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(draft)?;
-    file.write_all(bytes)?;
-    sync_all(&file)?;
-    fs::rename(draft, path)?;
-    let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
-    sync_directory(directory.unwrap_or(Path::new(".")))
 }
 
 /// The reason why [`lock`] has failed.
@@ -104,7 +83,7 @@ mod tests {
         let held = lock(&path, " note").unwrap();
         assert!(is_locked(&path));
         assert!(matches!(lock(&path, ""), Err(LockError::Held(Some(it))) if it == id));
-        let text = fs::read_to_string(&path).unwrap();
+        let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text, format!("{id} note\n"));
         drop(held);
         assert!(!is_locked(&path));

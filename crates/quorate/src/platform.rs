@@ -15,7 +15,7 @@ pub(crate) use windows::*;
 pub use quorate_net::rendezvous::{default_root as rendezvous_root, living as live_record};
 pub(crate) use quorate_vault::platform::{Directory, LockError, is_locked, lock, sync_data};
 pub use quorate_vault::platform::{
-    private, private_directory, replace_file, sync_all, sync_directory, warn_if_shared,
+    private, private_directory, sync_all, sync_directory, unstable, warn_if_shared,
 };
 
 /// The size of a file system, and how much of it this process may still use.

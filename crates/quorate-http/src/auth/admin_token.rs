@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path};
 
 use data_encoding::HEXLOWER;
-use quorate::platform::{private, replace_file};
+use quorate::platform::{private, unstable::replace_file};
 
 /// Returns the token in the file `admin-token` of `dir`. Creates the file, readable only by its
 /// owner, if it is missing or empty. The caller must hold the directory's lock.

@@ -2,7 +2,7 @@
 
 use std::{fs::OpenOptions, io, path::Path};
 
-use crate::platform::{private, private_directory, replace_file, sync_directory};
+use crate::platform::{private, private_directory, sync_directory, unstable::replace_file};
 
 /// The suffix of a file that is still being written.
 pub(super) const DRAFT: &str = ".new";
