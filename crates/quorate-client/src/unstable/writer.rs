@@ -105,7 +105,9 @@ impl Writer {
         let mut may_be_applied = false;
         let is_unknown = |it: &Failure| {
             let is_lost = is_error(it, "client_expired") || is_error(it, "answer_dropped");
-            is_lost || is_undecided(it) || it.code == Code::NoQuorum
+            // These refuse the retry before the group has seen its key.
+            let is_denied = refuses_token(it) || matches!(it.response, Some((401 | 403, _)));
+            is_lost || is_denied || is_undecided(it) || it.code == Code::NoQuorum
         };
         match Box::pin(self.send_keyed(call, deadline, &mut may_be_applied)).await {
             Err(failure) if may_be_applied && is_unknown(&failure) => Err(Failure::new(
@@ -165,6 +167,10 @@ impl Writer {
                     "run `quorate status` to see whether the group has a quorum",
                 ));
             }
+            Err(failure) if failure.hint.contains("may or may not") => {
+                let hint = "nothing was changed; retry, or run `quorate status`".to_owned();
+                return Err(Failure { hint, ..failure });
+            }
             ended => ended?,
         };
         // A failure without a response would count as an outage.
@@ -204,14 +210,14 @@ impl Writer {
     }
 }
 
-/// Returns true if the group has neither served nor refused the request. A 503 without an `error`
+/// Returns true if the group has neither served nor refused the request. A 5xx without an `error`
 /// comes from a proxy, and promises nothing.
 fn is_undecided(failure: &Failure) -> bool {
     let response = failure.response.as_ref();
     !refuses_token(failure)
         && matches!(
             response.map(|(status, error)| (*status, error.as_str())),
-            None | Some((429 | 502 | 504, _) | (503, "") | (_, "superseded"))
+            None | Some((429 | 502 | 504, _) | (500.., "") | (_, "superseded"))
         )
 }
 

@@ -161,6 +161,10 @@ fn a_failed_write_keeps_its_key_and_says_whether_it_may_have_been_applied() {
     let unknown = "error: the write may or may not have been applied";
     for (first, later, code, says) in [
         (None, None, 5, unknown),
+        (None, error(401, "unauthorized"), 5, unknown),
+        (None, error(403, "forbidden"), 5, unknown),
+        (Some((500, "<html>".to_owned())), None, 5, unknown),
+        (error(401, "unauthorized"), None, 1, "error: unauthorized"),
         (None, error(410, "client_expired"), 5, unknown),
         (error(504, "unknown"), error(503, "no_quorum"), 5, unknown),
         (error(503, "no_quorum"), None, 4, "error: no_quorum"),
@@ -180,4 +184,6 @@ fn a_failed_write_keeps_its_key_and_says_whether_it_may_have_been_applied() {
     }
     let unregistered = add_through(&world, "200ms", |_, _| error(504, "unknown"));
     unregistered.fails(5, "nothing was changed", "quorate status");
+    let unanswered = add_through(&world, "200ms", |_, _| None).err;
+    assert!(unanswered.contains("nothing was changed"), "{unanswered}");
 }
