@@ -35,8 +35,9 @@ def free_ports():
 
 
 class Peer:
-    def __init__(self, binary, home, name, port, options):
+    def __init__(self, binary, home, name, port, options, token):
         self.port, self.home = port, home
+        self.headers = {"authorization": f"Bearer {token}"} if token else {}
         self.url, self.log = f"http://127.0.0.1:{self.port}", home / f"{name}.log"
         self.command = [binary, "up", "--data-dir", name, "--http", f"127.0.0.1:{self.port}"]
         self.command += options
@@ -67,12 +68,13 @@ class Peer:
         else:
             self.start()
 
-    def ask(self, path, method="GET"):
+    def ask(self, path, method="GET", body=None):
         """Returns the body of a successful response, or None."""
         assert self.process.poll() is None, f"a peer has exited:\n{self.log.read_text()}"
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE)
         try:
-            connection.request(method, path)
+            headers = self.headers | ({"content-type": "application/json"} if body else {})
+            connection.request(method, path, body and json.dumps(body), headers)
             response = connection.getresponse()
             return json.load(response) if response.status == 200 else None
         except ConnectionError:
@@ -82,12 +84,19 @@ class Peer:
 
 
 class Cluster:
-    def __init__(self, binary, size=3, options=()):
+    def __init__(self, binary, size=3, options=(), token=None):
+        """With the administrator's `token`, the peers refuse anonymous requests."""
         self._home = tempfile.TemporaryDirectory(prefix="quorate-clients-")
         binary, home = Path(binary).resolve(), Path(self._home.name)
         options = [*(["--expect", str(size)] if size > 1 else ["--bootstrap", "alone"]), *options]
+        if token:
+            (home / "token").touch(0o600)
+            (home / "token").write_text(token)
+            options += ["--http-token-file", "token"]
         ports = free_ports()
-        self.peers = [Peer(binary, home, f"peer-{it}", next(ports), options) for it in range(size)]
+        self.peers = [
+            Peer(binary, home, f"peer-{it}", next(ports), options, token) for it in range(size)
+        ]
 
     def __enter__(self):
         return self

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import json
+import logging
 import os
 import sys
 import time
@@ -34,8 +35,9 @@ def text(value):
 class Driver:
     def __init__(self, urls, is_async):
         self.url, self.is_async, self.handles = urls[0], is_async, {}
-        timeout = int(os.environ["SCENARIO_TIMEOUT"])
-        self.group = (quorate.AsyncClient if is_async else quorate.Client)(urls, timeout=timeout)
+        timeout, token = int(os.environ["SCENARIO_TIMEOUT"]), os.environ.get("SCENARIO_TOKEN")
+        client = quorate.AsyncClient if is_async else quorate.Client
+        self.group = client(urls, token=token, timeout=timeout)
 
     async def call(self, kind, op, name=None, **arguments):
         if kind == "kv":
@@ -150,4 +152,6 @@ async def main(arguments):
     await done(driver.group.close())
 
 
+# The faults are intended.
+logging.getLogger("quorate").setLevel(logging.ERROR)
 asyncio.run(main(sys.argv[1:]))

@@ -4,6 +4,7 @@ import argparse
 import asyncio
 import json
 import os
+import secrets
 import shlex
 import statistics
 import time
@@ -13,6 +14,7 @@ from cluster import PATIENCE, Cluster
 
 BENCH_ROUNDS = 9
 BENCH_WRITES = 1000
+ADMINISTRATOR = secrets.token_hex(16)
 
 
 class Driver:
@@ -47,9 +49,11 @@ class Driver:
 class Client:
     """The drivers of one client in one phase. They all begin at the leader."""
 
-    def __init__(self, prefix, command, peers, timeout):
+    def __init__(self, prefix, command, peers, timeout, token=None):
         self.prefix, self.command, self.peers = prefix, shlex.split(command), peers
         self.environment = os.environ | {"SCENARIO_TIMEOUT": str(timeout)}
+        if token:
+            self.environment["SCENARIO_TOKEN"] = token
         self.processes = []
 
     async def start(self, peers=None):
@@ -110,9 +114,23 @@ async def run_scenario(scenario, driver, *fault):
         raise AssertionError(f"{driver.client.prefix}: {scenario.__name__} failed") from error
 
 
+def narrow_token(peer, prefix, listed):
+    """Creates a token that has only the grants that the scenarios declare."""
+    grants = [grant for it in listed for grant in it.grants(lambda name: f"{prefix}-{name}")]
+    return peer.ask("/v1/access/tokens", "POST", {"name": prefix, "grants": grants})["token"]
+
+
 async def run_phase(cluster, commands, phase, timeout, begin, listed):
+    """Runs each client twice, at the same time: as the administrator, and with a narrow token."""
     peers, began = cluster.ready(), time.monotonic()
-    clients = [Client(f"{name}-{phase}", it, peers, timeout) for name, it in commands.items()]
+    tokens = {}
+    for name in commands:
+        narrow = f"{name}-narrow-{phase}"
+        tokens[name, f"{name}-{phase}"] = ADMINISTRATOR
+        tokens[name, narrow] = narrow_token(peers[0], narrow, listed)
+    # The check's reads make every peer apply the tokens.
+    peers = cluster.ready()
+    clients = [Client(it, commands[name], peers, timeout, tokens[name, it]) for name, it in tokens]
     fault = [Fault(len(clients) * len(listed), begin, cluster, peers)] if begin else []
     tasks = []
     try:
@@ -156,7 +174,7 @@ async def main():
     if not all("=" in it for it in options.drivers):
         parser.error("a driver is NAME=COMMAND, such as rust=target/debug/examples/scenario_driver")
     commands = dict(it.split("=", 1) for it in options.drivers)
-    with Cluster(options.quorate) as cluster:
+    with Cluster(options.quorate, token=None if options.bench else ADMINISTRATOR) as cluster:
         if options.bench:
             await bench(cluster, commands)
         else:

@@ -20,6 +20,26 @@ class Refused(Exception):
         self.kind, self.code = answer["error"], answer.get("code")
 
 
+def needs(collections=(), kv=(), read=(), locks=()):
+    """Declares the collections and prefixes of `kv` that a scenario reads and writes, the
+    collections that it only reads, and its locks."""
+
+    def grants(own):
+        both = [{"collection": own(it)} for it in collections]
+        both += [{"collection": "kv", "prefix": own(it)} for it in kv]
+        return [
+            *({"right": right, **it} for it in both for right in ("read", "write")),
+            *({"right": "read", "collection": own(it)} for it in read),
+            *({"right": "lock", "prefix": own(it)} for it in locks),
+        ]
+
+    def declare(scenario):
+        scenario.grants = grants
+        return scenario
+
+    return declare
+
+
 async def gives(call, expected):
     # Unlike `==`, JSON text tells true from 1, and 1 from 1.0.
     found, expected = (json.dumps(it, sort_keys=True) for it in (await call, expected))
@@ -69,6 +89,7 @@ async def lock(driver, name, ttl=TTL):
     return int(await driver.send("lock", as_=name, name=driver.name(name), ttl=ttl))
 
 
+@needs(collections=[ODD])
 async def maps(driver):
     stock = driver.collection("map", ODD)
     await gives(stock("get", key="a"), [])
@@ -93,6 +114,7 @@ async def maps(driver):
     await gives(stock("clear"), 1)
 
 
+@needs(collections=["tags"])
 async def sets(driver):
     tags = driver.collection("set", "tags")
     await gives(tags("contains", key=ODD), False)
@@ -106,6 +128,7 @@ async def sets(driver):
     await gives(tags("clear"), 1)
 
 
+@needs(collections=["log"])
 async def lists(driver):
     log = driver.collection("list", "log")
     await gives(log("pop", end="back"), [])
@@ -127,6 +150,7 @@ async def lists(driver):
     await gives(log("clear"), 1)
 
 
+@needs(collections=["cell", "once"])
 async def cells(driver):
     cell, once = driver.collection("cell", "cell"), driver.collection("once", "once")
     await gives(cell("get"), [])
@@ -144,6 +168,7 @@ async def cells(driver):
     await gives(once("get"), [None])
 
 
+@needs(collections=["sold"])
 async def counters(driver):
     sold = driver.collection("counter", "sold")
     await gives(sold("get"), 0)
@@ -156,6 +181,7 @@ async def counters(driver):
     await gives(sold("get"), 2 * BIG + 1)
 
 
+@needs(collections=["ranks"])
 async def priority_queues(driver):
     ranks = driver.collection("priority_queue", "ranks")
 
@@ -178,6 +204,7 @@ async def priority_queues(driver):
     await gives(ranks("clear"), 2)
 
 
+@needs(collections=["jobs"])
 async def queues(driver):
     jobs = driver.collection("queue", "jobs")
     await gives(jobs("available"), 0)
@@ -198,6 +225,7 @@ async def queues(driver):
     await gives(jobs("clear"), 2)
 
 
+@needs(collections=["new"])
 async def create_and_drop(driver):
     async def listed():
         found = await driver.send("collections")
@@ -214,6 +242,7 @@ async def create_and_drop(driver):
     await gives(listed(), [["set", 1]])
 
 
+@needs(collections=["pages"], kv=["pages/"])
 async def pages(driver):
     """A page ends at 1 MiB of JSON, so each listing here has two."""
     found, kv = driver.collection("map", "pages"), driver.collection("kv", "")
@@ -228,6 +257,7 @@ async def pages(driver):
     await gives(kv("items", prefix=prefix), [[key, encoded] for key in keys])
 
 
+@needs(collections=["strict"])
 async def bad_input(driver):
     strict = driver.collection("map", "strict")
     await strict("insert", key="a", value=1)
@@ -247,6 +277,7 @@ async def bad_input(driver):
     await gives(strict("items"), [["a", 1]])
 
 
+@needs(collections=["shelf", "total", "orders"], locks=["guard"])
 async def transactions(driver):
     shelf, total, orders = (driver.name(it) for it in ("shelf", "total", "orders"))
     absent = {"test": "absent", "name": shelf, "key": "a"}
@@ -266,6 +297,7 @@ async def transactions(driver):
     await gives(driver.collection("queue", "orders")("size"), 0)
 
 
+@needs(kv=["kv/", "other"])
 async def key_values(driver):
     kv, prefix = driver.collection("kv", ""), driver.name("kv/")
     await driver.send("watch", as_="kv", kind="kv", name=prefix)
@@ -280,6 +312,7 @@ async def key_values(driver):
             await gives(fields(driver.send("next", watch="kv"), "key", "value"), [key, expected])
 
 
+@needs(collections=["seen", "hits"])
 async def watches(driver):
     seen, name = driver.collection("map", "seen"), driver.name("seen")
     await driver.send("watch", as_="seen", kind="map", name=name)
@@ -293,6 +326,7 @@ async def watches(driver):
     await gives(change(driver, "hits"), ["put", None, BIG])
 
 
+@needs(collections=["live"], locks=["twice"])
 async def leases(driver):
     live = driver.collection("map", "live")
     await driver.send("lease", as_="lease", ttl=3600)
@@ -313,6 +347,7 @@ async def outlast_ttl(driver, name):
     await until(lambda: clock("size"), 0)
 
 
+@needs(collections=["adds"])
 async def adds_count_once(driver, fault):
     adder = await driver.client.start()
     counter, count = adder.collection("counter", "adds"), 0
@@ -330,6 +365,7 @@ async def adds_count_once(driver, fault):
     await gives(counter("get"), count)
 
 
+@needs(collections=["stream"])
 async def watch_has_no_gap_and_no_duplicate(driver, fault):
     name = driver.name("stream")
     await driver.send("watch", as_="stream", kind="map", name=name)
@@ -355,6 +391,7 @@ async def watch_has_no_gap_and_no_duplicate(driver, fault):
     await read(range(3, 22))
 
 
+@needs(collections=["lock-clock", "guarded"], locks=["held"])
 async def lock_stays_held(driver, fault):
     token, rival = await lock(driver, "held"), await driver.client.start()
     waiting = asyncio.ensure_future(lock(rival, "held"))
@@ -368,6 +405,7 @@ async def lock_stays_held(driver, fault):
     await fault.end()
 
 
+@needs(collections=["work", "claim-clock"])
 async def claim_stays_held(driver, fault):
     jobs, rival = driver.collection("queue", "work"), await driver.client.start()
     first = await jobs("push", value="first")
@@ -383,6 +421,7 @@ async def claim_stays_held(driver, fault):
     await fault.end()
 
 
+@needs(collections=["work"], locks=["lock"])
 async def losses_are_reported(driver, fault):
     await driver.collection("queue", "work")("push", value=1)
     await claim(driver, "work", "job")
@@ -394,6 +433,7 @@ async def losses_are_reported(driver, fault):
     await fault.end()
 
 
+@needs(collections=["unknown"])
 async def write_has_an_unknown_outcome(driver, fault):
     # This client knows only a peer that will be paused. The running peer could refuse the write.
     counter = (await driver.client.start(peers=1)).collection("counter", "unknown")
@@ -404,6 +444,7 @@ async def write_has_an_unknown_outcome(driver, fault):
     assert await counter("get") in (1, 2)
 
 
+@needs(read=["unread"])
 async def read_is_unavailable(driver, fault):
     counter = (await driver.client.start()).collection("counter", "unread")
     await fault.begin()
@@ -412,12 +453,31 @@ async def read_is_unavailable(driver, fault):
     await gives(counter("get"), 0)
 
 
+@needs(collections=["late-jobs", "late-changes"], locks=["late"])
+async def waits_outlast_the_outage(driver, fault):
+    # The outage lasts until `losses_are_reported` ends, which takes longer than the timeout.
+    watcher, locker, worker = [await driver.client.start() for _ in range(3)]
+    await watcher.send("watch", as_="late", kind="map", name=driver.name("late-changes"))
+    await fault.begin()
+    waits = [change(watcher, "late"), claim(worker, "late-jobs", "late"), lock(locker, "late")]
+    waits = [asyncio.ensure_future(it) for it in waits]
+    await fault.end()
+    await driver.collection("map", "late-changes")("insert", key="a", value=1)
+    job = await driver.collection("queue", "late-jobs")("push", value=2)
+    await gives(waits[0], ["put", "a", 1])
+    await gives(waits[1], [job, 2, 1])
+    assert await waits[2] > 0
+
+
 OPERATIONS = [
     *(maps, sets, lists, cells, counters, priority_queues, queues),
     *(create_and_drop, pages, bad_input, transactions, key_values, watches, leases),
 ]
 FAILOVER = [adds_count_once, watch_has_no_gap_and_no_duplicate, lock_stays_held, claim_stays_held]
-NO_QUORUM = [losses_are_reported, write_has_an_unknown_outcome, read_is_unavailable]
+NO_QUORUM = [
+    *(losses_are_reported, write_has_an_unknown_outcome, read_is_unavailable),
+    waits_outlast_the_outage,
+]
 
 # Each phase has a name, the clients' timeout, a fault that gets the peers with the leader first,
 # and its scenarios. The timeout is short only where a scenario waits for an attempt to time out.

@@ -1,14 +1,19 @@
 """Cases that real peers cannot be made to produce, against scripted servers."""
 
 import asyncio
+import contextlib
 import json
+import logging
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
 
+import httpx
 import quorate
+from cluster import wait_until
 from quorate import AsyncClient, Client
 
 PATIENCE = 90
@@ -27,18 +32,36 @@ def put(key, index=None):
     return f'{line}event: change\ndata: {{"type":"put","key":"{key}","value":1}}\n\n'
 
 
+def page(key, cursor, following=None, snapshot=None):
+    listed = {"items": [{"key": key}], "next": following, "snapshot": snapshot}
+    return 200, {"result": listed, "cursor": cursor}
+
+
+def hang(handler):
+    handler.rfile.read(1)
+
+
+def silent_stream(handler):
+    handler.respond(200, ": alive\n\n")
+    hang(handler)
+
+
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.rfile.read(int(self.headers.get("content-length", 0)))
         server = self.server
-        if self.path == "/v1/status":
+        if self.path.endswith("/v1/status"):
             answer = 200, {"genesis": server.genesis, "leader": "a"}
+        elif self.path.startswith("/v1/clients/"):
+            server.released.append(f"{self.command} {self.path.partition('?')[0]}")
+            answer = error(404, "no_route")
         elif self.path.startswith("/v1/clients"):
             server.clients += 1
             answer = 200, {"client": f"c{server.clients}"}
         else:
             server.paths.append(self.path)
             server.keys.append(self.headers["quorate-request"])
+            server.nonces.append(self.headers["quorate-nonce"])
             answer = server.script.pop(0) if len(server.script) > 1 else server.script[0]
         if callable(answer):
             answer = answer(self)
@@ -58,11 +81,18 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Scripted(unittest.IsolatedAsyncioTestCase):
+    def setUp(self):
+        # Without a handler, the expected warnings would be printed.
+        logger, handler = logging.getLogger("quorate"), logging.NullHandler()
+        logger.addHandler(handler)
+        self.addCleanup(logger.removeHandler, handler)
+
     def serve(self, *script, genesis="g"):
         """Answers in the order of `script`, and repeats its end. None closes the connection."""
         server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         server.script, server.genesis = list(script), genesis
         server.paths, server.keys, server.clients = [], [], 0
+        server.nonces, server.released = [], []
         server.url = f"http://127.0.0.1:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         self.addCleanup(server.server_close)
@@ -99,16 +129,174 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
     def test_a_suspend_that_stops_the_monotonic_clock_loses_a_lease(self):
         lease = self.client(self.serve((200, {"lease": "ab"}))).lease(3600)
         self.assertFalse(lease.is_lost)
-        with mock.patch("quorate._session.time", return_value=time.time() + 3600):
+        with mock.patch("time.time", return_value=time.time() + 3600):
             self.assertTrue(lease.is_lost)
 
-    def test_a_listing_has_the_cursor_of_its_first_page(self):
-        def page(key, following, cursor):
-            return 200, {"result": {"items": [{"key": key}], "next": following}, "cursor": cursor}
+    def test_a_suspend_wakes_the_holder_while_a_renewal_hangs(self):
+        server = self.serve((200, {"lease": "ab"}), hang, (200, {}))
+        lease, now = self.client(server, timeout=600).lease(3600), time.time()
+        with mock.patch("time.time", return_value=now + 1000) as wall, ThreadPoolExecutor() as pool:
+            lost = pool.submit(lease.lost, 2 * PATIENCE)
+            wait_until(
+                "the renewal", lambda: len(server.paths) == 2 and lease._keeper._ended.waiters
+            )
+            wall.return_value = now + 3600
+            self.assertIsInstance(lost.result(PATIENCE), quorate.LostError)
 
-        server = self.serve(page("a", "b", "g/1/2"), page("b", None, "g/1/3"))
+    def test_a_listing_starts_again_if_the_peer_lacks_its_snapshot(self):
+        old = page("old", "g/1/1", "n", "s1")
+        server = self.serve(
+            *(old, error(410, "gone"), old, error(400, "malformed")),
+            *(page("a", "g/1/2", "n", "s2"), page("b", "g/1/2")),
+        )
         keys = self.client(server).set("s").items()
-        self.assertEqual((keys, keys.cursor), (["a", "b"], "g/1/2"))
+        self.assertEqual((keys, keys.cursor, keys.is_exact), (["a", "b"], "g/1/2", True))
+        self.assertNotIn("start", server.paths[-2])
+        self.assertIn("start=n&snapshot=s2&", server.paths[-1])
+
+    def test_a_listing_that_never_finds_its_snapshot_fails(self):
+        first = page("a", "g/1/1", "n", "s")
+        server = self.serve(lambda it: error(410, "gone") if "snapshot" in it.path else first)
+        self.assertRaises(quorate.UnavailableError, self.client(server, timeout=1).set("s").items)
+
+    def test_a_listing_from_several_cursors_says_so(self):
+        server = self.serve(page("a", "g/1/2", "b"), page("b", "g/1/3"))
+        with self.assertLogs("quorate", "WARNING"):
+            keys = self.client(server).set("s").items()
+        self.assertEqual((keys, keys.cursor, keys.is_exact), (["a", "b"], "g/1/2", False))
+
+    def test_a_write_has_one_nonce_and_leaves_a_key_that_is_in_use(self):
+        in_use = error(409, "name_in_use")
+        server = self.serve(in_use, result(1), None, in_use)
+        with self.client(server) as group:
+            self.assertEqual(group.counter("c").add(1), 1)
+            self.assertRaises(quorate.OutcomeUnknownError, group.counter("c").add, 1)
+        self.assertEqual(server.keys, ["c1/1/1", "c2/1/1", "c2/2/2", "c2/2/2"])
+        first, _, second, retry = server.nonces
+        self.assertRegex(first, "^[0-9a-f]{32}$")
+        self.assertEqual((second != first, retry, server.released), (True, second, []))
+
+    def test_a_refused_token_says_nothing_about_an_earlier_attempt(self):
+        for status in (401, 403):
+            counter = self.client(self.serve(None, error(status, "unauthorized"))).counter("c")
+            self.assertRaises(quorate.OutcomeUnknownError, counter.add, 1)
+            self.assertRaises(quorate.UnauthorizedError, counter.add, 1)
+
+    def test_close_releases_the_registration_once(self):
+        server = self.serve(result(1))
+        with self.client(server) as group:
+            group.counter("c").add(1)
+        group.close()
+        self.assertEqual(server.released, ["DELETE /v1/clients/c1"])
+
+    def test_close_wakes_other_threads_and_keeps_the_registration_of_a_write(self):
+        server = self.serve(silent_stream, hang)
+        group = self.client(server, timeout=600)
+        with mock.patch("quorate._watch._SILENCE", 600), ThreadPoolExecutor() as pool:
+            changes = pool.submit(list, group.map("m").watch())
+            job, added = pool.submit(group.queue("q").claim), pool.submit(group.counter("c").add, 1)
+            wait_until("the requests", lambda: len(server.paths) == 3)
+            group.close()
+            self.assertEqual(changes.result(PATIENCE), [])
+            self.assertRaises(quorate.InvalidInputError, job.result, PATIENCE)
+            self.assertRaises(quorate.OutcomeUnknownError, added.result, PATIENCE)
+        self.assertEqual(server.released, [])
+
+    async def test_close_wakes_other_tasks(self):
+        server = self.serve(silent_stream, hang)
+        with mock.patch("quorate._watch._SILENCE", 600):
+            async with AsyncClient(server.url, timeout=600) as group:
+                waits = anext(await group.map("m").watch(), None), group.queue("q").claim()
+                ended = asyncio.gather(*waits, group.counter("c").add(1), return_exceptions=True)
+                await asyncio.to_thread(wait_until, "the requests", lambda: len(server.paths) == 3)
+        kinds = [type(it) for it in await asyncio.wait_for(ended, PATIENCE)]
+        self.assertEqual(
+            kinds, [type(None), quorate.InvalidInputError, quorate.OutcomeUnknownError]
+        )
+
+    def test_an_address_may_have_a_path_prefix(self):
+        server = self.serve(result(1))
+        with Client(f"{server.url}/db/", timeout=PATIENCE) as group:
+            self.assertEqual(group.counter("c").get(), 1)
+        self.assertRegex(server.paths[0], "^/db/v1/collections/")
+
+    def test_a_failover_and_its_wait_are_logged(self):
+        servers = self.serve(None), self.serve(result(1))
+        with mock.patch("quorate._survey._GRACE", PATIENCE), self.assertLogs("quorate") as logs:
+            self.client(*servers).counter("c").get()
+        self.assertRegex(logs.output[0], "WARNING.*waiting for an available peer")
+        self.assertIn(f"failed over from {servers[0].url} to {servers[1].url}", logs.output[1])
+
+    async def test_a_cancelled_call_leaves_its_peer(self):
+        hung, other = self.serve(hang), self.serve(result(1))
+        with mock.patch("quorate._survey._GRACE", PATIENCE):
+            async with AsyncClient([hung.url, other.url], timeout=600) as group:
+                read = asyncio.create_task(group.counter("c").get())
+                await asyncio.to_thread(wait_until, "the read", lambda: hung.paths)
+                read.cancel()
+                await asyncio.wait([read])
+                self.assertEqual(await asyncio.wait_for(group.counter("c").get(), PATIENCE), 1)
+
+    async def test_a_cancellation_that_httpx_swallows_ends_the_call(self):
+        entered = asyncio.Event()
+
+        async def swallow(*_):
+            entered.set()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Future()
+            await asyncio.Future()
+
+        async with AsyncClient(self.serve(result(1)).url, timeout=600) as group:
+            await group.counter("c").get()
+            with mock.patch.object(httpx.AsyncHTTPTransport, "handle_async_request", swallow):
+                claim = asyncio.create_task(group.queue("q").claim())
+                await entered.wait()
+                claim.cancel()
+                await asyncio.wait([claim], timeout=PATIENCE)
+            self.assertTrue(claim.cancelled())
+
+    async def test_a_cancelled_block_does_not_wait_for_a_hung_peer(self):
+        async def hold():
+            async with AsyncClient(server.url, timeout=600) as group, await group.lease(3600):
+                raise asyncio.CancelledError
+
+        server = self.serve((200, {"lease": "ab"}), hang)
+        done, _ = await asyncio.wait([asyncio.create_task(hold())], timeout=PATIENCE)
+        self.assertTrue(done.pop().cancelled())
+
+    def test_a_wait_with_a_limit_ends_at_a_hung_peer(self):
+        group, began = self.client(self.serve(hang), timeout=600), time.monotonic()
+        self.assertRaises(quorate.UnavailableError, group.lock, "l", wait=0.1)
+        self.assertRaises(quorate.UnavailableError, group.queue("q").claim, wait=0.1)
+        self.assertLess(time.monotonic() - began, PATIENCE)
+
+    def test_waits_and_watches_outlast_an_outage_at_each_step(self):
+        def outage(_):
+            offset[0] += 2 * PATIENCE
+
+        offset, clock = [0], lambda: time.monotonic() + offset[0]
+        job = result({"id": 3, "value": 1, "deliveries": 1, "lease": "ab"})
+        end = 200, f"event: end\ndata: {json.dumps(error(0, 'out_of_contact')[1])}\n\n"
+        lock = [
+            outage,
+            (200, {"lease": "ab"}),
+            outage,
+            (200, {"token": "3"}),
+            error(404, "lease_not_found"),
+        ]
+        claim = [outage, result(1), outage, result(1), job, (200, {})]
+        watch = [end, outage, (200, put("3", 2))]
+        for script, wait in [
+            (lock, lambda group: group.lock("l", 3600).token),
+            (claim, lambda group: group.queue("q").claim(3600).id),
+            (watch, lambda group: int(next(group.map("m").watch()).key)),
+        ]:
+            with (
+                mock.patch("quorate._session.monotonic", clock),
+                mock.patch("quorate._leases.monotonic", clock),
+                mock.patch("quorate._session.Session.pause", mock.AsyncMock()),
+            ):
+                self.assertEqual(wait(self.client(self.serve(*script))), 3)
 
     def test_a_key_names_the_lowest_write_in_progress(self):
         server = self.serve(lambda _: result(counter.add(1)), result(1))
@@ -120,7 +308,7 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
     def test_two_histories_are_refused(self):
         servers = self.serve(result(1)), self.serve(result(2), genesis="other")
         with (
-            mock.patch("quorate._session._SURVEY_GRACE", PATIENCE),
+            mock.patch("quorate._survey._GRACE", PATIENCE),
             self.assertRaises(quorate.SplitBrainError),
         ):
             self.client(*servers).counter("c").add(1)
@@ -153,12 +341,12 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(next(watch).key, "a")
 
     def test_a_watch_leaves_a_silent_connection(self):
-        def hang(handler):
+        def stall(handler):
             has_first = "from=g%2F1%2F2&" in handler.path
             handler.respond(200, put("b", 3) if has_first else put("a", 2))
-            handler.rfile.read(1)
+            hang(handler)
 
-        server = self.serve(hang)
+        server = self.serve(stall)
         with mock.patch("quorate._watch._SILENCE", 1), self.client(server).map("m").watch() as it:
             self.assertEqual([next(it).key, next(it).key], ["a", "b"])
 

@@ -56,7 +56,7 @@ class OnePeer(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(found.size(), 0)
 
     def test_bad_options_are_refused_without_repeating_a_secret(self):
-        for addresses in ([], "ftp://a", "http://a/v1", "a:0", "a b", "http://me:secret@a", [1]):
+        for addresses in ([], "ftp://a", "http://a?b", "a:0", "a b", "http://me:secret@a", [1]):
             with self.assertRaises(quorate.InvalidInputError, msg=addresses) as raised:
                 Client(addresses)
             self.assertNotIn("secret", str(raised.exception))
@@ -217,6 +217,64 @@ print(status)
                 change = next(watch)
             self.assertEqual([*items, (change.key, change.value)], handle.items("listed/"))
 
+    async def test_a_value_that_changes_later_changes_no_write(self):
+        async with AsyncClient(self.peer.url, timeout=PATIENCE) as group:
+            cell, value, data = group.cell("later"), {"left": 7}, bytearray(b"a")
+            written, put = cell.set(value), group.kv.put("later", data)
+            when, then = [cell.equals(value), ~~cell.equals(value)], [cell.get.step()]
+            then.append(cell.set.step([value]))
+            committed = group.transaction(when=when, then=then)
+            value["left"], data[0] = 6, 0
+            then.clear()
+            await asyncio.gather(written, put)
+            self.assertEqual((await committed).results, [{"left": 7}, None])
+            self.assertEqual(await cell.get(), [{"left": 7}])
+            self.assertEqual(await group.kv.get("later"), b"a")
+
+    def test_a_client_moves_between_event_loops(self):
+        source = """
+import asyncio
+group = quorate.AsyncClient(group._session.peers, timeout=60)
+counter, stopped = group.counter("loops"), asyncio.new_event_loop()
+watch = stopped.run_until_complete(counter.watch())
+print(*(asyncio.run(counter.add(1)) for _ in range(3)))
+lock = asyncio.run(group.lock("loops", 3600))
+async def finish():
+    print((await anext(watch)).value, lock.is_lost)
+    await lock.release()
+    await group.lock("loops", wait=0)
+    await group.close()
+asyncio.run(finish())
+"""
+        self.assertEqual(self.script(source), ["1", "2", "3", "1", "True"])
+
+    def test_a_watch_is_collected_during_another_call(self):
+        source = """
+import gc
+gc.disable()
+cycle = [group.map("collected").watch()]
+cycle.append(cycle)
+del cycle
+with group._session.runtime._transport._pool._optional_thread_lock:
+    gc.collect()
+print(group.counter("collected").add(1))
+"""
+        self.assertEqual(self.script(source), ["1"])
+
+    async def test_a_failed_job_lets_the_next_one_run(self):
+        jobs = self.group.queue("failing")
+        for value in range(3):
+            jobs.push(value)
+        with mock.patch("quorate._leases._BACKOFF", 300):
+            with self.assertRaises(ZeroDivisionError), jobs.claim(HOUR) as job:
+                job.ack(1 / job.value)
+            async with AsyncClient(self.peer.url, timeout=PATIENCE) as group:
+                with self.assertRaises(asyncio.CancelledError):
+                    async with await group.queue("failing").claim(HOUR):
+                        raise asyncio.CancelledError
+        with jobs.claim(HOUR) as job:
+            self.assertEqual((job.value, jobs.available(), jobs.size()), (2, 0, 3))
+
     def test_another_thread_closes_a_watch(self):
         watch = self.group.map("closed").watch()
         with ThreadPoolExecutor(1) as pool:
@@ -253,14 +311,13 @@ class Secured(unittest.TestCase):
     def test_a_token_and_a_ca_file(self):
         directory = tempfile.TemporaryDirectory()
         self.addCleanup(directory.cleanup)
-        cert, key, token = (Path(directory.name, it) for it in ("cert", "key", "token"))
-        token.touch(0o600)
-        token.write_text(secret := "secret" * 6)
+        cert, key = (Path(directory.name, it) for it in ("cert", "key"))
+        secret = "secret" * 6
         openssl = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a"
         files = ["-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert]
         subprocess.run([*openssl.split(), *files], check=True, capture_output=True)
-        options = ["--http-token-file", token, "--http-tls-cert", cert, "--http-tls-key", key]
-        with Cluster(BINARY, 1, options) as cluster:
+        options = ["--http-tls-cert", cert, "--http-tls-key", key]
+        with Cluster(BINARY, 1, options, secret) as cluster:
             url = cluster.peers[0].url.replace("http", "https")
             with Client(url, token=secret, ca_file=cert, timeout=PATIENCE) as group:
                 self.assertFalse(group.kv.put("a", "b"))

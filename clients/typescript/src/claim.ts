@@ -3,10 +3,10 @@
 import { is } from "./error.js";
 import { json } from "./http.js";
 import type { Job } from "./items.js";
-import type { Integer } from "./json.js";
+import { type Integer, stringify } from "./json.js";
 import { KeepAlive, Renewed } from "./lease.js";
-import { CLAIM_POLL } from "./limits.js";
-import type { CallOptions } from "./options.js";
+import { BACKOFF, BACKOFF_MOST, CLAIM_POLL } from "./limits.js";
+import { type CallOptions, check } from "./options.js";
 import type { Target } from "./target.js";
 import { abortable, Stopwatch } from "./time.js";
 import type { Step } from "./transaction.js";
@@ -41,6 +41,27 @@ export class Claim<V> extends Renewed {
     return this.#finish("nack", options, ["delayMs"]);
   }
 
+  /**
+   * Gives the job back after a failure, unless it is finished. The job waits 1 s, and the delay
+   * doubles with each delivery, up to 5 minutes. Otherwise like `release`.
+   */
+  async fail(options: CallOptions = {}): Promise<void> {
+    check(options, "signal");
+    if (this.#alive.isReleased) return this.release(options);
+    const { session, id: lease, attemptMs } = this.#alive;
+    const delay = `${Math.min(BACKOFF * 2 ** (this.deliveries - 1), BACKOFF_MOST)}ms`;
+    const body = stringify({ id: this.id, lease, delay }, "");
+    const nack = { path: this.#queue.path("nack"), body, attemptMs, isCleanup: true };
+    // A repeated `nack` changes nothing, so it needs no idempotency key.
+    const before = (deadline: number) => session.send({ method: "POST", ...nack }, deadline);
+    await this.#alive.revoke(options.signal, before);
+  }
+
+  /** Like `fail`, but never fails. A block that has not finished its job has probably thrown. */
+  override async [Symbol.asyncDispose](): Promise<void> {
+    await this.fail().catch(() => {});
+  }
+
   async #finish(op: string, options: CallOptions | undefined, known: string[]): Promise<void> {
     const fields = { id: this.id, lease: this.#alive.id };
     try {
@@ -51,24 +72,23 @@ export class Claim<V> extends Renewed {
   }
 }
 
-/** Waits for a job and claims it. Once a peer has answered, the wait outlasts any outage. */
+/** Waits for a job and claims it. Once the client has reached a peer, it outlasts any outage. */
 export async function claim<V>(queue: Target, ttlMs: number, signal?: AbortSignal) {
   const free = queue.session.reserveConnection();
   try {
     // The first request does not wait, so that a wrong address or kind is reported at once.
-    let available = await queue.call({ op: "available", isRead: true, options: { signal } });
-    for (;;) {
+    for (let waitMs = 0; ; waitMs = CLAIM_POLL) {
       try {
+        const path = `${queue.path("available")}?missing=empty&wait=${waitMs}ms`;
+        const reply = await queue.session.send({ method: "GET", path, waitMs, signal });
+        const available = json<{ result: number }>(reply, "result").result;
         const claimed = available ? await tryClaim<V>(queue, ttlMs, signal) : undefined;
         if (claimed) return claimed;
-        const path = `${queue.path("available")}?missing=empty&wait=${CLAIM_POLL}ms`;
-        const reply = await queue.session.send({ method: "GET", path, waitMs: CLAIM_POLL, signal });
-        available = json<{ result: number }>(reply, "result").result;
       } catch (error) {
         signal?.throwIfAborted();
         // A job that was claimed without a response comes back when its lease expires.
-        if (!is(error, "unavailable", "outcome_unknown", "lost")) throw error;
-        available = 0;
+        const mayPass = is(error, "unavailable", "outcome_unknown", "lost");
+        if (!mayPass || !queue.session.hasReachedPeer) throw error;
       }
     }
   } finally {

@@ -27,8 +27,8 @@ export interface ClientOptions {
   /** The bearer token. */
   token?: string;
   /**
-   * How long a call is retried: from 300 to 600,000, and 10,000 by default. The client waits for
-   * its last attempt, to learn the outcome, so a call can take up to twice as long.
+   * How long a call is retried: from 300 to 600,000, and 10,000 by default. The last attempt
+   * can take about a second more.
    */
   timeoutMs?: number;
 }
@@ -105,7 +105,7 @@ export class Client {
   /** Lists all collections by name. */
   async collections(options: CallOptions = {}): Promise<CollectionInfo[]> {
     check(options, "signal");
-    const open = (page: Fields): [unknown, unknown] => [page.collections, page.next];
+    const open = (page: Fields) => ({ ...page, items: page.collections });
     const { items } = await listAll(this.#session, "/v1/collections", open, options.signal);
     return items as unknown as CollectionInfo[];
   }
@@ -123,8 +123,8 @@ export class Client {
   }
 
   /**
-   * Waits for a lock, in the order of arrival. Once a peer has answered, the wait outlasts any
-   * outage. An abort leaves the queue, and has no effect once the lock is held.
+   * Waits for a lock, in the order of arrival. Once the client has reached a peer, the wait
+   * outlasts any outage. An abort leaves the queue, and has no effect once the lock is held.
    */
   async lock(name: string, options: LockOptions = {}): Promise<Lock> {
     return (await this.#acquire(name, options, true)) as Lock;
@@ -133,6 +133,18 @@ export class Client {
   /** Like `lock`, but returns `undefined` if another client holds the lock. */
   tryLock(name: string, options: LockOptions = {}): Promise<Lock | undefined> {
     return this.#acquire(name, options, false);
+  }
+
+  /**
+   * Ends the client's calls and watches, revokes its leases, locks and claims, and releases its
+   * registration. Never fails: whatever cannot be released expires.
+   */
+  close(): Promise<void> {
+    return this.#session.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 
   async #acquire(name: string, options: LockOptions, waits: boolean) {

@@ -237,7 +237,7 @@ export class ListHandle<V = Json, M extends Mode = "call"> extends Sized<V, neve
     return this.write("truncate", { size }, options);
   }
 
-  /** Reads all values into memory. A write between two pages can shift their values. */
+  /** Reads all values into memory. */
   items(options?: CallOptions): Promise<Listing<V>> {
     return this.target.items(options, [], "value");
   }
@@ -379,7 +379,7 @@ export class PriorityQueueHandle<
     return this.write("pop", {}, options, { known: ["end"] });
   }
 
-  /** Reads all items into memory. A write between two pages can shift their items. */
+  /** Reads all items into memory. */
   items(options?: CallOptions): Promise<Listing<Prioritized<V, K, P>>> {
     return this.target.items(options);
   }
@@ -412,8 +412,8 @@ export class QueueHandle<V = Json, M extends Mode = "call"> extends Sized<V, nev
 
   /**
    * Waits for the oldest available job, and claims it. `ttlMs` is how long the job waits after this
-   * process dies: at least 1,000, and 15,000 by default. Once a peer has answered, the wait
-   * outlasts any outage. An abort gives back a job that was claimed meanwhile.
+   * process dies: at least 1,000, and 15,000 by default. Once the client has reached a peer, the
+   * wait outlasts any outage. An abort gives back a job that was claimed meanwhile.
    */
   async claim(options: CallOptions & { ttlMs?: number } = {}): Promise<Claim<V>> {
     check(options, "signal", "ttlMs");

@@ -1,9 +1,12 @@
 // The items and changes of collections, and the listing of all pages.
 
 import { fromBase64 } from "./bytes.js";
+import { is, QuorateError } from "./error.js";
 import { json, withQuery } from "./http.js";
 import type { Integer, Json } from "./json.js";
+import { PAGE_ITEMS, PAUSE } from "./limits.js";
 import type { Session } from "./session.js";
+import { sleep } from "./time.js";
 
 /** An item of a map. */
 export interface Entry<V = Json, K = string> {
@@ -50,11 +53,16 @@ export interface Change<V = Json, K = string> {
   expired?: boolean;
 }
 
-/** All items. Each page is read at its own cursor, so later pages may include later writes. */
+/** All items of a collection. */
 export interface Listing<T> {
   items: T[];
-  /** The cursor of the first page. A watch from here misses no change. */
+  /** A watch from here misses no change. */
   cursor: string;
+  /**
+   * Whether the items are the state at `cursor`. False if the peer kept no snapshot, and a write
+   * came between two pages. A watch may then repeat changes.
+   */
+  isExact?: boolean;
 }
 
 export type Fields = Record<string, unknown>;
@@ -68,21 +76,48 @@ export function decodeItem(item: Fields): Fields {
   return Object.fromEntries(Object.entries(item).map(decode));
 }
 
-/** Follows all pages of `path`. `open` returns the items of a response and the next start. */
+/** One page of a listing. */
+interface Page {
+  items?: unknown;
+  next?: unknown;
+  snapshot?: unknown;
+}
+
+/** Reads all pages of `path` from one snapshot, and starts again if the peer lacks it. */
 export async function listAll(
   session: Session,
   path: string,
-  open: (body: Fields) => [items: unknown, next: unknown],
+  open: (body: Fields) => Page,
   signal?: AbortSignal,
 ): Promise<Listing<Fields>> {
   let listing: Listing<Fields> | undefined;
-  let start: unknown;
-  do {
-    const body = json<Fields>(await session.read(withQuery(path, { start }), signal), "cursor");
-    const [items, next] = open(decodeItem(body));
-    listing ??= { items: [], cursor: body.cursor as string };
-    listing.items.push(...(items as Fields[]).map(decodeItem));
-    start = next ?? undefined;
-  } while (start !== undefined);
-  return listing;
+  let position: { start?: unknown; snapshot?: unknown } = {};
+  for (let deadline = Infinity; ; ) {
+    const began = performance.now();
+    const query = withQuery(path, { ...position, limit: String(PAGE_ITEMS) });
+    const reply = await session.read(query, signal).catch((error: unknown) => {
+      signal?.throwIfAborted();
+      // A peer of release 0.1.2 or earlier refuses the parameter as malformed.
+      const lacksSnapshot = is(error, "cursor_expired", "invalid_input") && !!error.code;
+      if (!position.snapshot || !lacksSnapshot) throw error;
+      deadline = Math.min(deadline, began + session.timeoutMs);
+      if (performance.now() < deadline) return undefined;
+      const message =
+        "no peer kept the listing's snapshot until its last page; " +
+        "if the address is a load balancer, pass the peers' own addresses";
+      throw new QuorateError("unavailable", message, error.code);
+    });
+    if (!reply) {
+      [listing, position] = [undefined, {}];
+      await sleep(began + PAUSE - performance.now(), signal);
+      continue;
+    }
+    const body = json<Fields>(reply, "cursor");
+    const { items, next, snapshot } = open(decodeItem(body));
+    listing ??= { items: [], cursor: body.cursor as string, isExact: true };
+    if (body.cursor !== listing.cursor) listing.isExact = false;
+    for (const item of items as Fields[]) listing.items.push(decodeItem(item));
+    if (next === undefined || next === null) return listing;
+    position = { start: next, snapshot: snapshot ?? undefined };
+  }
 }

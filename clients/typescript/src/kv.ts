@@ -88,7 +88,7 @@ export class Kv {
   /** Reads all entries into memory, with one request per page. */
   async items(options: CallOptions & { prefix?: Bytes } = {}): Promise<Listing<KvEntry>> {
     const path = withQuery("/v1/kv", toArguments(options, ["prefix"]));
-    const all = await listAll(this.#session, path, (it) => [it.items, it.next], options.signal);
+    const all = await listAll(this.#session, path, (it) => it, options.signal);
     return { ...all, items: all.items.map((item) => withBytes<KvEntry>(item)) };
   }
 

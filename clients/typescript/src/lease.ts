@@ -7,7 +7,7 @@ import { hasCode, is, type QuorateError, reportAs } from "./error.js";
 import { json } from "./http.js";
 import { LEASE_GRACE, TTL_LEAST } from "./limits.js";
 import { type CallOptions, check, milliseconds } from "./options.js";
-import type { Session } from "./session.js";
+import type { Session, Write } from "./session.js";
 import { abortable, sleep, type Stopwatch } from "./time.js";
 
 /** The renewals of one lease. */
@@ -19,7 +19,14 @@ export class KeepAlive {
   readonly attemptMs: number;
   /** Runs after each renewal, and throws if the lease no longer has what it was taken for. */
   verify?: () => Promise<void>;
+  /** Whether a revocation has begun. */
+  isReleased = false;
   #renewed: Stopwatch;
+  #revoking?: Promise<void>;
+  readonly #close = () => {
+    this.lose("the client was closed");
+    return this.revoke();
+  };
 
   constructor(
     readonly session: Session,
@@ -43,6 +50,8 @@ export class KeepAlive {
   /** Starts the renewals. A lease whose grant was slow is first renewed once. */
   async start(signal?: AbortSignal): Promise<this> {
     if (this.#untilRenewal() <= 0) await this.#renew(signal);
+    this.session.closed.throwIfAborted();
+    this.session.onClose.add(this.#close);
     const lose = (error: unknown) => this.lose(error);
     this.#renewForever().catch(lose);
     this.#watchClock().catch(lose);
@@ -58,15 +67,30 @@ export class KeepAlive {
     return this.loss.signal.aborted;
   }
 
-  async revoke(signal?: AbortSignal): Promise<void> {
+  /** `before` runs first, and may fail. Concurrent calls share one revocation. */
+  async revoke(signal?: AbortSignal, before?: (deadline: number) => Promise<unknown>) {
+    this.isReleased = true;
     this.ended.abort();
-    const call = { method: "DELETE", path: this.#path(), attemptMs: this.attemptMs } as const;
-    const revoked = this.session.send(call).catch((error: unknown) => {
-      if (hasCode(error, "lease_not_found")) return;
-      if (!is(error, "unavailable")) throw error;
-      throw reportAs("outcome_unknown", "the lease may last until its TTL has passed", error);
+    this.session.onClose.add(this.#close);
+    this.#revoking ??= this.#revoke(before).finally(() => {
+      this.#revoking = undefined;
+      this.session.onClose.delete(this.#close);
     });
-    await abortable(revoked, signal);
+    await abortable(this.#revoking, signal);
+  }
+
+  async #revoke(before?: (deadline: number) => Promise<unknown>): Promise<void> {
+    const deadline = performance.now() + this.session.timeoutMs;
+    await before?.(deadline).catch(() => {});
+    const call = { path: this.#path(), attemptMs: this.attemptMs, isCleanup: true };
+    const write: Write = { mayBeApplied: false };
+    try {
+      await this.session.send({ method: "DELETE", ...call }, deadline, write);
+    } catch (error) {
+      if (hasCode(error, "lease_not_found")) return;
+      if (!write.mayBeApplied && !is(error, "unavailable")) throw error;
+      throw reportAs("outcome_unknown", "the lease may last until its TTL has passed", error);
+    }
   }
 
   /** Revokes the lease in the background. If that fails, the lease expires. */
@@ -89,6 +113,7 @@ export class KeepAlive {
   lose(cause: unknown): void {
     if (this.ended.signal.aborted) return;
     const error = reportAs("lost", `lost the lease ${this.id}`, cause);
+    this.session.onClose.delete(this.#close);
     this.ended.abort(error);
     this.loss.abort(error);
   }

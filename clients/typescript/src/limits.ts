@@ -6,6 +6,12 @@ export const CALL_TIME = 10_000;
 /** The least time between the starts of two attempts. */
 export const PAUSE = 100;
 
+/** How long a step may last beyond its deadline. With less, an outcome would often be unknown. */
+export const OVERTIME = 1000;
+
+/** The part of an attempt's time that the peer gets. Its report of a timeout needs the rest. */
+export const PEER_SHARE = 0.8;
+
 /** Addresses of one client. The client asks all of them at once. */
 export const ADDRESSES = 64;
 
@@ -42,11 +48,17 @@ export const LOCK_POLL = 5000;
 /** How long one long poll for a job lasts. */
 export const CLAIM_POLL = 10_000;
 
+/** The delay of a job after its first failure. It doubles, as in `quorate queue work`. */
+export const BACKOFF = 1000;
+
+/** The longest delay of a failed job. */
+export const BACKOFF_MOST = 300_000;
+
+/** The most items that a peer puts into a page. A listing of one page needs no snapshot. */
+export const PAGE_ITEMS = 10_000;
+
 /** Characters that a watch holds back: more than the largest transaction reports. */
 export const WATCH_BATCH = 64 << 20;
 
 /** The silence after which a watch resumes elsewhere. A live peer sends a comment every 10 s. */
 export const WATCH_SILENCE = 15_000;
-
-/** How long a watch that lost its peer looks for another. */
-export const WATCH_RETRY = 30_000;

@@ -6,7 +6,7 @@ import { json, withQuery } from "./http.js";
 import { KeepAlive, Renewed } from "./lease.js";
 import { LOCK_POLL } from "./limits.js";
 import type { Session } from "./session.js";
-import { onAbort } from "./time.js";
+import { withSignals } from "./time.js";
 import { Condition } from "./transaction.js";
 
 /** A held lock. A suspended holder can lose it unawares, so guard each write with `held()`. */
@@ -38,7 +38,7 @@ interface Acquisition {
   signal?: AbortSignal;
 }
 
-/** Takes a lock. Once it has had a lease, a waiter outlasts any outage. */
+/** Takes a lock. Once the client has reached a peer, a waiter outlasts any outage. */
 export async function acquire(session: Session, how: Acquisition): Promise<Lock | undefined> {
   const path = pathOf(how.name);
   const free = how.waits ? session.reserveConnection() : undefined;
@@ -63,8 +63,9 @@ export async function acquire(session: Session, how: Acquisition): Promise<Lock 
         if (!how.waits) return undefined;
       } catch (error) {
         how.signal?.throwIfAborted();
-        if (!how.waits || !alive || !is(error, "unavailable", "lost")) throw error;
-        if (error.kind === "lost") alive.lose(error);
+        const mayPass = how.waits && session.hasReachedPeer;
+        if (!mayPass || !is(error, "unavailable", "lost")) throw error;
+        if (error.kind === "lost") alive?.lose(error);
       }
     }
   } finally {
@@ -79,28 +80,24 @@ function pathOf(name: string): string {
 
 /** Returns the token if the lease holds the lock. A repetition keeps the place in the queue. */
 async function ask(alive: KeepAlive, path: string, { waits, signal }: Acquisition) {
-  const either = new AbortController();
-  const sources = [signal, alive.loss.signal];
-  const subscriptions = sources.map((it) => onAbort(it, () => either.abort(it?.reason)));
-  try {
-    const reply = await alive.session.send({
+  const reply = await withSignals([signal, alive.loss.signal], (either) =>
+    alive.session.send({
       method: "POST",
       path: withQuery(path, { lease: alive.id, wait: waits ? `${LOCK_POLL}ms` : undefined }),
       attemptMs: alive.attemptMs,
       waitMs: waits ? LOCK_POLL : 0,
-      signal: either.signal,
-    });
-    return json<{ acquired: boolean; token?: string }>(reply, "acquired").token;
-  } finally {
-    subscriptions.forEach((unsubscribe) => unsubscribe());
-  }
+      signal: either,
+    }),
+  );
+  return json<{ acquired: boolean; token?: string }>(reply, "acquired").token;
 }
 
 /** Notices a release by another client. A long poll would occupy a browser's connection. */
 async function verify(alive: KeepAlive, name: string, token: string): Promise<void> {
   const call = { path: pathOf(name), attemptMs: alive.attemptMs / 2, signal: alive.ended.signal };
-  // One attempt is enough, because the next renewal must not wait.
-  const reply = await alive.session.send({ method: "GET", ...call }, 0).catch(() => undefined);
+  // The next renewal must not wait.
+  const sent = alive.session.send({ method: "GET", ...call }, performance.now() + call.attemptMs);
+  const reply = await sent.catch(() => undefined);
   if (reply && json<{ holder?: { token: string } }>(reply, "holder").holder?.token !== token) {
     throw new QuorateError("lost", `the lock ${JSON.stringify(name)} was released`);
   }

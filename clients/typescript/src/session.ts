@@ -2,15 +2,18 @@
 
 import { hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
 import { exchange, type Failure, json, type Reply, type Request, withQuery } from "./http.js";
-import { BROWSER_CONNECTIONS, CALLS, PAUSE } from "./limits.js";
+import { BROWSER_CONNECTIONS, CALLS, OVERTIME, PAUSE, PEER_SHARE } from "./limits.js";
+import { nonce } from "./nonce.js";
 import { type Choice, survey } from "./survey.js";
-import { abortable, sleep } from "./time.js";
+import { abortable, sleep, within, withSignals } from "./time.js";
 
 export interface Call extends Request {
   /** How long a peer may take for one attempt. By default, a third of the client's timeout. */
   attemptMs?: number;
   /** How long the request asks the peer to wait. */
   waitMs?: number;
+  /** Whether the request frees something, and so continues while the client closes. */
+  isCleanup?: boolean;
 }
 
 interface Registration {
@@ -20,10 +23,17 @@ interface Registration {
   open: Set<number>;
 }
 
-interface Write {
-  key: () => string;
+/** What the attempts of one write share. */
+export interface Write {
+  key?: () => string;
+  nonce?: string;
   mayBeApplied: boolean;
 }
+
+/** The refusals after which a registration has expired, or is used by a copy of this process. */
+const UNUSABLE = ["client_expired", "name_in_use", "answer_dropped"];
+
+const left = (deadline: number) => Math.max(deadline - performance.now(), OVERTIME);
 
 /** A client's connection to whichever peer of its group is available. */
 export class Session {
@@ -31,6 +41,13 @@ export class Session {
   readonly onTimeout = new Set<(peer: string) => void>();
   /** The cause of the last failed attempt, until one succeeds. */
   problem?: string;
+  /** Whether a peer has ever answered. Until then, a failure may be that of a wrong address. */
+  hasReachedPeer = false;
+  /** The work that `close` starts and awaits. */
+  readonly onClose = new Set<() => Promise<void>>();
+  readonly #closed = new AbortController();
+  #closing?: Promise<void>;
+  readonly #isBrowser: boolean;
   readonly #token?: string;
   readonly #hasSixConnections: boolean;
   readonly #queued = new Set<() => void>();
@@ -40,7 +57,8 @@ export class Session {
   #peer?: string;
   #failed?: string;
   #survey?: Promise<string>;
-  #registration?: Promise<Registration>;
+  #registration?: Registration;
+  #registering?: Promise<void>;
 
   constructor(
     readonly peers: readonly string[],
@@ -48,10 +66,15 @@ export class Session {
     token?: string,
   ) {
     this.#token = token;
+    this.#isBrowser = globalThis.navigator?.userAgent?.startsWith("Mozilla") ?? false;
     // An HTTPS address may be a proxy with HTTP/2, which has no such limit.
-    const isBrowser = globalThis.navigator?.userAgent?.startsWith("Mozilla") ?? false;
-    this.#hasSixConnections = isBrowser && peers.some((peer) => peer.startsWith("http:"));
+    this.#hasSixConnections = this.#isBrowser && peers.some((peer) => peer.startsWith("http:"));
     this.#freeCalls = this.#hasSixConnections ? BROWSER_CONNECTIONS : CALLS;
+  }
+
+  /** Aborted when the client begins to close. */
+  get closed(): AbortSignal {
+    return this.#closed.signal;
   }
 
   /** Counts a watch or a long poll until the returned function is called. */
@@ -74,30 +97,26 @@ export class Session {
   /** Runs a write under an idempotency key when it is its turn. */
   write<T>(call: Call, convert: (reply: Reply) => T): Promise<T> {
     return this.#inTurn(call.signal, async (deadline) => {
+      const write: Write = { mayBeApplied: false };
+      // The CORS preflight of release 0.1.2 does not allow the header.
+      if (!this.#isBrowser) write.nonce = await nonce();
       for (;;) {
-        const registering = (this.#registration ??= this.#register(deadline));
-        const client = await abortable(registering, call.signal).catch((error: unknown) => {
-          // The registration may have had the earlier deadline of another write.
-          call.signal?.throwIfAborted();
-          if (!is(error, "unavailable") || performance.now() >= deadline) throw error;
-        });
-        if (!client) continue;
+        const client = await this.#registered(deadline, call.signal);
         const sequence = ++client.last;
         client.open.add(sequence);
         // The group forgets the results below the lowest number that may still be retried.
-        const key = () => `${client.id}/${sequence}/${client.open.values().next().value}`;
-        const write = { key, mayBeApplied: false };
+        write.key = () => `${client.id}/${sequence}/${client.open.values().next().value}`;
         try {
           return convert(await this.send(call, deadline, write));
         } catch (error) {
           call.signal?.throwIfAborted();
-          const hasExpired = hasCode(error, "client_expired");
-          if (hasExpired && this.#registration === registering) this.#registration = undefined;
+          const isUnusable = UNUSABLE.some((code) => hasCode(error, code));
+          if (isUnusable && this.#registration === client) this.#registration = undefined;
           // Under a new key, a write that may have been applied could be applied twice.
-          if (write.mayBeApplied) {
+          if (write.mayBeApplied || is(error, "outcome_unknown")) {
             throw reportAs("outcome_unknown", "the write may or may not have been applied", error);
           }
-          if (!hasExpired || performance.now() >= deadline) throw error;
+          if (!isUnusable || performance.now() >= deadline) throw error;
         } finally {
           client.open.delete(sequence);
         }
@@ -105,20 +124,28 @@ export class Session {
     });
   }
 
-  /** Repeats a request until a peer serves or refuses it. No attempt starts after `deadline`. */
-  async send(call: Call, deadline?: number, write?: Write): Promise<Reply> {
-    deadline ??= performance.now() + this.timeoutMs + (call.waitMs ?? 0);
+  /** Repeats a request until a peer serves or refuses it, or `deadline` has passed. */
+  send(call: Call, deadline?: number, write?: Write): Promise<Reply> {
+    const end = deadline ?? performance.now() + this.timeoutMs + (call.waitMs ?? 0);
+    const sources = [call.signal, call.isCleanup ? undefined : this.closed];
+    return withSignals(sources, (signal) => this.#repeat({ ...call, signal }, end, write));
+  }
+
+  async #repeat(call: Call, deadline: number, write?: Write): Promise<Reply> {
     for (;;) {
       call.signal?.throwIfAborted();
       const began = performance.now();
       try {
-        const peer = this.#peer ?? (await abortable(this.#choose(), call.signal));
-        return await this.sendTo(peer, call, write);
+        const peer = this.#peer ?? (await within(left(deadline), this.#choose(), call.signal));
+        if (!peer) throw new QuorateError("unavailable", this.problem ?? "no peer responded");
+        return await this.sendTo(peer, call, deadline, write);
       } catch (error) {
         call.signal?.throwIfAborted();
         // The peers of the client's own history may come back.
         const mayPass = is(error, "unavailable") || (is(error, "split_brain") && !!this.#genesis);
         if (!mayPass) throw error;
+        // A peer without a leader refuses a stored token even for its status.
+        if (error.code) this.hasReachedPeer = true;
         this.problem = error.message;
         await sleep(began + PAUSE - performance.now(), call.signal);
         if (performance.now() >= deadline) throw error;
@@ -127,14 +154,21 @@ export class Session {
   }
 
   /** Makes one attempt. */
-  async sendTo(peer: string, call: Call, write?: Write): Promise<Reply> {
-    const attemptMs = Math.ceil(call.attemptMs ?? this.timeoutMs / 3);
-    const path = withQuery(call.path, { timeout_ms: String(attemptMs) });
-    const headers = this.#headers(call);
-    if (write) headers["quorate-request"] = write.key();
+  async sendTo(peer: string, call: Call, deadline: number, write?: Write): Promise<Reply> {
+    const { attemptMs = this.timeoutMs / 3, waitMs = 0 } = call;
     // The peer's own timeout comes first, because its response says whether anything changed.
-    const limit = attemptMs * 1.25 + (call.waitMs ?? 0);
-    const reply = await exchange(peer, { ...call, path, headers }, limit);
+    const peerMs = Math.ceil(Math.min(attemptMs, left(deadline - waitMs) * PEER_SHARE));
+    const path = withQuery(call.path, { timeout_ms: String(peerMs) });
+    const headers = this.#headers(call);
+    if (write?.key) headers["quorate-request"] = write.key();
+    if (write?.nonce) headers["quorate-nonce"] = write.nonce;
+    const limit = peerMs / PEER_SHARE + waitMs;
+    const reply = await exchange(peer, { ...call, path, headers }, limit).catch((it: unknown) => {
+      // A caller whose signal fires before an attempt times out must also leave a hung peer.
+      this.fail(peer);
+      if (write) write.mayBeApplied = true;
+      throw it;
+    });
     const failure: Partial<Failure> = "error" in reply ? reply : { mayBeApplied: true };
     if (write && failure.mayBeApplied) write.mayBeApplied = true;
     const error = this.#otherHistory(peer, reply.cursor?.split("/")[0]) ?? failure.error;
@@ -147,6 +181,22 @@ export class Session {
     // A peer that does not know the client may have restarted in another history.
     if (error.code === "client_expired" || is(error, "unavailable", "split_brain")) this.fail(peer);
     throw error;
+  }
+
+  /** Ends all calls, awaits `onClose`, and releases the registration. Never rejects. */
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close());
+  }
+
+  async #close(): Promise<void> {
+    const client = this.#registration?.open.size === 0 ? this.#registration : undefined;
+    this.#closed.abort(invalid("the client is closed; create a new one"));
+    await Promise.allSettled([...this.onClose].map((work) => work()));
+    const peer = this.#peer ?? this.#failed;
+    if (!client || !peer) return;
+    // One attempt is enough, because a registration that is not released expires.
+    const call = { method: "DELETE", path: `/v1/clients/${encodeURI(client.id)}` } as const;
+    await this.sendTo(peer, call, 0).catch(() => {});
   }
 
   /** Makes the next request choose a peer anew, unless another request has replaced `peer`. */
@@ -168,6 +218,7 @@ export class Session {
       return exchange(peer, { method: "GET", ...request }, this.timeoutMs / 2);
     };
     const take = ({ peer, genesis }: Choice) => {
+      this.hasReachedPeer = true;
       const error = this.#otherHistory(peer, genesis);
       if (error) throw error;
       return (this.#peer = peer);
@@ -188,14 +239,31 @@ export class Session {
     );
   }
 
+  /** Returns the registration. Concurrent writes share one request for it. */
+  async #registered(deadline: number, signal?: AbortSignal): Promise<Registration> {
+    while (!this.#registration) {
+      signal?.throwIfAborted();
+      this.#registering ??= this.#register(deadline, signal).finally(() => {
+        this.#registering = undefined;
+      });
+      await abortable(this.#registering, signal).catch((error: unknown) => {
+        signal?.throwIfAborted();
+        // The request may have had the earlier deadline of another write.
+        if (!is(error, "unavailable") || performance.now() >= deadline) throw error;
+      });
+    }
+    return this.#registration;
+  }
+
   /** A registration whose response is lost is never used, and expires. */
-  async #register(deadline: number): Promise<Registration> {
+  async #register(deadline: number, signal?: AbortSignal): Promise<void> {
     try {
-      const reply = await this.send({ method: "POST", path: "/v1/clients" }, deadline);
-      return { id: json<{ client: string }>(reply, "client").client, last: 0, open: new Set() };
+      const reply = await this.send({ method: "POST", path: "/v1/clients", signal }, deadline);
+      const id = json<{ client: string }>(reply, "client").client;
+      this.#registration = { id, last: 0, open: new Set() };
     } catch (error) {
-      this.#registration = undefined;
-      throw error;
+      // After an abort, another write that waits for the registration requests it again.
+      if (!signal?.aborted) throw error;
     }
   }
 

@@ -59,12 +59,8 @@ export class Target {
   /** Lists the items, or only the field `pick` of each. */
   async items<T>(options: CallOptions = {}, known: string[] = [], pick?: string) {
     const path = query(`${this.path("list")}?missing=empty`, toArguments(options, known));
-    const open = ({ result }: Fields): [unknown, unknown] => {
-      const { items, next } = result as Fields;
-      return [items, next];
-    };
-    const { items, cursor } = await listAll(this.session, path, open, options.signal);
-    return { items: pick ? items.map((item) => item[pick]) : items, cursor } as Listing<T>;
+    const all = await listAll(this.session, path, (it) => it.result as Fields, options.signal);
+    return { ...all, items: pick ? all.items.map((item) => item[pick]) : all.items } as Listing<T>;
   }
 
   async watch<T>(options: WatchOptions & { prefix?: string } = {}): Promise<Watch<T>> {

@@ -27,6 +27,20 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
   return () => all.delete(listener);
 }
 
+/** Runs `work` with a signal that follows each of `sources`. Node 18 lacks `AbortSignal.any`. */
+export async function withSignals<T>(
+  sources: (AbortSignal | undefined)[],
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const either = new AbortController();
+  const subscriptions = sources.map((it) => onAbort(it, () => either.abort(it?.reason)));
+  try {
+    return await work(either.signal);
+  } finally {
+    subscriptions.forEach((unsubscribe) => unsubscribe());
+  }
+}
+
 /** Waits for `promise`, or rejects with the signal's reason. The work itself continues. */
 export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!signal) return promise;
@@ -36,13 +50,20 @@ export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise
   });
 }
 
-/** Waits for at most a day, because a longer timer can overflow and fire at once. */
-export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+/** Like `abortable`, but returns `undefined` after `ms`. */
+export async function within<T>(ms: number, promise: Promise<T>, signal?: AbortSignal) {
   let timer: ReturnType<typeof setTimeout> | undefined;
+  // A longer timer can overflow and fire at once.
   const delay = Math.min(Math.max(ms, 0), 86_400_000);
+  const late = new Promise<void>((resolve) => (timer = setTimeout(resolve, delay)));
   try {
-    await abortable(new Promise((resolve) => (timer = setTimeout(resolve, delay))), signal);
+    return await abortable(Promise.race([promise, late]), signal);
   } finally {
     clearTimeout(timer);
   }
+}
+
+/** Waits for at most a day. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  return within(ms, new Promise<void>(() => {}), signal);
 }

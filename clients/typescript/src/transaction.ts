@@ -9,18 +9,24 @@ import type { Session } from "./session.js";
 
 /** A condition of a transaction, from `lock.held()` or a collection's `if...` methods. */
 export class Condition {
-  readonly #fields: Fields;
-  /** @internal */
-  readonly json: string;
+  /** The encoded fields, because the caller may change its values later. */
+  readonly #fields: string;
+  readonly #isNegated: boolean;
 
   /** @internal */
-  constructor(fields: Fields) {
-    [this.#fields, this.json] = [fields, stringify(fields, "")];
+  constructor(fields: Fields | string, isNegated = false) {
+    this.#fields = typeof fields === "string" ? fields : stringify(fields, "");
+    this.#isNegated = isNegated;
+  }
+
+  /** @internal */
+  get json(): string {
+    return this.#isNegated ? `${this.#fields.slice(0, -1)},"not":true}` : this.#fields;
   }
 
   /** Returns the opposite condition. */
   not(): Condition {
-    return new Condition({ ...this.#fields, not: !this.#fields.not });
+    return new Condition(this.#fields, !this.#isNegated);
   }
 }
 

@@ -5,7 +5,7 @@
 
 import { foreign, is, QuorateError, refusal } from "./error.js";
 import { type Reply, withQuery } from "./http.js";
-import { PAUSE, WATCH_BATCH, WATCH_RETRY, WATCH_SILENCE } from "./limits.js";
+import { PAUSE, WATCH_BATCH, WATCH_SILENCE } from "./limits.js";
 import type { WatchOptions } from "./options.js";
 import type { Call, Session } from "./session.js";
 import { EventParser } from "./sse.js";
@@ -20,8 +20,8 @@ interface Source<T> {
 
 /**
  * Changes in the order of the log, without a gap or a duplicate. The watch holds one connection
- * until `break`, `close`, an abort or an error. It fails as `unavailable` after 30 s without a
- * peer, and as `cursor_expired` if no peer has the next changes.
+ * until `break`, `close`, an abort or an error. It outlasts any outage, and fails as
+ * `cursor_expired` if no peer has the next changes.
  */
 export class Watch<T> implements AsyncIterableIterator<T> {
   readonly #session: Session;
@@ -39,10 +39,12 @@ export class Watch<T> implements AsyncIterableIterator<T> {
     const leave = (peer: string) => peer === this.#reply?.peer && this.#disconnect();
     session.onTimeout.add(leave);
     const unsubscribe = onAbort(signal, () => this.#closed.abort(signal?.reason));
+    const forget = onAbort(session.closed, () => this.#closed.abort(session.closed.reason));
     onAbort(this.#closed.signal, () => {
       this.#disconnect();
       session.onTimeout.delete(leave);
       unsubscribe();
+      forget();
       free();
     });
   }
@@ -97,19 +99,23 @@ export class Watch<T> implements AsyncIterableIterator<T> {
         if (end?.code === "foreign_data") throw end;
         if (this.#reply && end?.code !== "too_slow") this.#session.fail(this.#reply.peer);
         await sleep(PAUSE, closed);
-        const deadline = performance.now() + WATCH_RETRY;
-        if (end?.code === "no_quorum") {
-          // A peer without a quorum accepts a watch, but not a linearizable read.
-          const path = "/v1/kv?limit=1&keys_only=true";
-          await this.#session.send({ method: "GET", path, signal: closed }, deadline);
-        }
-        await this.#connect(deadline);
+        await this.#resume();
       }
     } catch (error) {
       signal?.throwIfAborted();
       if (!closed.aborted) throw error;
     } finally {
       this.close();
+    }
+  }
+
+  async #resume(): Promise<void> {
+    for (;;) {
+      try {
+        return await this.#connect();
+      } catch (error) {
+        if (this.#closed.signal.aborted || !is(error, "unavailable")) throw error;
+      }
     }
   }
 
@@ -152,15 +158,17 @@ export class Watch<T> implements AsyncIterableIterator<T> {
     this.#reply?.stream?.cancel().catch(() => {});
   }
 
-  async #connect(deadline?: number): Promise<void> {
+  async #connect(): Promise<void> {
     const { signal } = this.#closed;
     const { headers } = this.#source;
     const path = withQuery(this.#source.path, { from: this.#cursor });
     const call: Call = { method: "GET", path, headers, signal, isStream: true };
-    this.#reply = await this.#session.send(call, deadline).catch(async (error: unknown) => {
+    this.#reply = await this.#session.send(call).catch(async (error: unknown) => {
+      const deadline = performance.now() + this.#session.timeoutMs;
       // A peer that has installed a snapshot lacks changes that another peer may still have.
       for (const peer of is(error, "cursor_expired") ? this.#session.peers : []) {
-        const reply = await this.#session.sendTo(peer, call).catch(() => signal.throwIfAborted());
+        const attempt = this.#session.sendTo(peer, call, deadline);
+        const reply = await attempt.catch(() => signal.throwIfAborted());
         if (reply) return reply;
       }
       throw error;

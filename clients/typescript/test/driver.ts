@@ -24,7 +24,8 @@ type Request = Record<Names | Handles, string> &
   Record<"if" | "then" | "else", Request[]> & { value: Json; plain: boolean };
 
 const urls = process.argv.slice(2);
-const group = new Client(urls, { timeoutMs: Number(process.env.SCENARIO_TIMEOUT) * 1000 });
+const timeoutMs = Number(process.env.SCENARIO_TIMEOUT) * 1000;
+const group = new Client(urls, { timeoutMs, token: process.env.SCENARIO_TOKEN });
 const handles = new Map<string, unknown>();
 
 function keep<T>(name: string, handle: T): T {
@@ -141,5 +142,4 @@ for await (const line of createInterface(process.stdin)) {
     console.log(encode({ error: error.kind, code: error.code ?? null, message: error.message }));
   }
 }
-// Open watches and leases would keep the process running.
-process.stdout.write("", () => process.exit());
+await group.close();

@@ -45,3 +45,18 @@ test("a job that is claimed after an abort is given back", async (context) => {
   const { method, url } = await peer.answer({ revoked: true });
   assert.match(`${method} ${url}`, /^DELETE \/v1\/leases\/7\?/);
 });
+
+test("a job whose block ends without an ack comes back with a backoff", async (context) => {
+  const peer = await Peer.start(context);
+  const queue = new Client(peer.url, PATIENT).queue("q");
+  for (const [deliveries, delay] of Object.entries({ 1: 1000, 3: 4000, 5000: 300_000 })) {
+    const claiming = queue.claim({ ttlMs: HOUR });
+    await peer.answer({ result: 1 });
+    await peer.answer({ result: { id: 1, value: null, deliveries: +deliveries, lease: "7" } });
+    const disposed = (await claiming)[Symbol.asyncDispose]();
+    const { body } = await peer.answer({ result: null });
+    assert.deepEqual(JSON.parse(body), { id: 1, lease: "7", delay: `${delay}ms` });
+    assert.equal((await peer.answer({ revoked: true })).method, "DELETE");
+    await disposed;
+  }
+});

@@ -39,6 +39,10 @@ export class Peer {
     return peer;
   }
 
+  get unanswered(): number {
+    return this.#pending.length;
+  }
+
   /** Waits for the next request. */
   async next(): Promise<Exchange> {
     while (this.#pending.length === 0) await once(this.#events, "request");

@@ -80,3 +80,40 @@ test("an abort closes the request, and frees the turns of queued calls", async (
   peer.respond(exchange, { result: 1 });
   assert.equal(await added, 1);
 });
+
+test("a write has one nonce, and leaves a key that is in use", async (context) => {
+  const peer = await Peer.start(context);
+  const counter = new Client(peer.url, PATIENT).counter("n");
+  const added = counter.add(1);
+  const sent = [await peer.refuse(409, "name_in_use"), await peer.answer({ result: 1 })];
+  assert.equal(await added, 1);
+  const doubted = assert.rejects(counter.add(1), { kind: "outcome_unknown", code: "name_in_use" });
+  sent.push(await peer.refuse(504, "unknown"), await peer.refuse(409, "name_in_use"));
+  await doubted;
+  assert.deepEqual(sent.map(keyOf), ["c1/1/1", "c2/1/1", "c2/2/2", "c2/2/2"]);
+  const [first, , second, retry] = sent.map((it) => String(it.headers["quorate-nonce"]));
+  assert.match(first!, /^[0-9a-f]{32}$/);
+  assert.notEqual(first, second);
+  assert.equal(second, retry);
+});
+
+test("a browser sends no nonce", async (context) => {
+  const peer = await Peer.start(context);
+  const own = Object.getOwnPropertyDescriptor(globalThis, "navigator") ?? { value: undefined };
+  const value = { userAgent: "Mozilla/5.0" };
+  Object.defineProperty(globalThis, "navigator", { value, configurable: true });
+  const counter = new Client(peer.url, PATIENT).counter("n");
+  Object.defineProperty(globalThis, "navigator", own);
+  const [, { headers }] = await Promise.all([counter.add(1), peer.answer({ result: 1 })]);
+  assert.equal(headers["quorate-nonce"], undefined);
+});
+
+test("a refused token says nothing about an earlier attempt", async (context) => {
+  const peer = await Peer.start(context);
+  const counter = new Client(peer.url, PATIENT).counter("n");
+  for (const status of [401, 403]) {
+    const added = assert.rejects(counter.add(1), { kind: "outcome_unknown" });
+    await peer.refuse(504, "unknown");
+    await Promise.all([added, peer.refuse(status, "unauthorized")]);
+  }
+});

@@ -83,3 +83,24 @@ test("the token is sent, and never shown", async (context) => {
   assert.match(shown, /kind: 'unauthorized'/);
   assert.doesNotMatch(shown, /secret/);
 });
+
+test("a negated condition keeps the value that it was given", async (context) => {
+  const peer = await Peer.start(context);
+  const [group, value] = [new Client(peer.url, PATIENT), { left: 7 }];
+  const equals = group.cell("c").ifEquals(value);
+  value.left = 6;
+  const [, { body }] = await Promise.all([
+    group.transaction({ if: [equals.not(), equals.not().not()] }),
+    peer.answer({ succeeded: false, results: [] }),
+  ]);
+  const sent = { kind: "cell", name: "c", test: "equals", value: { left: 7 } };
+  assert.deepEqual(JSON.parse(body), { if: [{ ...sent, not: true }, sent], then: [], else: [] });
+});
+
+test("an address may have a path prefix", async (context) => {
+  const peer = await Peer.start(context);
+  const read = new Client(`${peer.url}/db/`, PATIENT).counter("n").get();
+  assert.equal((await peer.answer({ genesis: "aa", leader: "a" })).url, "/db/v1/status");
+  assert.match((await peer.answer({ result: 1 })).url, /^\/db\/v1\/collections\//);
+  assert.equal(await read, 1);
+});

@@ -3,7 +3,7 @@
 from ._calls import Async, Condition, Step, Sync
 from ._client import AsyncClient, Client, CollectionInfo, TransactionResult
 from ._collections import Cell, Counter, Exchange, List, Map, Once, PriorityQueue, Queue, Set
-from ._encoding import ABSENT, Item, Listing
+from ._encoding import ABSENT, Item
 from ._errors import (
     CursorExpiredError,
     InvalidInputError,
@@ -16,6 +16,7 @@ from ._errors import (
 )
 from ._kv import Kv
 from ._leases import Claim, Lease, Lock
+from ._listing import Listing
 from ._watch import Change, Watch
 
 __all__ = [

@@ -9,9 +9,11 @@ import functools
 from collections.abc import Callable
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from ._encoding import dump, name_segment
+from ._encoding import dump, merge, name_segment
 from ._runtime import Tasks, Work
 from ._session import Request, Session
+
+_READS = ("get", "size", "contains", "peek", "list", "available")
 
 
 class Sync:
@@ -39,36 +41,41 @@ S = TypeVar("S", bound="Resource[Any]")
 class Resource(Handle[M]):
     """A handle that ends with its `with` block, or with its `async with` block under asyncio."""
 
-    async def _exit(self, has_failed: bool) -> None:
+    async def _exit(self, error: BaseException | None) -> None:
+        """Ends the handle. `error` is the exception that has ended its block."""
         raise NotImplementedError
 
     def _expect(self, is_async: bool) -> None:
-        if isinstance(self._session.runtime, Tasks) != is_async:
+        if (self._session.kind is Tasks) != is_async:
             raise TypeError("use `with` and `for` with Client, and their async forms otherwise")
 
     def __enter__(self: S) -> S:
         self._expect(is_async=False)
         return self
 
-    def __exit__(self, kind: object, *_: object) -> None:
-        self._session.runtime.run(self._exit(kind is not None))
+    def __exit__(self, kind: object, error: BaseException | None, *_: object) -> None:
+        self._session.kind.run(self._exit(error))
 
     async def __aenter__(self: S) -> S:
         self._expect(is_async=True)
         return self
 
-    async def __aexit__(self, kind: object, *_: object) -> None:
-        await self._exit(kind is not None)
+    async def __aexit__(self, kind: object, error: BaseException | None, *_: object) -> None:
+        await self._exit(error)
 
 
 @dataclasses.dataclass(frozen=True)
 class Condition:
     """A condition of a transaction. `~condition` is its negation."""
 
-    _fields: dict[str, Any]
+    _json: bytes
+    _is_negated: bool = False
 
     def __invert__(self) -> "Condition":
-        return Condition(self._fields | {"not": not self._fields.get("not")})
+        return Condition(self._json, not self._is_negated)
+
+    def _encode(self) -> bytes:
+        return merge(self._json, b'{"not":true}') if self._is_negated else self._json
 
     def __bool__(self) -> bool:
         raise TypeError("pass a condition to `transaction`, and negate it with `~`")
@@ -83,13 +90,22 @@ class Step(Generic[R_co]):
     _op: str
     _arguments: dict[str, Any]
     _convert: Callable[[Any], R_co] = dataclasses.field(repr=False)
+    _json: bytes = dataclasses.field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        # The caller may change its values before the step is sent. A read has no such value.
+        object.__setattr__(self, "_json", b"" if self._op in _READS else dump(self._arguments))
+
+    def _encode(self) -> bytes:
+        head = dump({"kind": self._kind, "name": self._name, "op": self._op})
+        return merge(head, self._json or dump(self._arguments))
 
 
 def request_of(step: Step[Any]) -> Request:
     path = f"/v1/collections/{step._kind}/{name_segment(step._name)}/{step._op}"
-    if step._op in ("get", "size", "contains", "peek", "list", "available"):
+    if step._op in _READS:
         return Request("GET", path, {"missing": "empty"} | step._arguments)
-    return Request("POST", path, {"missing": "empty"}, dump(step._arguments))
+    return Request("POST", path, {"missing": "empty"}, step._json)
 
 
 class _Method(Protocol[P, R_co]):
@@ -100,11 +116,15 @@ class _Method(Protocol[P, R_co]):
 
 
 def method(function: Callable[Concatenate[Any, P], Work[R]]) -> _Method[P, R]:
-    """Makes a coroutine method block if its handle belongs to a `Client`."""
+    """Makes a coroutine method block if its handle belongs to a `Client`.
+
+    A write with mutable arguments is a plain function that encodes them and returns a coroutine,
+    because the body of a coroutine runs only after the caller may have changed them.
+    """
 
     @functools.wraps(function)
     def run(handle: Handle[Any], /, *args: P.args, **kwargs: P.kwargs) -> Any:
-        return handle._session.runtime.run(function(handle, *args, **kwargs))
+        return handle._session.kind.run(function(handle, *args, **kwargs))
 
     return cast("_Method[P, R]", run)
 
@@ -118,7 +138,7 @@ class _BoundOperation(Generic[P, R]):
         return self._function(self._handle, *args, **kwargs)
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        return cast("R", self._handle._session.runtime.run(self._run(self.step(*args, **kwargs))))
+        return cast("R", self._handle._session.kind.run(self._run(self.step(*args, **kwargs))))
 
     async def _run(self, step: Step[Any]) -> Any:
         reply = await self._handle._session.call(request_of(step))

@@ -2,17 +2,16 @@
 
 import dataclasses
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar
 
 from ._calls import Async, Condition, M, Resource, Step, Sync, method
 from ._collections import Cell, Counter, List, Map, Once, PriorityQueue, Queue, Set
-from ._encoding import dump
-from ._errors import InvalidInputError
+from ._errors import InvalidInputError, is_interruption
 from ._keeper import Keeper
 from ._kv import Kv
 from ._leases import Lease, Lock, acquire, checked_ttl
-from ._runtime import Runtime, Tasks, Threads
+from ._runtime import Runtime, Tasks, Threads, Work
 from ._session import Request, Session
 
 
@@ -51,13 +50,13 @@ class _Group(Resource[M]):
         """Checks the options. The first call connects.
 
         `addresses` are the HTTP addresses of 1 to 64 peers. `ca_file` replaces the system's roots
-        for HTTPS. A call is retried for `timeout` seconds and then waits for its last attempt, so
-        it can take about twice as long.
+        for HTTPS. A call is retried for `timeout` seconds, and its last attempt can take about a
+        second more.
         """
         super().__init__(Session(self._runtime, addresses, token, ca_file, timeout))
 
     def __repr__(self) -> str:
-        return f"{type(self).__name__}({[str(peer) for peer in self._session.peers]})"
+        return f"{type(self).__name__}({self._session.peers})"
 
     @property
     def kv(self) -> Kv[M]:
@@ -106,13 +105,13 @@ class _Group(Resource[M]):
                 return found
 
     @method
-    async def transaction(
+    def transaction(
         self,
         *,
         when: Iterable[Condition] = (),
         then: Iterable[Step[Any]] = (),
         otherwise: Iterable[Step[Any]] = (),
-    ) -> TransactionResult:
+    ) -> Work[TransactionResult]:
         """Runs `then` if all conditions hold, and else `otherwise`, atomically.
 
         A refused step raises its error and undoes the others.
@@ -122,12 +121,14 @@ class _Group(Resource[M]):
             raise InvalidInputError("`when` takes conditions, such as stock.equals(key, value)")
         if not all(isinstance(it, Step) for steps in branches for it in steps):
             raise InvalidInputError("a branch takes steps, such as stock.insert.step(key, value)")
-        body = {"if": [it._fields for it in conditions]}
-        for name, steps in zip(("then", "else"), branches, strict=True):
-            body[name] = [
-                {"kind": it._kind, "name": it._name, "op": it._op, **it._arguments} for it in steps
-            ]
-        request = Request("POST", "/v1/collections/transaction", content=dump(body))
+        lists = [b",".join(it._encode() for it in parts) for parts in (conditions, *branches)]
+        content = b'{"if":[%s],"then":[%s],"else":[%s]}' % tuple(lists)
+        return self._commit(content, branches)
+
+    async def _commit(
+        self, content: bytes, branches: Sequence[Sequence[Step[Any]]]
+    ) -> TransactionResult:
+        request = Request("POST", "/v1/collections/transaction", content=content)
         outcome = (await self._session.call(request)).json()
         ran = zip(branches[not outcome["succeeded"]], outcome["results"], strict=True)
         results = [step._convert(result) for step, result in ran]
@@ -144,17 +145,18 @@ class _Group(Resource[M]):
 
         `ttl` is at least 1 s. It is how long others wait after this process dies, and about the
         longest outage that the lock survives. Raises `TimeoutError` if the lock is not free within
-        `wait`, which may be 0. A cancelled call leaves the queue.
+        `wait`, which may be 0. Without `wait`, the call outlasts any outage. A cancelled call
+        leaves the queue.
         """
         return await acquire(self._session, name, ttl, wait)
 
     @method
     async def close(self) -> None:
-        """Revokes the client's leases, locks and claims, and closes its connections."""
+        """Revokes the client's leases, locks and claims, and ends its watches and calls."""
         await self._session.close()
 
-    async def _exit(self, has_failed: bool) -> None:
-        await self._session.close()
+    async def _exit(self, error: BaseException | None) -> None:
+        await self._session.close(is_interruption(error))
 
     # This method is last, because its name hides the built-in type from the annotations after it.
     def list(self, name: str) -> List[M]:
@@ -169,6 +171,6 @@ class Client(_Group[Sync]):
 
 
 class AsyncClient(_Group[Async]):
-    """A client of one group for one event loop. A cancelled write may still be applied."""
+    """A client of one group for asyncio. A cancelled write may still be applied."""
 
     _runtime = Tasks

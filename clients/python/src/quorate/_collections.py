@@ -5,8 +5,9 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Literal
 
 from ._calls import Condition, Handle, M, Step, method, operation, request_of
-from ._encoding import ABSENT, Item, Listing, duration, key_field, name_segment, record, text
+from ._encoding import ABSENT, Item, dump, duration, key_field, name_segment, record, text
 from ._leases import Claim, Lease, claim, expiry
+from ._listing import Listing, list_all
 from ._session import Session
 from ._watch import Watch
 
@@ -36,6 +37,10 @@ def _exchange(result: Any) -> Exchange:
     return Exchange(result["swapped"], _value_or(ABSENT)(result.get("current")))
 
 
+def _page(body: dict[str, Any]) -> tuple[dict[str, Any], Any]:
+    return body["result"], body["result"].get("next")
+
+
 def _present(**values: Any) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not ABSENT}
 
@@ -57,7 +62,7 @@ class _Collection(Handle[M]):
         return Step(self._kind, self.name, op, arguments, convert)
 
     def _test(self, test: str, /, **arguments: Any) -> Condition:
-        return Condition({"kind": self._kind, "name": self.name, "test": test, **arguments})
+        return Condition(dump({"kind": self._kind, "name": self.name, "test": test, **arguments}))
 
     @operation
     def create(self) -> Step[None]:
@@ -95,15 +100,8 @@ class _Sized(_Collection[M]):
         return self._test("size_less", size=size)
 
     async def _items(self, pick: Callable[[Item], Any], **arguments: Any) -> Listing[Any]:
-        items = Listing[Any]([], "")
-        while True:
-            reply = await self._session.call(request_of(self._step("list", **arguments)))
-            page = reply.json()["result"]
-            items.cursor = items.cursor or reply.json()["cursor"]
-            items.extend(pick(record(Item, it)) for it in page["items"])
-            arguments["start"] = page.get("next")
-            if arguments["start"] is None:
-                return items
+        first = request_of(self._step("list", **arguments))
+        return await list_all(self._session, first, _page, lambda it: pick(record(Item, it)))
 
 
 class _Keyed(_Sized[M]):
@@ -178,7 +176,7 @@ class Map(_Keyed[M]):
 
     @method
     async def items(self, prefix: str = "") -> Listing[tuple[Any, Any]]:
-        """Returns the keys with a prefix and their values. Each page is a read of its own."""
+        """Returns the keys with a prefix and their values."""
         return await self._with_prefix(lambda it: (it.key, it.value), prefix)
 
     def equals(self, key: str, value: Any) -> Condition:
@@ -208,7 +206,7 @@ class Set(_Keyed[M]):
 
     @method
     async def items(self, prefix: str = "") -> Listing[Any]:
-        """Returns the keys with a prefix. Each page is a read of its own."""
+        """Returns the keys with a prefix."""
         return await self._with_prefix(lambda it: it.key, prefix)
 
 
@@ -254,7 +252,7 @@ class List(_Sized[M]):
 
     @method
     async def items(self) -> Listing[Any]:
-        """Returns all values. A write between two pages can shift them."""
+        """Returns all values."""
         return await self._items(lambda it: it.value)
 
     def equals(self, index: int, value: Any) -> Condition:
@@ -379,7 +377,7 @@ class PriorityQueue(_Sized[M]):
 
     @method
     async def items(self) -> Listing[Item]:
-        """Returns all items from the front. A write between two pages can shift them."""
+        """Returns all items from the front."""
         return await self._items(lambda it: it)
 
     def exists(self, key: str) -> Condition:
@@ -411,13 +409,14 @@ class Queue(_Sized[M]):
         """Waits for a job, and claims it under a lease that renews itself.
 
         `ttl` is at least 1 s. It is how long the job stays claimed after this process dies. Raises
-        `TimeoutError` if no job comes within `wait`. A cancelled call gives its job back.
+        `TimeoutError` if no job comes within `wait`. Without `wait`, the call outlasts any outage.
+        A cancelled call gives its job back.
         """
         return await claim(self._session, self.name, ttl, wait)
 
     @method
     async def items(self) -> Listing[Item]:
-        """Returns all jobs, claimed or not. Each page is a read of its own."""
+        """Returns all jobs, claimed or not."""
         return await self._items(lambda it: it)
 
     def exists(self, id: int) -> Condition:

@@ -5,7 +5,6 @@ import dataclasses
 import enum
 import json
 import math
-from collections.abc import Iterable
 from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
@@ -41,18 +40,6 @@ class Item:
 
 
 Record = TypeVar("Record", bound=Item)
-T = TypeVar("T")
-
-
-class Listing(list[T]):
-    """A list of all items. Pass `cursor` to `watch` as `after` to get every later change.
-
-    `cursor` is that of the first page, so later pages may already include some of those changes.
-    """
-
-    def __init__(self, items: Iterable[T], cursor: str) -> None:
-        super().__init__(items)
-        self.cursor = cursor
 
 
 def record(kind: type[Record], fields: dict[str, Any]) -> Record:
@@ -85,6 +72,11 @@ def dump(value: object) -> bytes:
         elif isinstance(item, (list, tuple)):
             pending.extend(item)
     return content
+
+
+def merge(*objects: bytes) -> bytes:
+    """Returns one JSON object with the fields of several, each of which is a result of `dump`."""
+    return b"{%s}" % b",".join(it[1:-1] for it in objects if it != b"{}")
 
 
 def load(content: bytes) -> dict[str, Any]:

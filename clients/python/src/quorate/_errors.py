@@ -43,6 +43,15 @@ class SplitBrainError(QuorateError):
     """The peers belong to different histories, or to another one than the client has used."""
 
 
+def closed() -> InvalidInputError:
+    return InvalidInputError("the client is closed; create a new one")
+
+
+def is_interruption(error: BaseException | None) -> bool:
+    """Whether a block has ended by a cancellation or an exit, whose cleanup must be brief."""
+    return error is not None and not isinstance(error, Exception)
+
+
 def foreign(why: str) -> QuorateError:
     return QuorateError(f"the response is not from a quorate peer: {why}; check the address")
 

@@ -4,20 +4,28 @@ The group never expires a lease earlier than its TTL after a renewal was sent. T
 counts from the sending of the last renewal that succeeded, on its own clocks.
 """
 
+import asyncio
 import contextlib
 from collections.abc import Callable
 from time import monotonic
 
+from ._clock import Stopwatch
 from ._encoding import duration
 from ._errors import LostError, OutcomeUnknownError, QuorateError, UnavailableError
+from ._events import Event
+from ._log import LOG
 from ._process import process
-from ._session import Request, Session, Stopwatch
+from ._session import Request, Session
 
 # The most time that a holder gets to stop before its lease can expire.
 _GRACE = 5.0
 # How often the keeper checks that its handle still exists. A finalizer would be prompter, but it
 # can run in any thread, while that thread holds any lock.
 _HANDLE_CHECK = 1.0
+# How often a waiter reads the clocks, because a timer stands still during a suspend.
+_CLOCK_CHECK = 1.0
+# How long a caller whose time is up still waits for a revocation.
+_CONFIRMATION_TIME = 0.5
 
 
 class Keeper:
@@ -26,27 +34,30 @@ class Keeper:
         # A peer that hangs must leave time for another.
         self.attempt_time = min(ttl / 4, session.timeout / 3)
         self.handle: Callable[[], object] = lambda: True
+        # A request that precedes the revocation, and may fail.
+        self.last_request: Request | None = None
         self.is_released = False
-        self.revoked = session.runtime.event()
-        self._ended = session.runtime.event()
+        self.revoked = Event()
+        self._ended = Event()
         self._cause: str | None = None
         self._renewed = sent
         self._process = process()
 
     @classmethod
-    async def grant(cls, session: Session, ttl: float) -> "Keeper":
+    async def grant(cls, session: Session, ttl: float, deadline: float | None = None) -> "Keeper":
         async def grant() -> Keeper:
             # A lease whose grant is repeated has nothing attached, and expires.
             request = Request("POST", "/v1/leases", {"ttl": duration("the TTL", ttl)})
-            reply = await session.send(request)
-            return await cls(session, reply.json()["lease"], ttl, request.sent).start()
+            reply = await session.send(request, deadline)
+            return await cls(session, reply.json()["lease"], ttl, request.sent).start(deadline)
 
+        session.check_open()
         return await session.runtime.shield(grant(), cls.abandon)
 
-    async def start(self) -> "Keeper":
+    async def start(self, deadline: float | None) -> "Keeper":
         # After a slow grant, a renewal proves that the lease still exists.
         if self._until_renewal() <= 0:
-            self._renewed = await self._renew(None)
+            self._renewed = await self._renew(deadline)
         self.session.keepers.add(self)
         self.session.runtime.spawn(self._run())
         return self
@@ -75,7 +86,7 @@ class Keeper:
 
     async def wait(self, until: float) -> LostError | None:
         while not (loss := self.loss()) and monotonic() < until:
-            timeout = min(until - monotonic(), self._until_loss())
+            timeout = min(until - monotonic(), self._until_loss(), _CLOCK_CHECK)
             await self.session.runtime.wait(self._ended, timeout)
         return loss
 
@@ -86,24 +97,35 @@ class Keeper:
         return request.sent
 
     async def _run(self) -> None:
-        while self.handle() is not None and not self.session.is_closed:
-            until_renewal = self._until_renewal()
-            if self.loss():
-                # A lost lease stays until it is released, because its holder needs time to stop.
+        try:
+            await self._renew_while_held()
+            if (loss := self.loss()) and not self.is_released:
+                LOG.warning("%s", loss)
+            # A lost lease stays until it is released, because its holder needs time to stop.
+            while self._is_wanted():
                 if await self.session.runtime.wait(self.revoked, _HANDLE_CHECK):
                     return
-            elif until_renewal > 0:
-                await self.wait(monotonic() + min(until_renewal, _HANDLE_CHECK))
-            else:
-                try:
-                    sent = await self._renew(monotonic() + self._until_loss())
-                except QuorateError as error:
-                    self.end(str(error))
-                    continue
-                with self.session.mutex:
-                    if not self.loss():
-                        self._renewed = sent
+        except asyncio.CancelledError:
+            self.end("its event loop has ended")
+            raise
         self.abandon("its handle was dropped")
+
+    def _is_wanted(self) -> bool:
+        return self.handle() is not None and not self.session.is_closed
+
+    async def _renew_while_held(self) -> None:
+        while self._is_wanted() and not self.loss():
+            if (until_renewal := self._until_renewal()) > 0:
+                await self.wait(monotonic() + min(until_renewal, _HANDLE_CHECK))
+                continue
+            try:
+                sent = await self._renew(monotonic() + self._until_loss())
+            except QuorateError as error:
+                self.end(str(error))
+                return
+            with self.session.mutex:
+                if not self.loss():
+                    self._renewed = sent
 
     def _begin_release(self, cause: str) -> bool:
         if self._process != process():
@@ -124,17 +146,30 @@ class Keeper:
         if self._begin_release(cause):
             self.session.runtime.spawn(revoke())
 
+    async def release_soon(self) -> None:
+        """Like `abandon`, but gives an available peer the time to confirm the revocation."""
+        self.abandon()
+        if self._process == process():
+            await self.session.runtime.wait(self.revoked, _CONFIRMATION_TIME)
+
     async def release(self) -> None:
         if self._begin_release("it was released"):
             await self.session.runtime.shield(self._revoke(), lambda _: None)
 
     async def _revoke(self) -> None:
         request = Request("DELETE", f"/v1/leases/{self.lease}", attempt_time=self.attempt_time)
+        deadline = monotonic() + self.session.timeout
         try:
-            await self.session.send(request)
+            if self.last_request:
+                self.last_request.attempt_time = self.attempt_time
+                with contextlib.suppress(QuorateError):
+                    await self.session.send(self.last_request, deadline)
+            await self.session.send(request, deadline)
         except LostError:
             pass
-        except UnavailableError as error:
+        except QuorateError as error:
+            if not (request.may_be_applied or isinstance(error, UnavailableError)):
+                raise
             message = f"the lease {self.lease} may last until its TTL has passed: {error}"
             raise OutcomeUnknownError(message, error.code) from None
         finally:

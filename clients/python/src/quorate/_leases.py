@@ -7,14 +7,18 @@ from time import monotonic
 from typing import Any
 
 from ._calls import Condition, M, Resource, Step, method, operation, request_of
-from ._encoding import Item, duration, name_segment, record, seconds
-from ._errors import LostError, QuorateError, UnavailableError
+from ._clock import Stopwatch
+from ._encoding import Item, dump, duration, name_segment, record, seconds
+from ._errors import LostError, OutcomeUnknownError, QuorateError, UnavailableError, is_interruption
 from ._keeper import Keeper
-from ._session import Request, Session, Stopwatch
+from ._log import LOG
+from ._session import Request, Session
 
 # How long one long poll lasts. A peer that hangs is noticed after this time.
 _LOCK_POLL = 5.0
 _CLAIM_POLL = 10.0
+# The delay of a failed job doubles with each delivery, as in `quorate queue work`.
+_BACKOFF, _BACKOFF_MOST = 1, 300
 
 
 class Held(Resource[M]):
@@ -45,14 +49,16 @@ class Held(Resource[M]):
         """
         await self._keeper.release()
 
-    async def _exit(self, has_failed: bool) -> None:
+    async def _exit(self, error: BaseException | None) -> None:
+        if is_interruption(error):
+            return await self._keeper.release_soon()
         loss = None if self._keeper.is_released else self._keeper.loss()
         try:
             await self._keeper.release()
         except QuorateError:
-            if not (has_failed or loss):
+            if error is None and not loss:
                 raise
-        if loss and not has_failed:
+        if loss and error is None:
             raise loss
 
 
@@ -80,11 +86,15 @@ class Lock(Held[M]):
         """The condition that this holder still has the lock when a transaction is applied."""
         # A group that has started again empty can issue this token again. No holder has token 0.
         token = 0 if self.is_lost else self.token
-        return Condition({"kind": "lock", "name": self.name, "test": "held", "token": str(token)})
+        fields = {"kind": "lock", "name": self.name, "test": "held", "token": str(token)}
+        return Condition(dump(fields))
 
 
 class Claim(Held[M]):
-    """A claimed job. Leaving its `with` block without `ack` or `nack` gives the job back."""
+    """A claimed job. Leaving its `with` block without `ack` or `nack` gives the job back.
+
+    After an exception, the job waits 1 s. The delay doubles with each delivery, up to 5 minutes.
+    """
 
     def __init__(self, keeper: Keeper, queue: str, job: Item) -> None:
         super().__init__(keeper)
@@ -101,24 +111,48 @@ class Claim(Held[M]):
     @operation
     def nack(self, delay: float | None = None) -> Step[None]:
         """Gives the job back, to be claimed after `delay`. Raises `LostError` as `ack` does."""
+        return self._nack(delay)
+
+    def _nack(self, delay: float | None) -> Step[None]:
         return self._finish("nack", delay=duration("the delay", delay))
 
     def _finish(self, op: str, **more: Any) -> Step[None]:
         arguments = {"id": self.id, "lease": self._keeper.lease, **more}
         return Step("queue", self._queue, op, arguments, lambda _: self._keeper.abandon())
 
-    async def _exit(self, has_failed: bool) -> None:
+    async def _exit(self, error: BaseException | None) -> None:
+        if error is not None and not self._keeper.is_released:
+            # Without a delay, the oldest job would fail again and again before any other runs.
+            delay = min(_BACKOFF * 2 ** min(self.deliveries - 1, 32), _BACKOFF_MOST)
+            self._keeper.last_request = request_of(self._nack(delay))
         # Whether the lease is revoked, lost or left to expire, the job is delivered again.
         with contextlib.suppress(QuorateError):
-            await self._keeper.release()
+            await super()._exit(error)
 
 
 def _until(what: str, time: float | None) -> float:
     return math.inf if time is None else monotonic() + seconds(what, time)
 
 
-def _poll_time(until: float, most: float) -> float:
-    return max(0, min(most, until - monotonic()))
+class _Wait:
+    """The time limit of `lock` or `claim`."""
+
+    def __init__(self, session: Session, wait: float | None) -> None:
+        self._session, self._until = session, _until("wait", wait)
+        # A call that does not wait for others still needs time for its requests.
+        self.end = self._until if wait != 0 else monotonic() + session.timeout
+
+    def is_over(self) -> bool:
+        return monotonic() >= self._until
+
+    def deadline(self, poll: float = 0) -> float:
+        """Returns the deadline of the next request."""
+        return min(self.end, monotonic() + self._session.timeout + poll)
+
+    async def poll(self, request: Request, most: float) -> dict[str, Any]:
+        self._session.check_open()
+        request.wait = max(0, min(most, self._until - monotonic()))
+        return (await self._session.send(request, self.deadline(request.wait))).json()
 
 
 def checked_ttl(ttl: float) -> float:
@@ -127,33 +161,36 @@ def checked_ttl(ttl: float) -> float:
 
 
 async def acquire(session: Session, name: str, ttl: float, wait: float | None) -> Lock[Any]:
-    path, until = f"/v1/locks/{name_segment(name)}", _until("wait", wait)
-    keeper = await Keeper.grant(session, checked_ttl(ttl))
+    path, limit, ttl = f"/v1/locks/{name_segment(name)}", _Wait(session, wait), checked_ttl(ttl)
+    keeper: Keeper | None = None
     try:
         while True:
             try:
-                if keeper.loss():
+                if keeper is None or keeper.loss():
+                    old, keeper = keeper, await Keeper.grant(session, ttl, limit.deadline())
                     # The old lease may have outlasted an outage, and would be ahead in the queue.
-                    old, keeper = keeper, await Keeper.grant(session, ttl)
-                    old.abandon()
-                poll = _poll_time(until, _LOCK_POLL)
-                parameters = {"lease": keeper.lease, "wait": duration("wait", poll or None)}
-                request = Request("POST", path, parameters, wait=poll)
+                    if old:
+                        old.abandon()
+                request = Request("POST", path, {"lease": keeper.lease})
                 request.attempt_time = keeper.attempt_time
-                token = (await session.send(request)).json().get("token")
+                token = (await limit.poll(request, _LOCK_POLL)).get("token")
                 if token and not keeper.loss():
                     session.runtime.spawn(_observe(keeper, path, token))
                     return Lock(keeper, name, int(token))
             except LostError as error:
-                keeper.end(str(error))
+                if keeper:
+                    keeper.end(str(error))
             except UnavailableError:
-                if monotonic() >= until:
+                if limit.is_over():
                     raise
-            if monotonic() >= until:
-                await keeper.release()
+            if limit.is_over():
+                if keeper:
+                    await keeper.release_soon()
                 raise TimeoutError(f"the lock {name!r} was not free within {wait} s")
+            LOG.info("waiting for the lock %r", name)
     except BaseException:
-        keeper.abandon()
+        if keeper:
+            keeper.abandon()
         raise
 
 
@@ -161,8 +198,7 @@ async def _observe(keeper: Keeper, path: str, token: str) -> None:
     """Reports a revocation at once, which the renewals would notice only later."""
     version = None
     while not keeper.loss():
-        parameters = {"wait": duration("wait", _LOCK_POLL), "version": version}
-        request = Request("GET", path, parameters, wait=_LOCK_POLL)
+        request = Request("GET", path, {"version": version}, wait=_LOCK_POLL)
         request.attempt_time = keeper.attempt_time
         try:
             state = (await keeper.session.send(request)).json()
@@ -176,16 +212,17 @@ async def _observe(keeper: Keeper, path: str, token: str) -> None:
 
 
 async def claim(session: Session, queue: str, ttl: float, wait: float | None) -> Claim[Any]:
-    until, arguments = _until("wait", wait), {"ttl": duration("the TTL", checked_ttl(ttl))}
+    limit, arguments = _Wait(session, wait), {"ttl": duration("the TTL", checked_ttl(ttl))}
 
     async def take() -> Claim[Any] | None:
         # A retry gets the result of an earlier attempt, so the lease counts from the first.
         began = Stopwatch()
-        reply = await session.call(request_of(Step("queue", queue, "claim", arguments, bool)))
+        request = request_of(Step("queue", queue, "claim", arguments, bool))
+        reply = await session.call(request, limit.end)
         if (found := reply.json()["result"]) is None:
             return None
         try:
-            keeper = await Keeper(session, found["lease"], ttl, began).start()
+            keeper = await Keeper(session, found["lease"], ttl, began).start(limit.deadline())
         except LostError:
             return None
         return Claim(keeper, queue, record(Item, found))
@@ -195,19 +232,19 @@ async def claim(session: Session, queue: str, ttl: float, wait: float | None) ->
             job._keeper.abandon()
 
     while True:
-        poll = _poll_time(until, _CLAIM_POLL)
-        waiting = {"wait": duration("wait", poll)}
-        request = request_of(Step("queue", queue, "available", waiting, bool))
-        request.wait = poll
+        began, request = monotonic(), request_of(Step("queue", queue, "available", {}, bool))
         try:
-            is_available = (await session.send(request)).json()["result"]
+            is_available = (await limit.poll(request, _CLAIM_POLL))["result"]
             if is_available and (job := await session.runtime.shield(take(), give_back)):
                 return job
-        except UnavailableError:
-            if monotonic() >= until:
+        except (UnavailableError, OutcomeUnknownError):
+            # A job that was claimed without a response comes back when its lease expires.
+            if limit.is_over():
                 raise
-        if monotonic() >= until:
+            await session.pause(began)
+        if limit.is_over():
             raise TimeoutError(f"the queue {queue!r} had no job within {wait} s")
+        LOG.debug("waiting for a job in the queue %r", queue)
 
 
 def expiry(ttl: float | None, lease: Lease[Any] | str | None) -> dict[str, Any]:

@@ -5,6 +5,9 @@ coroutines of `Threads` block and never suspend, so `Threads.run` needs no event
 
 Both runtimes use httpx's transports without its client, which would add cookies, proxies from the
 environment and a log line per request.
+
+Each stream has a transport of its own. The garbage collector closes a dropped stream at any point
+of any thread, and takes the lock of the stream's pool, which that thread must not be holding.
 """
 
 import asyncio
@@ -12,29 +15,55 @@ import contextlib
 import socket
 import ssl
 import threading
+import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any, TypeVar
 
 import httpx
 
+from ._errors import closed
+from ._events import Event
+
 T = TypeVar("T")
 Work = Coroutine[Any, Any, T]
 
-# The session limits the calls. A limit here would let long polls and watches delay renewals.
+# The session limits the calls. A limit here would let long polls delay renewals.
 _LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=128, keepalive_expiry=30)
+_STREAM_LIMITS = httpx.Limits(max_keepalive_connections=0)
+# How soon a task that has survived its cancellation is cancelled again.
+_CANCEL_PAUSE = 0.1
 
 
 def interrupt(response: httpx.Response) -> None:
     """Ends a read of the response that another thread or task is waiting in."""
     with contextlib.suppress(OSError):
-        response.extensions["network_stream"].get_extra_info("socket").shutdown(socket.SHUT_RDWR)
+        _shut_down(response.extensions["network_stream"].get_extra_info("socket"))
+
+
+def _shut_down(connection: Any) -> None:
+    with contextlib.suppress(OSError):
+        if isinstance(connection, ssl.SSLSocket):
+            # The subclass's method first turns TLS off, while another thread may be sending.
+            socket.socket.shutdown(connection, socket.SHUT_RDWR)
+        else:
+            connection.shutdown(socket.SHUT_RDWR)
 
 
 class Threads:
     def __init__(self, tls: ssl.SSLContext) -> None:
+        self._tls = tls
         self._transport = httpx.HTTPTransport(verify=tls, limits=_LIMITS)
+        self._mutex = threading.RLock()
+        self._sockets = weakref.WeakSet[socket.socket]()
+        self._exchanges = 0
+        self._is_closed = False
 
-    def run(self, work: Work[T]) -> T:
+    @staticmethod
+    def loop() -> asyncio.AbstractEventLoop | None:
+        return None
+
+    @staticmethod
+    def run(work: Work[T]) -> T:
         try:
             work.send(None)
         except StopIteration as stop:
@@ -52,18 +81,44 @@ class Threads:
     async def settle(self) -> None:
         pass
 
-    def event(self) -> Any:
-        return threading.Event()
+    async def wait(self, event: Event, timeout: float) -> bool:
+        if not event.is_set:
+            woken = threading.Event()
+            event.waiters.add(woken.set)
+            try:
+                if not event.is_set:
+                    woken.wait(min(max(timeout, 0), threading.TIMEOUT_MAX))
+            finally:
+                event.waiters.discard(woken.set)
+        return event.is_set
 
-    async def wait(self, event: threading.Event, timeout: float) -> bool:
-        return event.wait(max(timeout, 0))
+    async def exchange(self, work: Work[T]) -> T:
+        """Runs the only kind of work that may call `open`. `close` interrupts it."""
+        with self._mutex:
+            self._exchanges += 1
+        try:
+            return await work
+        finally:
+            with self._mutex:
+                self._exchanges -= 1
+                self._close_if_idle()
 
-    def semaphore(self, count: int) -> Any:
-        return _BlockingSemaphore(count)
-
-    async def open(self, request: httpx.Request) -> tuple[httpx.Response, Any]:
-        response = self._transport.handle_request(request)
+    async def open(self, request: httpx.Request, is_stream: bool) -> tuple[httpx.Response, Any]:
+        transport = self._transport
+        if is_stream:
+            transport = httpx.HTTPTransport(verify=self._tls, limits=_STREAM_LIMITS)
+        request.extensions["trace"] = self._trace
+        response = transport.handle_request(request)
         return response, response.iter_raw()
+
+    def _trace(self, event: str, details: dict[str, Any]) -> None:
+        """Records each new socket, which httpx otherwise reveals only with a response."""
+        if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+            connection = details["return_value"].get_extra_info("socket")
+            with self._mutex:
+                self._sockets.add(connection)
+                if self._is_closed:
+                    _shut_down(connection)
 
     async def read(self, chunks: Iterator[bytes]) -> bytes:
         return next(chunks, b"")
@@ -72,25 +127,35 @@ class Threads:
         response.close()
 
     async def close(self) -> None:
-        self._transport.close()
+        with self._mutex:
+            self._is_closed = True
+            for connection in self._sockets:
+                _shut_down(connection)
+            self._close_if_idle()
 
-
-class _BlockingSemaphore(threading.Semaphore):
-    async def __aenter__(self) -> None:
-        self.acquire()
-
-    async def __aexit__(self, *_: object) -> None:
-        self.release()
+    def _close_if_idle(self) -> None:
+        # A descriptor that is closed under another thread could be reused while that thread reads.
+        if self._is_closed and not self._exchanges:
+            self._transport.close()
 
 
 class Tasks:
+    """The runtime of one event loop."""
+
     def __init__(self, tls: ssl.SSLContext) -> None:
+        self._tls, self._loop = tls, asyncio.get_running_loop()
         self._transport = httpx.AsyncHTTPTransport(verify=tls, limits=_LIMITS)
+        self._streams = weakref.WeakSet[httpx.Response]()
         # The event loop holds only weak references to tasks.
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shielded: set[asyncio.Task[Any]] = set()
 
-    def run(self, work: Work[T]) -> Work[T]:
+    @staticmethod
+    def loop() -> asyncio.AbstractEventLoop | None:
+        return asyncio.get_running_loop()
+
+    @staticmethod
+    def run(work: Work[T]) -> Work[T]:
         return work
 
     def spawn(self, work: Work[T]) -> asyncio.Task[T]:
@@ -114,30 +179,55 @@ class Tasks:
             self._shielded.add(task)
             task.add_done_callback(finished)
             raise
-        return task.result()
+        return _result(task)
 
     async def settle(self) -> None:
         """Waits for the work whose caller was cancelled."""
         if self._shielded:
             await asyncio.wait(self._shielded)
 
-    def event(self) -> Any:
-        return asyncio.Event()
+    async def wait(self, event: Event, timeout: float) -> bool:
+        if event.is_set:
+            return True
+        woken = asyncio.Event()
 
-    async def wait(self, event: asyncio.Event, timeout: float) -> bool:
-        # Before Python 3.12, `asyncio.wait_for` can swallow a cancellation.
-        waiter = self.spawn(event.wait())
+        def wake() -> None:
+            # The loop may be closed.
+            with contextlib.suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(woken.set)
+
+        timer = self._loop.call_later(min(timeout, threading.TIMEOUT_MAX), woken.set)
+        event.waiters.add(wake)
         try:
-            await asyncio.wait([waiter], timeout=max(timeout, 0))
+            if not event.is_set:
+                await woken.wait()
         finally:
-            waiter.cancel()
-        return event.is_set()
+            event.waiters.discard(wake)
+            timer.cancel()
+        return event.is_set
 
-    def semaphore(self, count: int) -> Any:
-        return asyncio.Semaphore(count)
+    async def exchange(self, work: Work[T]) -> T:
+        """Runs `work` in a task, because httpx can swallow a cancellation while it connects."""
+        task = self.spawn(work)
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError:
+            self._cancel(task)
+            raise
+        return _result(task)
 
-    async def open(self, request: httpx.Request) -> tuple[httpx.Response, Any]:
-        response = await self._transport.handle_async_request(request)
+    def _cancel(self, task: asyncio.Task[Any]) -> None:
+        task.add_done_callback(lambda it: it.cancelled() or it.exception())
+        if task.cancel():
+            self._loop.call_later(_CANCEL_PAUSE, self._cancel, task)
+
+    async def open(self, request: httpx.Request, is_stream: bool) -> tuple[httpx.Response, Any]:
+        transport = self._transport
+        if is_stream:
+            transport = httpx.AsyncHTTPTransport(verify=self._tls, limits=_STREAM_LIMITS)
+        response = await transport.handle_async_request(request)
+        if is_stream:
+            self._streams.add(response)
         return response, response.aiter_raw()
 
     async def read(self, chunks: AsyncIterator[bytes]) -> bytes:
@@ -147,12 +237,25 @@ class Tasks:
         await response.aclose()
 
     async def close(self) -> None:
-        # httpx can swallow a cancellation that arrives while it connects.
+        if self._loop is not asyncio.get_running_loop():
+            # The sockets of a closed loop are left to the garbage collector.
+            with contextlib.suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(lambda: self._loop.create_task(self.close()))
+            return
         while self._tasks:
             for task in self._tasks:
-                task.cancel()
-            await asyncio.wait(self._tasks, timeout=0.1)
+                self._cancel(task)
+            await asyncio.wait(self._tasks)
+        for response in list(self._streams):
+            await response.aclose()
         await self._transport.aclose()
+
+
+def _result(task: asyncio.Task[T]) -> T:
+    # The caller was not cancelled itself, and must not appear to be.
+    if task.cancelled():
+        raise closed()
+    return task.result()
 
 
 Runtime = Threads | Tasks

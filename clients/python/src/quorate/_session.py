@@ -1,54 +1,52 @@
-"""Requests to a group: the choice of a peer, retries, and idempotency keys."""
+"""Requests to a group: failover, retries, deadlines and idempotency keys."""
 
+import asyncio
 import contextlib
 import dataclasses
+import math
 import os
 import ssl
 import threading
 from collections.abc import Callable, Iterable
-from time import monotonic, time
+from time import monotonic
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 import httpx
 
-from ._encoding import load, query, seconds
+from ._clock import Stopwatch
+from ._encoding import duration, load, query, seconds
 from ._errors import (
     InvalidInputError,
     OutcomeUnknownError,
     QuorateError,
     SplitBrainError,
     UnavailableError,
+    closed,
     foreign,
     refusal,
 )
+from ._events import Event, Turns
+from ._log import LOG, Warnings
+from ._options import base_urls, bearer, tls_context
 from ._process import PerProcess
 from ._runtime import Runtime
+from ._survey import Status, Survey
 
 if TYPE_CHECKING:
     from ._keeper import Keeper
 
-# The client asks all addresses at once.
-_ADDRESSES = 64
 # Reads and writes in progress. Each needs a connection, of which a peer accepts 1,024.
 _CALLS = 32
 _CONNECT_TIME = 2.0
 # The least time between the starts of two attempts.
 _PAUSE = 0.1
-# How long the other peers are awaited once one has sent its status.
-_SURVEY_GRACE = 0.5
+# The part of an attempt's time that the peer gets. Its explanation of a timeout needs the rest.
+_PEER_SHARE = 0.8
+# How long a step may last beyond its deadline. With less, a write's outcome would often be unknown.
+OVERTIME = 1.0
 # Bytes of a response, and of the changes that a watch holds back.
 RESPONSE_BYTES = 64 << 20
-
-
-class Stopwatch:
-    """Measures the time since its creation, including any time for which the machine slept."""
-
-    def __init__(self) -> None:
-        self._monotonic, self._wall = monotonic(), time()
-
-    def elapsed(self) -> float:
-        # The monotonic clock may stop during a suspend, and the wall clock may be set back.
-        return max(monotonic() - self._monotonic, time() - self._wall)
 
 
 @dataclasses.dataclass
@@ -62,9 +60,12 @@ class Request:
     headers: dict[str, str] = dataclasses.field(default_factory=dict)
     # How long a peer may take, if not a third of the client's timeout.
     attempt_time: float | None = None
-    # How much longer a long poll or a stream may be silent.
+    # The longest time for which a long poll asks the peer to wait.
     wait: float = 0
-    is_stream: bool = False
+    # How long the response may be silent, if it is a stream.
+    silence: float | None = None
+    # Whether the caller no longer wants another attempt.
+    is_abandoned: Callable[[], bool] | None = None
     may_be_applied: bool = False
     # The time since the last attempt began.
     sent: Stopwatch = dataclasses.field(default_factory=Stopwatch)
@@ -74,7 +75,7 @@ class Request:
 class Reply:
     response: httpx.Response
     chunks: Any
-    peer: httpx.URL
+    peer: str
     content: bytes = b""
     _body: dict[str, Any] | None = None
 
@@ -92,6 +93,18 @@ class _Registration:
     open: set[int] = dataclasses.field(default_factory=set)
 
 
+class _PerLoop:
+    """The state of a session that belongs to one event loop, or to all threads of a `Client`.
+
+    A loop can stop at any time, so a call must not wait for the work of another loop.
+    """
+
+    def __init__(self, runtime: Runtime) -> None:
+        self.runtime = runtime
+        self.calls, self.registering = Turns(_CALLS), Turns(1)
+        self.survey: Survey | None = None
+
+
 class _Local:
     """The state of a session that belongs to one process.
 
@@ -99,41 +112,51 @@ class _Local:
     process's requests. A lock may have been held by a thread that the child lacks.
     """
 
-    def __init__(self, runtime: Runtime) -> None:
-        self.runtime = runtime
+    def __init__(self) -> None:
+        self.loops: dict[asyncio.AbstractEventLoop | None, _PerLoop] = {}
         self.keepers: set[Keeper] = set()
         self.mutex = threading.RLock()
-        self.calls = runtime.semaphore(_CALLS)
-        self.registering = runtime.semaphore(1)
         self.registration: _Registration | None = None
 
 
 class Session:
     def __init__(
         self,
-        runtime: Callable[[ssl.SSLContext], Runtime],
+        kind: type[Runtime],
         addresses: str | Iterable[str],
         token: str | None,
         ca_file: str | os.PathLike[str] | None,
         timeout: float,
     ) -> None:
-        listed = [addresses] if isinstance(addresses, str) else list(addresses)
-        if not 1 <= len(listed) <= _ADDRESSES:
-            raise InvalidInputError(f"there are {len(listed)} addresses; pass 1 to {_ADDRESSES}")
-        self.peers = list(dict.fromkeys(map(_address, listed)))
+        self.kind, self.peers = kind, base_urls(addresses)
         self.timeout = seconds("the timeout", timeout, 0.3, 600)
-        self._headers = {} if token is None else {"authorization": _bearer(token)}
-        tls = _tls(ca_file, any(peer.scheme == "https" for peer in self.peers))
-        self._local = PerProcess(lambda: _Local(runtime(tls)))
-        self._peer: httpx.URL | None = None
+        self.warnings = Warnings()
+        self._headers = {} if token is None else {"authorization": bearer(token)}
+        self._tls = tls_context(ca_file, any(it.startswith("https:") for it in self.peers))
+        self._local = PerProcess(_Local)
+        self._peer: str | None = None
+        # The peer that was left last, and its failure. A cancellation has none.
+        self._failed: str | None = None
+        self._failure: object = None
         self._genesis: str | None = None
         # When a call last ran out of time, and why.
         self._outage = (-1.0, "")
+        # A closing client starts no call, but still revokes its leases.
+        self._is_closing = False
         self.is_closed = False
 
     @property
+    def _loop(self) -> _PerLoop:
+        local, loop = self._local.get(), self.kind.loop()
+        with local.mutex:
+            if loop not in local.loops:
+                local.loops = {it: s for it, s in local.loops.items() if it and not it.is_closed()}
+                local.loops[loop] = _PerLoop(self.kind(self._tls))
+            return local.loops[loop]
+
+    @property
     def runtime(self) -> Runtime:
-        return self._local.get().runtime
+        return self._loop.runtime
 
     @property
     def keepers(self) -> "set[Keeper]":
@@ -143,110 +166,147 @@ class Session:
     def mutex(self) -> contextlib.AbstractContextManager[bool]:
         return self._local.get().mutex
 
-    async def call(self, request: Request) -> Reply:
-        """Runs a read, or a write under an idempotency key."""
-        began = monotonic()
-        async with self._local.get().calls:
+    def check_open(self) -> None:
+        if self._is_closing:
+            raise closed()
+
+    async def call(self, request: Request, until: float = math.inf) -> Reply:
+        """Runs a read, or a write under an idempotency key, for the timeout or up to `until`."""
+        began, calls = monotonic(), self._loop.calls
+        turn = calls.join()
+        try:
+            await self._wait_for(turn, until)
             # Otherwise each queued call would add its own timeout to the wait of the others.
             if self._outage[0] > began:
                 raise UnavailableError(self._outage[1])
-            deadline = monotonic() + self.timeout
-            try:
-                if request.method == "GET":
-                    return await self.send(request, deadline)
-                reply = await self._write(request, deadline)
-                # A success that cannot be read must not be reported as a write without effect.
-                reply.json()
-                return reply
-            except QuorateError as error:
-                if isinstance(error, UnavailableError):
-                    self._outage = (monotonic(), str(error))
-                if request.method != "GET" and (
-                    request.may_be_applied or error.code == "answer_dropped"
-                ):
-                    message = f"the write may or may not have been applied: {error}"
-                    raise OutcomeUnknownError(message, error.code) from None
-                raise
+            return await self._call(request, until)
+        finally:
+            calls.leave(turn)
+
+    async def _wait_for(self, turn: Event, deadline: float) -> None:
+        if not (turn.is_set or await self.runtime.wait(turn, _left(deadline))):
+            raise UnavailableError("the call timed out behind earlier calls; run `quorate status`")
+        self.check_open()
+
+    async def _call(self, request: Request, until: float) -> Reply:
+        deadline = min(until, monotonic() + self.timeout)
+        try:
+            if request.method == "GET":
+                return await self.send(request, deadline)
+            reply = await self._write(request, deadline)
+            # A success that cannot be read must not be reported as a write without effect.
+            reply.json()
+            return reply
+        except QuorateError as error:
+            if isinstance(error, UnavailableError) and deadline < until:
+                self._outage = (monotonic(), str(error))
+            is_in_doubt = request.may_be_applied or error.code == "answer_dropped"
+            if request.method != "GET" and is_in_doubt:
+                message = f"the write may or may not have been applied: {error}"
+                raise OutcomeUnknownError(message, error.code) from None
+            raise
 
     async def _write(self, request: Request, deadline: float) -> Reply:
         local = self._local.get()
+        # The nonce tells this write from an equal one of a copy of this process.
+        request.headers["quorate-nonce"] = os.urandom(16).hex()
         while True:
             client = local.registration or await self._register(deadline)
             with local.mutex:
+                self.check_open()
                 sequence = client.last = client.last + 1
                 client.open.add(sequence)
                 request.headers["quorate-request"] = f"{client.id}/{sequence}/{min(client.open)}"
             try:
                 return await self.send(request, deadline)
             except QuorateError as error:
-                if error.code != "client_expired":
+                if error.code not in ("client_expired", "name_in_use", "answer_dropped"):
                     raise
+                # A copy of this process may be using the registration, so it is not released.
                 if local.registration is client:
                     local.registration = None
                 # Under a new key, a write that may have been applied could be applied twice.
-                if request.may_be_applied or monotonic() >= deadline:
+                is_in_doubt = request.may_be_applied or error.code == "answer_dropped"
+                if is_in_doubt or monotonic() >= deadline:
                     raise
             finally:
                 with local.mutex:
                     client.open.discard(sequence)
 
     async def _register(self, deadline: float) -> _Registration:
-        local = self._local.get()
-        async with local.registering:
-            if local.registration is None:
-                if monotonic() >= deadline:
+        local, registering = self._local.get(), self._loop.registering
+        is_late = monotonic() >= deadline
+        turn = registering.join()
+        try:
+            await self._wait_for(turn, deadline)
+            if (client := local.registration) is None:
+                if monotonic() >= deadline and not is_late:
                     raise UnavailableError("no peer registered the client; run `quorate status`")
                 reply = await self.send(Request("POST", "/v1/clients"), deadline)
-                local.registration = _Registration(reply.json()["client"])
-            return local.registration
+                client = local.registration = _Registration(reply.json()["client"])
+            return client
+        finally:
+            registering.leave(turn)
 
     async def send(self, request: Request, deadline: float | None = None) -> Reply:
         """Repeats a request until a peer serves or refuses it, or `deadline` has passed."""
         if deadline is None:
             deadline = monotonic() + self.timeout + request.wait
-        failed = None
-        while True:
-            if self.is_closed:
-                raise InvalidInputError("the client is closed; create a new one")
-            began, peer = monotonic(), self._peer
+        while not self.is_closed:
+            began = monotonic()
             try:
-                # A concurrent request may have replaced the peer already.
-                if peer is None or peer == failed:
-                    peer = self._peer = await self._choose(failed)
-                return await self.attempt(peer, request)
+                peer = self._peer or await self._choose(deadline)
+                return await self.attempt(peer, request, deadline)
             except (UnavailableError, SplitBrainError) as error:
-                if monotonic() >= deadline:
-                    self.avoid(peer)
-                    raise
+                if self.is_closed:
+                    break
                 # After a failover, the peer that has the client's history may yet come back.
                 if isinstance(error, SplitBrainError) and self._genesis is None:
                     raise
-                failed = peer
-            await self.pause(began)
+                self.warnings.log("waiting for an available peer: %s", error)
+                await self.pause(began)
+                if monotonic() >= deadline or (request.is_abandoned and request.is_abandoned()):
+                    raise
+        raise closed()
 
     async def pause(self, began: float) -> None:
-        await self.runtime.wait(self.runtime.event(), began + _PAUSE - monotonic())
+        await self.runtime.wait(Event(), began + _PAUSE - monotonic())
 
-    def avoid(self, peer: httpx.URL | None) -> None:
+    def avoid(self, peer: str, failure: object) -> None:
         """Makes the next request choose its peer anew, if it would go to `peer`."""
         if self._peer == peer:
-            self._peer = None
+            self._failed, self._failure, self._peer = peer, failure and str(failure), None
 
-    async def attempt(self, peer: httpx.URL, request: Request) -> Reply:
+    async def attempt(self, peer: str, request: Request, deadline: float) -> Reply:
         """Sends a request once. An error status raises its error."""
-        limit = request.attempt_time or self.timeout / 3
-        target = f"{request.path}?{query(request.parameters)}timeout_ms={int(limit * 1000)}"
+        try:
+            return await self._attempt(peer, request, deadline)
+        except (UnavailableError, SplitBrainError) as error:
+            self.avoid(peer, error)
+            raise
+        except QuorateError:
+            raise
+        except BaseException:
+            # A caller whose own timeout is shorter than an attempt must also leave a hung peer.
+            self.avoid(peer, None)
+            raise
+
+    async def _attempt(self, peer: str, request: Request, deadline: float) -> Reply:
+        wait = max(0, min(request.wait, deadline - monotonic()))
+        limit = min(request.attempt_time or self.timeout / 3, _left(deadline - wait) * _PEER_SHARE)
+        parameters = request.parameters | {"wait": duration("wait", wait or None)}
+        target = f"{request.path}?{query(parameters)}timeout_ms={int(limit * 1000)}"
         before, request.may_be_applied, request.sent = request.may_be_applied, True, Stopwatch()
         try:
-            # The peer's explanation of a timeout needs time to arrive.
-            reply = await self._exchange(peer, target, request, limit * 1.25)
+            times = _Times(limit / _PEER_SHARE, wait, monotonic() + _left(deadline) + OVERTIME)
+            reply = await self.runtime.exchange(self._exchange(peer, target, request, times))
         except httpx.InvalidURL:
             request.may_be_applied = before
             raise InvalidInputError("the key is too long for a URL; use a shorter one") from None
         except (httpx.TransportError, ssl.SSLError) as error:
             if isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
                 request.may_be_applied = before
-            raise UnavailableError(_silence(peer, error)) from None
+            raise _silence(peer, error) from None
         response = reply.response
         status = response.status_code
         refused = None if status == 200 else refusal(status, reply.content)
@@ -256,159 +316,129 @@ class Session:
         genesis, slash, _ = response.headers.get("quorate-cursor", "").partition("/")
         if slash and self._genesis not in (None, genesis):
             await self.runtime.discard(response)
-            raise SplitBrainError(_other_history(peer, genesis, self._genesis))
+            raise _other_history(peer, genesis, self._genesis)
         if refused:
             raise refused
         if slash:
             self._genesis = genesis
         return reply
 
-    async def _exchange(
-        self, peer: httpx.URL, target: str, request: Request, limit: float
-    ) -> Reply:
-        times = {"connect": min(limit, _CONNECT_TIME), "write": limit, "read": limit + request.wait}
-        if request.is_stream:
-            times["read"] = limit
+    async def _exchange(self, peer: str, target: str, request: Request, times: "_Times") -> Reply:
+        runtime, limit = self.runtime, times.limit
+        timeouts = {
+            "connect": min(limit, _CONNECT_TIME),
+            "write": limit,
+            "read": limit + times.wait,
+        }
         outgoing = httpx.Request(
             request.method,
             f"{peer}{target}",
             headers=self._headers | request.headers,
             content=request.content,
-            extensions={"timeout": times},
+            extensions={"timeout": timeouts},
         )
-        reply = Reply(*await self.runtime.open(outgoing), peer)
-        if request.is_stream and reply.response.status_code == 200:
+        reply = Reply(*await runtime.open(outgoing, request.silence is not None), peer)
+        if request.silence is not None and reply.response.status_code == 200:
             # httpx looks this up again when the body is first read.
-            times["read"] = request.wait
+            timeouts["read"] = request.silence
             return reply
         content = bytearray()
         try:
-            while chunk := await self.runtime.read(reply.chunks):
+            while chunk := await runtime.read(reply.chunks):
                 content += chunk
                 if len(content) > RESPONSE_BYTES:
                     raise foreign(f"it is longer than {RESPONSE_BYTES} bytes")
+                if monotonic() > times.end:
+                    raise httpx.ReadTimeout("its response is too slow")
         finally:
-            await self.runtime.discard(reply.response)
+            await runtime.discard(reply.response)
         reply.content = bytes(content)
         return reply
 
-    async def _choose(self, failed: httpx.URL | None) -> httpx.URL:
-        """Returns the first of the best peers, and never chooses between two histories."""
-        results = await self._survey(failed)
-        statuses = {peer: it for peer, it in results.items() if isinstance(it, dict)}
-        for peer, status in statuses.items():
-            if self._can_replace(failed, peer, status):
-                return peer
-        if not statuses:
-            raise UnavailableError("; ".join(map(str, results.values())) or "no peer responded")
-        histories = {peer: it["genesis"] for peer, it in statuses.items() if it.get("genesis")}
-        conflicts = {it["conflict"] for it in statuses.values() if it.get("conflict")}
-        if conflicts or len(set(histories.values())) > 1:
-            found = [f"{peer} has {genesis!r}" for peer, genesis in histories.items()]
-            found += [f"a peer reports {genesis!r}" for genesis in conflicts]
-            raise SplitBrainError(
-                f"the peers belong to different histories: {', '.join(found)}; "
-                "compare them with `quorate status`"
-            )
-        for peer, genesis in histories.items():
-            self._genesis = self._genesis or genesis
-            if genesis != self._genesis:
-                raise SplitBrainError(_other_history(peer, genesis, self._genesis))
-        return min(statuses, key=lambda it: (not _has_quorum(statuses[it]), it not in histories))
+    async def _choose(self, deadline: float) -> str:
+        loop = self._loop
+        with self.mutex:
+            if (survey := loop.survey) is None:
+                survey = Survey(self.peers, self._failed, self._genesis)
+                loop.survey = survey.start(loop.runtime, self._status)
+        await survey.wait(loop.runtime, min(_left(deadline), self.timeout / 3 + _PAUSE))
+        with self.mutex:
+            is_first = loop.survey is survey
+            if is_first:
+                loop.survey = None
+        peer, genesis = survey.choose()
+        self._genesis = self._genesis or genesis
+        if genesis not in (None, self._genesis):
+            raise _other_history(peer, genesis, self._genesis)
+        if is_first:
+            self._peer = peer
+            if self._failed not in (None, peer) and self._failure:
+                self.warnings.log(
+                    "failed over from %s to %s: %s", self._failed, peer, self._failure
+                )
+            elif self._failed not in (None, peer):
+                LOG.info("failed over from %s to %s: a call was cancelled", self._failed, peer)
+        return peer
 
-    def _can_replace(self, failed: httpx.URL | None, peer: httpx.URL, status: Any) -> bool:
-        return (
-            peer != failed
-            and isinstance(status, dict)
-            and self._genesis is not None
-            and status.get("genesis") == self._genesis
-            and not status.get("conflict")
-            and _has_quorum(status)
-        )
-
-    async def _survey(self, failed: httpx.URL | None) -> dict[httpx.URL, dict[str, Any] | str]:
-        """Asks all peers at once. Returns each one's status, or why it has sent none."""
-        results: dict[httpx.URL, dict[str, Any] | str] = {}
-        answered, decided = self.runtime.event(), self.runtime.event()
-        began, limit = monotonic(), self.timeout / 3
-
-        async def ask(peer: httpx.URL) -> None:
-            try:
-                reply = await self._exchange(peer, "/v1/status", Request("GET", ""), limit)
-                # After a refusal, the caller's own request shows the cause.
-                results[peer] = reply.json() if reply.response.status_code == 200 else {}
-                answered.set()
-            except (httpx.TransportError, ssl.SSLError, QuorateError) as error:
-                results[peer] = _silence(peer, error)
-            if len(results) == len(self.peers) or self._can_replace(failed, peer, results[peer]):
-                answered.set()
-                decided.set()
-
-        for peer in self.peers:
-            self.runtime.spawn(ask(peer))
-        if await self.runtime.wait(answered, limit + _PAUSE):
-            # On a slow link, the other peers need about as long as the first one.
-            await self.runtime.wait(decided, max(_SURVEY_GRACE, monotonic() - began))
-        return {peer: results[peer] for peer in self.peers if peer in results}
-
-    async def close(self) -> None:
+    async def _status(self, peer: str) -> Status:
+        times = _Times(self.timeout / 3, 0, monotonic() + self.timeout)
         try:
-            await self.runtime.settle()
-            keepers = list(self.keepers)
+            work = self._exchange(peer, "/v1/status", Request("GET", ""), times)
+            reply = await self.runtime.exchange(work)
+        except (httpx.TransportError, ssl.SSLError) as error:
+            raise _silence(peer, error) from None
+        # After a refusal, the caller's own request shows the cause.
+        return reply.json() if reply.response.status_code == 200 else {}
+
+    async def close(self, is_interrupted: bool = False) -> None:
+        local = self._local.get()
+        try:
+            if not is_interrupted:
+                await self.runtime.settle()
+            with local.mutex:
+                self._is_closing = True
+            keepers = list(local.keepers)
             for keeper in keepers:
                 keeper.abandon("the client was closed")
-            deadline = monotonic() + self.timeout
+            deadline = monotonic() + (OVERTIME if is_interrupted else self.timeout)
             for keeper in keepers:
                 await self.runtime.wait(keeper.revoked, deadline - monotonic())
+            await self._unregister()
         finally:
-            self.is_closed = True
-            await self.runtime.close()
+            self._is_closing = self.is_closed = True
+            for loop in list(local.loops.values()):
+                await loop.runtime.close()
+
+    async def _unregister(self) -> None:
+        """Makes one attempt. A registration that is not released expires."""
+        local, peer = self._local.get(), self._peer or self._failed
+        with local.mutex:
+            client, local.registration = local.registration, None
+        if client and peer and not client.open and not self.is_closed:
+            request = Request("DELETE", f"/v1/clients/{quote(client.id)}")
+            with contextlib.suppress(QuorateError):
+                await self.attempt(peer, request, monotonic())
 
 
-def _has_quorum(status: dict[str, Any]) -> bool:
-    return bool(status.get("leader")) and not (status.get("standstill") or status.get("poisoned"))
+@dataclasses.dataclass
+class _Times:
+    # How long each step of an exchange may be silent, and how much longer a long poll may be.
+    limit: float
+    wait: float
+    # When a response that still trickles in is given up.
+    end: float
 
 
-def _silence(peer: httpx.URL, error: Exception) -> str:
-    return f"{peer} did not respond: {str(error) or type(error).__name__}"
+def _left(deadline: float) -> float:
+    return max(deadline - monotonic(), OVERTIME)
 
 
-def _other_history(peer: httpx.URL, genesis: str, used: str | None) -> str:
-    return (
+def _silence(peer: str, error: Exception) -> UnavailableError:
+    return UnavailableError(f"{peer} did not respond: {str(error) or type(error).__name__}")
+
+
+def _other_history(peer: str, genesis: str | None, used: str | None) -> SplitBrainError:
+    return SplitBrainError(
         f"{peer} has the history {genesis!r}, but this client has used {used!r}; "
         "after a recovery or a restore, create a new client"
     )
-
-
-def _address(address: str) -> httpx.URL:
-    # The message must not repeat a password.
-    if "@" in str(address):
-        raise InvalidInputError("an address cannot contain a user or a password; pass `token`")
-    with contextlib.suppress(httpx.InvalidURL, TypeError, ValueError):
-        url = httpx.URL((address if "://" in address else f"http://{address}").rstrip("/"))
-        is_bare = url.raw_path == b"/" and "#" not in address and "%" not in url.host
-        has_port = url.port is None or 0 < url.port < 65536
-        if url.scheme in ("http", "https") and url.host and is_bare and has_port:
-            return url
-    raise InvalidInputError(f"invalid address {address!r}; use http[s]://HOST:PORT")
-
-
-def _bearer(token: str) -> str:
-    if not (isinstance(token, str) and token and all("!" <= it <= "~" for it in token)):
-        raise InvalidInputError("the token must be visible ASCII characters, without white space")
-    return f"Bearer {token}"
-
-
-def _tls(ca_file: str | os.PathLike[str] | None, is_used: bool) -> ssl.SSLContext:
-    if ca_file is None:
-        # Loading the system's roots takes tens of milliseconds.
-        return ssl.create_default_context() if is_used else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    # The file may hold the peer's own certificate in place of its issuer's.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    try:
-        context.load_verify_locations(ca_file)
-    except OSError as error:
-        message = f"cannot use the CA file {os.fspath(ca_file)!r}: {error}; pass a PEM file"
-        raise InvalidInputError(message) from None
-    return context

@@ -22,13 +22,21 @@ from ._errors import (
     refusal,
 )
 from ._process import PerProcess, process
-from ._runtime import interrupt
+from ._runtime import Runtime, interrupt
 from ._session import RESPONSE_BYTES, Reply, Request, Session
 
 # The silence after which a connection counts as lost. A peer sends something every 10 to 11 s.
 _SILENCE = 15.0
-# How long a watch that has lost its peer looks for another, unless the timeout is longer.
-_RESUME_TIME = 30.0
+# The reasons of an `end` event after which a new connection continues, or gets the right error.
+_RESUMED = (
+    "no_quorum",
+    "out_of_contact",
+    "stopping",
+    "poisoned",
+    "too_slow",
+    "gone",
+    "unauthorized",
+)
 _KV_TYPES = {"put": "put", "delete": "remove", "delete_range": "remove_range"}
 
 
@@ -50,8 +58,7 @@ class Change(Item):
 class Watch(Resource[M]):
     """An iterator over changes, with no gap and no duplicate. Cancel-safe.
 
-    A step raises `CursorExpiredError` if no peer has the next changes, and `UnavailableError` after
-    30 s without a peer. After the second error, the next step tries again.
+    A step outlasts any outage. It raises `CursorExpiredError` if no peer has the next changes.
     """
 
     def __init__(
@@ -60,6 +67,8 @@ class Watch(Resource[M]):
         super().__init__(session)
         self._path, self._prefix, self._cursor = path, prefix or None, after
         self._reply: Reply | None = None
+        # The runtime of the process and the event loop that `_reply` belongs to.
+        self._owner: Runtime | None = None
         self._process = process()
         self._connected = 0.0
         self._is_closed = False
@@ -80,9 +89,9 @@ class Watch(Resource[M]):
     @method
     async def close(self) -> None:
         """Ends the iteration, also in another thread or task that waits for a change."""
-        await self._exit(False)
+        await self._exit(None)
 
-    async def _exit(self, has_failed: bool) -> None:
+    async def _exit(self, error: BaseException | None) -> None:
         self._is_closed = True
         if not self._reading.get().locked():
             await self._disconnect()
@@ -94,7 +103,7 @@ class Watch(Resource[M]):
 
     def __next__(self) -> Change:
         self._expect(is_async=False)
-        change = self._session.runtime.run(self._next())
+        change = self._session.kind.run(self._next())
         if not isinstance(change, Change):
             raise StopIteration
         return change
@@ -109,7 +118,7 @@ class Watch(Resource[M]):
         return change
 
     async def _open(self) -> "Watch[M]":
-        await self._connect(monotonic() + self._session.timeout)
+        await self._connect()
         # Once its body is being read, httpx closes the connection of a watch that is dropped.
         await self._receive()
         return self
@@ -118,16 +127,15 @@ class Watch(Resource[M]):
         if not self._reading.get().acquire(blocking=False):
             raise InvalidInputError("the watch already has a reader; open one watch for each")
         try:
-            if self._process != process():
-                self._process, self._reply = process(), None
+            if self._owner is not self._session.runtime:
+                self._reply = None
             while not (self._is_closed or self._session.is_closed):
                 if self._ready:
                     if len(self._ready) == 1:
                         self._cursor = self._ready_cursor
                     return self._ready.popleft()
                 if self._reply is None:
-                    await self._session.pause(self._connected)
-                    await self._connect(monotonic() + max(_RESUME_TIME, self._session.timeout))
+                    await self._resume()
                 elif not await self._take_event():
                     await self._receive()
             await self._disconnect()
@@ -135,18 +143,31 @@ class Watch(Resource[M]):
         finally:
             self._reading.get().release()
 
-    async def _connect(self, deadline: float) -> None:
+    async def _resume(self) -> None:
+        await self._session.pause(self._connected)
+        try:
+            await self._connect()
+        except UnavailableError:
+            pass
+        except QuorateError:
+            if not (self._is_closed or self._session.is_closed):
+                raise
+
+    async def _connect(self) -> None:
         self._connected = monotonic()
         parameters = {"prefix": self._prefix, "from": self._cursor}
-        request = Request("GET", self._path, parameters, wait=_SILENCE, is_stream=True)
+        request = Request("GET", self._path, parameters, silence=_SILENCE)
         request.headers["quorate-events"] = "delete_range"
+        request.is_abandoned = lambda: self._is_closed
+        self._owner, self._process = self._session.runtime, process()
         try:
-            self._reply = await self._session.send(request, deadline)
+            self._reply = await self._session.send(request)
         except CursorExpiredError:
             # A peer that has installed a snapshot lacks changes that another may still have.
+            deadline = monotonic() + self._session.timeout
             for peer in self._session.peers:
                 with contextlib.suppress(QuorateError):
-                    self._reply = await self._session.attempt(peer, request)
+                    self._reply = await self._session.attempt(peer, request, deadline)
                     break
             else:
                 raise
@@ -158,7 +179,7 @@ class Watch(Resource[M]):
 
     async def _disconnect(self) -> None:
         reply, self._reply = self._reply, None
-        if reply and self._process == process():
+        if reply and self._owner is self._session.runtime:
             await self._session.runtime.discard(reply.response)
 
     async def _receive(self) -> None:
@@ -167,9 +188,9 @@ class Watch(Resource[M]):
         chunk = b""
         try:
             chunk = await self._session.runtime.read(reply.chunks)
-        except (httpx.TransportError, ssl.SSLError):
+        except (httpx.TransportError, ssl.SSLError) as error:
             if not self._is_closed:
-                self._session.avoid(reply.peer)
+                self._session.avoid(reply.peer, f"a watch broke off: {error!r}")
         finally:
             # httpx cannot continue a read that was cancelled, so the next step reconnects.
             if not chunk:
@@ -207,17 +228,11 @@ class Watch(Resource[M]):
     async def _end(self, data: bytes) -> None:
         error = refusal(500, data)
         if self._reply and error.code != "too_slow":
-            self._session.avoid(self._reply.peer)
+            self._session.avoid(self._reply.peer, error)
         await self._disconnect()
-        if error.code == "no_quorum":
-            # A peer without a quorum accepts a watch, so only a read shows that one can go on.
-            probe = Request("GET", "/v1/kv", {"limit": 1, "keys_only": "true"})
-            try:
-                await self._session.send(probe, monotonic() + _RESUME_TIME)
-            except UnavailableError as cause:
-                raise UnavailableError(f"the watch cannot resume: {cause}", cause.code) from None
-        elif error.code not in ("stopping", "poisoned", "too_slow", "gone"):
+        if error.code not in _RESUMED:
             raise error
+        self._session.warnings.log("a peer has ended a watch, which resumes: %s", error)
 
 
 def _change(event: str, data: bytes) -> Change | None:
