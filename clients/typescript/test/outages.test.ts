@@ -8,14 +8,17 @@ import { PATIENT, Peer } from "./peer.js";
 const HOUR = 3_600_000;
 
 test("an aborted call leaves its peer", async (context) => {
-  const [hung, other] = [await Peer.start(context), await Peer.start(context)];
-  const counter = new Client([hung.url, other.url], PATIENT).counter("n");
-  const stop = new AbortController();
+  const peers = [await Peer.start(context), await Peer.start(context)];
+  const urls = peers.map((it) => it.url);
+  const [counter, stop] = [new Client(urls, PATIENT).counter("n"), new AbortController()];
+  const requests = peers.map((it) => it.next());
   const read = counter.get({ signal: stop.signal });
-  await hung.next();
+  await Promise.race(requests);
   stop.abort(new Error("enough"));
   await assert.rejects(read, /enough/);
-  assert.equal((await Promise.all([counter.get(), other.answer({ result: 1 })]))[0], 1);
+  const again = counter.get();
+  for (const exchange of await Promise.all(requests)) peers[0]!.respond(exchange, { result: 1 });
+  assert.equal(await again, 1);
 });
 
 test("the last attempt of a call gets only the time that is left", async (context) => {
