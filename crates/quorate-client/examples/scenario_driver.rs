@@ -84,7 +84,12 @@ impl<'a> Request<'a> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Answer<()> {
     let urls = Vec::from_iter(std::env::args().skip(1));
-    let builder = Client::builder().addresses(&urls);
+    let mut builder = Client::builder().addresses(&urls);
+    if let Ok(token) = std::env::var("SCENARIO_TOKEN")
+        && !token.is_empty()
+    {
+        builder = builder.token(token);
+    }
     let timeout = std::env::var("SCENARIO_TIMEOUT")?.parse()?;
     let mut driver = Driver {
         client: builder.timeout(Duration::from_secs(timeout)).build()?,
@@ -103,6 +108,7 @@ async fn main() -> Answer<()> {
         };
         writeln!(io::stdout(), "{answer}")?;
     }
+    driver.client.close().await;
     Ok(())
 }
 

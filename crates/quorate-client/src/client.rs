@@ -12,7 +12,7 @@ use quorate_api::{failure::Failure, limits::LONGEST_TIMEOUT};
 use serde::de::DeserializeOwned;
 use tokio::{
     sync::OnceCell,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 #[cfg(feature = "iroh")]
@@ -23,6 +23,7 @@ use crate::{
     unstable::{
         answer::Answer,
         call::ApiRequest,
+        clock::BootInstant,
         endpoint::Endpoint,
         selector::Selector,
         session::Session,
@@ -35,6 +36,8 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A client of one group. Clones are cheap, and share connections and the current peer.
+///
+/// Call [`Self::close`] before the program ends.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
@@ -44,7 +47,7 @@ pub struct Client {
 pub(crate) struct Shared {
     pub(crate) selector: Selector,
     writer: OnceLock<Writer>,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     session: OnceCell<Arc<Session>>,
     #[cfg(feature = "iroh")]
     by_key: Option<Arc<ByKey>>,
@@ -64,7 +67,8 @@ pub struct Builder {
 
 impl Builder {
     /// Adds the HTTP addresses of peers, at most 64 in all: `HOST:PORT`, `http://HOST[:PORT]` or
-    /// `https://HOST[:PORT]`. The client fails over only among these addresses.
+    /// `https://HOST[:PORT]`. A URL may end in the path prefix of a reverse proxy. The client fails
+    /// over only among these addresses.
     pub fn addresses(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.addresses.extend(addresses.into_iter().map(Into::into));
         self
@@ -220,6 +224,17 @@ impl Client {
         Some(self.shared.by_key.as_ref()?.string().encode())
     }
 
+    /// Frees this client's place in the group's client table, which it took at its first write.
+    /// Takes at most about a second, and ignores failures: the group also expires idle clients.
+    ///
+    /// Dropping the last clone does the same in the background, if the runtime lives long enough.
+    /// Writes in progress are not disturbed, and a later write takes a new place.
+    pub async fn close(&self) {
+        if let Some(writer) = self.shared.writer.get() {
+            writer.close().await;
+        }
+    }
+
     /// Makes a request with the timeout of one attempt.
     pub(crate) fn request(&self, method: Method, path: &str) -> ApiRequest {
         ApiRequest::new(method, path, self.shared.selector.timeout).with_allowance()
@@ -245,8 +260,21 @@ impl Client {
 
     /// Returns the session, for which the first call chooses a peer.
     pub(crate) async fn session(&self, deadline: Instant) -> Result<&Arc<Session>, Error> {
-        let open = || Session::open(self.shared.selector.clone());
-        until_available(deadline, || self.shared.session.get_or_try_init(open)).await
+        if let Some(session) = self.shared.session.get() {
+            return Ok(session);
+        }
+        // A hung peer delays the choice, which must also end for a caller with a short timeout.
+        let shared = Arc::clone(&self.shared);
+        let opening = tokio::spawn(timeout_at(deadline + self.shared.timeout, async move {
+            let open = || Session::open(shared.selector.clone());
+            let opened = until_available(deadline, || shared.session.get_or_try_init(open));
+            Box::pin(opened).await.map(drop)
+        }));
+        if let Ok(Ok(opened)) = opening.await {
+            opened?;
+        }
+        let silent = || Error::new(ErrorKind::Unavailable, "timed out: no peer responded");
+        self.shared.session.get().ok_or_else(silent)
     }
 
     /// Repeats a request until a peer serves or refuses it. Returns the successful response, and
@@ -255,7 +283,7 @@ impl Client {
         &self,
         request: &ApiRequest,
         deadline: Instant,
-    ) -> Result<(Answer, Instant), Error> {
+    ) -> Result<(Answer, BootInstant), Error> {
         let session = self.session(deadline).await?;
         let sent = session.send_until(request, deadline, &mut false).await;
         sent.map_err(Error::of)
@@ -286,7 +314,10 @@ impl Client {
     }
 
     /// Runs a call of one request that is safe to repeat without an idempotency key.
-    pub(crate) async fn repeat(&self, request: &ApiRequest) -> Result<(Answer, Instant), Error> {
+    pub(crate) async fn repeat(
+        &self,
+        request: &ApiRequest,
+    ) -> Result<(Answer, BootInstant), Error> {
         self.call(|deadline| self.send(request, deadline)).await
     }
 
@@ -316,6 +347,23 @@ where
     loop {
         match attempt().await.map_err(Error::of) {
             Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < deadline => {}
+            ended => return ended,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Repeats `step` of a wait without a limit until it ends with anything but an outage.
+pub(crate) async fn through_outages<T, F>(step: impl Fn() -> F) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    use ErrorKind::{Lost, OutcomeUnknown, Unavailable};
+    loop {
+        match step().await {
+            Err(error) if matches!(error.kind(), Unavailable | OutcomeUnknown | Lost) => {
+                tracing::warn!(target: "quorate::client", "{error}; retrying until a peer serves");
+            }
             ended => return ended,
         }
         sleep(PAUSE).await;

@@ -79,14 +79,14 @@ pub struct Info {
 
 /// All items of a collection, in memory. Reading them is cancel-safe.
 ///
-/// Each page of 1,000 items or 1 MiB is one call, so a long listing may include writes that happen
-/// meanwhile. In a list or a priority queue, such a write can shift items between pages.
+/// Each page of 1,000 items or 1 MiB is one call. All pages show the state at the cursor, except
+/// that those of peers of release 0.1 may include later writes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing<T> {
     /// The items, in the collection's order.
     pub items: Vec<T>,
-    /// The position at which the listing began. A watch after it delivers every later write.
+    /// The position of the listed state. A watch after it delivers every later write.
     pub cursor: Cursor,
 }
 

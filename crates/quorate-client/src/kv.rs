@@ -12,6 +12,7 @@ use quorate_api::{
 use crate::{
     client::{Client, body},
     error::Error,
+    listing::Page,
     unstable::{
         answer::Answer,
         call::{parameter, segment},
@@ -124,33 +125,14 @@ impl Kv {
 
     /// Reads all keys with a prefix into memory, ordered by their bytes.
     ///
-    /// Each page of 1,000 keys or 1 MiB is one call, so a long listing may include writes that
-    /// happen meanwhile. A watch from [`Listing::cursor`] delivers all of those writes.
+    /// Each page of 1,000 keys or 1 MiB is one call. All pages show the state at
+    /// [`Listing::cursor`], except that those of peers of release 0.1 may include later writes.
     pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Listing, Error> {
         let prefix = parameter("prefix", checked(prefix.as_ref())?);
-        let (mut entries, mut start, mut first) = (Vec::new(), Vec::new(), None);
-        loop {
-            let path = format!("/v1/kv?metadata=true{prefix}{}", parameter("start", start));
-            let (answer, _) = self
-                .client
-                .repeat(&self.client.request(Method::GET, &path))
-                .await?;
-            let cursor = first.map_or_else(|| Cursor::of(&answer), Ok)?;
-            let page: PageBody = body(&answer)?;
-            for item in page.items {
-                let value = entry::decode("value", &item.value.unwrap_or_default());
-                entries.push(Entry {
-                    key: entry::key_from(item.key, item.key_base64).map_err(Error::foreign)?,
-                    value: value.map_err(Error::foreign)?,
-                    modified: item.metadata.and_then(|it| it.modified),
-                });
-            }
-            start = match (page.next.flatten(), page.next_base64) {
-                (None, None) => return Ok(Listing { entries, cursor }),
-                (text, base64) => entry::key_from(text, base64).map_err(Error::foreign)?,
-            };
-            first = Some(cursor);
-        }
+        let path = format!("/v1/kv?metadata=true{prefix}");
+        let request = self.client.request(Method::GET, &path);
+        let (entries, cursor) = self.client.listing(&request, page).await?;
+        Ok(Listing { entries, cursor })
     }
 
     async fn put_value(&self, key: &[u8], value: Vec<u8>, query: &str) -> Result<Cursor, Error> {
@@ -165,6 +147,28 @@ impl Kv {
         request.body = value.into();
         self.client.write(request, Cursor::of).await
     }
+}
+
+fn page(answer: &Answer) -> Result<Page<Entry>, Error> {
+    let page: PageBody = body(answer)?;
+    let entries = page.items.into_iter().map(|item| {
+        Ok(Entry {
+            key: entry::key_from(item.key, item.key_base64)?,
+            value: entry::decode("value", &item.value.unwrap_or_default())?,
+            modified: item.metadata.and_then(|it| it.modified),
+        })
+    });
+    let next = match (page.next.flatten(), page.next_base64) {
+        (None, None) => None,
+        (text, base64) => Some(entry::key_from(text, base64).map_err(Error::foreign)?),
+    };
+    let entries: Result<_, String> = entries.collect();
+    Ok(Page {
+        items: entries.map_err(Error::foreign)?,
+        cursor: Cursor::of(answer)?,
+        next,
+        snapshot: page.snapshot,
+    })
 }
 
 fn path(key: &[u8]) -> Result<String, Error> {
@@ -202,7 +206,7 @@ impl Listing {
         &self.entries
     }
 
-    /// Returns the position at which the listing began, for [`Kv::watch_after`].
+    /// Returns the position of the listed state, for [`Kv::watch_after`].
     pub fn cursor(&self) -> &Cursor {
         &self.cursor
     }

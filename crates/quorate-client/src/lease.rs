@@ -12,6 +12,7 @@ use crate::{
     limits::LOCK_TTL_LEAST,
     unstable::{
         call::ApiRequest,
+        clock::BootInstant,
         keep_alive::{self, KeepAlive},
     },
 };
@@ -49,7 +50,7 @@ impl Client {
         &self,
         lease: String,
         ttl: Duration,
-        sent: Instant,
+        sent: BootInstant,
     ) -> Result<KeepAlive, Error> {
         let session = self.session(Instant::now()).await?;
         let alive = KeepAlive::adopt(session, lease, ttl, sent).map_err(not_a_lease)?;
@@ -144,9 +145,9 @@ impl Lease {
     }
 
     /// Returns true if the lease is lost. Also reads the clock, so the result is right directly
-    /// after this process was paused. Sends no request.
+    /// after this process was paused or the machine has slept. Sends no request.
     pub fn is_lost(&self) -> bool {
-        self.loss.borrow().is_some() || Instant::now() + self.alive.grace() >= self.alive.deadline()
+        self.loss.borrow().is_some() || self.alive.remaining() <= self.alive.grace()
     }
 
     /// Ends the lease now. Succeeds if the lease has already ended. Cancel-safe: the revocation

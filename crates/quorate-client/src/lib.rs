@@ -45,7 +45,9 @@ mod error;
 mod kv;
 mod lease;
 mod limits;
+mod listing;
 mod lock;
+mod platform;
 mod transaction;
 mod watch;
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_api::limits::WATCH_ALIVE;
+
 /// The default timeout of a call: an attempt on a peer that hangs, an election, and a retry.
 pub(crate) const CALL_TIME: Duration = Duration::from_secs(10);
 
@@ -16,6 +18,27 @@ pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
 
 /// How long one long poll for a job lasts. A hanging peer is noticed after this time.
 pub(crate) const CLAIM_POLL: Duration = Duration::from_secs(10);
+
+/// The delay of a job after its first failure.
+const JOB_DELAY: Duration = Duration::from_secs(1);
+
+/// The longest delay of a failed job, and so the longest wait after its cause was fixed.
+const JOB_DELAY_MOST: Duration = Duration::from_secs(300);
+
+/// Returns the time for which a failed job waits. It doubles with each delivery.
+pub fn job_delay(deliveries: u32) -> Duration {
+    let factor = 2_u32.saturating_pow(deliveries.saturating_sub(1));
+    JOB_DELAY.saturating_mul(factor).min(JOB_DELAY_MOST)
+}
+
+/// The longest time for which the holder of a lease does not notice that its machine has slept.
+pub(crate) const SUSPEND_CHECK: Duration = Duration::from_millis(500);
+
+/// How long the peer of an abandoned attempt has to report its status before another is chosen.
+pub(crate) const PROBE_TIME: Duration = Duration::from_millis(250);
+
+/// How long a client tries to release its registration. The group expires it anyway.
+pub(crate) const RELEASE_TIME: Duration = Duration::from_secs(1);
 
 /// Bytes of a collection's name: the limit of a peer.
 pub(crate) const NAME_BYTES: usize = 128;
@@ -59,6 +82,9 @@ pub(crate) const ANSWER: usize = 4 << 20;
 /// Bytes of one event of a watch: the largest key and value in base64, plus a margin.
 pub(crate) const EVENT: usize = 4 << 20;
 
+/// The silence after which a watch leaves its peer. A live peer is silent for at most 11 s.
+pub(crate) const WATCH_SILENCE: Duration = WATCH_ALIVE.saturating_add(Duration::from_secs(5));
+
 /// How long a watch that lost its peer looks for another.
 pub(crate) const WATCH_RETRY: Duration = Duration::from_secs(30);
 
@@ -68,3 +94,14 @@ pub(crate) const MEMBERS_POLL: Duration = Duration::from_secs(10);
 
 /// Addresses of one client. The client asks all of them at once.
 pub const ENDPOINTS: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_doubles_up_to_its_limit() {
+        let seconds = [1, 2, 3, 9, 10, u32::MAX].map(|deliveries| job_delay(deliveries).as_secs());
+        assert_eq!(seconds, [1, 2, 4, 256, 300, 300]);
+    }
+}

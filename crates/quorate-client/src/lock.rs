@@ -6,7 +6,7 @@ use quorate_api::{entry::Scalar, failure::Code, wire::ConditionBody};
 use tokio::time::Instant;
 
 use crate::{
-    client::Client,
+    client::{Client, through_outages},
     error::{Error, ErrorKind},
     kv::checked,
     lease::{Lease, revoke_in_background},
@@ -37,10 +37,10 @@ impl Client {
     /// Waits for the lock `name`, of 1 to 128 bytes. Waiters are served in the order of arrival.
     ///
     /// `ttl` is at least 1 s. It is how long others wait after this process dies, and about the
-    /// longest outage that the lock survives. Once the client has its lease, the wait outlasts any
-    /// outage. Cancel-safe: the client leaves the queue in the background.
+    /// longest outage that the lock survives. The wait outlasts any outage, and logs a
+    /// warning for each timeout. Cancel-safe: the client leaves the queue in the background.
     pub async fn lock(&self, name: &str, ttl: Duration) -> Result<Lock, Error> {
-        let mut waiter = self.waiter(name, ttl, false).await?;
+        let mut waiter = through_outages(|| self.waiter(name, ttl, false)).await?;
         let token = Box::pin(waiter.contender.acquire(None)).await;
         waiter.into_lock(&token.map_err(Error::of)?)
     }

@@ -15,6 +15,7 @@ pub mod answer;
 #[cfg(feature = "iroh")]
 pub mod by_key;
 pub mod call;
+pub mod clock;
 pub mod contender;
 pub mod endpoint;
 pub mod keep_alive;
@@ -26,4 +27,4 @@ pub mod tls;
 pub mod watcher;
 pub mod writer;
 
-pub use crate::limits::{ANSWER_TIME, ENDPOINTS, LOCK_TTL_LEAST};
+pub use crate::limits::{ANSWER_TIME, ENDPOINTS, LOCK_TTL_LEAST, job_delay};

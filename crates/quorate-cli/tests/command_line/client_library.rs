@@ -20,6 +20,10 @@ use tokio::{
 };
 
 mod collections;
+mod listings;
+mod mock;
+mod outages;
+mod registrations;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -245,7 +249,7 @@ async fn writes_a_watch_and_a_lock_outlive_the_leader() {
                     .succeeded()
             );
         }
-        // A watch notices a paused peer only after 30 s of silence.
+        // A watch notices a paused peer only after 15 s of silence.
         peers[0].kill();
         for n in 1..=6 {
             assert_eq!(next(&mut watch).await, [format!("n={n}")]);

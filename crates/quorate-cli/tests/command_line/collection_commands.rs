@@ -109,6 +109,37 @@ fn a_job_runs_until_it_succeeds() {
 }
 
 #[test]
+fn a_job_moves_to_the_dead_letter_queue_after_its_last_delivery() {
+    let world = World::new();
+    let up = world.alone();
+    for (flags, says) in [
+        ("--max-deliveries 2", "--dead-letter"),
+        ("--max-deliveries 2 --dead-letter q", "itself"),
+    ] {
+        let words = format!("queue work q {flags} -- true");
+        assert!(world.run(&split(&words)).code(2).err.contains(says));
+    }
+    // The first job has used up its deliveries at workers that were stopped.
+    out(&world, "queue push q null");
+    for _ in 0..2 {
+        let mut stopped = worker(&world, &[], "echo ran; exec tail -f /dev/null");
+        stopped.wait_line(|line| line == "ran");
+        stopped.stop("TERM");
+    }
+    out(&world, "queue push q 18446744073709551615");
+    let flags = split("--max-deliveries 2 --dead-letter dead");
+    let working = worker(&world, &flags, "echo ran $QUORATE_JOB_ID; exit 1");
+    eventually("both moves", || (jobs(&up) == json!([])).then_some(()));
+    assert!(said(&working, "job 1 failed at delivery 3").contains("not run"));
+    assert!(said(&working, "job 2 failed at delivery 2").ends_with("the queue \"dead\""));
+    assert!(!working.lines().contains(&"ran 1".to_owned()));
+    let dead = Request::get("/v1/collections/queue/dead/list?timeout_ms=60000").send(up.http);
+    let dead = dead.unwrap().json()["result"]["items"].clone();
+    let values = Vec::from_iter(dead.as_array().unwrap().iter().map(|it| &it["value"]));
+    assert_eq!(values, [&Value::Null, &json!(u64::MAX)]);
+}
+
+#[test]
 fn a_job_that_signals_its_process_group_leaves_the_worker_running() {
     let world = World::new();
     let up = world.alone();

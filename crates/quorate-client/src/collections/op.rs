@@ -1,6 +1,14 @@
 //! Operations as values, and the requests that run them.
 
-use std::{collections::BTreeMap, fmt, pin::Pin, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use data_encoding::BASE64;
 use hyper::Method;
@@ -18,8 +26,12 @@ use crate::{
     error::Error,
     kv::{Cursor, checked},
     limits::NAME_BYTES,
+    listing::Page,
     transaction::Condition,
-    unstable::call::{ApiRequest, parameter, segment},
+    unstable::{
+        answer::Answer,
+        call::{ApiRequest, parameter, segment},
+    },
 };
 
 /// An operation with the result `T`. Await it to run it, or pass it to
@@ -55,6 +67,8 @@ pub(crate) struct Step {
     handle: Handle,
     name: &'static str,
     arguments: Result<Fields, Error>,
+    /// A flag to set once the operation has run.
+    has_run: Option<Arc<AtomicBool>>,
 }
 
 impl Handle {
@@ -68,6 +82,7 @@ impl Handle {
             handle: self.clone(),
             name,
             arguments: Ok(Fields::new()),
+            has_run: None,
         }
     }
 
@@ -101,19 +116,8 @@ impl Handle {
         decode: fn(&CollectionItem) -> Decoded<T>,
     ) -> Result<Listing<T>, Error> {
         // The items are decoded at the end, so that the future is `Send` for every `T`.
-        let (mut stored, mut start, mut first) = (Vec::new(), None, None);
-        let cursor = loop {
-            let step = self.step("list").maybe("prefix", prefix);
-            let request = step.maybe("start", start.as_ref()).get()?;
-            let (answer, _) = self.client.repeat(&request).await?;
-            let OperationResult::<CollectionPage> { result, cursor } = body(&answer)?;
-            let cursor = first.map_or_else(|| Cursor::from_peer(cursor.as_deref()), Ok)?;
-            stored.extend(result.items);
-            if result.next.is_none() {
-                break cursor;
-            }
-            (start, first) = (result.next, Some(cursor));
-        };
+        let request = self.step("list").maybe("prefix", prefix).get()?;
+        let (stored, cursor) = self.client.listing(&request, page).await?;
         let items = stored.into_iter().map(|item| self.decode(&item, decode));
         let items = items.collect::<Result<_, _>>()?;
         Ok(Listing { items, cursor })
@@ -127,6 +131,16 @@ impl Handle {
         let json = || serde_json::to_string(item).unwrap_or_default();
         decode(item).map_err(|why| Error::mismatch(format!("in the {self:?}, {why}"), json()))
     }
+}
+
+fn page(answer: &Answer) -> Result<Page<CollectionItem>, Error> {
+    let OperationResult::<CollectionPage> { result, cursor } = body(answer)?;
+    Ok(Page {
+        items: result.items,
+        cursor: Cursor::from_peer(cursor.as_deref())?,
+        next: result.next.map(String::into_bytes),
+        snapshot: result.snapshot,
+    })
 }
 
 impl fmt::Debug for Handle {
@@ -156,6 +170,18 @@ impl Step {
         match value {
             Some(value) => self.with(name, value),
             None => self,
+        }
+    }
+
+    /// Has the operation set `flag` once it has run, alone or in a transaction.
+    pub(super) fn reporting_to(self, flag: &Arc<AtomicBool>) -> Self {
+        let has_run = Some(Arc::clone(flag));
+        Self { has_run, ..self }
+    }
+
+    pub(crate) fn report_run(&self) {
+        if let Some(flag) = &self.has_run {
+            flag.store(true, Relaxed);
         }
     }
 
@@ -249,6 +275,7 @@ impl<T: 'static> IntoFuture for Op<T> {
                 true => client.write(self.step.post()?, body).await?,
                 false => body(&client.repeat(&self.step.get()?).await?.0)?,
             };
+            self.step.report_run();
             self.finish(&result)
         })
     }

@@ -1,22 +1,30 @@
 //! The operations of a [`Queue`], and the claims of its jobs.
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use quorate_api::wire::{CollectionItem, OperationResult};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::Instant;
+use tokio::runtime::Handle;
 
 use super::{
     Listing, Op, Queue, Step,
     item::{self, plain, required},
 };
 use crate::{
-    client::body,
+    client::{body, through_outages},
     error::{Error, ErrorKind},
     kv::millis,
     lease::{Lease, check_ttl},
-    limits::CLAIM_POLL,
+    limits::{CLAIM_POLL, job_delay},
     transaction::Condition,
+    unstable::clock::BootInstant,
 };
 
 /// A job, as [`Queue::items`] lists it.
@@ -33,14 +41,41 @@ pub struct Job<V> {
 
 /// A claimed job, whose lease renews itself. Created by [`Queue::claim`].
 ///
-/// Finishing or dropping the claim revokes its lease in the background. A job that was not
-/// acknowledged is then delivered again.
+/// Finishing or dropping the claim revokes its lease in the background. A claim that is dropped
+/// without an ack or a nack counts as a failure: its job is delivered again after 1 s, and that
+/// delay doubles with each delivery, up to 5 minutes.
 #[must_use = "dropping a claim gives its job back"]
 pub struct Claim<V> {
     queue: Queue<V>,
     id: u64,
     item: CollectionItem,
-    lease: Lease,
+    hold: Hold,
+}
+
+/// The lease of a claim. Dropping it delays an unsettled job before the lease ends.
+struct Hold {
+    lease: Arc<Lease>,
+    /// The nack with the backoff, once the program has received the job.
+    backoff: Option<Op<()>>,
+    /// Whether the program has acked or nacked the job.
+    is_settled: Arc<AtomicBool>,
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        if let Some(nack) = self.backoff.take()
+            && !self.is_settled.load(Relaxed)
+            && !self.lease.is_lost()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let lease = Arc::clone(&self.lease);
+            runtime.spawn(async move {
+                // After a failure, the end of the lease gives the job back.
+                nack.await.unwrap_or_default();
+                drop(lease);
+            });
+        }
+    }
 }
 
 impl<V: Serialize + DeserializeOwned + 'static> Queue<V> {
@@ -66,19 +101,24 @@ impl<V: Serialize + DeserializeOwned + 'static> Queue<V> {
     /// longest outage that the claim survives. Cancel-safe: a job that was claimed meanwhile is
     /// given back, and that counts as a delivery.
     ///
+    /// The wait outlasts any outage, and logs a warning for each timeout.
+    ///
     /// # Errors
-    /// The wait fails after an outage that outlasts the client's timeout, and at most 10 s more. It
-    /// is safe to call again after any error: a job that may be claimed returns after `ttl`.
+    /// A refusal. It is safe to call again: a job that may be claimed returns after `ttl`.
     pub async fn claim(&self, ttl: Duration) -> Result<Claim<V>, Error> {
         check_ttl(ttl)?;
         let poll = self.handle.step("available");
-        let poll = poll.with("wait", &millis(CLAIM_POLL)).get()?;
-        loop {
+        let poll = &poll.with("wait", &millis(CLAIM_POLL)).get()?;
+        let claim = || async move {
             // A retry of a waiting claim would wait again before it learned which job it holds.
-            let answer = self.handle.client.long_poll(&poll, CLAIM_POLL).await?;
-            if body::<OperationResult<u64>>(&answer)?.result > 0
-                && let Some(claim) = self.try_claim(ttl).await?
-            {
+            let answer = self.handle.client.long_poll(poll, CLAIM_POLL).await?;
+            match body::<OperationResult<u64>>(&answer)?.result {
+                0 => Ok(None),
+                _ => self.try_claim(ttl).await,
+            }
+        };
+        loop {
+            if let Some(claim) = through_outages(claim).await? {
                 return Ok(claim);
             }
         }
@@ -90,12 +130,16 @@ impl<V: Serialize + DeserializeOwned + 'static> Queue<V> {
         // The task outlives a cancelled call, and then drops the claim.
         let claimed = tokio::spawn(self.clone().claim_once(ttl)).await;
         let stopped = "the task that claimed a job has stopped";
-        claimed.map_err(|_| Error::new(ErrorKind::OutcomeUnknown, stopped))?
+        let mut claimed = claimed.map_err(|_| Error::new(ErrorKind::OutcomeUnknown, stopped))??;
+        if let Some(claim) = &mut claimed {
+            claim.hold.backoff = Some(claim.nack_op(job_delay(claim.deliveries())));
+        }
+        Ok(claimed)
     }
 
     async fn claim_once(self, ttl: Duration) -> Result<Option<Claim<V>>, Error> {
         loop {
-            let (step, sent) = (self.handle.step("claim"), Instant::now());
+            let (step, sent) = (self.handle.step("claim"), BootInstant::now());
             let claim = step.with("ttl", &millis(ttl)).write(plain);
             let Some(item): Option<CollectionItem> = claim.await? else {
                 return Ok(None);
@@ -107,12 +151,16 @@ impl<V: Serialize + DeserializeOwned + 'static> Queue<V> {
             let adopted = self.handle.client.adopt(lease, ttl, sent).await;
             match adopted {
                 Ok(alive) => {
-                    let lease = Lease::renewing(alive, context);
+                    let hold = Hold {
+                        lease: Arc::new(Lease::renewing(alive, context)),
+                        backoff: None,
+                        is_settled: Arc::default(),
+                    };
                     return Ok(Some(Claim {
                         queue: self,
                         id,
                         item,
-                        lease,
+                        hold,
                     }));
                 }
                 // The lease has ended during a failover, so the job is available again.
@@ -149,8 +197,7 @@ impl<V: DeserializeOwned + 'static> Claim<V> {
     /// Decodes the value of the job.
     ///
     /// # Errors
-    /// [`ErrorKind::TypeMismatch`] if the value does not fit `V`. The job is still claimed. Remove
-    /// it, or give it back with a delay, because the next claim would get it again.
+    /// [`ErrorKind::TypeMismatch`] if the value does not fit `V`. The job is still claimed.
     pub fn value(&self) -> Result<V, Error> {
         self.queue.handle.decode(&self.item, item::value)
     }
@@ -165,34 +212,40 @@ impl<V: DeserializeOwned + 'static> Claim<V> {
     /// # Errors
     /// [`ErrorKind::Lost`] if the lease has ended or the job is gone.
     pub async fn ack(self) -> Result<(), Error> {
+        self.hold.is_settled.store(true, Relaxed);
         self.ack_op().await
     }
 
     /// Returns the ack as a step of a transaction, which then fails as [`Self::ack`] does. The
     /// other steps so take effect once per job. Drop the claim after the commit.
     pub fn ack_op(&self) -> Op<()> {
-        self.step("ack").write(plain)
+        let step = self.step("ack").reporting_to(&self.hold.is_settled);
+        step.write(plain)
     }
 
     /// Gives the job back, to be claimed again after at least `delay`. Fails as [`Self::ack`] does.
     pub async fn nack(self, delay: Duration) -> Result<(), Error> {
-        let step = self.step("nack").with("delay", &millis(delay));
-        step.write(plain).await
+        self.hold.is_settled.store(true, Relaxed);
+        self.nack_op(delay).await
     }
 
     /// Waits until the claim's lease is lost, as [`Lease::lost`] does. Cancel-safe.
     pub async fn lost(&self) -> Error {
-        self.lease.lost().await
+        self.hold.lease.lost().await
     }
 
     /// Returns true if the claim's lease is lost, as [`Lease::is_lost`] does.
     pub fn is_lost(&self) -> bool {
-        self.lease.is_lost()
+        self.hold.lease.is_lost()
+    }
+
+    fn nack_op(&self, delay: Duration) -> Op<()> {
+        self.step("nack").with("delay", &millis(delay)).write(plain)
     }
 
     fn step(&self, operation: &'static str) -> Step {
         let step = self.queue.handle.step(operation).with("id", &self.id);
-        step.with("lease", self.lease.id())
+        step.with("lease", self.hold.lease.id())
     }
 }
 

@@ -5,8 +5,9 @@
 //! - The stored items are the state that the group had at the stored cursor.
 //! - They include no write that the outbox has as pending, because a view would count it twice.
 //!
-//! The pages of a reload have different cursors. Puts and removals do not depend on the old value,
-//! so replaying them from the first page's cursor to the last one's gives an exact state.
+//! The pages of a reload share one snapshot. If the peer lacks it, they have different cursors.
+//! Puts and removals do not depend on the old value, so replaying them from the first page's cursor
+//! to the last one's gives an exact state.
 //!
 //! A list or a queue, whose items move, is reloaded at every change. So is a collection after the
 //! removal of a range, whose bounds need not follow the order of the stored keys, and after a
@@ -65,6 +66,19 @@ pub(super) struct Status {
 struct Check {
     cursor: String,
     at: (Instant, SystemTime),
+}
+
+/// The parameters of a further page.
+struct Next {
+    start: String,
+    snapshot: Option<String>,
+}
+
+impl Next {
+    fn of(page: &CollectionPage) -> Option<Self> {
+        let (start, snapshot) = (page.next.clone()?, page.snapshot.clone());
+        Some(Self { start, snapshot })
+    }
 }
 
 /// The edits up to a cursor, or `None` for a change that needs a reload.
@@ -156,13 +170,13 @@ impl Follower {
     /// Replaces all items. Fails if a change between two pages cannot be replayed.
     async fn reload(&self) -> Result<Header, Error> {
         let (page, first) = self.page(None, None).await?;
-        let (mut next, mut last) = (page.next.clone(), first.cursor.clone());
+        let (mut next, mut last) = (Next::of(&page), first.cursor.clone());
         let mut count = page.items.len();
         let mut edits = self.first_edits(page);
         while let Some(start) = next {
             self.store.commit(edits, Target::Staged).await?;
             let (page, check) = self.page(Some(&start), None).await?;
-            (next, last) = (page.next, check.cursor);
+            (next, last) = (Next::of(&page), check.cursor);
             edits = self.puts(page.items, count);
             count += edits.len();
         }
@@ -227,7 +241,7 @@ impl Follower {
     /// Reads one page, or the only item of a counter or a cell.
     async fn page(
         &self,
-        start: Option<&str>,
+        next: Option<&Next>,
         limit: Option<u32>,
     ) -> Result<(CollectionPage, Check), Error> {
         let at = (Instant::now(), SystemTime::now());
@@ -235,9 +249,10 @@ impl Follower {
         let step = self.handle.step(if is_single { "get" } else { "list" });
         let step = step
             .maybe("prefix", self.prefix.as_ref())
-            .maybe("start", start);
+            .maybe("start", next.map(|it| &it.start));
         let step = step.maybe("limit", limit.as_ref().filter(|_| !is_single));
-        let (answer, _) = self.handle.client.repeat(&step.get()?).await?;
+        let snapshot = next.and_then(|it| it.snapshot.as_deref());
+        let answer = self.handle.client.page(&step.get()?, snapshot).await?;
         let OperationResult::<Box<RawValue>> { result, cursor } = body(&answer)?;
         let page = match (self.handle.kind, result.get()) {
             ("counter", number) => format!(r#"{{"items":[{{"value":{number}}}]}}"#),

@@ -58,7 +58,10 @@ impl Transaction {
         }
         for (Operation(part), json) in branch.iter().zip(result.results) {
             match part {
-                Part::Collection(step) => outcome.results.push((Arc::clone(step), json)),
+                Part::Collection(step) => {
+                    step.report_run();
+                    outcome.results.push((Arc::clone(step), json));
+                }
                 Part::Kv(body) if matches!(body.op, wire::Operation::Get) => {
                     let found = read_entry(&json).map_err(Error::foreign)?;
                     outcome.entries.extend(found);

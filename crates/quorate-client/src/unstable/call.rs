@@ -79,6 +79,13 @@ impl ApiRequest {
         self
     }
 
+    /// Adds a query parameter to a request that already has one.
+    pub fn with(&self, name: &str, value: impl AsRef<[u8]>) -> Self {
+        let mut request = self.clone();
+        request.path += &parameter(name, value);
+        request
+    }
+
     /// Waits a little longer than the peer does, so that the peer's explanation arrives.
     pub fn with_allowance(mut self) -> Self {
         self.timeout += self.timeout / 4;
@@ -116,15 +123,23 @@ impl Peer {
     }
 
     /// Like [`Self::ask`], but returns a response with an error status.
-    pub async fn ask_unjudged(&self, mut call: ApiRequest) -> Result<Answer, Failure> {
-        call.timeout = call.timeout.saturating_add(ANSWER_TIME);
-        let call = &call;
-        let attempt = |endpoint: Endpoint| async move { endpoint.exchange(call.clone()).await };
-        match self.with_failover(&call.method, attempt).await {
+    pub async fn ask_unjudged(&self, call: ApiRequest) -> Result<Answer, Failure> {
+        match self.exchange_with_failover(call).await {
             Ok(answer) => Ok(answer),
             Err(CallError::Status(answer)) => Ok(*answer),
             Err(error) => Err(error.failure()),
         }
+    }
+
+    /// Like [`Self::ask`], but the error says whether a peer may have seen the request.
+    pub(super) async fn exchange_with_failover(
+        &self,
+        mut call: ApiRequest,
+    ) -> Result<Answer, CallError> {
+        call.timeout = call.timeout.saturating_add(ANSWER_TIME);
+        let call = &call;
+        let attempt = |endpoint: Endpoint| async move { endpoint.exchange(call.clone()).await };
+        self.with_failover(&call.method, attempt).await
     }
 
     /// Requests a stream, and returns the head of a successful response.

@@ -52,6 +52,8 @@ pub struct Endpoint {
     /// A name, or an IP address as it appears in a URL.
     host: String,
     port: u16,
+    /// What precedes each route, as behind a reverse proxy: empty, or a path such as `/db`.
+    prefix: String,
     pub token: Option<String>,
     /// Used if there is no `token`. It is asked for each connection, because another program may
     /// have taken over the port of a peer that has stopped.
@@ -92,7 +94,7 @@ impl fmt::Display for Endpoint {
             return member.fmt(f);
         }
         let scheme = self.trust.as_ref().map_or("http", |_| "https");
-        write!(f, "{scheme}://{}:{}", self.host, self.port)
+        write!(f, "{scheme}://{}:{}{}", self.host, self.port, self.prefix)
     }
 }
 
@@ -109,14 +111,19 @@ impl PartialEq for Endpoint {
         if self.member != other.member {
             return false;
         }
-        (&self.host, self.port, self.trust.is_some())
-            == (&other.host, other.port, other.trust.is_some())
+        (&self.host, self.port, &self.prefix, self.trust.is_some())
+            == (
+                &other.host,
+                other.port,
+                &other.prefix,
+                other.trust.is_some(),
+            )
     }
 }
 
 impl Endpoint {
-    /// Parses `HOST:PORT`, `http://HOST[:PORT]`, `https://HOST[:PORT]`, or a port of this machine
-    /// as `8080` or `:8080`. An `https` endpoint trusts the system's roots.
+    /// Parses `HOST:PORT`, `http://HOST[:PORT][/PATH]`, the same with `https`, or a port of this
+    /// machine as `8080` or `:8080`. An `https` endpoint trusts the system's roots.
     pub fn parse(address: &str) -> Result<Self, Failure> {
         // The message must not repeat a password.
         if address.contains('@') {
@@ -125,7 +132,8 @@ impl Endpoint {
                 "give only the host and the port, and pass a token separately",
             ));
         }
-        let lower = address.trim().to_ascii_lowercase();
+        let (origin, prefix) = split_prefix(address.trim());
+        let lower = origin.to_ascii_lowercase();
         let (bare, default_port, has_tls) = match lower.split_once("://") {
             Some(("http", rest)) => (rest, Some("80"), false),
             Some(("https", rest)) => (rest, Some("443"), true),
@@ -143,6 +151,7 @@ impl Endpoint {
             Ok(port @ 1..) if !host.is_empty() && !host.contains('/') => Ok(Self {
                 host: host.to_owned(),
                 port,
+                prefix: prefix.to_owned(),
                 token: None,
                 local_token: None,
                 trust: has_tls.then(Trust::system),
@@ -249,7 +258,7 @@ impl Endpoint {
             let connected = connected.unwrap_or_else(|_| Err(self.silent(call.timeout, false)));
             let (mut sender, address) = connected.map_err(CallError::NotSent)?;
             let (host, token) = (address.to_string(), self.token_for(address));
-            let request = Self::request(call.clone(), name.unwrap_or(&host), token.as_deref());
+            let request = self.request(call.clone(), name.unwrap_or(&host), token.as_deref());
             // Another peer would not help with a request that cannot be built.
             let request = request.map_err(CallError::NoAnswer)?;
             let response = timeout_at(deadline, sender.send_request(request)).await;
@@ -264,13 +273,14 @@ impl Endpoint {
     }
 
     fn request(
+        &self,
         call: ApiRequest,
         host: &str,
         token: Option<&str>,
     ) -> Result<Request<Full<bytes::Bytes>>, Failure> {
         let mut request = Request::new(Full::new(call.body));
         *request.method_mut() = call.method;
-        *request.uri_mut() = call.path.parse().map_err(|_| {
+        *request.uri_mut() = (self.prefix.clone() + &call.path).parse().map_err(|_| {
             Failure::usage(
                 format!("the key is too long: the limit is {KEY} bytes"),
                 "use a shorter key",
@@ -365,6 +375,19 @@ impl Endpoint {
     }
 }
 
+/// Splits the path off a URL. Any other address stays whole, and so does a URL with an invalid path
+/// or with `/v1`, which is the beginning of every route.
+fn split_prefix(address: &str) -> (&str, &str) {
+    let host = address.find("://").map(|at| at + 3);
+    let path = host.and_then(|host| Some(host + address[host..].find('/')?));
+    let (origin, prefix) = address.split_at(path.unwrap_or(address.len()));
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%+:=".contains(&byte);
+    match prefix.trim_end_matches('/') {
+        prefix if prefix != "/v1" && prefix.bytes().all(is_valid) => (origin, prefix),
+        _ => (address, ""),
+    }
+}
+
 async fn start<S>(stream: S) -> hyper::Result<Sender>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -403,11 +426,20 @@ mod tests {
             ("http://[::1]", "http://[::1]:80"),
             ("[::1]:8080", "http://[::1]:8080"),
             (":8080", "http://127.0.0.1:8080"),
+            ("HTTPS://Store/Db/a:1/", "https://store:443/Db/a:1"),
             ("8080", "http://127.0.0.1:8080"),
         ] {
             assert_eq!(Endpoint::parse(address).unwrap().to_string(), url);
         }
         for address in ["", "store", "http://", "a:0", "a:1/v1", "ftp://a:1"] {
+            assert!(Endpoint::parse(address).is_err(), "{address}");
+        }
+        for address in [
+            "http://a:1/v1",
+            "http://a/b?c",
+            "http://a/b:1?",
+            "http:///b",
+        ] {
             assert!(Endpoint::parse(address).is_err(), "{address}");
         }
     }

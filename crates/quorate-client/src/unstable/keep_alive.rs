@@ -1,7 +1,8 @@
 //! Renewal of a lease by a client.
 //!
 //! The group never expires a lease earlier than its TTL after a renewal was sent. The client
-//! therefore counts from the sending of the last renewal that succeeded, on its own clock.
+//! therefore counts from the sending of the last renewal that succeeded, on its own clock, which
+//! includes the time for which the machine was suspended.
 
 use std::{
     fmt::Display,
@@ -15,13 +16,14 @@ use quorate_api::{
     limits::TIMEOUT,
     wire::LeaseBody,
 };
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::timeout;
 
 use crate::limits::{ANSWER_TIME, LOCK_GRACE, WATCH_RETRY};
 
 use super::{
     answer::{Answer, foreign},
     call::ApiRequest,
+    clock::BootInstant,
     session::{Session, locked},
 };
 
@@ -35,7 +37,7 @@ pub struct KeepAlive {
     pub lease: String,
     pub ttl: Duration,
     /// When the last successful renewal was sent.
-    renewed: Arc<Mutex<Instant>>,
+    renewed: Arc<Mutex<BootInstant>>,
 }
 
 /// Returns the request that grants a lease.
@@ -57,9 +59,13 @@ pub fn revoke(lease: impl Display, timeout: Duration) -> ApiRequest {
 
 impl KeepAlive {
     /// Takes over the lease in the response to a grant or a renewal that was sent at `sent`.
-    pub fn new(session: &Arc<Session>, answer: &Answer, sent: Instant) -> Result<Self, Failure> {
+    pub fn new(
+        session: &Arc<Session>,
+        answer: &Answer,
+        sent: impl Into<BootInstant>,
+    ) -> Result<Self, Failure> {
         let LeaseBody { lease, ttl_ms, .. } = answer.json()?;
-        Self::adopt(session, lease, Duration::from_millis(ttl_ms), sent)
+        Self::adopt(session, lease, Duration::from_millis(ttl_ms), sent.into())
     }
 
     /// Takes over a lease that another request has granted, such as a claim. `sent` is when the
@@ -68,7 +74,7 @@ impl KeepAlive {
         session: &Arc<Session>,
         lease: String,
         ttl: Duration,
-        sent: Instant,
+        sent: BootInstant,
     ) -> Result<Self, Failure> {
         // The id goes into paths and messages. With a scoped token, a hyphen and a tag follow it.
         let is_valid = |byte: u8| byte.is_ascii_hexdigit() || byte == b'-';
@@ -83,12 +89,12 @@ impl KeepAlive {
         })
     }
 
-    /// Returns the earliest time at which the lease can expire.
-    pub fn deadline(&self) -> Instant {
-        *locked(&self.renewed) + self.ttl
+    /// Returns the time until the lease can expire.
+    pub fn remaining(&self) -> Duration {
+        self.ttl.saturating_sub(self.renewed().elapsed())
     }
 
-    /// Returns how long before the [`Self::deadline`] a holder gives up, to have time to stop.
+    /// Returns how long before the lease can expire a holder gives up, to have time to stop.
     pub fn grace(&self) -> Duration {
         (self.ttl / 5).min(LOCK_GRACE)
     }
@@ -99,10 +105,10 @@ impl KeepAlive {
     }
 
     /// Renews the lease four times per TTL. Returns the cause once the lease has ended, or could
-    /// not be renewed until `margin` before its [`Self::deadline`]. Cancel-safe.
+    /// not be renewed until `margin` before it can expire. Cancel-safe.
     pub async fn run(&self, margin: Duration) -> Failure {
         loop {
-            sleep_until(self.next_renewal()).await;
+            self.renewed().wait(self.ttl / 4).await;
             if let Err(failure) = self.renew_if_due(margin).await {
                 return failure;
             }
@@ -114,7 +120,7 @@ impl KeepAlive {
     pub async fn run_through_outages(&self) -> Failure {
         let call = renew(&self.lease, self.attempt_timeout()).with_allowance();
         loop {
-            sleep_until(self.next_renewal()).await;
+            self.renewed().wait(self.ttl / 4).await;
             let renewed = self.session.persist(&call, self.ttl + WATCH_RETRY).await;
             match renewed.and_then(|(answer, sent)| answer.judged().map(|_| sent)) {
                 Ok(sent) => *locked(&self.renewed) = sent,
@@ -125,16 +131,21 @@ impl KeepAlive {
 
     /// Renews the lease unless the last renewal is recent. Fails as [`Self::run`] does.
     pub async fn renew_if_due(&self, margin: Duration) -> Result<(), Failure> {
-        let (now, limit) = (Instant::now(), self.deadline() - margin);
-        if now < self.next_renewal() {
+        let (renewed, limit) = (self.renewed(), self.ttl.saturating_sub(margin));
+        if renewed.elapsed() < self.ttl / 4 {
             return Ok(());
         }
-        if now >= limit {
-            return Err(self.not_renewed("this process was paused, or the TTL is too short"));
+        if renewed.elapsed() >= limit {
+            return Err(self.not_renewed(
+                "this process was paused, the machine has slept, or the TTL is too short",
+            ));
         }
         let call = renew(&self.lease, self.attempt_timeout()).with_allowance();
-        let renewed = timeout_at(limit, self.session.persist(&call, self.ttl)).await;
-        let (answer, sent) = renewed.map_err(|_| self.not_renewed(&self.session.problem()))??;
+        let (answer, sent) = tokio::select! {
+            biased;
+            renewed = self.session.persist(&call, self.ttl) => renewed?,
+            () = renewed.wait(limit) => return Err(self.not_renewed(&self.session.problem())),
+        };
         answer.judged()?;
         *locked(&self.renewed) = sent;
         Ok(())
@@ -150,7 +161,7 @@ impl KeepAlive {
             .max(SHORTEST_ATTEMPT);
         let call = revoke(&self.lease, attempt).with_allowance();
         let revoked = self.session.persist(&call, patience);
-        let revoked = timeout_at(Instant::now() + patience + ANSWER_TIME, revoked).await;
+        let revoked = timeout(patience + ANSWER_TIME, revoked).await;
         let hint = "run `quorate status`";
         let silent = |_| Failure::new(Code::Timeout, self.session.problem(), hint);
         let (answer, _) = revoked.map_err(silent)??;
@@ -160,8 +171,8 @@ impl KeepAlive {
         }
     }
 
-    fn next_renewal(&self) -> Instant {
-        *locked(&self.renewed) + self.ttl / 4
+    fn renewed(&self) -> BootInstant {
+        *locked(&self.renewed)
     }
 
     fn not_renewed(&self, why: &str) -> Failure {
@@ -171,5 +182,32 @@ impl KeepAlive {
             format!("the lease {lease} could not be renewed within its TTL of {ttl}: {why}"),
             "run `quorate status`; list several peers in --http, or use a longer TTL",
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Client, lease::Lease, unstable::clock::tests::SUSPENDED};
+
+    #[tokio::test]
+    async fn a_lease_is_lost_after_a_suspend_that_outlasts_its_ttl() {
+        // The lease is lost before its first renewal is due, so nothing connects.
+        let client = Client::builder()
+            .addresses(["127.0.0.1:1"])
+            .build()
+            .unwrap();
+        let session = Session::open(client.shared.selector.clone()).await.unwrap();
+        let (id, ttl) = ("ab".repeat(8), Duration::from_secs(3_600));
+        let alive = KeepAlive::adopt(&session, id, ttl, BootInstant::now()).unwrap();
+        let lease = Lease::renewing(alive.clone(), "lost".to_owned());
+        tokio::task::yield_now().await;
+        assert!(!lease.is_lost());
+        SUSPENDED.set(ttl);
+        assert!(lease.is_lost() && alive.remaining().is_zero());
+        let cause = timeout(Duration::from_secs(60), lease.lost())
+            .await
+            .unwrap();
+        assert!(cause.to_string().contains("has slept"), "{cause}");
     }
 }

@@ -108,6 +108,11 @@ impl Selector {
         Ok(peer)
     }
 
+    /// Returns false if there is only one named endpoint.
+    pub(super) fn has_choice(&self) -> bool {
+        !self.source.are_named() || self.source.endpoints().is_ok_and(|it| it.len() > 1)
+    }
+
     pub(super) fn say(&self, what: fmt::Arguments<'_>) {
         (self.notify)(&what.to_string());
     }

@@ -3,21 +3,31 @@
 //! Lease and lock requests have the same effect however often they are applied. Unlike other
 //! writes, they are therefore also resent when their outcome is unknown. After each failure the
 //! peer is chosen anew, which also finds local peers that have started in the meantime.
+//!
+//! A caller may give up before that choice, by its deadline or by dropping its future. A task then
+//! checks the peer, so that the next call does not wait for the same hung peer.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
 use hyper::StatusCode;
-use quorate_api::failure::{Code, Failure};
-use tokio::time::{Instant, sleep_until};
+use quorate_api::{
+    failure::{Code, Failure},
+    wire::StatusSummary,
+};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep_until, timeout},
+};
 
-use crate::limits::ANSWER_TIME;
+use crate::limits::{ANSWER_TIME, PROBE_TIME};
 
 use super::{
     answer::Answer,
     call::{ApiRequest, Peer},
+    clock::BootInstant,
     endpoint::CallError,
     selector::Selector,
 };
@@ -32,16 +42,28 @@ pub struct Session {
     peer: Mutex<Arc<Peer>>,
     /// The cause of the last failed attempt, until one succeeds.
     problem: Mutex<Option<String>>,
+    /// Held by the task that checks the peer of an abandoned attempt.
+    checking: Arc<tokio::sync::Mutex<()>>,
+    this: Weak<Self>,
+}
+
+/// An attempt. If it is dropped before it is finished, its peer is checked in the background.
+struct Attempt<'a> {
+    session: &'a Session,
+    peer: Arc<Peer>,
+    is_finished: bool,
 }
 
 impl Session {
     /// Chooses the first peer.
     pub async fn open(selector: Selector) -> Result<Arc<Self>, Failure> {
         let peer = Mutex::new(Arc::new(selector.peer().await?));
-        Ok(Arc::new(Self {
+        Ok(Arc::new_cyclic(|this| Self {
             selector,
             peer,
             problem: Mutex::default(),
+            checking: Arc::default(),
+            this: this.clone(),
         }))
     }
 
@@ -58,7 +80,7 @@ impl Session {
         &self,
         call: &ApiRequest,
         patience: Duration,
-    ) -> Result<(Answer, Instant), Failure> {
+    ) -> Result<(Answer, BootInstant), Failure> {
         self.retry(call, patience, is_temporary, &mut false).await
     }
 
@@ -69,7 +91,7 @@ impl Session {
         call: &ApiRequest,
         deadline: Instant,
         may_be_applied: &mut bool,
-    ) -> Result<(Answer, Instant), Failure> {
+    ) -> Result<(Answer, BootInstant), Failure> {
         let is_temporary = |it: &Answer| {
             matches!(it.status.as_u16(), 429 | 502..=504) || it.is_error("superseded")
         };
@@ -81,25 +103,28 @@ impl Session {
 
     /// Like [`Self::persist`], but repeats only after the responses that are `is_temporary`.
     /// `may_be_applied` is true during an attempt, and stays true unless nothing was changed.
-    async fn retry(
+    pub(super) async fn retry(
         &self,
         call: &ApiRequest,
         patience: Duration,
         is_temporary: fn(&Answer) -> bool,
         may_be_applied: &mut bool,
-    ) -> Result<(Answer, Instant), Failure> {
+    ) -> Result<(Answer, BootInstant), Failure> {
         let (began, mut other_history) = (Instant::now(), None);
         loop {
-            let (peer, sent) = (self.peer(), Instant::now());
+            let mut attempt = self.attempt().await;
+            let (sent, pause) = (BootInstant::now(), Instant::now() + PAUSE);
             let before = std::mem::replace(may_be_applied, true);
-            let result = peer.exchange(call.clone()).await;
+            let result = attempt.peer.exchange(call.clone()).await;
             *may_be_applied = before || !result.as_ref().is_err_and(changed_nothing);
             let failure = match result {
                 Ok(answer) => {
                     *locked(&self.problem) = None;
+                    attempt.finish();
                     return Ok((answer, sent));
                 }
                 Err(CallError::Status(answer)) if !is_temporary(&answer) => {
+                    attempt.finish();
                     return Ok((*answer, sent));
                 }
                 Err(error) => error.failure(),
@@ -108,33 +133,87 @@ impl Session {
             if began.elapsed() >= patience {
                 return Err(other_history.unwrap_or(failure));
             }
-            sleep_until(sent + PAUSE).await;
-            // A concurrent request may have replaced the peer already.
-            let is_current = || Arc::ptr_eq(&peer, &self.peer());
-            if !is_current() {
-                continue;
+            sleep_until(pause).await;
+            other_history = self.replace(&attempt.peer).await;
+            attempt.finish();
+        }
+    }
+
+    /// Starts an attempt on the current peer, after a short wait for a check in progress.
+    async fn attempt(&self) -> Attempt<'_> {
+        if self.checking.try_lock().is_err() {
+            drop(timeout(PROBE_TIME * 2, self.checking.lock()).await);
+        }
+        Attempt {
+            session: self,
+            peer: self.peer(),
+            is_finished: false,
+        }
+    }
+
+    /// Chooses a successor of `failed`. Returns the failure if only another history is available.
+    async fn replace(&self, failed: &Arc<Peer>) -> Option<Failure> {
+        // A concurrent request may have replaced the peer already.
+        let is_current = || Arc::ptr_eq(failed, &self.peer());
+        if !is_current() {
+            return None;
+        }
+        match self.selector.peer_after(failed).await {
+            Ok(next) if is_current() => {
+                *locked(&self.peer) = Arc::new(next);
+                None
             }
-            other_history = match self.selector.peer_after(&peer).await {
-                Ok(next) if is_current() => {
-                    *locked(&self.peer) = Arc::new(next);
-                    None
-                }
-                Err(failure) if self.selector.history.is_some() => {
-                    Some(failure).filter(|it| it.code == Code::Damaged)
-                }
-                _ => None,
-            };
+            Err(failure) if self.selector.history.is_some() => {
+                Some(failure).filter(|it| it.code == Code::Damaged)
+            }
+            _ => None,
+        }
+    }
+
+    /// Replaces `peer` unless it reports at once that it is available.
+    async fn check(&self, peer: &Arc<Peer>) {
+        let answer = peer.ask_once(ApiRequest::get("/v1/status", PROBE_TIME));
+        let status = answer.await.and_then(|it| it.json::<StatusSummary>());
+        if !status.is_ok_and(|it| it.is_available()) {
+            self.replace(peer).await;
+        }
+    }
+
+    /// Like [`Self::outlast`], for a command's first request. Fails at once if no peer has ever
+    /// accepted a connection, because the address is then probably wrong.
+    pub async fn outlast_if_reachable(
+        &self,
+        call: &ApiRequest,
+    ) -> Result<(Answer, BootInstant), Failure> {
+        let (peer, sent) = (self.peer(), BootInstant::now());
+        match peer.exchange(call.clone()).await {
+            Ok(answer) => Ok((answer, sent)),
+            Err(CallError::Status(answer)) if !is_temporary(&answer) => Ok((*answer, sent)),
+            Err(CallError::NotSent(failure)) if peer.origin().is_none() => Err(failure),
+            Err(_) => {
+                self.replace(&peer).await;
+                self.outlast(call).await
+            }
         }
     }
 
     /// Like [`Self::persist`], but without a limit. Reports an outage that lasts.
-    pub async fn outlast(&self, call: &ApiRequest) -> Result<(Answer, Instant), Failure> {
-        match self.persist(call, ANSWER_TIME).await {
+    pub async fn outlast(&self, call: &ApiRequest) -> Result<(Answer, BootInstant), Failure> {
+        self.outlast_write(call, &mut false).await
+    }
+
+    /// Like [`Self::outlast`], and notes whether an attempt may have been applied.
+    pub(super) async fn outlast_write(
+        &self,
+        call: &ApiRequest,
+        may_be_applied: &mut bool,
+    ) -> Result<(Answer, BootInstant), Failure> {
+        match (self.retry(call, ANSWER_TIME, is_temporary, may_be_applied)).await {
             Err(Failure { message, .. }) => {
                 self.selector.say(format_args!(
                     "note: {message}; retrying until a peer serves"
                 ));
-                self.persist(call, Duration::MAX).await
+                (self.retry(call, Duration::MAX, is_temporary, may_be_applied)).await
             }
             served => served,
         }
@@ -154,18 +233,41 @@ impl Session {
         }
     }
 
-    fn peer(&self) -> Arc<Peer> {
+    pub(super) fn peer(&self) -> Arc<Peer> {
         Arc::clone(&locked(&self.peer))
     }
 }
 
-fn is_temporary(answer: &Answer) -> bool {
+impl Attempt<'_> {
+    fn finish(&mut self) {
+        self.is_finished = true;
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if !self.is_finished
+            && let Some(session) = self.session.this.upgrade()
+            && session.selector.has_choice()
+            && let Ok(runtime) = Handle::try_current()
+            && let Ok(checking) = Arc::clone(&session.checking).try_lock_owned()
+        {
+            let peer = Arc::clone(&self.peer);
+            runtime.spawn(async move {
+                Box::pin(session.check(&peer)).await;
+                drop(checking);
+            });
+        }
+    }
+}
+
+pub(super) fn is_temporary(answer: &Answer) -> bool {
     (answer.status.is_server_error() && !answer.is_error("quota_exceeded"))
         || (answer.status == StatusCode::TOO_MANY_REQUESTS && !answer.is_error("too_many_attempts"))
         || answer.is_error("superseded")
 }
 
-fn changed_nothing(error: &CallError) -> bool {
+pub(super) fn changed_nothing(error: &CallError) -> bool {
     match error {
         CallError::NotSent(_) => true,
         CallError::NoAnswer(_) => false,

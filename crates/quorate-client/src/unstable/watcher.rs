@@ -6,8 +6,11 @@
 //!
 //! The changes of one transaction are returned once the last has arrived, so a lost connection
 //! neither splits a transaction nor repeats its beginning.
+//!
+//! Neither the silence of a peer nor the search for another starts again when a caller drops its
+//! wait, so a caller with a short timeout also leaves a hung peer.
 
-use std::time::Duration;
+use std::{panic::resume_unwind, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::select_ok;
@@ -16,12 +19,14 @@ use hyper::{Response, body::Incoming, header::HeaderValue};
 use quorate_api::{
     escape,
     failure::{Code, Failure},
-    limits::WATCH_ALIVE,
     wire::{ErrorBody, StatusBody},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout_at},
+};
 
-use crate::limits::{ANSWER_TIME, WATCH_BATCH, WATCH_RETRY};
+use crate::limits::{ANSWER_TIME, WATCH_BATCH, WATCH_RETRY, WATCH_SILENCE};
 
 use super::{
     answer::{self, is_error, refuses_token},
@@ -36,19 +41,16 @@ pub(crate) const KV_ROUTE: &str = "/v1/watch";
 /// The pause between two attempts to resume.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The silence after which the connection counts as lost. A live peer sends keep-alives sooner.
-const SILENCE: Duration = WATCH_ALIVE.saturating_mul(3);
-
 /// A watch of one prefix of `kv`, or of one collection.
 #[derive(Debug)]
 pub struct Watcher {
     query: Query,
-    peer: Peer,
+    peer: Arc<Peer>,
     state: State,
     may_repeat: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Query {
     selector: Selector,
     route: String,
@@ -60,13 +62,18 @@ struct Query {
 #[derive(Debug)]
 enum State {
     Open(Box<Stream>),
-    /// The connection was closed or went silent.
-    Lost,
+    /// The next wait starts to resume.
+    Ended {
+        needs_quorum: bool,
+    },
     Resuming {
         needs_quorum: bool,
-        until: Instant,
+        /// One task, which the set aborts when it is dropped.
+        task: JoinSet<Resumed>,
     },
 }
+
+type Resumed = Result<(Peer, Response<Incoming>), Failure>;
 
 /// The response of one peer.
 #[derive(Debug)]
@@ -77,6 +84,8 @@ struct Stream {
     batch: Vec<Event>,
     bytes: usize,
     is_difference: bool,
+    /// When the last bytes arrived.
+    heard: Instant,
 }
 
 /// What a [`Stream`] delivers.
@@ -119,7 +128,7 @@ impl Watcher {
         let state = State::open(response);
         Ok(Self {
             query,
-            peer,
+            peer: Arc::new(peer),
             state,
             may_repeat: true,
         })
@@ -150,7 +159,8 @@ impl Watcher {
                         return Ok(batch);
                     }
                     Item::End(why) => {
-                        self.state = State::resuming(why.error == "no_quorum");
+                        let needs_quorum = why.error == "no_quorum";
+                        self.state = State::Ended { needs_quorum };
                         let failure = answer::failure(&why, Code::Damaged);
                         if why.error == "unauthorized" {
                             let response = Some((401, why.error.clone()));
@@ -168,27 +178,28 @@ impl Watcher {
                         }
                         selector.say(format_args!("{peer} ended the watch: {}", failure.message));
                     }
-                    Item::Lost => self.state = State::Lost,
+                    Item::Lost => {
+                        let lost = Some(Arc::clone(peer));
+                        self.state = State::resuming(self.query.clone(), lost, false);
+                    }
                 },
-                State::Lost => {
-                    // A peer drops a connection that is not read, as when stdout is a paused pager.
-                    let line = match status(peer).await {
-                        Ok(_) => format!("the connection to {peer} was lost; resuming"),
-                        Err(_) => format!("{peer} is unreachable; looking for another peer"),
-                    };
-                    (selector.notify)(&line);
-                    self.state = State::resuming(false);
+                &mut State::Ended { needs_quorum } => {
+                    self.state = State::resuming(self.query.clone(), None, needs_quorum);
                 }
-                &mut State::Resuming {
-                    needs_quorum,
-                    until,
-                } => {
-                    let resumed = Box::pin(self.query.again(needs_quorum, until)).await;
+                State::Resuming { needs_quorum, task } => {
+                    let (resumed, needs_quorum) = (task.join_next().await, *needs_quorum);
                     // After a failure, the next call gets the whole time again.
-                    self.state = State::resuming(needs_quorum);
-                    let (peer, response) = resumed?;
-                    selector.say(format_args!("resumed on {peer}"));
-                    (self.peer, self.state) = (peer, State::open(response));
+                    self.state = State::Ended { needs_quorum };
+                    match resumed {
+                        Some(Ok(resumed)) => {
+                            let (peer, response) = resumed?;
+                            selector.say(format_args!("resumed on {peer}"));
+                            (self.peer, self.state) = (Arc::new(peer), State::open(response));
+                        }
+                        Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),
+                        // The runtime of an earlier wait has stopped.
+                        _ => {}
+                    }
                 }
             }
         }
@@ -203,15 +214,25 @@ impl State {
             batch: Vec::new(),
             bytes: 0,
             is_difference: false,
+            heard: Instant::now(),
         }))
     }
 
-    fn resuming(needs_quorum: bool) -> Self {
-        let until = Instant::now() + WATCH_RETRY;
-        Self::Resuming {
-            needs_quorum,
-            until,
-        }
+    /// Starts to look for a peer. `lost` is a peer whose connection was closed or went silent.
+    fn resuming(query: Query, lost: Option<Arc<Peer>>, needs_quorum: bool) -> Self {
+        let mut task = JoinSet::new();
+        task.spawn(Box::pin(async move {
+            if let Some(peer) = lost {
+                // A peer drops a connection that is not read, as when stdout is a paused pager.
+                (query.selector.notify)(&match status(&peer).await {
+                    Ok(_) => format!("the connection to {peer} was lost; resuming"),
+                    Err(_) => format!("{peer} is unreachable; looking for another peer"),
+                });
+            }
+            let until = Instant::now() + WATCH_RETRY;
+            query.again(needs_quorum, until).await
+        }));
+        Self::Resuming { needs_quorum, task }
     }
 }
 
@@ -238,10 +259,11 @@ impl Stream {
                 }
                 continue;
             }
-            match timeout(SILENCE, self.body.frame()).await {
-                Ok(Some(Ok(frame))) => self
-                    .events
-                    .feed(frame.data_ref().map_or(&[], Bytes::as_ref)),
+            match timeout_at(self.heard + WATCH_SILENCE, self.body.frame()).await {
+                Ok(Some(Ok(frame))) => {
+                    self.heard = Instant::now();
+                    (self.events).feed(frame.data_ref().map_or(&[], Bytes::as_ref));
+                }
                 Ok(None | Some(Err(_))) | Err(_) => return Ok(Item::Lost),
             }
         }

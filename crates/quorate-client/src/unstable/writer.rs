@@ -2,24 +2,38 @@
 //!
 //! The client registers at its first write, and numbers its writes. Each write also names the
 //! lowest number that may still be retried, so that the group can forget the results below it.
+//! A random nonce ties the key to its write, so that the group refuses the writes of a copy of this
+//! process instead of acknowledging them. The registration is released once nothing uses it.
 
 use std::{
     collections::BTreeSet,
+    process,
     sync::{Arc, Mutex},
 };
 
+use data_encoding::HEXLOWER;
 use hyper::{Method, header::HeaderValue};
 use quorate_api::{
     failure::{Code, Failure},
     wire::ClientBody,
 };
-use tokio::time::Instant;
+use serde::Deserialize;
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout},
+};
+
+use crate::limits::{ANSWER_TIME, RELEASE_TIME};
 
 use super::{
     answer::{Answer, foreign, is_error, refuses_token},
     call::ApiRequest,
-    session::{Session, locked},
+    endpoint::CallError,
+    session::{Session, changed_nothing, is_temporary, locked},
 };
+
+/// The first machine version in which a client can release its registration.
+const RELEASING_VERSION: u32 = 4;
 
 /// The start of the message about a write with an unknown outcome.
 pub(crate) const OUTCOME_UNKNOWN: &str = "the write may or may not have been applied";
@@ -37,10 +51,12 @@ pub enum Deadline {
     /// No attempt starts after this time. The request must already have its allowance.
     At(Instant),
     /// The write is sent once, with failover. If the group neither serves nor refuses it, the write
-    /// is repeated for the session's timeout.
+    /// is repeated until the session's timeout and [`ANSWER_TIME`] have passed, but for at least
+    /// the latter.
     Timeout,
-    /// The write is repeated until a peer serves it. If the registration expires meanwhile, the
-    /// write may be applied twice.
+    /// Like `Timeout`, but only a write that may have been applied is repeated.
+    Once,
+    /// The write is repeated until a peer serves it.
     Never,
 }
 
@@ -49,6 +65,30 @@ struct Registration {
     id: String,
     /// The last sequence number, and the numbers of the writes in progress.
     numbers: Mutex<(u64, BTreeSet<u64>)>,
+    /// The session for the release, and the process that has registered. `None` after the release,
+    /// and once the registration has expired or turned out to be shared with another process.
+    owner: Mutex<Option<(Arc<Session>, u32)>>,
+}
+
+impl Registration {
+    /// Returns the release, unless it is not this process's to send.
+    fn release(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let owner = locked(&self.owner).take();
+        let (session, _) = owner.filter(|(_, owner)| *owner == process::id())?;
+        let call = ApiRequest {
+            method: Method::DELETE,
+            ..ApiRequest::get(format!("/v1/clients/{}", self.id), RELEASE_TIME)
+        };
+        Some(async move { drop(session.peer().exchange(call).await) })
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        if let (Some(release), Ok(runtime)) = (self.release(), Handle::try_current()) {
+            runtime.spawn(Box::pin(release));
+        }
+    }
 }
 
 /// The key of one write. Its number closes when it is dropped, because no retry can follow.
@@ -98,26 +138,67 @@ impl Writer {
         }
     }
 
+    /// Sends the only write of a command. The write has an idempotency key if the group can release
+    /// the registration afterwards and has room for it.
+    pub async fn write_plain(session: Arc<Session>, call: ApiRequest) -> Result<Answer, Failure> {
+        if can_release(&session).await? {
+            let writer = Self::new(Arc::clone(&session));
+            let written = Box::pin(writer.write_if_room(call.clone())).await;
+            writer.close().await;
+            if let Some(written) = written {
+                return written;
+            }
+        }
+        session.ask(call).await
+    }
+
+    /// Returns `None` if the group has refused the registration or the key, and changed nothing.
+    async fn write_if_room(&self, call: ApiRequest) -> Option<Result<Answer, Failure>> {
+        if let Err(failure) = self.registration(Deadline::Once).await {
+            let is_refused = matches!(failure.response, Some((..500 | 507, _)));
+            return (!is_refused).then_some(Err(failure));
+        }
+        match self.write(call, Deadline::Once).await {
+            Err(failure) if is_error(&failure, "busy") || refuses_key(&failure) => None,
+            ended => Some(ended),
+        }
+    }
+
+    /// Releases the registration, for at most about a second. If writes are in progress, the last
+    /// of them does that in the background. A later write registers again.
+    pub async fn close(&self) {
+        let close = async {
+            let registration = self.registration.lock().await.take();
+            let unused = registration.and_then(Arc::into_inner);
+            if let Some(release) = unused.and_then(|it| it.release()) {
+                release.await;
+            }
+        };
+        let closed = timeout(RELEASE_TIME, Box::pin(close)).await;
+        closed.unwrap_or_default();
+    }
+
     /// Sends a write. A failure with [`Code::Timeout`] says whether it may have been applied.
     ///
     /// Cancel-safe, but the write may still be applied.
     pub async fn write(&self, call: ApiRequest, deadline: Deadline) -> Result<Answer, Failure> {
         let mut may_be_applied = false;
-        let is_unknown = |it: &Failure| {
-            let is_lost = is_error(it, "client_expired") || is_error(it, "answer_dropped");
+        let written = Box::pin(self.send_keyed(call, deadline, &mut may_be_applied)).await;
+        written.map_err(|it| {
             // These refuse the retry before the group has seen its key.
-            let is_denied = refuses_token(it) || matches!(it.response, Some((401 | 403, _)));
-            is_lost || is_denied || is_undecided(it) || it.code == Code::NoQuorum
-        };
-        match Box::pin(self.send_keyed(call, deadline, &mut may_be_applied)).await {
-            Err(failure) if may_be_applied && is_unknown(&failure) => Err(Failure::new(
+            let is_denied = refuses_token(&it) || matches!(it.response, Some((401 | 403, _)));
+            let is_open = is_denied || refuses_key(&it) || is_undecided(&it);
+            let is_unknown = may_be_applied && (is_open || it.code == Code::NoQuorum);
+            if !is_unknown && !is_error(&it, "answer_dropped") {
+                return it;
+            }
+            Failure::new(
                 Code::Timeout,
-                format!("{OUTCOME_UNKNOWN}: {}", failure.message),
+                format!("{OUTCOME_UNKNOWN}: {}", it.message),
                 "run `quorate status`; once the group has a quorum, check the result before you \
                  retry",
-            )),
-            ended => ended,
-        }
+            )
+        })
     }
 
     /// Like [`Self::write`], but leaves the report of an unknown outcome to the caller.
@@ -127,16 +208,19 @@ impl Writer {
         deadline: Deadline,
         may_be_applied: &mut bool,
     ) -> Result<Answer, Failure> {
+        call.headers.insert("quorate-nonce", nonce()?);
         loop {
             let key = Key::next(self.registration(deadline).await?);
             call.headers.insert("quorate-request", key.header());
             match self.send(&call, deadline, may_be_applied).await {
-                Err(failure) if is_error(&failure, "client_expired") => {
+                Err(failure) if refuses_key(&failure) => {
+                    // Another process may still be using this registration.
+                    locked(&key.registration.owner).take();
                     let mut current = self.registration.lock().await;
                     current.take_if(|it| Arc::ptr_eq(it, &key.registration));
                     let is_last = match deadline {
                         Deadline::At(time) => Instant::now() >= time,
-                        Deadline::Timeout | Deadline::Never => key.sequence == 1,
+                        Deadline::Timeout | Deadline::Once | Deadline::Never => key.sequence == 1,
                     };
                     // Under a new key, a write that may have been applied could be applied twice.
                     if *may_be_applied || is_last {
@@ -160,7 +244,9 @@ impl Writer {
         // A registration whose response is lost is never used, and expires.
         let answer = match self.send(&call, deadline, &mut false).await {
             // The peer's words are about the registration, which the command's users never see.
-            Err(failure) if failure.code == Code::Timeout && deadline == Deadline::Timeout => {
+            Err(failure)
+                if failure.code == Code::Timeout && !matches!(deadline, Deadline::At(_)) =>
+            {
                 return Err(Failure::new(
                     Code::Timeout,
                     "the group did not respond in time: nothing was changed",
@@ -180,10 +266,12 @@ impl Writer {
         };
         let ClientBody { client: id } = answer.json().map_err(malformed)?;
         HeaderValue::try_from(&id).map_err(|_| malformed(foreign("the client id is invalid")))?;
-        let numbers = Mutex::default();
-        Ok(Arc::clone(
-            current.insert(Arc::new(Registration { id, numbers })),
-        ))
+        let registration = Registration {
+            id,
+            numbers: Mutex::default(),
+            owner: Mutex::new(Some((Arc::clone(&self.session), process::id()))),
+        };
+        Ok(Arc::clone(current.insert(Arc::new(registration))))
     }
 
     async fn send(
@@ -192,22 +280,69 @@ impl Writer {
         deadline: Deadline,
         may_be_applied: &mut bool,
     ) -> Result<Answer, Failure> {
-        let (session, repeated) = (&self.session, || call.clone().with_allowance());
-        let sent = match deadline {
-            Deadline::At(time) => session.send_until(call, time, may_be_applied).await,
-            Deadline::Never => session.outlast(&repeated()).await,
-            Deadline::Timeout => {
-                match session.ask(call.clone()).await {
-                    Err(failure) if is_undecided(&failure) => *may_be_applied = true,
-                    ended => return ended,
-                }
-                // A new choice avoids a second wait for a peer that hangs.
-                session.choose_again().await;
-                session.persist(&repeated(), session.selector.timeout).await
+        let (session, began) = (&self.session, Instant::now());
+        let (call, patience) = match deadline {
+            Deadline::At(time) => {
+                return Ok(session.send_until(call, time, may_be_applied).await?.0);
             }
+            Deadline::Never => {
+                let call = call.clone().with_allowance();
+                return session
+                    .outlast_write(&call, may_be_applied)
+                    .await?
+                    .0
+                    .judged();
+            }
+            Deadline::Timeout | Deadline::Once => (call, session.selector.timeout),
         };
-        sent?.0.judged()
+        let error = match session.peer().exchange_with_failover(call.clone()).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        let is_in_doubt = !changed_nothing(&error);
+        let failure = CallError::failure(error);
+        if !is_undecided(&failure) || (deadline == Deadline::Once && !is_in_doubt) {
+            return Err(failure);
+        }
+        *may_be_applied |= is_in_doubt;
+        let repeated = async {
+            // A new choice avoids a second wait for a peer that hangs.
+            session.choose_again().await;
+            let call = call.clone().with_allowance();
+            (session.retry(&call, patience, is_temporary, may_be_applied)).await
+        };
+        let left = patience.saturating_sub(began.elapsed()) + ANSWER_TIME;
+        let repeated = timeout(left, Box::pin(repeated)).await;
+        repeated.map_err(|_| failure)??.0.judged()
     }
+}
+
+/// Returns true if the group would free a registration at once. Released peers cannot.
+async fn can_release(session: &Session) -> Result<bool, Failure> {
+    #[derive(Deserialize)]
+    struct Status {
+        version: u32,
+    }
+    let call = ApiRequest::get("/v1/status", session.selector.timeout);
+    // After a refusal, the write's own refusal names the cause.
+    let answer = session.peer().ask_unjudged(call).await?;
+    let status = answer.judged().and_then(|it| it.json::<Status>());
+    Ok(status.is_ok_and(|it| it.version >= RELEASING_VERSION))
+}
+
+fn nonce() -> Result<HeaderValue, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        let message = format!("the system's random source failed: {error}; nothing was changed");
+        Failure::new(Code::Failed, message, "check that /dev/urandom is readable")
+    })?;
+    Ok(HeaderValue::try_from(HEXLOWER.encode(&bytes)).expect("hex digits are a valid header"))
+}
+
+/// Returns true if the group has refused the request for its key, and the client must register
+/// again.
+fn refuses_key(failure: &Failure) -> bool {
+    is_error(failure, "client_expired") || is_error(failure, "name_in_use")
 }
 
 /// Returns true if the group has neither served nor refused the request. A 5xx without an `error`
@@ -228,7 +363,8 @@ mod tests {
     #[test]
     fn a_key_names_the_lowest_write_in_progress() {
         let (id, numbers) = ("ab/7".to_owned(), Mutex::default());
-        let registration = Arc::new(Registration { id, numbers });
+        let owner = Mutex::default();
+        let registration = Arc::new(Registration { id, numbers, owner });
         let next = || Key::next(Arc::clone(&registration));
         let (first, second) = (next(), next());
         assert_eq!(second.header(), "ab/7/2/1");

@@ -93,7 +93,7 @@ pub(crate) fn cas(args: CasArgs) -> Outcome {
         let path = format!("/v1/kv/{}/cas", segment(key));
         let question =
             ApiRequest::new(Method::POST, &path, timeout).with_json(&CasBody { expect, value });
-        let answer = args.target.peer().await?.ask(question).await?;
+        let answer = args.target.write(question).await?;
         let Exchanged { swapped, current } = answer.json()?;
         args.report(swapped, &current, answer.cursor())?;
         if swapped {

@@ -63,8 +63,10 @@ impl Collection<'_> {
         arguments: impl IntoIterator<Item = (&'static str, Json)>,
     ) -> Result<OperationResult<T>, Failure> {
         let writer = self.target.writer().await?;
-        self.write_with(&writer, Deadline::Timeout, operation, arguments)
-            .await
+        let written = self.write_with(&writer, Deadline::Timeout, operation, arguments);
+        let written = written.await;
+        writer.close().await;
+        written
     }
 
     pub(super) async fn write_with<T: DeserializeOwned>(
@@ -80,7 +82,7 @@ impl Collection<'_> {
     }
 }
 
-fn reword(failure: Failure) -> Failure {
+pub(super) fn reword(failure: Failure) -> Failure {
     if !is_error(&failure, "unknown_collection") {
         return failure;
     }

@@ -124,6 +124,9 @@ pub(crate) fn import(args: ImportArgs) -> Outcome {
             source.seek(checked.start)?;
         }
         let ended = importer.import(source).await;
+        if let Some(writer) = &importer.writer {
+            writer.close().await;
+        }
         importer.progress.bar.finish_and_clear();
         let keys = importer.progress.keys;
         if keys > 0 && !args.text && importer.writer.is_none() {

@@ -7,13 +7,11 @@
 use std::{
     ffi::OsString,
     process::{ExitStatus, Stdio},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use tokio::{
-    io::AsyncWriteExt as _,
-    time::{Instant, sleep},
-};
+use quorate_client::unstable::clock::BootInstant;
+use tokio::{io::AsyncWriteExt as _, time::sleep};
 
 use crate::{
     base::{
@@ -107,7 +105,7 @@ impl Job {
             was_interrupted = true;
         };
         let has_leftovers = was_interrupted || process::fatal_signal(status).is_some();
-        if has_leftovers && !self.stop(Instant::now() + self.grace).await {
+        if has_leftovers && !self.stop(self.grace).await {
             output::say("warning: some of the command's processes could not be stopped");
         }
         Ok(status)
@@ -148,29 +146,31 @@ impl Job {
         }
     }
 
-    /// Sends SIGTERM to the command and its descendants, and SIGKILL at `kill_at`. Returns false
+    /// Sends SIGTERM to the command and its descendants, and SIGKILL after `grace`. Returns false
     /// if a process remains, such as one of another user.
-    pub(super) async fn stop(&mut self, kill_at: Instant) -> bool {
+    pub(super) async fn stop(&mut self, grace: Duration) -> bool {
+        let began = BootInstant::now();
         self.child.kill_job_object();
         let running = self.processes();
         match self.child.process.id().filter(|_| self.is_supervised) {
             Some(supervisor) => Signal::Alarm.send(supervisor),
             None => running.iter().for_each(|it| Signal::Terminate.send(*it)),
         }
-        let give_up = kill_at.max(Instant::now()) + STOP_TIME;
+        // The processes get their time after SIGKILL even if the machine has slept before it.
+        let mut killed = None;
         loop {
-            let (running, now) = (self.processes(), Instant::now());
+            let running = self.processes();
             if running.is_empty() {
                 if let Some(group) = self.group.take() {
                     Signal::Kill.send_to_group(group);
                 }
                 return true;
             }
-            if now >= kill_at {
+            if began.elapsed() >= grace {
                 running.into_iter().for_each(|it| Signal::Kill.send(it));
-            }
-            if now >= give_up {
-                return false;
+                if killed.get_or_insert_with(Instant::now).elapsed() >= STOP_TIME {
+                    return false;
+                }
             }
             sleep(PROCESS_CHECK).await;
         }

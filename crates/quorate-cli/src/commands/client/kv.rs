@@ -201,7 +201,7 @@ async fn delete_prefix(args: &DeleteArgs) -> Result<(), Failure> {
         }
         None => {
             let call = ApiRequest::new(Method::DELETE, &path, args.target.timeout_ms);
-            args.target.peer().await?.ask(call).await?.json()?
+            args.target.write(call).await?.json()?
         }
     };
     let text = match args.output.format() {
@@ -215,9 +215,9 @@ async fn delete_prefix(args: &DeleteArgs) -> Result<(), Failure> {
     print(&text).map(drop)
 }
 
-/// Writes one key of `kv`, without an idempotency key.
+/// Writes one key of `kv`.
 async fn write(call: ApiRequest, target: &Target) -> Result<Existed, Failure> {
-    let answer = target.peer().await?.ask(call).await?;
+    let answer = target.write(call).await?;
     let result = answer.json::<Written>()?.existed;
     let cursor = answer.cursor().map(str::to_owned);
     Ok(Existed { result, cursor })

@@ -4,11 +4,11 @@ use clap::Args;
 use quorate_api::{
     entry, escape,
     limits::PAGE_ITEMS_DEFAULT,
-    wire::{CollectionPage, ItemBody, PageBody},
+    wire::{CollectionPage, ItemBody, OperationResult, PageBody},
 };
 use quorate_client::unstable::{
-    answer::foreign,
-    call::{ApiRequest, parameter},
+    answer::{Answer, foreign},
+    call::{ApiRequest, Peer, parameter},
 };
 
 use crate::base::{
@@ -18,13 +18,19 @@ use crate::base::{
     stdout::{print, unprinted},
 };
 
-use super::{Consistency, Target, collection::Collection, json, map::MapArg, screen};
+use super::{
+    Consistency, Target,
+    collection::{Collection, reword},
+    json,
+    map::MapArg,
+    screen,
+};
 
 /// Options of `quorate list`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Keys are ordered by their bytes. A long list is read in pages, so it may include writes that
-happen meanwhile; `quorate export` reads everything at one cursor.
+Keys are ordered by their bytes. A long list is read in pages from one snapshot. If the peer loses
+that snapshot, as after 30 s in a pager, the list goes on from the current state, with a warning.
 
 Examples:
   quorate list
@@ -66,15 +72,14 @@ pub(crate) fn list(args: ListArgs) -> Outcome {
         if let Some(map) = args.map.named(&args.target) {
             return list_in(map, &args).await;
         }
-        let peer = args.target.peer().await?;
+        let mut pages = Pages::new(args.target.peer().await?);
         let mut start = args.start.clone().unwrap_or_default().into_bytes();
         let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
         loop {
             let path = args.path(&start, (limit - listed).min(PAGE_ITEMS_DEFAULT as u64));
-            let answer = peer
-                .ask(ApiRequest::get(path, args.target.timeout_ms))
-                .await;
-            let page: PageBody = answer?.json()?;
+            let call = ApiRequest::get(path, args.target.timeout_ms);
+            let page: PageBody = pages.read(call).await?.json()?;
+            pages.snapshot = page.snapshot;
             let mut text = Vec::new();
             for item in page.items {
                 args.format(item, listed == 0, &mut text)
@@ -101,7 +106,7 @@ async fn list_in(map: Collection<'_>, args: &ListArgs) -> Result<(), Failure> {
             "select the keys of another map with a prefix",
         ));
     }
-    let peer = args.target.peer().await?;
+    let mut pages = Pages::new(args.target.peer().await?);
     let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
     let mut start = Some(String::new());
     while let Some(first) = start.filter(|_| listed < limit) {
@@ -113,7 +118,10 @@ async fn list_in(map: Collection<'_>, args: &ListArgs) -> Result<(), Failure> {
             parameter("prefix", args.prefix.as_deref().unwrap_or_default()),
             parameter("start", first),
         );
-        let page: CollectionPage = map.read(&peer, "list", &parameters).await?.result;
+        let answer = pages.read(map.request("list", &parameters)).await;
+        let OperationResult::<CollectionPage> { result: page, .. } =
+            answer.map_err(reword)?.json()?;
+        pages.snapshot = page.snapshot;
         let mut text = String::new();
         // A peer adds the empty key to a full page.
         for (item, _) in page.items.iter().zip(listed..limit) {
@@ -134,6 +142,45 @@ async fn list_in(map: Collection<'_>, args: &ListArgs) -> Result<(), Failure> {
         start = page.next;
     }
     args.finish(listed)
+}
+
+/// The source of a listing's pages.
+struct Pages {
+    peer: Peer,
+    /// The `snapshot` and the cursor of the previous page.
+    snapshot: Option<String>,
+    cursor: Option<String>,
+}
+
+impl Pages {
+    fn new(peer: Peer) -> Self {
+        Self {
+            peer,
+            snapshot: None,
+            cursor: None,
+        }
+    }
+
+    /// Reads a page. Without its snapshot the listing goes on, because the earlier pages are
+    /// already printed.
+    async fn read(&mut self, call: ApiRequest) -> Result<Answer, Failure> {
+        if let Some(snapshot) = &self.snapshot {
+            match self.peer.ask(call.with("snapshot", snapshot)).await {
+                // A peer of release 0.1 refuses the parameter.
+                Err(failure) if matches!(failure.response, Some((400 | 410, _))) => {}
+                ended => return ended,
+            }
+        }
+        let answer = self.peer.ask(call).await?;
+        let previous = std::mem::replace(&mut self.cursor, answer.cursor().map(str::to_owned));
+        if self.snapshot.is_some() && previous != self.cursor {
+            output::say(
+                "warning: the peer lacks the snapshot of this list, so the rest may include later \
+                 writes; run the command again for one state",
+            );
+        }
+        Ok(answer)
+    }
 }
 
 impl ListArgs {

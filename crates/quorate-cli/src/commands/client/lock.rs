@@ -166,7 +166,7 @@ async fn observe(lock: &LockName, count: Option<u64>, options: &Options) -> Resu
     while left > 0 {
         let call = lock.poll(version.as_deref(), timeout);
         let answer = match version {
-            None => session.ask(call).await?,
+            None => session.outlast_if_reachable(&call).await?.0.judged()?,
             Some(_) => session.outlast(&call).await?.0.judged()?,
         };
         let state: LockBody = answer.json()?;

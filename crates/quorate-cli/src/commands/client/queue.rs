@@ -62,12 +62,14 @@ struct PushArgs {
 Each job runs at least once, and one at a time. The command gets the job's JSON on stdin, and
 QUORATE_JOB_ID and QUORATE_JOB_DELIVERIES in its environment. Exit code 0 removes the job. After
 any other, the job runs again in 1 s, and the delay doubles with each delivery, up to 5 minutes.
+With --max-deliveries, a job whose last delivery has failed moves to the --dead-letter queue.
 
 Exit codes 126 and 127 mean that the command could not start, and also end the worker. If the claim
 is lost or the worker is stopped, the command and all its child processes are stopped.
 
 Examples:
   quorate queue work mail -- ./send.py
+  quorate queue work mail --max-deliveries 5 --dead-letter mail-failed -- ./send.py
   quorate queue work thumbnails --text -- sh -c 'make-thumbnail \"$(cat)\"'
 ")]
 struct WorkArgs {
@@ -84,6 +86,14 @@ struct WorkArgs {
     /// longest outage that a running job survives. A bare number is seconds.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = lease_ttl)]
     ttl: Duration,
+    /// Deliver a job at most this many times, and then move it to the dead-letter queue.
+    #[arg(long, value_name = "N", requires = "dead_letter")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    max_deliveries: Option<u32>,
+    /// The queue for the jobs that have used up --max-deliveries.
+    #[arg(long, value_name = "QUEUE", requires = "max_deliveries")]
+    #[arg(value_parser = collection::name)]
+    dead_letter: Option<String>,
     #[command(flatten)]
     target: Target,
 }

@@ -6,8 +6,9 @@ use clap::Args;
 use futures::future::BoxFuture;
 use quorate_client::unstable::{
     ENDPOINTS,
+    answer::Answer,
     by_key::ByKey,
-    call::Peer,
+    call::{ApiRequest, Peer},
     endpoint::Endpoint,
     selector::{Endpoints, Selector},
     session::Session,
@@ -155,6 +156,11 @@ impl Target {
     /// Chooses a peer for writes with idempotency keys.
     pub(super) async fn writer(&self) -> Result<Writer, Failure> {
         Session::open(self.selector()).await.map(Writer::new)
+    }
+
+    /// Sends the only write of a command on the map `kv`.
+    pub(super) async fn write(&self, call: ApiRequest) -> Result<Answer, Failure> {
+        Writer::write_plain(Session::open(self.selector()).await?, call).await
     }
 
     /// Returns a collection of the group that these options name.

@@ -77,7 +77,7 @@ pub(crate) fn txn(args: TxnArgs) -> Outcome {
         call.body = args.read()?.into();
         let json = HeaderValue::from_static("application/json");
         call.headers.insert(CONTENT_TYPE, json);
-        let answer = args.target.peer().await?.ask(call).await?;
+        let answer = args.target.write(call).await?;
         let done: TxnResultBody = answer.json()?;
         let text = match args.output.format() {
             Format::Json | Format::Jsonl => output::line(&done),

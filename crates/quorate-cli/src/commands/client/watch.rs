@@ -86,11 +86,16 @@ async fn open(args: &WatchArgs) -> Result<Watcher, Failure> {
             None => Watcher::open(selector, prefix, from).await,
         };
         match opened {
-            Err(failure) if is_error(&failure, "no_quorum") && Instant::now() < deadline => {}
+            Err(failure) if is_outage(&failure) && Instant::now() < deadline => {}
             ended => return ended,
         }
         sleep(WATCH_OPEN_PAUSE).await;
     }
+}
+
+/// Returns true if a peer, or a proxy before it, cannot serve the request at the moment.
+fn is_outage(failure: &Failure) -> bool {
+    matches!(failure.response, Some((502..=504, _))) && !is_error(failure, "poisoned")
 }
 
 struct Printer {

@@ -81,3 +81,22 @@ fn a_disconnect_ends_the_long_poll_on_the_member() {
         (lines.matches("acquire_lock").count() == 2).then_some(())
     });
 }
+
+#[test]
+fn an_event_source_gets_an_ended_stream_during_an_outage() {
+    let (home, device) = (World::new(), World::new());
+    let mut peer = home.alone();
+    let proxy = start(&device, &create(&home, "--read list/"), &[]);
+    let watch = |path| Request::get(path).header("Accept", "text/event-stream");
+    let refused = watch("/v1/watch?prefix=other").send(proxy.http).unwrap();
+    assert_eq!(refused.error(403), "missing_right");
+    peer.stop("TERM");
+    let ended = watch("/v1/watch?prefix=list/").send(proxy.http).unwrap();
+    assert_eq!(ended.status, 200);
+    assert_eq!(ended.header("content-type"), Some("text/event-stream"));
+    assert!(
+        ended
+            .body
+            .starts_with(b"event: end\ndata: {\"error\":\"no_")
+    );
+}

@@ -76,7 +76,7 @@ impl Connection {
         let endpoint = &self.endpoint;
         let opened = opened.unwrap_or_else(|_| Err(endpoint.silent(call.timeout, false)));
         let mut open = opened.map_err(CallError::NotSent)?;
-        let request = Endpoint::request(call.clone(), &open.host, open.token.as_deref());
+        let request = endpoint.request(call.clone(), &open.host, open.token.as_deref());
         let request = request.map_err(CallError::NoAnswer)?;
         let response = timeout_at(deadline, open.sender.send_request(request)).await;
         let response = response.map_err(|_| endpoint.unanswered(call))?;

@@ -42,6 +42,7 @@ impl Endpoint {
         Self {
             host: HOST.0.to_string(),
             port: HOST.1,
+            prefix: String::new(),
             token: Some(token.to_owned()),
             local_token: None,
             trust: None,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_api::escape;
 use quorate_client::unstable::{
     ANSWER_TIME,
+    clock::BootInstant,
     contender::{Contender, LockName},
     keep_alive::{self, KeepAlive},
     session::Session,
@@ -42,10 +43,19 @@ pub(super) fn run(lock: &LockName, value: &str, options: &Options) -> Outcome {
         let wait = Wait::begin(options);
         let opened = wait.limit(Session::open(options.target.selector())).await;
         let session = opened.ok_or_else(|| wait.missed(lock, "no peer responded"))??;
-        let sent = Instant::now();
         let grant = keep_alive::grant(options.ttl, options.target.timeout_ms);
-        let granted = wait.limit(session.ask(grant)).await;
-        let granted = granted.ok_or_else(|| wait.missed(lock, &session.problem()))??;
+        let sent = BootInstant::now();
+        let (granted, sent) = if wait.until.is_none() {
+            let grant = grant.with_allowance();
+            let (answer, sent) = session.outlast_if_reachable(&grant).await?;
+            (answer.judged()?, sent)
+        } else {
+            let granted = wait.limit(session.ask(grant)).await;
+            (
+                granted.ok_or_else(|| wait.missed(lock, &session.problem()))??,
+                sent,
+            )
+        };
         let contender = Contender {
             lock: lock.clone(),
             value: value.to_owned(),
@@ -205,12 +215,8 @@ impl Holder<'_> {
                 });
             }
         };
-        let kill_at = self
-            .contender
-            .lease
-            .deadline()
-            .min(Instant::now() + self.contender.lease.grace());
-        Err(match job.stop(kill_at).await {
+        let grace = self.contender.lease.remaining().min(grace);
+        Err(match job.stop(grace).await {
             true => self.loss(&why, "; the command was stopped"),
             false => self.loss(
                 &why,

@@ -7,23 +7,27 @@
 //! Only a refusal ends the worker. An outage costs at most the running job, which is delivered
 //! again.
 
-use std::{future::pending, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::pending, pin::pin, sync::Arc, time::Duration};
 
+use hyper::Method;
 use quorate_api::{
     escape,
     wire::{CollectionItem, OperationResult},
 };
 use quorate_client::unstable::{
     answer::{foreign, is_error},
+    call::ApiRequest,
+    job_delay,
     keep_alive::{self, KeepAlive},
     session::Session,
     writer::{Deadline, Writer},
 };
-use tokio::time::{Instant, timeout};
+use serde_json::value::RawValue;
+use tokio::time::timeout;
 
 use crate::{
     base::{
-        limits::{JOB_DELAY, JOB_DELAY_MOST, JOB_POLL, STOP_TIME},
+        limits::{JOB_POLL, STOP_TIME},
         outcome::{Code, Failure, Outcome},
         output,
         process::signals::Signals,
@@ -43,6 +47,12 @@ use super::WorkArgs;
 pub(super) fn run(args: &WorkArgs) -> Outcome {
     let mut code = 0;
     let outcome = runtime::run(async {
+        if args.dead_letter.as_ref() == Some(&args.name) {
+            return Err(Failure::usage(
+                "the dead-letter queue is the work queue itself",
+                "give --dead-letter another name",
+            ));
+        }
         let session = Session::open(args.target.selector()).await?;
         let mut worker = Worker {
             args,
@@ -53,7 +63,9 @@ pub(super) fn run(args: &WorkArgs) -> Outcome {
         };
         let name = escape::quoted(args.name.as_bytes());
         output::say(format_args!("running the jobs of {name} until Ctrl-C"));
-        code = worker.run().await?;
+        let ended = worker.run().await;
+        worker.writer.close().await;
+        code = ended?;
         Ok(())
     });
     match outcome {
@@ -77,6 +89,15 @@ enum Next {
     Wait,
     /// Revoke the lease, and exit with this code.
     Exit(u8),
+}
+
+/// A claimed job.
+#[derive(Clone, Copy)]
+struct Claimed<'a> {
+    id: u64,
+    deliveries: u32,
+    /// `None` if the value has no JSON.
+    value: Option<&'a RawValue>,
 }
 
 impl Worker<'_> {
@@ -137,10 +158,19 @@ impl Worker<'_> {
         };
         let numbers = item.id.zip(item.deliveries);
         let (id, deliveries) = numbers.ok_or_else(|| foreign("the job has no id"))?;
-        let Some(value) = &item.value else {
-            let why = "its value has no JSON";
-            return self.settle(lease, id, Some((why, deliveries))).await;
+        let job = Claimed {
+            id,
+            deliveries,
+            value: item.value.as_deref(),
         };
+        let Some(value) = job.value else {
+            return self.settle(lease, job, Some("its value has no JSON")).await;
+        };
+        // A job that kills its worker is never seen to fail.
+        if self.args.max_deliveries.is_some_and(|it| deliveries > it) {
+            let why = "it was not run, because its deliveries are used up";
+            return self.settle(lease, job, Some(why)).await;
+        }
         let text = json::string(value).filter(|_| self.args.text);
         let input = text.unwrap_or_else(|| format!("{}\n", value.get()));
         // The claim may have waited for an outage, and its lease may be about to expire.
@@ -150,8 +180,8 @@ impl Worker<'_> {
             return Ok(Next::Exit(0));
         };
         let why = format!("exit code {code}");
-        let failure = (code != 0).then_some((why.as_str(), deliveries));
-        let next = self.settle(lease, id, failure).await?;
+        let failure = (code != 0).then_some(why.as_str());
+        let next = self.settle(lease, job, failure).await?;
         if let 126 | 127 = code {
             output::say(format_args!(
                 "error: the worker stops, because exit code {code} means that a command could not \
@@ -187,8 +217,7 @@ impl Worker<'_> {
             why = lease.run(grace) => Err(lost(id)(why)),
             event = job.next_event(&mut self.signals) => event,
         };
-        let kill_at = lease.deadline().min(Instant::now() + grace);
-        if !renewing(lease, job.stop(kill_at)).await {
+        if !renewing(lease, job.stop(lease.remaining().min(grace))).await {
             output::say("warning: some of the command's processes could not be stopped");
         }
         // An earlier end of the input would look like a complete value.
@@ -199,26 +228,44 @@ impl Worker<'_> {
         })
     }
 
-    /// Acks the job, or nacks it after a `failure`: its cause, and the job's deliveries.
+    /// Acks the job. After a `failure`, nacks it or moves it to the dead-letter queue.
     async fn settle(
         &mut self,
         lease: &KeepAlive,
-        id: u64,
-        failure: Option<(&str, u32)>,
+        job: Claimed<'_>,
+        failure: Option<&str>,
     ) -> Result<Next, Failure> {
-        let mut arguments = vec![("id", json::of(id)), ("lease", json::of(&lease.lease))];
-        if let Some((why, deliveries)) = failure {
-            let delay = delay(deliveries);
-            arguments.push(("delay", json::time(delay)));
-            output::say(format_args!(
-                "job {id} failed at delivery {deliveries}: {why}; it runs again in {}",
-                humantime::format_duration(delay)
-            ));
-        }
-        let operation = if failure.is_some() { "nack" } else { "ack" };
-        let write =
-            self.queue
-                .write_with::<()>(&self.writer, Deadline::Never, operation, arguments);
+        let Claimed { id, deliveries, .. } = job;
+        let mut fields = BTreeMap::from([("id", json::of(id)), ("lease", json::of(&lease.lease))]);
+        let is_last = self.args.max_deliveries.is_some_and(|it| deliveries >= it);
+        let dead_letter = self.args.dead_letter.as_deref().filter(|_| is_last);
+        let post = |path: &str| ApiRequest::new(Method::POST, path, self.args.target.timeout_ms);
+        let (operation, call) = match (failure, dead_letter.zip(job.value)) {
+            (None, _) => ("ack", post(&self.queue.path("ack")).with_json(&fields)),
+            (Some(why), Some((name, value))) => {
+                output::say(format_args!(
+                    "job {id} failed at delivery {deliveries}: {why}; it moves to the queue {}",
+                    escape::quoted(name.as_bytes())
+                ));
+                let push = BTreeMap::from([("value", value.to_owned())]);
+                let steps = [
+                    step(&self.args.name, "ack", fields),
+                    step(name, "push", push),
+                ];
+                let body = BTreeMap::from([("then", steps)]);
+                ("move", post("/v1/collections/transaction").with_json(&body))
+            }
+            (Some(why), None) => {
+                let delay = job_delay(deliveries);
+                fields.insert("delay", json::time(delay));
+                output::say(format_args!(
+                    "job {id} failed at delivery {deliveries}: {why}; it runs again in {}",
+                    humantime::format_duration(delay)
+                ));
+                ("nack", post(&self.queue.path("nack")).with_json(&fields))
+            }
+        };
+        let write = self.writer.write(call, Deadline::Never);
         let mut write = pin!(renewing(lease, write));
         let (written, next) = tokio::select! {
             written = &mut write => (Ok(written), Next::Claim),
@@ -270,10 +317,13 @@ async fn renewing<T>(lease: &KeepAlive, work: impl Future<Output = T>) -> T {
     }
 }
 
-/// Returns the time for which a failed job waits.
-fn delay(deliveries: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(deliveries.saturating_sub(1));
-    JOB_DELAY.saturating_mul(factor).min(JOB_DELAY_MOST)
+type Fields = BTreeMap<&'static str, json::Json>;
+
+/// Makes the arguments of an operation on a queue into a step of a transaction.
+fn step(queue: &str, operation: &str, mut fields: Fields) -> Fields {
+    let names = [("kind", "queue"), ("name", queue), ("op", operation)];
+    fields.extend(names.map(|(field, text)| (field, json::of(text))));
+    fields
 }
 
 fn lost(id: u64) -> impl FnOnce(Failure) -> Failure {
@@ -286,24 +336,14 @@ fn lost(id: u64) -> impl FnOnce(Failure) -> Failure {
     }
 }
 
-/// Returns true if the failure ends only the current claim.
+/// Returns true if the failure ends only the current claim, as an unknown outcome does.
 fn is_lost(failure: &Failure) -> bool {
     let errors = [
         "lease_not_found",
         "not_claimed",
-        "answer_dropped",
         "client_expired",
+        "name_in_use",
     ];
-    failure.code == Code::Locked || errors.iter().any(|error| is_error(failure, error))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_delay_doubles_up_to_its_limit() {
-        let seconds = [1, 2, 3, 9, 10, u32::MAX].map(|deliveries| delay(deliveries).as_secs());
-        assert_eq!(seconds, [1, 2, 4, 256, 300, 300]);
-    }
+    matches!(failure.code, Code::Locked | Code::Timeout)
+        || errors.iter().any(|error| is_error(failure, error))
 }
