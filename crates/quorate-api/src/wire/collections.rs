@@ -100,6 +100,9 @@ pub struct CollectionPage {
     pub items: Vec<CollectionItem>,
     /// The opaque `start` of the following page, or null after the last.
     pub next: Option<String>,
+    /// The `snapshot` of the following page, if there is one and the peer retains this state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<String>,
 }
 
 /// The result of a compare-and-exchange.

@@ -64,6 +64,9 @@ pub struct PageBody {
     /// Any other `start` of the following page, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_base64: Option<String>,
+    /// The `snapshot` of the following page, if there is one and the peer retains this state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<String>,
     /// The position in the log at which the page was read.
     pub cursor: Option<String>,
 }

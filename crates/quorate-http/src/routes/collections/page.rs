@@ -35,9 +35,17 @@ pub(super) fn page(state: View<'_>, input: &Input) -> Result<CollectionPage, Api
             && (items.len() >= input.limit || bytes > PAGE_BYTES)
         {
             let next = Some(BASE64URL_NOPAD.encode(&next));
-            return Ok(CollectionPage { items, next });
+            return Ok(CollectionPage {
+                items,
+                next,
+                snapshot: None,
+            });
         }
         items.push(item);
     }
-    Ok(CollectionPage { items, next: None })
+    Ok(CollectionPage {
+        items,
+        next: None,
+        snapshot: None,
+    })
 }

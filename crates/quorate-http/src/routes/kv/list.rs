@@ -5,6 +5,7 @@
 //! ```
 //!
 //! `next` is the `start` of the following page in either direction, and `null` after the last.
+//! A page with a `next` also names its `snapshot`, from which the following pages can be read.
 
 use std::sync::Arc;
 
@@ -31,9 +32,10 @@ use crate::{
     peer::data_state::App,
 };
 
-const PARAMETERS: [&str; 9] = [
+const PARAMETERS: [&str; 10] = [
     "prefix",
     "start",
+    "snapshot",
     "end",
     "limit",
     "reverse",
@@ -48,7 +50,8 @@ const PARAMETERS: [&str; 9] = [
     get, path = "/v1/kv", operation_id = "list", tag = "keys",
     params(
         parameter::Prefix, parameter::Start, parameter::End, parameter::Limit, parameter::Reverse,
-        parameter::KeysOnly, parameter::Metadata, parameter::Consistency, parameter::Timeout,
+        parameter::KeysOnly, parameter::Metadata, parameter::Snapshot, parameter::Consistency,
+        parameter::Timeout,
     ),
     responses((status = 200, description = "The page.", body = PageBody)),
 )]
@@ -59,7 +62,8 @@ pub(crate) async fn list(
     let params = Params::of(request.uri(), &PARAMETERS)?;
     let (range, limit) = (range(&params)?, params.limit()?);
     let (keys_only, with_metadata) = (params.flag("keys_only")?, params.flag("metadata")?);
-    let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
+    let read = params.read(&app)?;
+    let snapshot = app.pages.read(&app, &params, read).await?;
     let page = snapshot.page::<Vec<u8>, Blob>(KV, &range, limit);
     let page = page.map_err(|error| ApiError::of_read(&error, None))?;
     let (mut items, mut next, mut bytes) = (Vec::new(), page.next, 0);
@@ -88,12 +92,15 @@ pub(crate) async fn list(
             metadata,
         });
     }
+    let retain = |_| app.pages.retain(&app, snapshot.clone(), read);
+    let retained = next.as_ref().and_then(retain);
     let (next, next_base64) = next.map(entry::text_or_base64).unwrap_or_default();
     let next = next_base64.is_none().then_some(next);
     Ok(app.respond(snapshot.cursor(), |cursor| PageBody {
         items,
         next,
         next_base64,
+        snapshot: retained,
         cursor,
     }))
 }
