@@ -139,3 +139,14 @@ tests:
       - expr: count(ALERTS{alertname="QuorateWritesSlow", alertstate="firing"})
         eval_time: 20m
         exp_samples: [{ value: 1 }]
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_audit_failing{instance="a"}', values: 0x9 1x9 }
+      - { series: 'quorate_audit_dropped_lines_total{instance="b"}', values: 0x9 7x9 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="QuorateAuditLogFailing", alertstate="firing"})
+        eval_time: 10m
+      - expr: count(ALERTS{alertname="QuorateAuditLogFailing", alertstate="firing"})
+        eval_time: 11m
+        exp_samples: [{ value: 2 }]

@@ -93,6 +93,14 @@ groups:
           summary: No peer backs up the group, although one did in the last day.
           description: Start a peer with `--backup`.
 
+      - alert: QuorateAuditLogFailing
+        expr: quorate_audit_failing == 1 or increase(quorate_audit_dropped_lines_total[15m]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The audit log cannot be written, or has lost lines.
+          description: Check its volume or its reader. The peer's log has the cause.
+
       - alert: QuorateWritesSlow
         expr: histogram_quantile(0.99, rate(quorate_group_commit_seconds_bucket[5m])) > 0.5
         for: 10m

@@ -7,6 +7,7 @@ rule_files: [alerts.yaml]
 scrape_configs:
   - job_name: quorate
     authorization:
-      credentials_file: secrets/token
+      # quorate token create prometheus --monitor > secrets/prometheus-token
+      credentials_file: secrets/prometheus-token
     static_configs:
       - targets: ["127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"]

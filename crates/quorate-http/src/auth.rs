@@ -11,5 +11,6 @@ pub(crate) mod authorize;
 pub(crate) mod caller;
 pub(crate) mod cors;
 pub(crate) mod ownership;
+pub(crate) mod proxy;
 pub(crate) mod rate_limit;
 pub(crate) mod rights;

@@ -6,6 +6,7 @@
 //! with a next step. The status code of a write says whether anything was changed.
 
 pub(crate) mod access;
+mod barrier;
 pub(crate) mod cluster;
 pub(crate) mod collections;
 pub(crate) mod coordination;

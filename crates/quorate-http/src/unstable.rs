@@ -4,7 +4,12 @@
 //! requires exactly its own version of this crate.
 
 pub use crate::{
-    auth::{admin_token::local_token, audit::Audit, authenticate::Guard},
+    auth::{
+        admin_token::local_token,
+        audit::{AUDIT_TARGET, Audit},
+        authenticate::Guard,
+        proxy::TrustedProxy,
+    },
     base::{
         blob::{Blob, KV},
         body::{json as read_json, take as read_body},
@@ -18,7 +23,7 @@ pub use crate::{
         checkpoint::CheckpointBody,
         peers::{CatalogGroup, CatalogPeer, PeersBody},
         status::status_body,
-        warnings::{digest_mismatch, lag_warning, quota_warning, upgrade_hold},
+        warnings::{clock_warning, digest_mismatch, lag_warning, quota_warning, upgrade_hold},
     },
     serve::{
         by_key::serve as serve_by_key,
@@ -30,10 +35,10 @@ pub use crate::{
     },
 };
 
-/// Parsers for leases, names, cursors and origins.
+/// Parsers for leases, names, cursors, origins and proxies.
 pub mod parse {
     pub use crate::{
-        auth::cors::origin,
+        auth::{cors::origin, proxy::trusted_proxy},
         base::parse::{cursor, lease, lock_name},
     };
 }

@@ -33,3 +33,8 @@ pub use crate::{
     base::ticket::invitation::{Invitation, InvitationError},
     model::access::{AccessStatus, PeerAccess, records},
 };
+
+/// The internals that `quorate-http` uses. Any release may change or remove them.
+pub mod unstable {
+    pub use crate::api::access::unstable::{clock_skew, on_behalf_of, peer_name};
+}

@@ -38,6 +38,9 @@ pub struct Grant {
 pub struct TokenBody {
     pub name: String,
     pub grants: Vec<Grant>,
+    /// True if the token may read metrics. Earlier releases would fail on a new kind of grant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub monitor: bool,
     pub created: String,
     /// Null if the token never expires.
     pub expires: Option<String>,
@@ -56,7 +59,11 @@ pub struct TokensBody {
 #[serde(deny_unknown_fields)]
 pub struct CreateTokenBody {
     pub name: String,
+    #[serde(default)]
     pub grants: Vec<Grant>,
+    /// Allows reading metrics.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub monitor: bool,
     /// A duration such as `30d`. Without it, the token never expires.
     #[serde(default)]
     pub ttl: Option<String>,
@@ -100,7 +107,7 @@ pub struct AccessBody {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AdmissionBody {
     pub peer: String,
-    /// The name that a member has given itself.
+    /// The name that the peer last gave itself as a member.
     pub name: Option<String>,
     /// `member`, `listed` (admitted, but no member now) or `revoked`.
     pub state: String,

@@ -78,6 +78,12 @@ pub struct StatusBody {
     /// Present while the group writes faster than this peer receives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_warning: Option<String>,
+    /// Present while this peer cannot write its audit log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit_warning: Option<String>,
+    /// Present if the group uses access control, and this peer's clock differs from the leader's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_warning: Option<String>,
     /// Present while a member holds upgrades.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade_hold: Option<String>,

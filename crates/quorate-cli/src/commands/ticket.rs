@@ -150,8 +150,10 @@ fn of_running_peer(args: &TicketArgs) -> Result<Ticket, Failure> {
         None => secret_variable::read()?,
     };
     let (mut tickets, mut sources) = (Vec::new(), String::new());
+    let mut refused = None;
     for (peer, record) in records {
-        let Some((secret, source)) = secret_of(&record, given) else {
+        let found = secret_of(&record, given).map_err(|failure| refused = Some(failure));
+        let Ok(Some((secret, source))) = found else {
             continue;
         };
         sources += &format!("\n  {}  {source}", peer.short());
@@ -169,13 +171,14 @@ fn of_running_peer(args: &TicketArgs) -> Result<Ticket, Failure> {
         ));
     }
     let best = tickets.into_iter().min_by_key(|ticket| !is_remote(ticket));
-    best.ok_or_else(|| match given {
-        Some(_) => Failure::new(
+    best.ok_or_else(|| match (given, refused) {
+        (None, Some(failure)) => failure,
+        (Some(_), _) => Failure::new(
             Code::Damaged,
             "no running peer is known to use the given secret",
             "check --key-file and QUORATE_SECRET, or name a peer with --data-dir DIR",
         ),
-        None => Failure::new(
+        (None, None) => Failure::new(
             Code::NotFound,
             "no file is known to hold the secret of the running peer",
             "supply the secret with --key-file FILE or QUORATE_SECRET, or use --data-dir DIR",
@@ -183,20 +186,26 @@ fn of_running_peer(args: &TicketArgs) -> Result<Ticket, Failure> {
     })
 }
 
-/// Returns the peer's secret and where it was found. With `given`, only that secret counts.
-fn secret_of(record: &PeerRecord, given: Option<[u8; 32]>) -> Option<([u8; 32], &str)> {
+/// Returns the peer's secret and where it was found. With `given`, only that secret counts. Fails
+/// if the peer's key file exists and cannot be used.
+fn secret_of(
+    record: &PeerRecord,
+    given: Option<[u8; 32]>,
+) -> Result<Option<([u8; 32], &str)>, Failure> {
     let noted = record.notes.get(HASH_NOTE);
     if let Some(secret) = given
         && noted == Some(&hash(&secret))
     {
-        return Some((secret, "the given secret"));
+        return Ok(Some((secret, "the given secret")));
     }
     // The peer may have read its key from a pipe, which would block here.
-    let file = record.notes.get(FILE_NOTE)?;
-    let path = Some(Path::new(file)).filter(|path| path.is_file())?;
-    let secret = secret_file::existing_key(path).ok()?;
+    let file = record.notes.get(FILE_NOTE);
+    let Some(file) = file.filter(|it| Path::new(it).is_file()) else {
+        return Ok(None);
+    };
+    let secret = secret_file::existing_key(Path::new(file))?;
     let matches = noted.is_none_or(|noted| *noted == hash(&secret));
-    (matches && given.is_none_or(|given| given == secret)).then_some((secret, file))
+    Ok((matches && given.is_none_or(|given| given == secret)).then_some((secret, file)))
 }
 
 fn records(network: &str) -> Result<Vec<(PeerId, PeerRecord)>, Failure> {

@@ -49,7 +49,7 @@ use crate::{
         given_secret, local_token::LocalToken, no_rendezvous, secret_notes, stored_secret,
         tags::join_as,
     },
-    platform::resources::raise_open_files,
+    platform::{resources::raise_open_files, signals::disarm_hangup},
 };
 
 use discovery::JoinPolicy;
@@ -84,6 +84,8 @@ struct Inputs {
 }
 
 async fn up(mut args: UpArgs) -> Result<(), Failure> {
+    // logrotate and the hooks that renew certificates send SIGHUP, although no reload is needed.
+    disarm_hangup();
     args.peer = args.discovery.load()?;
     args.check()?;
     let invitation = invitation::load(&mut args)?;
@@ -94,9 +96,6 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let (inputs, mut guard, listener) = prepare(&mut args, invitation).await?;
     // The files above may be pipes, and a signal must end a process that waits for one.
     let mut signals = Signals::install_for_peer(&[])?;
-    if inputs.tls.is_some() {
-        tls::ignore_reload_signal();
-    }
     let network = build(&args, &inputs).await?;
     guard.local_token = inputs.local_token.open(&network);
     let (tls, http, mut given) = (inputs.tls, inputs.http, inputs.secret);
@@ -175,6 +174,7 @@ async fn prepare(
     let guard = Guard {
         token,
         origins: args.http_allow_origin.clone(),
+        proxies: args.http_trusted_proxy.clone(),
         local_token: None,
         audit: args.audit_log.as_deref().map(open_audit_log).transpose()?,
     };
@@ -190,11 +190,13 @@ async fn prepare(
 }
 
 fn open_audit_log(path: &Path) -> Result<Audit, Failure> {
+    // The audit log reports its failures through `tracing`.
+    output::log::subscribe();
     Audit::open(path).map_err(|error| {
         Failure::new(
             Code::Failed,
             format!("cannot open the audit log {}: {error}", path.display()),
-            "give --audit-log a file in an existing directory that this user can write to",
+            "give --audit-log a file in a directory that this user can write to, or /dev/stdout",
         )
     })
 }

@@ -1,4 +1,4 @@
-//! The tokens, peers and invitations that are valid in a recovered or restored state.
+//! The access that a recovered or restored state grants.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,6 +15,7 @@ const SHOWN: usize = 20;
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Revived {
     pub(crate) closed: bool,
+    requires_tokens: bool,
     tokens: Vec<String>,
     peers: Vec<String>,
     invitations: Vec<String>,
@@ -38,13 +39,14 @@ impl Revived {
         let usable = usable.filter(|it| it.reusable || it.used_by.is_none());
         Self {
             closed: access.closed,
+            requires_tokens: access.requires_tokens,
             tokens: tokens.into_iter().map(|it| it.name).collect(),
             peers: access.peers.iter().map(|it| it.peer.to_string()).collect(),
             invitations: usable.map(|it| it.id).collect(),
         }
     }
 
-    /// Returns the lines that follow a report. A state without credentials has none.
+    /// Returns the lines that follow a report.
     pub(crate) fn describe(&self, full_ids: bool) -> String {
         let peers = self
             .peers
@@ -65,9 +67,20 @@ impl Revived {
                 rows += &format!("  {kind:<13}{}\n", shown.join(", "));
             }
         }
-        match rows.is_empty() {
-            true => rows,
-            false => format!("valid in this state, even if the group revoked them later:\n{rows}"),
+        if !rows.is_empty() {
+            rows.insert_str(
+                0,
+                "valid in this state, even if the group revoked them later:\n",
+            );
         }
+        if !self.closed {
+            rows += "admission is open in this state: if the group closed it later, run `quorate \
+                     access close` again\n";
+        }
+        if !self.requires_tokens {
+            rows += "this state has no tokens: a peer without --http-token-file serves anonymous \
+                     callers until `quorate token create`\n";
+        }
+        rows
     }
 }

@@ -1,7 +1,9 @@
 //! Closed admission on real processes: invitations, revocation, rotation and what restores revive.
 
+mod audit_log;
 mod invitations;
 mod local_token;
+mod recipes;
 mod revival;
 mod revocation;
 mod stolen_laptop;

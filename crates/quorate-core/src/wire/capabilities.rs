@@ -46,6 +46,8 @@ impl Capabilities {
     pub(crate) const SYNC_2: Self = Self(1 << 9);
     /// The peer's transport reads bulk messages that are compressed with zstd.
     pub(crate) const ZSTD: Self = Self(1 << 10);
+    /// The peer decodes tokens that have the grant `Monitor`.
+    pub const MONITOR: Self = Self(1 << 16);
     /// All capabilities of this build that do not depend on its transport.
     pub const SUPPORTED: Self = Self(
         Self::ROUND_TRIP.0
@@ -55,6 +57,7 @@ impl Capabilities {
             | Self::SKETCH.0
             | Self::TREE_2.0
             | Self::ACCESS.0
+            | Self::MONITOR.0
             | Self::SYNC_2.0,
     );
 

@@ -7,16 +7,20 @@ use axum::{
     extract::Request,
     http::{HeaderMap, Uri, header},
 };
+use percent_encoding::percent_decode_str;
+use quorate::{ClientId, access::Grant};
 
 use crate::{
     auth::{
+        audit::record::Trail,
         caller::Caller,
-        rights::{Right, Usage},
+        rights::{Right, Usage, missing_right},
     },
     base::{
         blob::KV,
         error::ApiError,
         params::{self, Params},
+        parse,
     },
 };
 
@@ -56,10 +60,14 @@ pub(crate) enum Needs {
     Nothing,
     /// A valid token with any grants.
     AnyToken,
-    /// The handler checks each element: of a body before it writes, of a list before it responds.
+    /// A token that may do more than monitor.
+    Data,
+    /// As `Data`. The handler checks each element: of a body before it writes, of a list before it
+    /// responds.
     PerElement,
+    Monitor,
     Admin,
-    /// As `Admin`. The audit log gets the last segment of the path if the request succeeds.
+    /// As `Admin`. The audit log gets the last segment of the path.
     AdminOfName,
     ReadKey,
     /// Also the right to read the key, if the request has a precondition.
@@ -82,15 +90,23 @@ impl Needs {
         let (uri, headers) = (request.uri(), request.headers());
         let kv = |usage, key: &[u8]| caller.require(Right::Keys(usage, KV, key));
         let lock = |head| caller.require(Right::Lock(&params::path_part(uri, head, "")?));
+        let grant = |right, gives: fn(&Grant) -> bool| match caller.grants().iter().any(gives) {
+            true => Ok(()),
+            false => Err(missing_right(
+                caller.identity().principal().unwrap_or_default(),
+                right,
+            )),
+        };
+        if let Some(trail) = caller.trail() {
+            self.note_path(uri.path(), trail);
+        }
         match self {
-            Self::Nothing | Self::AnyToken | Self::PerElement => Ok(()),
-            Self::Admin => caller.require(Right::Admin),
-            Self::AdminOfName => {
-                if let Some(trail) = caller.trail() {
-                    trail.add_unverified(uri.path().rsplit('/').next().map(str::as_bytes));
-                }
-                caller.require(Right::Admin)
+            Self::Nothing | Self::AnyToken => Ok(()),
+            Self::Data | Self::PerElement => {
+                grant("read, write or lock", |it| *it != Grant::Monitor)
             }
+            Self::Monitor => grant("monitor", |it| matches!(it, Grant::Monitor | Grant::Admin)),
+            Self::Admin | Self::AdminOfName => caller.require(Right::Admin),
             Self::ReadKey => kv(Usage::Read, &params::key(uri, "")?),
             Self::WriteKey if is_conditional(headers) => kv(Usage::Both, &params::key(uri, "")?),
             Self::WriteKey => kv(Usage::Write, &params::key(uri, "")?),
@@ -104,6 +120,19 @@ impl Needs {
             Self::AllLocks => caller.require(Right::Lock(b"")),
             Self::Leases => caller.require(Right::Leases),
             Self::Custom(check) => check(uri, caller),
+        }
+    }
+
+    /// Adds the name in `path` to the audit log, or the id of a lease or a client without its tag.
+    fn note_path(self, path: &str, trail: &Trail) {
+        let path = percent_decode_str(path).decode_utf8_lossy();
+        let id = |head, ends: &[char]| path.strip_prefix(head)?.split(ends).next();
+        let lease = id("/v1/leases/", &['-', '/']).filter(|it| parse::lease(it).is_ok());
+        let client = id("/v1/clients/", &['-']).filter(|it| it.parse::<ClientId>().is_ok());
+        if let Some(id) = lease.or(client) {
+            trail.add(None, Some(id.as_bytes()));
+        } else if let (Self::AdminOfName, Some(name)) = (self, path.splitn(5, '/').nth(4)) {
+            trail.add_unverified(name.as_bytes());
         }
     }
 }

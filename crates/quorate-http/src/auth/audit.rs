@@ -1,29 +1,38 @@
-//! The audit log's file, which a thread appends to, so that a slow disk delays no request.
+//! The audit log's queue, which a thread empties, so that a slow disk or reader delays no request.
 //!
-//! The thread opens the file by its name for each batch of lines. A rotation therefore needs no
-//! signal, whether it renames the file or truncates it.
+//! A line that cannot be written waits and is tried again. Lines are lost only if the queue is full
+//! or the server stops. [`Health`] and `tracing` report a failure, because the log itself cannot.
 
 pub(crate) mod record;
+pub(crate) mod refused_body;
+mod sink;
 
 use std::{
     fmt,
-    io::{self, Write as _},
+    io::{self, ErrorKind},
     mem,
-    path::{self, Path},
+    path::{self, Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread,
+    time::Instant,
 };
 
-use crate::base::{
-    limits::{AUDIT_BYTES, SHUTDOWN_TIME},
-    platform::{private, truncate, warn_if_shared},
-};
+use self::sink::Sink;
+use crate::base::limits::{AUDIT_BYTES, AUDIT_PIPE_RETRY, AUDIT_RETRY, AUDIT_STALL, SHUTDOWN_TIME};
+
+/// The target of the `tracing` events about the audit log.
+pub const AUDIT_TARGET: &str = "quorate::http::audit";
 
 /// An open audit log. Dropping it waits up to 1 s for the queued lines to be written.
 pub struct Audit(Arc<Shared>);
 
+/// Tells whether an audit log works. Each request to a server with a log has it as an extension.
+#[derive(Clone)]
+pub(crate) struct Health(Arc<Shared>);
+
 #[derive(Default)]
 struct Shared {
+    path: PathBuf,
     queue: Mutex<Queue>,
     changed: Condvar,
 }
@@ -34,37 +43,85 @@ struct Queue {
     lines: String,
     /// The lines after `lines` that did not fit.
     dropped: usize,
+    /// The lines that did not fit since the start.
+    dropped_total: usize,
+    /// The lines that the thread has taken and not written, and the time of its last progress.
+    in_flight: Option<(usize, Instant)>,
+    /// The error of the last write.
+    error: Option<String>,
+    /// Whether the last event has reported a failure.
+    is_reported: bool,
     is_closed: bool,
-    is_flushed: bool,
+    has_ended: bool,
 }
 
 impl Audit {
-    /// Opens the file for appending. A new file is readable only by its owner.
+    /// Opens a file for appending, or a stream such as `/dev/stdout` or a FIFO. A new file is
+    /// readable only by its owner.
     ///
     /// # Errors
     /// The file cannot be opened, or the thread cannot be started.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path::absolute(path)?;
-        private().open(&path)?;
-        warn_if_shared(path.parent().unwrap_or(&path));
-        let shared = Arc::<Shared>::default();
+        let mut sink = Sink::open(&path)?;
+        let shared = Arc::new(Shared {
+            path,
+            ..Shared::default()
+        });
         let writer = Arc::clone(&shared);
         let thread = thread::Builder::new().name("quorate-audit".to_owned());
-        thread.spawn(move || writer.write_until_closed(&path))?;
+        thread.spawn(move || {
+            writer.write_until_closed(&mut sink);
+            writer.lock().has_ended = true;
+            writer.changed.notify_all();
+        })?;
         Ok(Self(shared))
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        Health(Arc::clone(&self.0))
     }
 
     /// Queues a line, or counts it as dropped if the queue is full.
     fn push(&self, line: &str) {
         let mut queue = self.0.lock();
-        let was_idle = queue.lines.is_empty();
-        match queue.lines.len() + line.len() <= AUDIT_BYTES {
-            true => queue.lines.push_str(line),
-            false => queue.dropped += 1,
+        let was_idle = queue.is_idle();
+        if queue.dropped == 0 && queue.lines.len() + line.len() <= AUDIT_BYTES {
+            queue.lines.push_str(line);
+        } else {
+            queue.dropped += 1;
+            queue.dropped_total += 1;
         }
-        drop(queue);
+        self.0.report(queue);
         if was_idle {
             self.0.changed.notify_all();
+        }
+    }
+}
+
+impl Health {
+    /// Describes the failure of the log, if there is one.
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.0.warning(&self.0.lock())
+    }
+
+    /// Returns the number of lines that were lost since the start.
+    pub(crate) fn dropped(&self) -> usize {
+        self.0.lock().dropped_total
+    }
+}
+
+impl Queue {
+    fn is_idle(&self) -> bool {
+        self.lines.is_empty() && self.dropped == 0 && self.in_flight.is_none()
+    }
+
+    fn failure(&self) -> Option<&str> {
+        match (&self.error, self.in_flight) {
+            (Some(error), _) => Some(error),
+            _ if self.dropped > 0 => Some("it is too slow"),
+            (_, Some((_, since))) if since.elapsed() >= AUDIT_STALL => Some("it accepts no data"),
+            _ => None,
         }
     }
 }
@@ -74,40 +131,83 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write_until_closed(&self, path: &Path) {
-        // The lines that failed writes have lost since the last successful one.
-        let mut lost = 0;
+    fn warning(&self, queue: &Queue) -> Option<String> {
+        Some(format!(
+            "cannot write the audit log {path}: {}; requests continue, and lines are lost once {} \
+             MiB wait; check its volume or its reader",
+            queue.failure()?,
+            AUDIT_BYTES >> 20,
+            path = self.path.display(),
+        ))
+    }
+
+    /// Unlocks the queue, and emits an event if a failure has begun or ended.
+    fn report(&self, mut queue: MutexGuard<'_, Queue>) {
+        let is_failing = queue.failure().is_some();
+        if mem::replace(&mut queue.is_reported, is_failing) == is_failing {
+            return;
+        }
+        let (warning, dropped) = (self.warning(&queue), queue.dropped_total);
+        drop(queue);
+        match warning {
+            Some(warning) => tracing::warn!(target: AUDIT_TARGET, "{warning}"),
+            None => tracing::info!(target: AUDIT_TARGET, dropped, "the audit log works again"),
+        }
+    }
+
+    fn write_until_closed(&self, sink: &mut Sink) {
         loop {
-            let is_idle = |it: &mut Queue| it.lines.is_empty() && it.dropped == 0 && !it.is_closed;
+            let is_idle = |it: &mut Queue| it.is_idle() && !it.is_closed;
             let queue = self.changed.wait_while(self.lock(), is_idle);
             let mut queue = queue.unwrap_or_else(PoisonError::into_inner);
-            let (lines, dropped) = (mem::take(&mut queue.lines), mem::take(&mut queue.dropped));
-            let is_last = queue.is_closed;
-            drop(queue);
-            match append(path, &[&record::gap(lost), &lines, &record::gap(dropped)]) {
-                Ok(()) => lost = 0,
-                Err(error) => {
-                    if lost == 0 {
-                        let path = path.display();
-                        tracing::warn!(target: "quorate::http", "cannot write {path}: {error}");
-                    }
-                    lost += lines.lines().count() + dropped;
-                }
+            if queue.is_idle() {
+                return;
             }
-            if is_last {
-                self.lock().is_flushed = true;
-                return self.changed.notify_all();
+            let (lines, dropped) = (mem::take(&mut queue.lines), mem::take(&mut queue.dropped));
+            queue.in_flight = Some((0, Instant::now()));
+            drop(queue);
+            if !self.write(sink, (lines + &record::gap(dropped)).as_bytes()) {
+                return;
             }
         }
     }
+
+    /// Tries until `lines` are written. Returns false if the log was closed before.
+    fn write(&self, sink: &mut Sink, mut lines: &[u8]) -> bool {
+        let mut left = count_lines(lines);
+        self.lock().in_flight = Some((left, Instant::now()));
+        while left > 0 {
+            let written = sink.write(lines);
+            let mut queue = self.lock();
+            let pause = match written {
+                Ok(length) => {
+                    left -= count_lines(&lines[..length]);
+                    lines = &lines[length..];
+                    queue.in_flight = (left > 0).then(|| (left, Instant::now()));
+                    queue.error = None;
+                    None
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => Some(AUDIT_PIPE_RETRY),
+                Err(error) => {
+                    queue.error = Some(error.to_string());
+                    Some(AUDIT_RETRY)
+                }
+            };
+            let is_closed = queue.is_closed;
+            self.report(queue);
+            match pause {
+                // The thread must not outlive the log for a reader that never comes.
+                Some(_) if is_closed && self.lock().failure().is_some() => return false,
+                Some(pause) => drop(self.changed.wait_timeout(self.lock(), pause)),
+                None => {}
+            }
+        }
+        true
+    }
 }
 
-/// Appends all of `parts` or nothing, so that a full disk leaves no partial line.
-fn append(path: &Path, parts: &[&str]) -> io::Result<()> {
-    let mut file = private().open(path)?;
-    let length = file.metadata()?.len();
-    let written = file.write_all(parts.concat().as_bytes());
-    written.inspect_err(|_| truncate(&file, path, length).unwrap_or_default())
+fn count_lines(text: &[u8]) -> usize {
+    text.split(|byte| *byte == b'\n').count() - 1
 }
 
 impl Drop for Audit {
@@ -115,7 +215,15 @@ impl Drop for Audit {
         let (mut queue, changed) = (self.0.lock(), &self.0.changed);
         queue.is_closed = true;
         changed.notify_all();
-        drop(changed.wait_timeout_while(queue, SHUTDOWN_TIME, |it| !it.is_flushed));
+        let waited = changed.wait_timeout_while(queue, SHUTDOWN_TIME, |it| !it.has_ended);
+        let (queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let taken = queue.in_flight.map_or(0, |it| it.0);
+        let lost = taken + count_lines(queue.lines.as_bytes()) + queue.dropped;
+        drop(queue);
+        if lost > 0 {
+            let path = self.0.path.display();
+            tracing::warn!(target: AUDIT_TARGET, lost, "the audit log {path} lacks its last lines");
+        }
     }
 }
 
@@ -130,15 +238,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_states_how_many_lines_did_not_fit() {
+    fn the_log_and_its_health_state_how_many_lines_did_not_fit() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit");
         // Without a thread, nothing empties the queue.
         let audit = Audit(Arc::default());
-        let line = "x".repeat(AUDIT_BYTES / 2 - 1) + "\n";
+        let (health, line) = (audit.health(), "x".repeat(AUDIT_BYTES / 2 - 1) + "\n");
         (0..5).for_each(|_| audit.push(&line));
+        assert!(health.warning().unwrap().contains("too slow"));
         audit.0.lock().is_closed = true;
-        audit.0.write_until_closed(&path);
+        audit.0.write_until_closed(&mut Sink::open(&path).unwrap());
+        assert_eq!((health.warning(), health.dropped()), (None, 3));
         let text = std::fs::read_to_string(path).unwrap();
         let last: serde_json::Value = serde_json::from_str(text.lines().nth(2).unwrap()).unwrap();
         assert_eq!(last["action"], "dropped");

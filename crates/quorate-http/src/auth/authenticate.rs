@@ -20,8 +20,8 @@ use quorate::access::{Access, Token, TokenError};
 use subtle::ConstantTimeEq as _;
 
 use crate::{
-    auth::{audit::Audit, cors},
-    base::error::ApiError,
+    auth::{audit::Audit, cors, proxy::TrustedProxy},
+    base::{error::ApiError, limits::AUDIT_SECRET_BYTES},
 };
 
 /// The credentials that a request needs, and the log of its use of them.
@@ -34,6 +34,8 @@ pub struct Guard {
     pub local_token: Option<String>,
     /// The foreign origins whose pages may call the API, as browsers send them.
     pub origins: Vec<String>,
+    /// The proxies whose `X-Forwarded-For` names the client.
+    pub proxies: Vec<TrustedProxy>,
     /// The log that gets a line for every request.
     pub audit: Option<Audit>,
 }
@@ -146,6 +148,13 @@ impl Guard {
         let site = headers.get("sec-fetch-site");
         let through_proxy = self.token.is_some() && site.is_some_and(|it| it == "same-origin");
         through_proxy || headers.get_all(header::ORIGIN).iter().all(matches_host)
+    }
+
+    /// Returns true if `name` could be a token, an invitation or a key.
+    pub(crate) fn may_be_secret(&self, name: &[u8]) -> bool {
+        let (text, mut own) = (String::from_utf8_lossy(name), self.token.iter());
+        // Every credential that Quorate generates is long. An operator's token may be short.
+        name.len() >= AUDIT_SECRET_BYTES || own.any(|token| text.contains(token))
     }
 
     /// Like [`Self::identify`], but refuses the rights that exist only on the peer's own machine:

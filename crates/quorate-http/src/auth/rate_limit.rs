@@ -1,7 +1,8 @@
-//! The rate limit on requests with a wrong token, per source address.
+//! The rate limits on requests with a wrong token: of failures per source address, and of the read
+//! barriers that tell a wrong token from a new one.
 //!
-//! The limit applies only after a token has failed, so it never refuses a valid one. Addresses are
-//! hashed into a fixed table, and those that collide share their allowance.
+//! The limit on failures applies only after the barrier, so it never refuses a valid token.
+//! Addresses are hashed into a fixed table, and those that collide share their allowance.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -10,13 +11,17 @@ use std::{
     time::Instant,
 };
 
-use crate::base::limits::{FAILURE_BURST, FAILURE_INTERVAL, FAILURE_SLOTS};
+use tokio::time::sleep;
+
+use crate::base::limits::{BARRIER_INTERVAL, FAILURE_BURST, FAILURE_INTERVAL, FAILURE_SLOTS};
 
 #[derive(Debug)]
 pub(crate) struct Attempts {
     hasher: RandomState,
     /// When each slot has its whole allowance again.
     slots: Vec<Mutex<Instant>>,
+    /// The start of the last barrier, and whether it has succeeded.
+    barrier: tokio::sync::Mutex<Option<(Instant, bool)>>,
 }
 
 impl Attempts {
@@ -25,20 +30,25 @@ impl Attempts {
         Self {
             hasher: RandomState::new(),
             slots: (0..FAILURE_SLOTS).map(|_| Mutex::new(now)).collect(),
+            barrier: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Returns true if `source` has used up its allowance.
-    pub(crate) fn is_limited(&self, source: Option<IpAddr>) -> bool {
-        !self.take(source, 0)
+    /// Returns the result of a barrier that has started after this call: that of another request,
+    /// or else `barrier`. Cancel-safe.
+    pub(crate) async fn share(&self, barrier: impl Future<Output = bool>) -> bool {
+        let arrived = Instant::now();
+        let mut last = self.barrier.lock().await;
+        match *last {
+            Some((began, has_succeeded)) if began > arrived => return has_succeeded,
+            Some((began, _)) => sleep(BARRIER_INTERVAL.saturating_sub(began.elapsed())).await,
+            None => {}
+        }
+        last.insert((Instant::now(), barrier.await)).1
     }
 
     /// Counts a failure. Returns false if it is over the limit.
     pub(crate) fn count(&self, source: Option<IpAddr>) -> bool {
-        self.take(source, 1)
-    }
-
-    fn take(&self, source: Option<IpAddr>, failures: u32) -> bool {
         // One host often has a whole /64.
         let network = source.map(|it| match it {
             IpAddr::V4(address) => u128::from(address.to_bits()),
@@ -49,8 +59,30 @@ impl Attempts {
         let now = Instant::now();
         let is_allowed = *restored <= now + FAILURE_INTERVAL * (FAILURE_BURST - 1);
         if is_allowed {
-            *restored = now.max(*restored) + FAILURE_INTERVAL * failures;
+            *restored = now.max(*restored) + FAILURE_INTERVAL;
         }
         is_allowed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn requests_share_only_a_barrier_that_started_after_them() {
+        let (attempts, barriers) = (Attempts::new(), Cell::new(0));
+        let barrier = async || {
+            barriers.set(barriers.get() + 1);
+            tokio::task::yield_now().await;
+            barriers.get() > 1
+        };
+        let results = join_all((0..20).map(|_| attempts.share(barrier()))).await;
+        assert_eq!(barriers.get(), 2);
+        assert_eq!(results.iter().filter(|it| **it).count(), 19);
     }
 }

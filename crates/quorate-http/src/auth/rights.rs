@@ -88,12 +88,17 @@ impl Right<'_> {
             Self::Lock(name) => format!("lock on {}", escape::quoted(name)),
             Self::Leases => "write or lock, which a lease needs".to_owned(),
         };
-        ApiError::new(
-            StatusCode::FORBIDDEN,
-            "missing_right",
-            format!("the token {name:?} lacks the right {right}"),
-            "stay within the token's grants, which GET /v1/access/self shows, or ask an \
-             administrator for another token",
-        )
+        missing_right(name, &right)
     }
+}
+
+/// Returns the error for the token `name`, which lacks the right that the text `right` describes.
+pub(crate) fn missing_right(name: &str, right: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::FORBIDDEN,
+        "missing_right",
+        format!("the token {name:?} lacks the right {right}"),
+        "ask an administrator for a token with this right; the route /v1/access/self lists this \
+         token's grants",
+    )
 }

@@ -4,13 +4,49 @@ use std::{fs::File, io, path::Path};
 
 pub(crate) use quorate::platform::warn_if_shared;
 
-/// Returns the options that append to a file, and create it readable only by its owner.
-pub(crate) fn private() -> std::fs::OpenOptions {
+/// Opens a file for appending, and creates it readable only by its owner. Does not wait for the
+/// reader of a FIFO: without one, the error is [`io::ErrorKind::BrokenPipe`].
+pub(crate) fn open_to_append(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     quorate::platform::private(&mut options)
         .append(true)
         .create(true);
-    options
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _};
+
+        use rustix::{fs::OFlags, io::Errno};
+
+        options.custom_flags((OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed());
+        options.open(path).map_err(|error| {
+            let is_fifo = path.metadata().is_ok_and(|it| it.file_type().is_fifo());
+            match is_fifo && Errno::from_io_error(&error) == Some(Errno::NXIO) {
+                true => io::Error::new(io::ErrorKind::BrokenPipe, "the FIFO has no reader"),
+                false => error,
+            }
+        })
+    }
+    #[cfg(not(unix))]
+    options.open(path)
+}
+
+/// Returns a handle to stdout or stderr if `path` is a link to it, as `/dev/stdout` is. Opening the
+/// link fails if the stream is a socket or another user's pipe.
+#[cfg(unix)]
+pub(crate) fn standard_stream(path: &Path) -> Option<File> {
+    use std::os::{fd::AsFd as _, unix::fs::MetadataExt as _};
+
+    let id = |it: std::fs::Metadata| (it.dev(), it.ino());
+    let target = id(path.metadata().ok().filter(|_| path.is_symlink())?);
+    let (stdout, stderr) = (io::stdout(), io::stderr());
+    let streams = [stdout.as_fd(), stderr.as_fd()].map(|it| it.try_clone_to_owned());
+    let mut streams = streams.into_iter().flatten().map(File::from);
+    streams.find(|it| it.metadata().is_ok_and(|it| id(it) == target))
+}
+
+#[cfg(not(unix))]
+pub(crate) fn standard_stream(_: &Path) -> Option<File> {
+    None
 }
 
 /// Shortens the file at `path`, which is open for appending.

@@ -18,7 +18,10 @@ use chrono::{DateTime, SecondsFormat};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use quorate::{
     PeerId,
-    access::{Access, AccessError, AccessStatus, InvitationInfo, PeerAccess, Refusal, Token},
+    access::{
+        Access, AccessError, AccessStatus, Grant, InvitationInfo, PeerAccess, Refusal, Token,
+        unstable::{on_behalf_of, peer_name},
+    },
 };
 use quorate_api::{
     limits::SMALL_BODY,
@@ -27,10 +30,10 @@ use quorate_api::{
         NewInvitationBody, NewTokenBody, RevocationBody, RevokedBody, TokenBody, TokensBody,
     },
 };
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    auth::caller::Caller,
+    auth::{authenticate::Identity, caller::Caller},
     base::{
         body,
         error::{ApiError, json},
@@ -39,19 +42,16 @@ use crate::{
         parse,
     },
     peer::local_peer::LocalPeer,
-    routes::cluster::membership,
+    routes::{barrier::sync, cluster::membership},
 };
 
-pub(crate) use grant::grant_json;
+use grant::grants_json;
 
 /// Bytes of a request for a token: room for more grants than a token may have.
 const TOKEN_BODY: usize = 1 << 20;
 
 /// The lifetime of an invitation whose request names none.
 const INVITATION_TTL: Duration = Duration::from_secs(60 * 60);
-
-/// The pause between two attempts to reach a quorum.
-const SYNC_PAUSE: Duration = Duration::from_millis(100);
 
 /// Lists the admitted and revoked peers, and the invitations.
 #[utoipa::path(
@@ -102,13 +102,14 @@ pub(crate) async fn create_token(
     let shape = r#"send {"name":"ci","grants":[{"right":"read","collection":"kv","prefix":"a/"}]}"#;
     let caller = Caller::of(&request);
     let input: CreateTokenBody = body::json(request, TOKEN_BODY, shape).await?;
+    membership::note_name(&caller, &input.name);
     let grants = input.grants.into_iter().map(grant::parse);
+    let grants = grants.chain(input.monitor.then_some(Ok(Grant::Monitor)));
     let (grants, ttl) = (grants.collect::<Result<_, _>>()?, ttl(input.ttl)?);
     let create =
         |access: Access| async move { access.create_token(&input.name, grants, ttl).await };
     let unknown = "run `quorate token list`; if the token is there, revoke it and create it again";
-    let new = change(&app, deadline, unknown, create).await?;
-    caller.note(None, Some(new.token.name.as_bytes()));
+    let new = change(&app, &caller, deadline, unknown, create).await?;
     let body = NewTokenBody {
         token: new.text,
         first: new.is_first,
@@ -127,9 +128,10 @@ pub(crate) async fn revoke_token(
     State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let caller = Caller::of(&request);
     let name = last_segment(request.uri(), "/v1/access/tokens/")?;
     let revoke = |access: Access| async move { access.revoke_token(&name).await };
-    change(&app, deadline(request.uri())?, REPEAT, revoke).await?;
+    change(&app, &caller, deadline(request.uri())?, REPEAT, revoke).await?;
     Ok(revoked(&app))
 }
 
@@ -143,10 +145,10 @@ pub(crate) async fn close(
     State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let deadline = deadline(request.uri())?;
+    let (deadline, caller) = (deadline(request.uri())?, Caller::of(&request));
     tokio::spawn(body::drain(request.into_body()));
     let close = |access: Access| async move { access.close().await };
-    let status = change(&app, deadline, REPEAT, close).await?;
+    let status = change(&app, &caller, deadline, REPEAT, close).await?;
     Ok(json(StatusCode::OK, &access_body(&app, status).await))
 }
 
@@ -168,7 +170,7 @@ pub(crate) async fn invite(
     let (net, ttl) = (app.net.clone(), ttl(input.ttl)?.unwrap_or(INVITATION_TTL));
     let invite = |access: Access| async move { access.invite(&net, ttl, input.reusable).await };
     let unknown = "run `quorate access status`, and revoke an invitation that nobody has received";
-    let (invitation, info) = change(&app, deadline, unknown, invite).await?;
+    let (invitation, info) = change(&app, &caller, deadline, unknown, invite).await?;
     caller.note(None, Some(info.id.as_bytes()));
     let body = NewInvitationBody {
         invitation: invitation.to_string(),
@@ -190,10 +192,11 @@ pub(crate) async fn revoke_invitation(
     State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let caller = Caller::of(&request);
     let id = last_segment(request.uri(), "/v1/access/invitations/")?;
     let id = id.trim().to_ascii_lowercase();
     let revoke = |access: Access| async move { access.revoke_invitation(&id).await };
-    change(&app, deadline(request.uri())?, REPEAT, revoke).await?;
+    change(&app, &caller, deadline(request.uri())?, REPEAT, revoke).await?;
     Ok(revoked(&app))
 }
 
@@ -207,16 +210,16 @@ pub(crate) async fn rotate(
     State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let deadline = deadline(request.uri())?;
+    let (deadline, caller) = (deadline(request.uri())?, Caller::of(&request));
     tokio::spawn(body::drain(request.into_body()));
     let rotate = |access: Access| async move { access.rotate_secret().await };
-    let status = change(&app, deadline, REPEAT, rotate).await?;
+    let status = change(&app, &caller, deadline, REPEAT, rotate).await?;
     Ok(json(StatusCode::OK, &access_body(&app, status).await))
 }
 
 /// Removes a member, unlists its key and replaces the members' secret.
 ///
-/// `member` may also be the id of a listed peer that is no member, or any full id.
+/// `member` may also be the name or id of a listed peer that is no member, or any full id.
 #[utoipa::path(
     post, path = "/v1/members/revoke", operation_id = "revoke_member", tag = "members",
     params(parameter::Timeout),
@@ -231,17 +234,19 @@ pub(crate) async fn revoke_member(
     let shape = "send {\"member\":\"ID\"}, with an id or a name from `quorate access status`";
     let caller = Caller::of(&request);
     let input: ChangeBody = body::json(request, SMALL_BODY, shape).await?;
+    membership::note_name(&caller, &input.member);
     // The selection must see a peer that another member has just admitted.
     sync(&app, deadline).await?;
+    caller.check()?;
     let listed = app.access.status().peers;
     let peer = select(&app, &listed, &input.member).await?;
-    caller.note(None, Some(peer.to_string().as_bytes()));
+    membership::note_peer(&caller, peer);
     if peer == app.net.peer() {
         return Err(refusal::of_refusal(Refusal::OwnKey));
     }
     let was = listed.iter().find(|it| it.peer == peer).map(state);
     let revoke = |access: Access| async move { access.revoke_member(peer).await };
-    let status = change(&app, deadline, REPEAT, revoke).await?;
+    let status = change(&app, &caller, deadline, REPEAT, revoke).await?;
     let body = RevocationBody {
         peer: peer.to_string(),
         was,
@@ -264,9 +269,18 @@ async fn select(app: &LocalPeer, listed: &[PeerAccess], text: &str) -> Result<Pe
             _ => Ok(key),
         };
     }
-    let members = app.group.members().await;
+    let members = membership::members(app).await;
     let members = members.map_err(|_| ApiError::no_quorum(app.why()))?;
-    membership::select(&members, listed.iter().map(|it| it.peer), text)
+    let select = |with_revoked: bool| {
+        let others = listed.iter().filter(|it| members.get(it.peer).is_none());
+        let others = others.map(|it| {
+            let name = peer_name(&app.access, it.peer);
+            (it.peer, name.filter(|_| with_revoked || !it.revoked))
+        });
+        membership::select(&members, &Vec::from_iter(others), text)
+    };
+    // The name of a revoked peer counts only until another peer takes it.
+    select(false).or_else(|error| select(true).map_err(|_| error))
 }
 
 /// The next step after an unknown outcome, for a change that is safe to repeat.
@@ -275,6 +289,7 @@ const REPEAT: &str = "repeat the request once `quorate status` shows a quorum";
 /// Runs a change. `unknown` is the next step if its outcome is unknown at the deadline.
 async fn change<T, F>(
     app: &LocalPeer,
+    caller: &Caller,
     deadline: Instant,
     unknown: &str,
     start: impl FnOnce(Access) -> F,
@@ -284,27 +299,17 @@ where
     F: Future<Output = Result<T, AccessError>> + Send + 'static,
 {
     sync(app, deadline).await?;
+    caller.check()?;
+    let access = match caller.identity() {
+        Identity::Administrator => app.access.clone(),
+        Identity::Stored { text, .. } => on_behalf_of(&app.access, Some(text)),
+        _ => on_behalf_of(&app.access, None),
+    };
     // A change may have several steps. A client that hangs up must not leave it half done.
-    let task = tokio::spawn(start(app.access.clone()));
+    let task = tokio::spawn(start(access));
     let ended = timeout_at(deadline, task).await.ok().and_then(Result::ok);
     let ended = ended.unwrap_or(Err(AccessError::Unavailable));
     ended.map_err(|error| refusal::of(app, error, unknown))
-}
-
-/// Waits until this peer has applied every acknowledged change.
-async fn sync(app: &LocalPeer, deadline: Instant) -> Result<(), ApiError> {
-    app.check_participating()?;
-    let attempts = async {
-        loop {
-            match app.access.sync().await {
-                Ok(()) => return Ok(()),
-                Err(AccessError::Closed) => return Err(ApiError::stopping()),
-                Err(_) => sleep(SYNC_PAUSE).await,
-            }
-        }
-    };
-    let synced = timeout_at(deadline, attempts).await;
-    synced.unwrap_or_else(|_| Err(ApiError::no_quorum(app.why())))
 }
 
 fn deadline(uri: &Uri) -> Result<Instant, ApiError> {
@@ -339,7 +344,8 @@ pub(crate) fn time(millis: u64) -> String {
 
 fn token_body(token: Token) -> TokenBody {
     TokenBody {
-        grants: token.grants.iter().map(grant_json).collect(),
+        grants: grants_json(&token.grants),
+        monitor: token.grants.contains(&Grant::Monitor),
         created: time(token.created),
         expires: token.expires.map(time),
         name: token.name,
@@ -357,10 +363,11 @@ fn state(peer: &PeerAccess) -> String {
 
 async fn access_body(app: &LocalPeer, status: AccessStatus) -> AccessBody {
     let members = app.group.members().await.ok();
-    let name = |peer| Some(members.as_ref()?.get(peer)?.name.as_ref()?.to_string());
+    let announced = |peer| members.as_ref()?.get(peer)?.name.clone();
+    let name = |peer| announced(peer).or_else(|| peer_name(&app.access, peer));
     let admission = |it: &PeerAccess| AdmissionBody {
         peer: it.peer.to_string(),
-        name: name(it.peer),
+        name: name(it.peer).map(|it| it.to_string()),
         state: state(it),
         admitted_by: it.admitted_by.map(|it| it.to_string()),
         up_to_date: it.up_to_date,

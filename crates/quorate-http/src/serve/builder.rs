@@ -15,7 +15,9 @@ use quorate_api::connection_string::ConnectionString;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
 use crate::{
-    auth::{admin_token::local_token, audit::Audit, authenticate::Guard, cors},
+    auth::{
+        admin_token::local_token, audit::Audit, authenticate::Guard, cors, proxy::trusted_proxy,
+    },
     base::limits::SHUTDOWN_TIME,
     peer::local_peer::{Exposed, LocalPeer},
     routes::{
@@ -40,6 +42,7 @@ pub struct Builder {
     has_data_routes: bool,
     exposed: Exposed,
     origins: Vec<String>,
+    proxies: Vec<String>,
     audit_log: Option<PathBuf>,
 }
 
@@ -116,6 +119,15 @@ pub enum Error {
         /// The file, its problem, and the next step.
         reason: String,
     },
+    /// An address from [`Builder::trust_proxy`] is invalid.
+    #[error("the proxy {proxy:?} is invalid: {reason}")]
+    #[non_exhaustive]
+    InvalidProxy {
+        /// The address.
+        proxy: String,
+        /// The expected form.
+        reason: String,
+    },
 }
 
 impl Builder {
@@ -141,8 +153,9 @@ impl Builder {
     /// Appends a line of JSON for each request to the file at `path`, with the time, principal,
     /// action, key, result and cursor. A line never holds a value or a token.
     ///
-    /// A thread writes the file, and follows a rotation by itself. If more than 8 MiB of lines wait
-    /// for the disk, further ones are dropped, and the log states their number.
+    /// A thread writes the file, and follows a rotation by itself. On Unix, `path` may also be a
+    /// FIFO or `/dev/stdout`. If more than 8 MiB of lines wait, further ones are dropped, and the
+    /// log states their number. A failure shows in the status, the metrics and `tracing`.
     pub fn audit_log(mut self, path: impl Into<PathBuf>) -> Self {
         self.audit_log = Some(path.into());
         self
@@ -191,6 +204,14 @@ impl Builder {
         self
     }
 
+    /// Takes the client's address from `X-Forwarded-For` in requests from `proxy`, which is an IP
+    /// address or a network such as `10.0.0.0/8`. The audit log and the rate limit on wrong tokens
+    /// use that address. By default the header is ignored.
+    pub fn trust_proxy(mut self, proxy: impl Into<String>) -> Self {
+        self.proxies.push(proxy.into());
+        self
+    }
+
     /// Opens the files and binds the address. Cancel-safe.
     ///
     /// # Errors
@@ -209,6 +230,10 @@ impl Builder {
             cors::origin(&origin).map_err(|reason| Error::InvalidOrigin { origin, reason })
         });
         let origins = origins.collect::<Result<_, _>>()?;
+        let proxies = self.proxies.into_iter().map(|proxy| {
+            trusted_proxy(&proxy).map_err(|reason| Error::InvalidProxy { proxy, reason })
+        });
+        let proxies = proxies.collect::<Result<_, _>>()?;
         let tls = self.tls.map(|(cert, key)| Tls::load(cert, key));
         let tls = tls.transpose().map_err(|failure| Error::Tls {
             reason: format!("{}: {}", failure.message, failure.hint),
@@ -226,6 +251,7 @@ impl Builder {
                 token: self.token,
                 local_token: None,
                 origins,
+                proxies,
                 audit,
             },
             exposed: self.exposed,
@@ -310,6 +336,7 @@ impl Server {
             has_data_routes: true,
             exposed: Exposed::new(),
             origins: Vec::new(),
+            proxies: Vec::new(),
             audit_log: None,
         }
     }

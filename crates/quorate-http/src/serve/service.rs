@@ -19,15 +19,15 @@ use tokio::time::timeout;
 
 use crate::{
     auth::{
-        audit::record::Record,
+        audit::{record::Record, refused_body},
         authenticate::{Guard, Identity, TokenFailure},
         authorize,
         caller::Caller,
         cors,
+        proxy::Source,
         rate_limit::Attempts,
     },
     base::{
-        connection::Origin,
         error::ApiError,
         response::{CURSOR, mark},
     },
@@ -96,8 +96,7 @@ impl Service {
 
     /// Identifies the caller, routes the request and records the result.
     async fn admit(&self, mut request: Request) -> Response {
-        let origin = request.extensions().get::<Origin>();
-        let source = origin.and_then(Origin::source);
+        let source = Source::of(&request, &self.guard.proxies);
         let by_key = request.extensions().get::<Arc<KeyStream>>().cloned();
         let (path, headers) = (request.uri().path(), request.headers());
         let is_page = dashboard::is_page(path);
@@ -105,30 +104,34 @@ impl Service {
             is_page || (health::is_probe(path) && !headers.contains_key(header::AUTHORIZATION));
         let identified = match self.guard.check_origin(request.uri(), headers) {
             Ok(()) => {
-                self.identify(headers, source, is_open, by_key.is_some())
+                self.identify(headers, source.client, is_open, by_key.is_some())
                     .await
             }
             Err(refused) => Err(refused),
         };
-        let (identity, refused) = match (identified, &self.guard.audit) {
+        let (identity, mut refused) = match (identified, &self.guard.audit) {
             (Ok(identity), _) => (identity, None),
             (Err(refused), Some(_)) => (Identity::Refused, Some(refused)),
             (Err(refused), None) => return refused.into_response(),
         };
         let is_guest = matches!(identity, Identity::Guest);
-        let record = self.guard.audit.as_ref();
-        let record = record.map(|audit| Record::new(audit, identity.principal(), source));
+        let record = Record::new(&self.guard, identity.principal(), source);
         let mut response = match &self.peer {
             Some(peer) => {
                 let trail = record.as_ref().map(|record| record.trail.clone());
-                let caller = Caller::new(identity, Arc::clone(peer), trail);
+                let mut caller = Caller::new(identity, Arc::clone(peer), trail);
                 let by_key = by_key.filter(|_| refused.is_none());
-                let admitted = by_key.map_or(Ok(()), |stream| stream.authenticate(&caller));
-                request.extensions_mut().insert(caller);
-                match admitted {
-                    Ok(()) => self.route(peer, request).await,
-                    Err(at_limit) => at_limit.into_response(),
+                if let Some(Err(at_limit)) = by_key.map(|stream| stream.authenticate(&caller)) {
+                    let trail = caller.trail().cloned();
+                    caller = Caller::new(Identity::Refused, Arc::clone(peer), trail);
+                    refused = Some(at_limit);
                 }
+                if let Some(audit) = &self.guard.audit {
+                    request.extensions_mut().insert(audit.health());
+                    refused_body::note(&mut request, &caller).await;
+                }
+                request.extensions_mut().insert(caller);
+                self.route(peer, request).await
             }
             None if refused.is_some() => Response::default(),
             None => self.call_router(request).await,
@@ -164,11 +167,12 @@ impl Service {
             (Ok(identity), _) => return Ok(identity),
             (Err(_), _) if is_open && !is_by_key => return Ok(Identity::Guest),
             // Another peer may have created the token a moment ago.
-            (Err(Unknown), Some(access)) if !self.attempts.is_limited(source) => {
-                let synced = timeout(TIMEOUT, Box::pin(access.sync())).await;
+            (Err(Unknown), Some(access)) => {
+                let barrier = self.attempts.share(async { access.sync().await.is_ok() });
+                let synced = timeout(TIMEOUT, Box::pin(barrier)).await;
                 match (identify(), synced) {
                     (Ok(identity), _) => return Ok(identity),
-                    (Err(failure), Ok(Ok(()))) => failure,
+                    (Err(failure), Ok(true)) => failure,
                     (Err(_), _) => OutOfContact,
                 }
             }

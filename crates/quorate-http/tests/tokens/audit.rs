@@ -6,12 +6,12 @@ use quorate::testing::Cluster;
 use quorate_http::{Error, Server};
 use serde_json::{Value, json};
 
-use crate::peer::{ADMIN, Peer, eventually, write};
+use crate::peer::{ADMIN, Peer, eventually, text, write};
 
 /// Waits for `count` lines, and returns them without the fields that all lines share.
 pub(crate) async fn lines(path: &Path, count: usize) -> Vec<Value> {
     let is_complete = |text: &String| text.matches('\n').count() >= count;
-    let text = eventually(async || fs::read_to_string(path).ok().filter(is_complete)).await;
+    let log = eventually(async || fs::read_to_string(path).ok().filter(is_complete)).await;
     let parse = |line| {
         let mut line: Value = serde_json::from_str(line).unwrap();
         let fields = line.as_object_mut().unwrap();
@@ -20,7 +20,7 @@ pub(crate) async fn lines(path: &Path, count: usize) -> Vec<Value> {
         assert_eq!(fields.remove("address").unwrap(), "127.0.0.1");
         line
     };
-    text.lines().map(parse).collect()
+    log.lines().map(parse).collect()
 }
 
 #[tokio::test]
@@ -88,4 +88,77 @@ async fn the_log_has_every_request_but_no_value_or_token_and_follows_a_rotation(
 
     let unusable = Server::builder().audit_log(directory.path()).bind().await;
     assert!(matches!(unusable, Err(Error::AuditLog { .. })));
+}
+
+#[tokio::test]
+async fn a_line_names_the_subject_of_an_action_or_a_refusal_unless_it_may_be_a_secret() {
+    let cluster = Cluster::memory(1).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("audit");
+    let peer = Peer::serve(&cluster, 0, Server::builder().token(ADMIN).audit_log(&path)).await;
+    let (admin, me) = (peer.client(Some(ADMIN)), peer.handles.net.peer());
+    let ci = peer.token("ci", vec![write("kv", "")]).await;
+    let lease = text(&ci.ok("POST /v1/leases?ttl=1h", "").await["lease"]);
+    let client = text(&ci.ok("POST /v1/clients", "").await["client"]);
+    let untagged = |id: &str| json!(id.split_once('-').unwrap().0);
+    let mut expected = vec![untagged(&lease), untagged(&client)];
+    let named = |field: &str, name: &str| json!({ field: name }).to_string();
+    let (none, token) = (String::new(), ci.token.clone().unwrap());
+    #[rustfmt::skip]
+    let requests = [
+        (&ci, &*format!("POST /v1/leases/{lease}/keep-alive"), &none, untagged(&lease)),
+        (&ci, "DELETE /v1/leases/0123456789abcdef", &none, json!("0123456789abcdef")),
+        (&ci, &format!("DELETE /v1/clients/{client}"), &none, untagged(&client)),
+        (&ci, "DELETE /v1/access/tokens/a%40b", &none, json!("a@b")),
+        (&ci, "POST /v1/access/tokens", &named("name", "mine"), json!("mine")),
+        (&ci, "POST /v1/members/remove", &named("member", "db-3"), json!("db-3")),
+        (&ci, "POST /v1/members/revoke", &named("member", &token), Value::Null),
+        (&admin, "POST /v1/access/tokens", &named("name", "ci"), json!("ci")),
+        (&admin, "POST /v1/members/promote", &named("member", "db-3"), json!("db-3")),
+        (&admin, "POST /v1/members/promote", &named("member", ADMIN), Value::Null),
+        (&admin, "POST /v1/members/demote", &named("member", &me.short()), json!(me.to_string())),
+        (&admin, "POST /v1/transfer-leader", &named("to", "db-3"), json!("db-3")),
+        (&admin, "POST /v1/leave", &none, json!(me.to_string())),
+        (&admin, "POST /v1/checkpoint?identifier=monday", &none, json!("monday")),
+    ];
+    for (caller, line, body, subject) in requests {
+        caller.ask(line, body).await;
+        expected.push(subject);
+    }
+    let lines = lines(&path, expected.len()).await;
+    let subjects = Vec::from_iter(lines.iter().map(|it| it["key"].clone()));
+    assert_eq!(subjects, expected);
+}
+
+#[tokio::test]
+async fn only_a_trusted_proxy_names_the_client_for_the_log_and_the_rate_limit() {
+    let cluster = Cluster::memory(1).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    for (name, proxy, is_trusted) in [("a", "127.0.0.0/8", true), ("b", "192.0.2.1", false)] {
+        let path = directory.path().join(name);
+        let builder = Server::builder().token(ADMIN).audit_log(&path);
+        let peer = Peer::serve(&cluster, 0, builder.trust_proxy(proxy)).await;
+        let wrong = peer.client(Some("wrong"));
+        let from = async |address: &str| {
+            let headers = [("x-forwarded-for", address)];
+            wrong.send("GET /v1/kv", &headers, "").await.status
+        };
+        while from("192.0.2.6, 192.0.2.7").await != 429 {}
+        // Addresses are hashed, so one of them may share the allowance.
+        let others = [from("192.0.2.8").await, from("192.0.2.9").await];
+        assert!(!is_trusted || others.contains(&401));
+        let log = eventually(async || {
+            fs::read_to_string(&path)
+                .ok()
+                .filter(|it| it.contains('\n'))
+        });
+        let line: Value = serde_json::from_str(log.await.lines().next().unwrap()).unwrap();
+        let expected = match is_trusted {
+            true => json!(["192.0.2.7", "127.0.0.1"]),
+            false => json!(["127.0.0.1", null]),
+        };
+        assert_eq!(json!([line["address"], line["proxy"]]), expected);
+    }
+    let invalid = Server::builder().trust_proxy("nginx").bind().await;
+    assert!(matches!(invalid, Err(Error::InvalidProxy { .. })));
 }

@@ -3,6 +3,8 @@
 //! A change that is already in effect needs no edit. A proposer that cannot tell whether its edit
 //! was applied therefore reads the records and plans again.
 
+use std::collections::BTreeSet;
+
 use quorate_core::{
     Command, Configuration, Index, PeerId,
     access::{Fingerprint, Listing, Policy, SYSTEM},
@@ -11,8 +13,8 @@ use quorate_core::{
 use serde::Serialize;
 
 use super::{
-    EDIT, Edit, Grant, Hash, INVITATION, InvitationInfo, POLICY, Records, TOKEN, TOKEN_NAME, Token,
-    encode,
+    EDIT, Edit, Grant, Hash, INVITATION, InvitationInfo, PEER_NAME, POLICY, Records, TOKEN,
+    TOKEN_NAME, Token, encode,
 };
 use crate::{limits, space};
 
@@ -20,7 +22,8 @@ use crate::{limits, space};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Change {
-    /// Stores a token.
+    /// Stores a token, in place of an expired one with its name, and removes some others that
+    /// expired long ago.
     CreateToken(Hash, Token),
     /// Removes the token with this name.
     RevokeToken(String),
@@ -47,6 +50,8 @@ pub enum Change {
     AddSecret(Fingerprint),
     /// Retires the secrets that are older than this one.
     RetireBefore(Fingerprint),
+    /// Stores the names of these peers, and removes those of peers that the group has forgotten.
+    Name(Vec<(PeerId, String)>),
 }
 
 /// The circumstances of a plan.
@@ -144,6 +149,7 @@ pub fn plan(records: &Records, cx: Context, change: &Change) -> Result<Option<Co
         }
         Change::Revoke(peer, secret) => draft.revoke(*peer, *secret)?,
         Change::AddSecret(secret) => draft.add_secret(*secret),
+        Change::Name(names) => draft.name(names),
         Change::RetireBefore(secret) => {
             let newer = before.secrets.iter().rev().position(|it| it == secret);
             draft.policy.accepted = newer.map_or(SECRETS, |it| it + 1).min(before.accepted);
@@ -197,16 +203,62 @@ impl Draft<'_> {
     fn create_token(&mut self, hash: &Hash, token: &Token) -> Result<(), Refusal> {
         validate(token).map_err(Refusal::InvalidToken)?;
         let name = token.name.as_bytes();
-        if let Some(stored) = self.records.get::<Hash>(TOKEN_NAME, name) {
-            return check(stored == *hash, Refusal::TokenExists);
+        match self.records.get::<Hash>(TOKEN_NAME, name) {
+            Some(stored) if stored == *hash => return Ok(()),
+            Some(stored) => {
+                let expires = self.records.token(&stored).and_then(|it| it.expires);
+                let has_expired = expires.is_some_and(|it| it <= self.cx.now);
+                check(has_expired, Refusal::TokenExists)?;
+                self.remove(TOKEN, &stored);
+            }
+            None => below(self.remove_expired_tokens(hash), limits::TOKENS, "tokens")?,
         }
-        let [a, b] = space::ACCESS;
-        let ranks = self.records.tree.prefix_ranks(&[a, b, TOKEN]);
-        below((ranks.end - ranks.start) as usize, limits::TOKENS, "tokens")?;
         self.put(TOKEN, hash, token);
         self.put(TOKEN_NAME, name, hash);
         self.policy.has_tokens = true;
         Ok(())
+    }
+
+    /// Returns the number of tokens that remain.
+    fn remove_expired_tokens(&mut self, new: &Hash) -> usize {
+        let ([a, b], tree) = (space::ACCESS, &self.records.tree);
+        let table = [a, b, TOKEN];
+        let ranks = tree.prefix_ranks(&table);
+        let count = (ranks.end - ranks.start) as usize;
+        let long_ago = self.cx.now.saturating_sub(limits::EXPIRED_TOKEN_TIME);
+        let (part, before) = match count {
+            limits::TOKENS.. => (&new[..0], self.cx.now),
+            // Hashes are random, so each creation searches another 256th of a large table.
+            limits::EXPIRED_TOKENS.. => (&new[..1], long_ago),
+            _ => (&new[..0], long_ago),
+        };
+        let expired = tree.prefix(&[&table, part].concat());
+        let expired = expired.filter_map(|(key, value)| {
+            let token: Token = postcard::from_bytes(&value.in_one_piece()).ok()?;
+            (token.expires? <= before).then(|| (&key[table.len()..], token.name))
+        });
+        let expired = Vec::from_iter(expired.take(limits::EXPIRED_TOKENS));
+        for (hash, name) in &expired {
+            self.remove(TOKEN, hash);
+            self.remove(TOKEN_NAME, name.as_bytes());
+        }
+        count - expired.len()
+    }
+
+    fn name(&mut self, names: &[(PeerId, String)]) {
+        let peers = self.policy.listed.keys().chain(self.policy.revoked.keys());
+        let members = self.configuration.members().into_iter().map(|it| it.peer);
+        let known = BTreeSet::from_iter(peers.copied().chain(members).map(|it| it.0));
+        for (key, _) in self.records.all::<String>(PEER_NAME) {
+            if !known.contains(key) {
+                self.remove(PEER_NAME, key);
+            }
+        }
+        for (peer, name) in names {
+            if known.contains(&peer.0) && self.records.peer_name(*peer).as_ref() != Some(name) {
+                self.put(PEER_NAME, &peer.0, name);
+            }
+        }
     }
 
     fn revoke_token(&mut self, name: &str) -> Result<(), Refusal> {
@@ -338,7 +390,7 @@ fn validate(token: &Token) -> Result<(), &'static str> {
             !collection.is_empty() && collection.len() + prefix.len() <= limits::GRANT_BYTES
         }
         Grant::Lock { prefix } => prefix.len() <= limits::GRANT_BYTES,
-        Grant::Admin => true,
+        Grant::Admin | Grant::Monitor => true,
     };
     if !name.starts_with(|it: char| it.is_ascii_alphanumeric())
         || name.len() > limits::TOKEN_NAME

@@ -172,7 +172,7 @@ impl Model {
                 let older = self.secrets.iter().take_while(|it| **it != secret);
                 self.retired.extend(older);
             }
-            Change::RetireBefore(_) => {}
+            Change::RetireBefore(_) | Change::Name(_) => {}
         }
         let excess = self.secrets.len().saturating_sub(SECRETS);
         self.secrets.drain(..excess);
@@ -414,4 +414,50 @@ fn a_token_is_valid_up_to_each_limit() {
         assert_eq!(matches!(created, Err(Refusal::InvalidToken(_))), !is_valid);
         assert_eq!(replica.records().token(&[1; 32]), is_valid.then_some(token));
     }
+}
+
+fn expiring(name: &str, number: usize, expires: u64) -> Change {
+    let token = Token::new(name, vec![Grant::Admin], (0, Some(expires)), [0; 32]);
+    Change::CreateToken(numbered(number), token)
+}
+
+#[test]
+fn an_expired_token_frees_its_name_at_once_and_is_removed_after_a_week() {
+    let (mut replica, week) = (replica(), limits::EXPIRED_TOKEN_TIME);
+    edit(&mut replica, 0, &expiring("a", 0, 10)).unwrap();
+    let again = expiring("a", 1, 20);
+    assert_eq!(edit(&mut replica, 9, &again), Err(Refusal::TokenExists));
+    edit(&mut replica, 10, &again).unwrap();
+    assert_eq!(replica.records().token(&numbered(0)), None);
+    for (now, name, expected) in [(19, "b", ["a", "b"]), (20, "c", ["b", "c"])] {
+        let create = expiring(name, now as usize, u64::MAX);
+        edit(&mut replica, week + now, &create).unwrap();
+        let names = replica.records().tokens().into_iter().map(|it| it.name);
+        assert_eq!(Vec::from_iter(names), expected);
+    }
+    assert_eq!(replica.records().token(&numbered(1)), None);
+}
+
+#[test]
+fn a_full_table_removes_a_token_as_soon_as_it_expires() {
+    let key = |number: usize| [&[TOKEN][..], &number.to_be_bytes()].concat();
+    let mut replica = replica_with((1..limits::TOKENS).map(|it| (key(it), Vec::new())));
+    edit(&mut replica, 0, &expiring("a", 0, 10)).unwrap();
+    let refused = edit(&mut replica, 9, &expiring("b", 1, 20));
+    assert!(matches!(refused, Err(Refusal::Limit { .. })), "{refused:?}");
+    edit(&mut replica, 10, &expiring("b", 1, 20)).unwrap();
+}
+
+#[test]
+fn names_are_kept_only_for_peers_that_the_group_knows() {
+    let (forgotten, unknown) = (PeerId([8; 32]), PeerId([9; 32]));
+    let stale = ([&[PEER_NAME][..], &forgotten.0].concat(), encode(&"stale"));
+    let mut replica = replica_with([stale].into_iter());
+    edit(&mut replica, 0, &Change::Close([1; 32])).unwrap();
+    let names = Change::Name([LEARNER, unknown].map(|it| (it, "laptop".into())).into());
+    edit(&mut replica, 0, &names).unwrap();
+    edit(&mut replica, 0, &Change::Revoke(LEARNER, [2; 32])).unwrap();
+    assert_eq!(plan_on(&mut replica, (VOTERS[0], 0), &names), Ok(None));
+    let stored = [LEARNER, forgotten, unknown].map(|it| replica.records().peer_name(it));
+    assert_eq!(stored, [Some("laptop".to_owned()), None, None]);
 }

@@ -1,9 +1,13 @@
 //! [`Access`], the handle to a group's access control, and the loop that edits its records.
 
+mod caller;
 pub(crate) mod error;
 mod joiners;
 mod members;
+mod names;
+mod support;
 pub(crate) mod tokens;
+pub(crate) mod unstable;
 
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc};
 
@@ -11,22 +15,18 @@ use quorate_core::{
     ClientOp, PeerId, Reply,
     access::{Admission, Policy, Secret},
 };
-use quorate_state::access::{APPLIED, Change, Context, Records, Refusal, plan};
+use quorate_state::access::{APPLIED, Change, Context, Grant, Records, Refusal, plan};
 use tokio::{sync::watch, time::timeout};
 
-use self::error::AccessError;
+use self::{caller::Caller, error::AccessError};
 use super::{
     admin::AdminCall,
-    group::{Group, request},
+    group::Group,
     read::{Read, Reading},
-    upgrade::may_precede_0_1_2,
 };
 use crate::{
     limits::ACCESS_RETRY,
-    mailbox::{
-        access::AccessRequest, call::Call, group_shared::GroupShared, request::Request,
-        shared::Shared,
-    },
+    mailbox::{access::AccessRequest, call::Call, group_shared::GroupShared, shared::Shared},
     model::{
         access::{AccessStatus, AccessView, Contact},
         query::ReadError,
@@ -48,6 +48,7 @@ pub struct Access {
     group: Arc<GroupShared>,
     /// The name of the state machine, which gives a held version its meaning.
     machine: Arc<str>,
+    caller: Caller,
 }
 
 impl<M> Group<M> {
@@ -57,6 +58,7 @@ impl<M> Group<M> {
             shared: Arc::clone(&self.shared),
             group: Arc::clone(&self.group_shared),
             machine: self.runs.name().into(),
+            caller: Caller::Member,
         }
     }
 }
@@ -140,21 +142,28 @@ impl Access {
                 let (me, now, applied) = (self.shared.peer, self.now(), state.cursor().index);
                 let records = Records::of(state.tree().clone());
                 let is_first = !*had_tokens.get_or_insert(self.requires_tokens());
+                let admitted = self.caller.check(&records, now);
                 let command = match plan(&records, Context { me, now, applied }, change) {
-                    Ok(Some(command)) => command,
-                    Ok(None) => return Ok(is_first),
+                    Ok(Some(command)) => admitted.map(|()| command)?,
+                    // The earlier attempt may itself have ended the caller's rights.
+                    Ok(None) if was_sent => return Ok(is_first),
+                    Ok(None) => return admitted.map(|()| is_first),
                     // A copy of the earlier attempt has removed the record.
                     Err(Refusal::NoSuchToken | Refusal::NoSuchInvitation)
                         if was_sent && !matches!(change, Change::Redeem(..)) =>
                     {
                         return Ok(is_first);
                     }
-                    Err(refusal) => return Err(AccessError::Refused(refusal)),
+                    Err(refusal) => return admitted.and(Err(AccessError::Refused(refusal))),
                 };
                 let is_first_edit = records.revision() == 0;
                 drop((state, records));
-                if is_first_edit {
-                    self.check_members().await?;
+                if let Change::CreateToken(_, token) = change
+                    && token.grants.contains(&Grant::Monitor)
+                {
+                    self.check_monitor().await?;
+                } else if is_first_edit {
+                    self.check_first_edit().await?;
                 }
                 if let Some(secret) = secret.take() {
                     let admission = Admission::new(None, Policy::default(), vec![secret]);
@@ -174,29 +183,6 @@ impl Access {
         };
         let edited = timeout(self.shared.timeout, editing).await;
         edited.unwrap_or(Err(AccessError::Unavailable))
-    }
-
-    /// Fails if a member might not apply the first edit.
-    async fn check_members(&self) -> Result<(), AccessError> {
-        let mut holds = self.group.status.borrow().upgrade_holds.clone();
-        holds.retain(|it| may_precede_0_1_2(&self.machine, it.1));
-        let mut others = Vec::from_iter(self.members());
-        others.retain(|it| *it != self.shared.peer);
-        let ask = |reply| Request::Access(Box::new(AccessRequest::Support(others.clone(), reply)));
-        let support = request(&self.shared, ask).await;
-        let support = support.ok_or(AccessError::Closed)?;
-        let with = |wanted| {
-            let peers = others.iter().zip(&support).filter(|it| *it.1 == wanted);
-            Some(Vec::from_iter(peers.map(|it| *it.0))).filter(|it| !it.is_empty())
-        };
-        if let Some(peers) = with(Some(false)) {
-            Err(AccessError::TooOld { peers })
-        } else if !holds.is_empty() {
-            let peers = holds.into_iter().map(|it| it.0).collect();
-            Err(AccessError::Held { peers })
-        } else {
-            with(None).map_or(Ok(()), |peers| Err(AccessError::Unreachable { peers }))
-        }
     }
 }
 

@@ -3,7 +3,7 @@
 use quorate_core::{
     GroupId, LinkId, PeerId,
     access::{Admission, Progress},
-    wire::Redemption,
+    wire::{Capabilities, Redemption},
 };
 use quorate_net::Address;
 use tokio::sync::{mpsc, oneshot};
@@ -15,8 +15,12 @@ pub(crate) enum AccessRequest {
     Merge(GroupId, Admission),
     /// The admissions are stored.
     Saved(Vec<(GroupId, Progress)>),
-    /// Return, for each peer, whether it supports access control, or `None` without a link.
-    Support(Vec<PeerId>, oneshot::Sender<Vec<Option<bool>>>),
+    /// Return, for each peer, whether it has the capability, or `None` without a link.
+    Support(
+        Capabilities,
+        Vec<PeerId>,
+        oneshot::Sender<Vec<Option<bool>>>,
+    ),
     /// Pass the joiners of the group with this label to the queue.
     Admit(String, mpsc::Sender<Joiner>),
     /// Answer a joiner.

@@ -1,7 +1,8 @@
 //! The state of one group that its handles share with the driver.
 
 use crate::model::{
-    access::AccessView, checkpoints::CheckpointHandle, snapshot::Published, status::GroupStatus,
+    access::AccessView, checkpoints::CheckpointHandle, leader_clock::LeaderClock,
+    snapshot::Published, status::GroupStatus,
 };
 use quorate_core::GroupId;
 use std::{
@@ -20,6 +21,7 @@ pub(crate) struct GroupShared {
     /// Held during an edit of the access records. The released handles are unwind-safe, and a
     /// panic leaves no partial state in this lock or in the cell of the outbox.
     pub(crate) access_turn: AssertUnwindSafe<Mutex<()>>,
+    pub(crate) leader_clock: LeaderClock,
     pub(crate) published: Published,
     /// Present if the peer has a data directory.
     pub(crate) checkpoints: Option<CheckpointHandle>,

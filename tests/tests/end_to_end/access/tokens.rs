@@ -158,3 +158,20 @@ async fn an_unreachable_member_or_an_upgrade_hold_refuses_the_first_change() {
     a.stop().await;
     assert!(!site.dir("a").join("access").exists());
 }
+
+#[tokio::test(start_paused = true)]
+async fn with_another_machine_a_monitor_token_needs_every_member_connected() {
+    let site = Site::in_process();
+    let [a, _b, c] = site.group(["a", "b", "c"]).await;
+    let monitor = |name| soon(a.access.create_token(name, vec![Grant::Monitor], None));
+    a.links(2).await;
+    monitor("first").await.unwrap();
+    let gone = c.peer();
+    c.stop().await;
+    a.links(1).await;
+    match monitor("second").await {
+        Err(AccessError::UnsupportedGrant { peers, .. }) => assert_eq!(peers, [gone]),
+        other => panic!("{other:?}"),
+    }
+    create(&a.access, "other").await;
+}

@@ -3,8 +3,8 @@
 //! Three kinds of lines pass through here: messages from [`super::say`], the peer's event log, and
 //! the `tracing` events of the library and of iroh. The event log already reports what an operator
 //! needs from `tracing`, so those events appear only at the levels `debug` and `trace`. The
-//! exception is a warning of a library's `platform` module, which names a promise that the system
-//! cannot keep.
+//! exceptions are the events about the audit log, and the warnings of a library's `platform`
+//! module, which name a promise that the system cannot keep.
 
 use std::{
     fmt::{self, Write as _},
@@ -14,6 +14,7 @@ use std::{
 use chrono::{Local, SecondsFormat, Utc};
 use clap::{Args, ValueEnum};
 use quorate_api::escape;
+use quorate_http::unstable::AUDIT_TARGET;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::{
@@ -70,6 +71,18 @@ pub(crate) enum Level {
     Trace,
 }
 
+impl Level {
+    fn of(event: &Metadata<'_>) -> Self {
+        match *event.level() {
+            tracing::Level::ERROR => Self::Error,
+            tracing::Level::WARN => Self::Warn,
+            tracing::Level::INFO => Self::Info,
+            tracing::Level::DEBUG => Self::Debug,
+            tracing::Level::TRACE => Self::Trace,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Format {
     /// Lines for people.
@@ -114,8 +127,10 @@ pub(crate) fn subscribe() {
     let is_wanted = |event: &Metadata<'_>| {
         let is_traced = |it: &Targets| it.would_enable(event.target(), event.level());
         let is_of_platform = event.module_path().is_some_and(is_platform_module);
-        TRACED.get().is_some_and(is_traced)
-            || (is_of_platform && *event.level() == tracing::Level::WARN && is_enabled(Level::Warn))
+        let level = Level::of(event);
+        let is_exception =
+            event.target() == AUDIT_TARGET || (is_of_platform && level == Level::Warn);
+        TRACED.get().is_some_and(is_traced) || (is_exception && is_enabled(level))
     };
     let subscriber = tracing_subscriber::registry()
         .with(Tracing)
@@ -200,13 +215,7 @@ impl<S: Subscriber> Layer<S> for Tracing {
         let Fields { message, others } = fields;
         let (level, target) = (*event.metadata().level(), event.metadata().target());
         if is_json() {
-            let level = match level {
-                tracing::Level::ERROR => Level::Error,
-                tracing::Level::WARN => Level::Warn,
-                tracing::Level::INFO => Level::Info,
-                tracing::Level::DEBUG => Level::Debug,
-                tracing::Level::TRACE => Level::Trace,
-            };
+            let level = Level::of(event.metadata());
             return super::write_stderr(json(level, target, &message, others));
         }
         let now = Local::now().format("%H:%M:%S%.3f");

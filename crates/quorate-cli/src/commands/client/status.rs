@@ -250,6 +250,8 @@ fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     rows.extend(status.digest_mismatch.clone().map(|it| ("ALARM", it)));
     rows.extend(status.quota_warning.clone().map(|it| ("QUOTA", it)));
     rows.extend(status.lag_warning.clone().map(|it| ("LAG", it)));
+    rows.extend(status.audit_warning.clone().map(|it| ("AUDIT", it)));
+    rows.extend(status.clock_warning.clone().map(|it| ("CLOCK", it)));
     let stall = status.standstill.as_deref().unwrap_or_default();
     let problems = status.problems.iter().filter(|it| !stall.contains(*it));
     rows.extend(problems.map(|problem| ("DISCOVERY", problem.clone())));

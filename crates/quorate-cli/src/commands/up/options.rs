@@ -4,6 +4,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, ValueEnum};
 use quorate::{Bootstrap, Ticket};
+use quorate_http::unstable::{TrustedProxy, parse};
 
 use crate::{
     base::{
@@ -132,13 +133,18 @@ pub(crate) struct UpArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) http_token_file: Option<PathBuf>,
     /// Append one line of JSON to this file for each HTTP request, with its principal, action, key
-    /// and result. No line holds a value or a token.
+    /// and result. No line holds a value or a token. The file may be a FIFO or /dev/stdout.
     #[arg(long, value_name = "FILE")]
     pub(crate) audit_log: Option<PathBuf>,
     /// Let the web pages of this origin call the HTTP API, such as `http://localhost:5173`. Can be
     /// repeated. Those pages are administrators while the peer requires no token.
-    #[arg(long, value_name = "ORIGIN", value_parser = quorate_http::unstable::parse::origin)]
+    #[arg(long, value_name = "ORIGIN", value_parser = parse::origin)]
     pub(crate) http_allow_origin: Vec<String>,
+    /// Take the client's address from X-Forwarded-For in requests from this reverse proxy: an IP
+    /// address, or a network such as 10.0.0.0/8. Can be repeated. The audit log and the rate limit
+    /// on wrong tokens use that address.
+    #[arg(long, value_name = "ADDRESS", value_parser = parse::trusted_proxy)]
+    pub(crate) http_trusted_proxy: Vec<TrustedProxy>,
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
     /// Read options from a TOML file. Its keys are the flags without their leading dashes.

@@ -12,7 +12,9 @@ use quorate::{
     Group, GroupBuilder, GroupStatus,
     platform::{sync_all, sync_directory},
 };
-use quorate_http::unstable::{digest_mismatch, lag_warning, quota_warning, upgrade_hold};
+use quorate_http::unstable::{
+    clock_warning, digest_mismatch, lag_warning, quota_warning, upgrade_hold,
+};
 
 use super::memory;
 use crate::{
@@ -174,12 +176,15 @@ fn remember(dir: &Path, given: Option<Hold>) -> io::Result<Option<Hold>> {
 
 /// Logs each safeguard's message when it appears, until the group is closed.
 pub(super) async fn log_alarms(group: Group) {
-    type Message = fn(&GroupStatus) -> Option<String>;
-    let mut alarms: [(Message, Level, &str, bool); 4] = [
-        (quota_warning, Level::Warn, "quota", false),
-        (lag_warning, Level::Warn, "lag", false),
-        (upgrade_hold, Level::Info, "upgrade hold", false),
-        (digest_mismatch, Level::Error, "ALARM", false),
+    type Message<'a> = &'a (dyn Fn(&GroupStatus) -> Option<String> + Sync);
+    let access = group.access();
+    let clock = |_: &GroupStatus| clock_warning(&access);
+    let mut alarms: [(Message<'_>, Level, &str, bool); 5] = [
+        (&quota_warning, Level::Warn, "quota", false),
+        (&lag_warning, Level::Warn, "lag", false),
+        (&clock, Level::Warn, "clock", false),
+        (&upgrade_hold, Level::Info, "upgrade hold", false),
+        (&digest_mismatch, Level::Error, "ALARM", false),
     ];
     let mut ticks = tokio::time::interval(ALARM_INTERVAL);
     while !group.status().closed {

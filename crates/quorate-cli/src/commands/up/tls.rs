@@ -1,9 +1,6 @@
 //! The TLS options of `quorate up`, and the server's notices in its log.
 
-use std::{
-    io::{IsTerminal as _, stderr, stdin, stdout},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_http::unstable::{Notice, PemFile, Tls};
@@ -17,7 +14,7 @@ use crate::{
         },
         secret_file,
     },
-    platform::{permissions::Access, signals},
+    platform::permissions::Access,
 };
 
 /// The options that turn on TLS.
@@ -60,13 +57,6 @@ pub(super) fn log_notice(notice: &Notice) {
         Notice::Refusing { .. } => output::say(format_args!("warning: {notice}")),
         Notice::Renewed(_) => event(Level::Info, &notice.to_string()),
         Notice::NotRenewed(_) => event(Level::Warn, &notice.to_string()),
-    }
-}
-
-/// Keeps the SIGHUP of a renewal hook from ending the peer. On a terminal, SIGHUP still ends it.
-pub(super) fn ignore_reload_signal() {
-    if !(stdin().is_terminal() || stdout().is_terminal() || stderr().is_terminal()) {
-        signals::disarm_hangup();
     }
 }
 

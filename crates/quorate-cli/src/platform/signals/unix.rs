@@ -1,10 +1,17 @@
 //! Signals on Unix.
 
-use std::io;
+use std::{
+    fs::File,
+    io::{self, IsTerminal as _, stderr, stdin, stdout},
+    time::Duration,
+};
 
 use rustix::process::{Pid, Signal as Raw, getpid, kill_process, kill_process_group};
 pub(super) use tokio::signal::unix::Signal as Handler;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::sleep,
+};
 
 use super::Signal;
 
@@ -72,10 +79,28 @@ pub(super) fn listen(kind: Signal) -> io::Result<Vec<Handler>> {
     Ok(vec![signal(SignalKind::from_raw(kind.number()))?])
 }
 
-/// Keeps SIGHUP from ending this process.
+/// Keeps SIGHUP from ending this process, unless it runs on a terminal and that terminal has
+/// closed. The process then gets SIGTERM.
 pub(crate) fn disarm_hangup() {
-    // The handler stays installed.
-    drop(listen(Signal::Hangup));
+    let has_terminal = || File::open("/dev/tty").is_ok();
+    let uses_terminal = stdin().is_terminal() || stdout().is_terminal() || stderr().is_terminal();
+    let is_attached = uses_terminal && has_terminal() && !Signal::Hangup.is_ignored();
+    // The handler stays installed when it is dropped.
+    let handler = signal(SignalKind::hangup());
+    let Some(mut hangups) = handler.ok().filter(|_| is_attached) else {
+        return;
+    };
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            // A shell signals its jobs first, and gives up the terminal when it exits.
+            for _ in 0..20 {
+                if !has_terminal() {
+                    return Signal::Terminate.send(std::process::id());
+                }
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+    });
 }
 
 /// Sends a signal to this process. On Linux it leaves no core dump.

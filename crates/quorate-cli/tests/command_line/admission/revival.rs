@@ -80,3 +80,23 @@ fn backups_from_before_and_after_a_rotation_restore_and_name_what_they_revive() 
     let recovered = start(&world, "a", &[]);
     assert_eq!(access(&world, &recovered)["closed"], true);
 }
+
+#[test]
+fn a_restore_says_that_it_reopens_admission_and_anonymous_access() {
+    let world = World::new();
+    let store = format!("--backup={}", dir(&world, "store"));
+    let options = ["--bootstrap=alone", "--backup-max-lag=50ms", &store];
+    let peer = start(&world, "a", &options);
+    let open = back_up(&world, &peer, "open");
+    succeed(&world, &peer, &["access", "close"]);
+    ask(&world, &peer, &["token", "create", "ci", "--admin"]).code(0);
+    succeed(&world, &peer, &["token", "revoke", "ci"]);
+    let closed = back_up(&world, &peer, "closed");
+    for (index, is_open) in [(open, true), (closed, false)] {
+        let store = dir(&world, "store");
+        let plan = world.run(&["restore", &store, "--to-index", &index, "--dry-run"]);
+        let plan = plan.code(0).out;
+        let says = ["admission is open", "anonymous"].map(|it| plan.contains(it));
+        assert_eq!(says, [is_open; 2], "{plan}");
+    }
+}

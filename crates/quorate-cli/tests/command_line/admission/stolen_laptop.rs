@@ -5,7 +5,10 @@ use std::{env, fs, path::Path, process::Command};
 use quorate_tests::{Ran, Request, Up, World, eventually, finish, settles};
 use serde_json::json;
 
-use super::{access, announced, dir, holds, invite, start, succeed, wait_refused, wait_up_to_date};
+use super::{
+    access, announced, closed_group, dir, holds, invite, start, succeed, wait_refused,
+    wait_up_to_date,
+};
 
 const PAGE: &str = include_str!("../../../../../book/src/security.md");
 
@@ -179,4 +182,27 @@ fn a_group_that_was_still_open_is_closed_without_the_laptop() {
     succeed(&world, &a, &["put", "k", "written-afterwards"]);
     wait_refused(&start(&world, "laptop", &[]));
     assert!(!holds(&world, "laptop", "written-afterwards"));
+}
+
+#[test]
+fn a_former_member_is_revoked_by_its_name_after_a_restart() {
+    let (world, elsewhere) = (World::new(), World::new());
+    let [mut a] = closed_group(&world, ["a"]);
+    let options = ["--reader", "--invite", &invite(&world, &a, &[])];
+    let laptop = start(&elsewhere, "laptop", &options);
+    let id = announced(&laptop, "peer");
+    // The first entry with the name is the edit that stores it.
+    eventually("the name is stored", || {
+        holds(&world, "a", "laptop").then_some(())
+    });
+    drop(laptop);
+    succeed(&world, &a, &["member", "remove", &id]);
+    a.stop("TERM");
+    let a = start(&world, "a", &[]);
+    for was in ["listed", "revoked"] {
+        let done = succeed(&world, &a, &["member", "revoke", "laptop", "--json"]).json();
+        assert_eq!((&done["peer"], &done["was"]), (&json!(id), &json!(was)));
+    }
+    let status = succeed(&world, &a, &["access", "status"]).out;
+    assert!(status.contains("laptop"), "{status}");
 }

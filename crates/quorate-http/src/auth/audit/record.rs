@@ -14,9 +14,12 @@ use quorate_api::{entry::text_or_base64, text::line};
 use serde::Serialize;
 
 use super::Audit;
-use crate::base::{
-    limits::{AUDIT_KEY_BYTES, AUDIT_KEYS},
-    response::CURSOR,
+use crate::{
+    auth::{authenticate::Guard, proxy::Source},
+    base::{
+        limits::{AUDIT_KEY_BYTES, AUDIT_KEYS},
+        response::CURSOR,
+    },
 };
 
 /// What a request has asked for so far.
@@ -30,8 +33,8 @@ struct Asked {
     /// At most [`AUDIT_KEYS`].
     subjects: Vec<Subject>,
     omitted: usize,
-    /// Whether the subjects are logged only if the request succeeds.
-    is_unverified: bool,
+    /// The name in the request, which is the subject unless the handler adds one.
+    unverified: Option<Vec<u8>>,
     /// The writes of an outbox's batch, each of which gets a line after the request's own.
     writes: Vec<(Self, Option<Outcome>)>,
 }
@@ -39,7 +42,7 @@ struct Asked {
 /// A status code and a cursor.
 type Outcome = (u16, Option<String>);
 
-#[derive(PartialEq, Debug, Default, Serialize)]
+#[derive(PartialEq, Debug, Serialize)]
 struct Subject {
     #[serde(skip_serializing_if = "Option::is_none")]
     collection: Option<String>,
@@ -53,6 +56,8 @@ struct Line<'a> {
     time: String,
     principal: Option<&'a str>,
     address: Option<IpAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proxy: Option<IpAddr>,
     action: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     operation: Option<&'static str>,
@@ -64,6 +69,18 @@ struct Line<'a> {
     omitted: Option<usize>,
     result: Option<u16>,
     cursor: Option<&'a str>,
+}
+
+impl Subject {
+    fn new(collection: Option<&str>, key: Option<&[u8]>) -> Self {
+        let text = key.map(|key| text_or_base64(key[..key.len().min(AUDIT_KEY_BYTES)].to_vec()));
+        let (key, key_base64) = text.unwrap_or_default();
+        Self {
+            collection: collection.map(str::to_owned),
+            key,
+            key_base64,
+        }
+    }
 }
 
 impl Trail {
@@ -98,21 +115,14 @@ impl Trail {
     }
 
     /// Adds a name that, until it is found, may be a token or an invitation given by mistake.
-    pub(crate) fn add_unverified(&self, name: Option<&[u8]>) {
-        self.lock().is_unverified = true;
-        self.add(None, name);
+    /// The line of a failed request leaves out a name that could be one.
+    pub(crate) fn add_unverified(&self, name: &[u8]) {
+        self.lock().unverified = Some(name.to_vec());
     }
 
     /// Adds a key, a prefix or a name. A subject with a key replaces one without.
     pub(crate) fn add(&self, collection: Option<&str>, key: Option<&[u8]>) {
-        let text = key.map(|key| text_or_base64(key[..key.len().min(AUDIT_KEY_BYTES)].to_vec()));
-        let (key, key_base64) = text.unwrap_or_default();
-        let collection = collection.map(str::to_owned);
-        let subject = Subject {
-            collection,
-            key,
-            key_base64,
-        };
+        let subject = Subject::new(collection, key);
         let asked = &mut *self.lock();
         let subjects = &mut asked.subjects;
         subjects.pop_if(|it| *it == subject || (it.key.is_none() && it.key_base64.is_none()));
@@ -126,21 +136,24 @@ impl Trail {
 /// Writes the line when it is dropped, so that a request without a response is recorded too.
 pub(crate) struct Record<'a> {
     audit: &'a Audit,
+    guard: &'a Guard,
     pub(crate) trail: Trail,
     principal: Option<String>,
-    address: Option<IpAddr>,
+    source: Source,
     response: Option<Outcome>,
 }
 
 impl<'a> Record<'a> {
-    pub(crate) fn new(audit: &'a Audit, principal: Option<&str>, address: Option<IpAddr>) -> Self {
-        Self {
-            audit,
+    /// Returns `None` if `guard` has no audit log.
+    pub(crate) fn new(guard: &'a Guard, principal: Option<&str>, source: Source) -> Option<Self> {
+        Some(Self {
+            audit: guard.audit.as_ref()?,
+            guard,
             trail: Trail::default(),
             principal: principal.map(str::to_owned),
-            address,
+            source,
             response: None,
-        }
+        })
     }
 
     pub(crate) fn finish(mut self, response: &Response) {
@@ -152,16 +165,17 @@ impl<'a> Record<'a> {
 
 impl Drop for Record<'_> {
     fn drop(&mut self) {
-        let (mut asked, none) = (self.trail.lock(), Subject::default());
-        let response = self.response.as_ref();
-        if asked.is_unverified && response.is_none_or(|it| it.0 != 200) {
-            asked.subjects.clear();
-        }
-        let (subject, more) = asked.subjects.split_first().unwrap_or((&none, &[]));
+        let (asked, response) = (self.trail.lock(), self.response.as_ref());
+        let has_succeeded = response.is_some_and(|it| it.0 == 200);
+        let name = asked.unverified.as_deref();
+        let name = name.filter(|it| has_succeeded || !self.guard.may_be_secret(it));
+        let name = Subject::new(None, name);
+        let (subject, more) = asked.subjects.split_first().unwrap_or((&name, &[]));
         self.audit.push(&line(&Line {
             time: now(),
             principal: self.principal.as_deref(),
-            address: self.address,
+            address: self.source.client,
+            proxy: self.source.proxy,
             action: asked.action,
             operation: asked.operation,
             subject,

@@ -6,8 +6,13 @@ use quorate_api::wire::{self, Right};
 
 use crate::base::error::ApiError;
 
-/// Returns the JSON form of a grant.
-pub(crate) fn grant_json(grant: &Grant) -> wire::Grant {
+/// Returns the JSON form of all grants but [`Grant::Monitor`], which has a field of its own.
+pub(super) fn grants_json(grants: &[Grant]) -> Vec<wire::Grant> {
+    let grants = grants.iter().filter(|it| **it != Grant::Monitor);
+    grants.map(grant_json).collect()
+}
+
+fn grant_json(grant: &Grant) -> wire::Grant {
     let (right, collection, prefix) = match grant {
         Grant::Read { collection, prefix } => (Right::Read, Some(collection), Some(&prefix[..])),
         Grant::Write { collection, prefix } => (Right::Write, Some(collection), Some(&prefix[..])),

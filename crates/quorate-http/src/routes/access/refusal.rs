@@ -12,7 +12,15 @@ pub(super) fn of(app: &LocalPeer, error: AccessError, unknown: &str) -> ApiError
         AccessError::Member(error) => return membership::refusal(app, error),
         AccessError::TooOld { .. } => "member_too_old",
         AccessError::Unreachable { .. } => "member_unreachable",
-        AccessError::Held { .. } => "upgrade_required",
+        AccessError::Held { .. } | AccessError::UnsupportedGrant { .. } => "upgrade_required",
+        AccessError::Unauthorized => {
+            return ApiError::new(
+                StatusCode::UNAUTHORIZED,
+                "unauthorized",
+                "the caller's rights ended before the change was complete",
+                "repeat the request with a valid administrator's token",
+            );
+        }
         _ => {
             let what = "the change was not confirmed in time; it may still take effect";
             return ApiError::not_done(app.why(), what, unknown);

@@ -1,10 +1,11 @@
 //! `GET /v1/access/self`: the caller and its grants.
 
 use axum::{extract::Request, http::StatusCode, response::Response};
+use quorate::access::Grant;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{grant_json, time};
+use super::{grants_json, time};
 use crate::{
     auth::{authenticate::Identity, caller::Caller, rights::Right},
     base::{
@@ -20,6 +21,8 @@ struct SelfBody<'a> {
     /// Whether the caller has every right.
     admin: bool,
     grants: Vec<quorate_api::wire::Grant>,
+    /// Whether the caller may read metrics.
+    monitor: bool,
     /// Null if the token never expires.
     expires: Option<String>,
 }
@@ -39,7 +42,8 @@ pub(crate) async fn describe(request: Request) -> Result<Response, ApiError> {
     let body = SelfBody {
         principal: caller.identity().principal().unwrap_or_default(),
         admin: caller.has(Right::Admin),
-        grants: caller.grants().iter().map(grant_json).collect(),
+        grants: grants_json(caller.grants()),
+        monitor: caller.has(Right::Admin) || caller.grants().contains(&Grant::Monitor),
         expires,
     };
     Ok(json(StatusCode::OK, &body))

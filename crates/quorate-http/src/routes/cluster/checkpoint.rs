@@ -36,6 +36,7 @@ use utoipa::ToSchema;
 
 use super::status::cursor_body;
 use crate::{
+    auth::caller::Caller,
     base::{
         error::{ApiError, json},
         parameter,
@@ -188,6 +189,8 @@ pub(crate) async fn create(
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["identifier", "timeout_ms"])?;
     let (timeout, identifier) = (params.timeout()?, identifier(&params)?);
+    let caller = Caller::of(&request);
+    caller.note(None, identifier.as_deref().map(str::as_bytes));
     let keeps = app.group.checkpoints();
     let keeps = keeps.filter(|keeps| !keeps.policy.only_restored);
     let before = keeps.ok_or_else(|| {
@@ -206,6 +209,7 @@ pub(crate) async fn create(
         CheckpointError::Closed => ApiError::stopping(),
         _ => not_written(&before, app.group.checkpoints()),
     })?;
+    caller.check()?;
     let kept = app.group.checkpoints().unwrap_or_default().kept;
     let this = kept.iter().rev().find(|one| one.about.cursor == cursor);
     let (id, before) = this

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 
 use super::status::cursor_body;
 use crate::{
+    auth::caller::Caller,
     base::{
         error::{ApiError, json},
         params::Params,
@@ -41,6 +42,7 @@ pub(crate) async fn digest(
     app.joined()?;
     let found = app.group.digest().await;
     let found = found.map_err(|error| ApiError::of_read(&error, app.why()))?;
+    Caller::of(&request).check()?;
     let mut response = json(
         StatusCode::OK,
         &DigestBody {

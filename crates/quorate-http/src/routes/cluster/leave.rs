@@ -19,7 +19,9 @@ use quorate_api::{
     wire::{LeaveBody, LeftBody},
 };
 
+use super::membership::note_peer;
 use crate::{
+    auth::caller::Caller,
     base::{
         body,
         error::{self, ApiError},
@@ -27,6 +29,7 @@ use crate::{
         params::Params,
     },
     peer::local_peer::LocalPeer,
+    routes::barrier,
 };
 
 /// Removes this peer from the group, and then stops it.
@@ -43,8 +46,11 @@ pub(crate) async fn leave(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let shape = "send {\"dissolve\":false}";
+    let caller = Caller::of(&request);
+    note_peer(&caller, app.net.peer());
     let input: LeaveBody = body::json(request, SMALL_BODY, shape).await?;
     app.joined()?;
+    let timeout = barrier::confirm(&app, &caller, timeout).await?;
     // The task outlives a client that disconnects, because a removed peer has to stop.
     let leaving = tokio::spawn(async move { leave_and_stop(&app, input.dissolve, timeout).await });
     leaving.await.map_err(|_| ApiError::stopping())??;

@@ -10,7 +10,7 @@ use axum::{
 use quorate::{Hold, MemberStatus};
 use quorate_api::wire::MembersBody;
 
-use super::status::status_body;
+use super::{membership, status::status_body};
 use crate::{
     base::{
         error::{ApiError, json},
@@ -29,7 +29,7 @@ pub(crate) async fn list(
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
-    let membership = app.group.members().await.ok();
+    let membership = membership::members(&app).await.ok();
     let known = membership.iter().flat_map(|it| &it.members);
     let discovery = app.net.discovery().await;
     let mut body = MembersBody::of(&status_body(&app, discovery.as_ref()));

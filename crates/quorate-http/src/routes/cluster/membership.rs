@@ -11,13 +11,16 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use quorate::{MemberError, MemberRequest, MemberStatus, Membership, PeerId};
+use quorate::{
+    MemberError, MemberName, MemberRequest, Membership, PeerId, access::unstable::peer_name,
+};
 use quorate_api::{
     limits::SMALL_BODY,
     wire::{ChangeBody, ChangedBody},
 };
 
 use crate::{
+    auth::caller::Caller,
     base::{
         body,
         error::{self, ApiError},
@@ -25,6 +28,7 @@ use crate::{
         params::Params,
     },
     peer::{any_group::AnyGroup, local_peer::LocalPeer},
+    routes::barrier,
 };
 
 /// The fewest digits of an id that select a member. Otherwise a short name such as `c`, if it is
@@ -80,12 +84,15 @@ async fn change(
 ) -> Result<Response, ApiError> {
     let timeout = Params::of(request.uri(), &["timeout_ms"])?.timeout()?;
     let shape = "send {\"member\":\"ID\"}, with an id or a name from `quorate members`";
+    let caller = Caller::of(&request);
     let input: ChangeBody = body::json(request, SMALL_BODY, shape).await?;
+    note_name(&caller, &input.member);
     app.joined()?;
-    let members = app.group.members().await;
-    let members = members.map_err(|error| refusal(app, error))?;
-    let member = members.get(select(&members, [], &input.member)?);
+    let members = members(app).await.map_err(|error| refusal(app, error))?;
+    let member = members.get(select(&members, &[], &input.member)?);
     let member = member.ok_or_else(|| refusal(app, MemberError::NotMember))?;
+    note_peer(&caller, member.member.peer);
+    let timeout = barrier::confirm(app, &caller, timeout).await?;
     let changed = start(&*app.group, member.member.peer)
         .timeout(timeout)
         .await;
@@ -99,12 +106,38 @@ async fn change(
     Ok(error::json(StatusCode::OK, &body))
 }
 
-/// Returns the peers among `members` with the name `text`, preferring an exact match of case.
-pub(crate) fn named(members: &Membership, text: &str) -> Vec<PeerId> {
+/// Makes the name in a request its subject in the audit log, unless the handler notes another.
+pub(crate) fn note_name(caller: &Caller, name: &str) {
+    if let Some(trail) = caller.trail() {
+        trail.add_unverified(name.as_bytes());
+    }
+}
+
+/// Makes `peer` the request's subject in the audit log.
+pub(crate) fn note_peer(caller: &Caller, peer: PeerId) {
+    caller.note(None, Some(peer.to_string().as_bytes()));
+}
+
+/// Lists the members, with the stored names of those that this process has had no link to.
+pub(crate) async fn members(app: &LocalPeer) -> Result<Membership, MemberError> {
+    let mut membership = app.group.members().await?;
+    for it in membership.members.iter_mut().filter(|it| it.name.is_none()) {
+        it.name = peer_name(&app.access, it.member.peer);
+    }
+    Ok(membership)
+}
+
+/// A peer that is no member, with its last name.
+pub(crate) type Other = (PeerId, Option<MemberName>);
+
+/// Returns the peers among `members` and `others` with the name `text`, preferring an exact match
+/// of case.
+pub(crate) fn named(members: &Membership, others: &[Other], text: &str) -> Vec<PeerId> {
     let with = |matches: &dyn Fn(&str) -> bool| -> Vec<PeerId> {
-        let has = |it: &&MemberStatus| it.name.as_ref().is_some_and(|it| matches(it.as_str()));
-        let found = members.members.iter().filter(has);
-        found.map(|it| it.member.peer).collect()
+        let peers = members.members.iter().map(|it| (it.member.peer, &it.name));
+        let peers = peers.chain(others.iter().map(|(peer, name)| (*peer, name)));
+        let found = peers.filter(|it| it.1.as_ref().is_some_and(|it| matches(it.as_str())));
+        found.map(|it| it.0).collect()
     };
     let exact = with(&|name| name == text);
     if exact.is_empty() {
@@ -117,7 +150,7 @@ pub(crate) fn named(members: &Membership, text: &str) -> Vec<PeerId> {
 /// Finds the one peer among `members` and `others` whose name or id prefix is `text`.
 pub(crate) fn select(
     members: &Membership,
-    others: impl IntoIterator<Item = PeerId>,
+    others: &[Other],
     text: &str,
 ) -> Result<PeerId, ApiError> {
     let text = text.trim();
@@ -127,11 +160,11 @@ pub(crate) fn select(
     }
     let prefix = text.to_ascii_lowercase();
     let mut found: Vec<PeerId> = members.members.iter().map(|it| it.member.peer).collect();
-    found.extend(others);
+    found.extend(others.iter().map(|it| it.0));
     found.retain(|peer| prefix.len() >= SHORTEST_PREFIX && peer.to_string().starts_with(&prefix));
     // Any member may claim any name, so a full id is never compared with names.
     if !found.iter().any(|peer| peer.to_string() == prefix) {
-        found.extend(named(members, text));
+        found.extend(named(members, others, text));
     }
     found.sort_unstable();
     found.dedup();
@@ -139,7 +172,7 @@ pub(crate) fn select(
         let ids: Vec<String> = found.iter().map(PeerId::short).collect();
         return Err(ApiError::malformed(
             format!("\"{text}\" matches several members: {}", ids.join(", ")),
-            "use an id from `quorate members --full-ids`",
+            "use an id from `quorate access status --full-ids`",
         ));
     }
     let member = found.first().copied();

@@ -10,6 +10,7 @@ use axum::{
 };
 
 use crate::{
+    auth::audit::Health,
     base::{error::ApiError, params::Params},
     peer::local_peer::LocalPeer,
 };
@@ -27,10 +28,24 @@ pub(crate) async fn metrics(
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
-    let text = app.net.metrics().openmetrics();
+    let text = audit_metrics(request.extensions().get()) + &app.net.metrics().openmetrics();
     let mut response = Response::new(Body::from(text));
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let kind = HeaderValue::from_static(kind);
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
+}
+
+/// Both metrics are 0 without an audit log. The peer's registry is closed to other crates.
+fn audit_metrics(health: Option<&Health>) -> String {
+    let failing = u8::from(health.and_then(Health::warning).is_some());
+    let dropped = health.map_or(0, Health::dropped);
+    format!(
+        "# HELP quorate_audit_failing 1 while the audit log cannot be written.\n\
+         # TYPE quorate_audit_failing gauge\n\
+         quorate_audit_failing {failing}\n\
+         # HELP quorate_audit_dropped_lines Lines that the audit log has lost.\n\
+         # TYPE quorate_audit_dropped_lines counter\n\
+         quorate_audit_dropped_lines_total {dropped}\n"
+    )
 }

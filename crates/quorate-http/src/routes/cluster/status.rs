@@ -15,6 +15,7 @@ use quorate_api::wire::{CursorBody, PeerBody, SessionBody, SourceBody, StatusBod
 
 use super::{backup::backup_body, warnings};
 use crate::{
+    auth::audit::Health,
     base::{
         error::{ApiError, json},
         params::Params,
@@ -94,6 +95,8 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
         enforces_quota: status.enforces_quota,
         quota_warning: warnings::quota_warning(&status),
         lag_warning: warnings::lag_warning(&status),
+        audit_warning: None,
+        clock_warning: warnings::clock_warning(&app.access),
         upgrade_hold: warnings::upgrade_hold(&status),
         digests_compared: status.digests_compared.map(cursor_body),
         digest_mismatch: warnings::digest_mismatch(&status),
@@ -150,7 +153,11 @@ pub(crate) async fn status(
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
     let discovery = app.net.discovery().await;
-    let mut response = json(StatusCode::OK, &status_body(&app, discovery.as_ref()));
+    let body = StatusBody {
+        audit_warning: request.extensions().get().and_then(Health::warning),
+        ..status_body(&app, discovery.as_ref())
+    };
+    let mut response = json(StatusCode::OK, &body);
     mark(&mut response, app.position());
     Ok(response)
 }

@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use super::membership;
 use crate::{
+    auth::caller::Caller,
     base::{
         body,
         error::{self, ApiError},
@@ -32,6 +33,7 @@ use crate::{
         params::Params,
     },
     peer::local_peer::LocalPeer,
+    routes::barrier,
 };
 
 /// Transfers leadership, and responds with the new leader.
@@ -48,12 +50,20 @@ pub(crate) async fn transfer_leader(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let shape = "send {\"to\":null}, or the id of a voter instead of null";
+    let caller = Caller::of(&request);
     let input: TransferBody = body::json(request, SMALL_BODY, shape).await?;
+    if let Some(to) = &input.to {
+        membership::note_name(&caller, to);
+    }
     app.joined()?;
     let to = match input.to {
         Some(id) => Some(voter(&app, id.trim()).await?),
         None => None,
     };
+    if let Some(to) = to {
+        membership::note_peer(&caller, to);
+    }
+    let timeout = barrier::confirm(&app, &caller, timeout).await?;
     let before = app.group.status().leader.map(|leader| leader.peer);
     let began = Instant::now();
     let done = app.group.transfer_leader(to).timeout(timeout).await;
@@ -86,6 +96,9 @@ pub(crate) async fn transfer_leader(
         },
     };
     let leader = leader.map(|peer| peer.to_string());
+    if let Some(leader) = &leader {
+        caller.note(None, Some(leader.as_bytes()));
+    }
     Ok(error::json(StatusCode::OK, &LeaderBody { leader }))
 }
 
@@ -97,8 +110,8 @@ async fn voter(app: &LocalPeer, id: &str) -> Result<PeerId, ApiError> {
             "give a prefix of the id, or omit it to choose the most up-to-date voter",
         ));
     }
-    let members = app.group.members().await.unwrap_or_default();
-    let by_name = membership::named(&members, id);
+    let members = membership::members(app).await.unwrap_or_default();
+    let by_name = membership::named(&members, &[], id);
     let status = app.group.status();
     let voters = &status.configuration.voters;
     let mut named = voters

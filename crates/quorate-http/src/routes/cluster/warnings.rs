@@ -1,7 +1,10 @@
-//! The messages about the quota, lag, upgrade holds and digest mismatches, for the status and the
-//! log.
+//! The messages about the quota, lag, clocks, upgrade holds and digest mismatches, for the status
+//! and the log.
 
-use quorate::{GroupStatus, PeerId};
+use quorate::{
+    GroupStatus, PeerId,
+    access::{Access, unstable::clock_skew},
+};
 use quorate_api::text::size;
 
 /// Describes a state that has reached 80 % of its limit.
@@ -27,6 +30,17 @@ pub fn lag_warning(status: &GroupStatus) -> Option<String> {
     let text = "the group writes faster than this peer receives, so the peer falls further behind; \
                 write less, or give the peer a faster link or disk";
     status.is_outrun.then(|| text.to_owned())
+}
+
+/// Describes a wall clock that differs from the leader's.
+pub fn clock_warning(access: &Access) -> Option<String> {
+    let seconds = clock_skew(access)?.num_seconds();
+    let side = if seconds > 0 { "ahead of" } else { "behind" };
+    Some(format!(
+        "this peer's clock was {} min {side} the leader's at the last write, so the two disagree \
+         on when tokens and invitations expire; synchronize both with NTP",
+        (seconds.unsigned_abs() + 30) / 60
+    ))
 }
 
 /// Names the members that hold upgrades.

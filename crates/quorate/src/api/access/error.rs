@@ -41,6 +41,21 @@ pub enum AccessError {
         /// The members.
         peers: Vec<PeerId>,
     },
+    /// Some members might not understand [`Grant::Monitor`](crate::access::Grant::Monitor).
+    #[error(
+        "the grant monitor needs release 0.1.3 or later on every member, but {reason}: {}",
+        list(peers)
+    )]
+    #[non_exhaustive]
+    UnsupportedGrant {
+        /// The members.
+        peers: Vec<PeerId>,
+        /// Their problem, and the next step.
+        reason: &'static str,
+    },
+    /// A server makes the change for a client whose token is no longer valid.
+    #[error("the caller's token is no longer valid: ask an administrator for a new one")]
+    Unauthorized,
     /// The member to revoke could not be removed.
     #[error(transparent)]
     Member(MemberError),

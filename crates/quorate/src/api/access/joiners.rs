@@ -71,6 +71,9 @@ impl Access {
     /// `callback` decides about any other credential, and sees the key that TLS has authenticated.
     /// It has [`quorate_net::limits::HANDSHAKE_TIMEOUT`], and runs for up to [`JOINERS`] at once.
     /// A panic in it refuses the joiner. A revoked key is never admitted.
+    ///
+    /// Meanwhile this peer stores the members' names in a closed group, so that operators can
+    /// revoke a former member by its name.
     pub fn admit<F>(
         &self,
         secret: [u8; 32],
@@ -112,7 +115,13 @@ impl Access {
             }
         };
         let joiners = stream::poll_fn(move |cx| joiners.poll_recv(cx));
-        tokio::spawn(joiners.for_each_concurrent(JOINERS, answer));
+        let access = self.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = joiners.for_each_concurrent(JOINERS, answer) => {}
+                () = access.keep_names() => {}
+            }
+        });
     }
 
     fn admitted(&self, joiner: PeerId, secret: [u8; 32]) -> Redemption {

@@ -23,6 +23,8 @@ impl Access {
         let secret = Secret::new(entropy());
         let change = Change::Close(secret.fingerprint());
         self.edit_with(&change, Some(secret)).await?;
+        // Admission is closed, so a failure must not be reported. Members try again by themselves.
+        self.store_names().await.unwrap_or_default();
         Ok(self.confirmations(ACCESS_CONFIRMATION).await)
     }
 
@@ -75,6 +77,7 @@ impl Access {
 
     async fn require_closed(&self) -> Result<AccessStatus, AccessError> {
         self.sync().await?;
+        self.caller.check(&self.view().records, self.now())?;
         let status = Some(self.status()).filter(|it| it.closed);
         status.ok_or(AccessError::Refused(Refusal::AdmissionOpen))
     }

@@ -30,6 +30,7 @@ pub struct NewToken {
 
 impl Access {
     /// Stores a new token, which expires after `ttl` by the clock of the peer that checks it.
+    /// Replaces an expired token with the same name, and removes some that expired over a week ago.
     ///
     /// # Errors
     /// See [`AccessError`]. After [`AccessError::Unavailable`], a token that nobody holds may have
@@ -78,6 +79,9 @@ impl Access {
 
     /// Returns the record of the token `text`. Sends no message; O(log tokens).
     ///
+    /// A token whose only grant is [`Grant::Monitor`] is also accepted without contact with a
+    /// leader, because its purpose is to report outages.
+    ///
     /// # Errors
     /// See [`TokenError`].
     pub fn authenticate(&self, text: &str) -> Result<Token, TokenError> {
@@ -87,17 +91,26 @@ impl Access {
         let (hash, now) = (hash(text.as_bytes()), self.shared.clock.now());
         // A turn that ends the contact waits for this borrow, and stores its time only afterwards.
         let view = self.view();
-        match view.contact {
-            Contact::Now if view.is_sole_voter || !self.shared.was_paused(now.time) => {}
-            Contact::LostAt(since) if since.elapsed() < TOKEN_CONTACT => {}
+        let is_in_contact = match view.contact {
+            _ if (view.confirmation).is_some_and(|it| it.age() >= TOKEN_CONTACT) => false,
+            Contact::Now => view.is_sole_voter || !self.shared.was_paused(),
+            Contact::LostAt(since) => since.elapsed() < TOKEN_CONTACT,
+            Contact::Never => false,
+        };
+        let token = match view.records.token(&hash) {
+            Some(token) if is_in_contact || only_monitors(&token) => token,
+            None if is_in_contact => return Err(TokenError::Unknown),
             _ => return Err(TokenError::OutOfContact),
-        }
-        let token = view.records.token(&hash).ok_or(TokenError::Unknown)?;
+        };
         match token.expires {
             Some(expires) if expires <= now.wall.0 => Err(TokenError::Expired),
             _ => Ok(token),
         }
     }
+}
+
+fn only_monitors(token: &Token) -> bool {
+    token.grants.iter().all(|it| *it == Grant::Monitor)
 }
 
 impl fmt::Debug for NewToken {

@@ -49,6 +49,7 @@ Examples:
   (umask 077; quorate token create ci --read config/ --write builds/ --ttl 30d > ci.token)
   quorate get config/a --http-token-file ci.token
   quorate token create worker --read-in jobs --write-in jobs --lock jobs/
+  quorate token create prometheus --monitor
   quorate token create phone --read list/ --write list/ --connection-string
 ")]
     Create(Box<CreateArgs>),
@@ -85,6 +86,10 @@ struct CreateArgs {
     /// Allow using the locks and elections whose names start with the prefix.
     #[arg(long, value_name = "PREFIX", group = "grant")]
     lock: Vec<String>,
+    /// Allow reading metrics and status. With no other grant, the token also works while the peer
+    /// has no leader.
+    #[arg(long, group = "grant")]
+    monitor: bool,
     /// Allow everything, including changes to tokens and members.
     #[arg(long, group = "grant")]
     admin: bool,
@@ -156,6 +161,7 @@ async fn create(args: &CreateArgs) -> Result<(), Failure> {
     let call = call.with_json(&CreateTokenBody {
         name: args.name.clone(),
         grants: args.grants(),
+        monitor: args.monitor,
         ttl: args.ttl.map(|it| format!("{}ms", it.as_millis())),
     });
     let name = escape::word(args.name.as_bytes());
@@ -167,7 +173,14 @@ async fn create(args: &CreateArgs) -> Result<(), Failure> {
         true => Some(addresses(&peer, common).await?),
         false => None,
     };
-    let new: NewTokenBody = ask_once(&peer, call, &check).await?.json()?;
+    let answer = ask_once(&peer, call, &check).await.map_err(|failure| {
+        if !failure.message.contains("unknown field `monitor`") {
+            return failure;
+        }
+        let message = format!("--monitor needs release 0.1.3 or later, and {peer} is older");
+        Failure::new(Code::Failed, message, "upgrade every member first")
+    });
+    let new: NewTokenBody = answer?.json()?;
     if new.first {
         say_first(&peer);
     }
@@ -265,5 +278,6 @@ fn describe(token: &TokenBody) -> String {
             Right::Admin => "admin".to_owned(),
         }
     };
-    joined(token.grants.iter().map(describe)).unwrap_or_default()
+    let monitor = token.monitor.then(|| "monitor".to_owned());
+    joined(token.grants.iter().map(describe).chain(monitor)).unwrap_or_default()
 }

@@ -1,0 +1,29 @@
+//! The functions of [`Access`] that only `quorate-http` needs.
+
+use chrono::TimeDelta;
+use quorate_core::{MemberName, PeerId};
+use quorate_state::access::hash;
+
+use super::{Access, caller::Caller};
+
+/// Returns a handle whose changes take effect only while `token` is valid or, without a token,
+/// while the group requires none.
+pub fn on_behalf_of(access: &Access, token: Option<&str>) -> Access {
+    let caller = token.map_or(Caller::Anonymous, |it| Caller::Token(hash(it.as_bytes())));
+    Access {
+        caller,
+        ..access.clone()
+    }
+}
+
+/// Returns the last name that a closed group has stored for `peer`.
+pub fn peer_name(access: &Access, peer: PeerId) -> Option<MemberName> {
+    access.view().records.peer_name(peer)?.parse().ok()
+}
+
+/// Returns how far this peer's wall clock is ahead of its leader's, if they differ by a minute or
+/// more and the group has access records.
+pub fn clock_skew(access: &Access) -> Option<TimeDelta> {
+    let skew = access.group.leader_clock.skew();
+    skew.filter(|_| access.view().records.revision() > 0)
+}
