@@ -14,6 +14,8 @@ pub(crate) const OTHER_REGION: &str = "the bucket is in the region";
 pub(crate) const NO_BULK_DELETE: &str = "the store has no bulk delete";
 pub(crate) const NO_LINKS: &str = "the file system has no hard links";
 pub(crate) const OTHER_OWNER: &str = "root cannot give the new file to the store's owner";
+pub(crate) const BAD_SETTING: &str = "invalid setting";
+pub(crate) const UNSUPPORTED_GOOGLE: &str = "this type of Google credentials is not supported";
 const STALLED: &str = "no bytes moved for";
 
 /// A known cause.
@@ -142,6 +144,13 @@ const KNOWN: &[Diagnosis] = &[
         is_transient: false,
     },
     Diagnosis {
+        signs: &[UNSUPPORTED_GOOGLE],
+        cause: "",
+        hint: "set GOOGLE_APPLICATION_CREDENTIALS to the key file of a service account, or unset \
+               it on a machine that has a service account",
+        is_transient: false,
+    },
+    Diagnosis {
         signs: &["GCP credential error"],
         cause: "",
         hint: "set GOOGLE_APPLICATION_CREDENTIALS to the readable key file of a service account",
@@ -179,6 +188,12 @@ const KNOWN: &[Diagnosis] = &[
         hint: "check the store and the network; if the store is only slow to answer, raise \
                AWS_READ_TIMEOUT, GOOGLE_READ_TIMEOUT or AZURE_READ_TIMEOUT, for example to 2m",
         is_transient: true,
+    },
+    Diagnosis {
+        signs: &[BAD_SETTING],
+        cause: "",
+        hint: "correct the setting in the environment, or in the AWS profile",
+        is_transient: false,
     },
 ];
 

@@ -67,6 +67,12 @@ pub(crate) mod transfer {
     /// that hangs gives an error after 40 s.
     pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
+    /// The longest timeout that a setting may give. A clock plus a much longer time overflows.
+    pub(crate) const LONGEST_TIMEOUT: Duration = Duration::from_secs(100 * 366 * 86_400);
+
+    /// Bytes of a one-line setting. Even percent-encoded, such a value fits a URL's 64 KiB.
+    pub(crate) const SETTING_BYTES: usize = 16 << 10;
+
     /// Checks for progress per idle timeout. A check of an upload reads the kernel's socket table.
     pub(crate) const CHECKS: u32 = 8;
 

@@ -1,5 +1,6 @@
 //! The clients of S3, Google Cloud Storage and Azure, built from variables, options and profiles.
 
+mod check;
 mod checksum;
 mod profile;
 mod progress;
@@ -19,17 +20,19 @@ use url::Url;
 use self::{profile::Profile, progress::Link, transport::Transport};
 use super::StoreConfig;
 use crate::{
-    diagnosis::{self, BAD_BUNDLE},
+    diagnosis::{self, BAD_BUNDLE, BAD_SETTING, UNSUPPORTED_GOOGLE},
     limits::transfer::IDLE_TIMEOUT,
 };
 
 /// The settings of the AWS tools that `object_store` does not know.
-const AWS_SETTINGS: [&str; 6] = [
+const AWS_SETTINGS: [&str; 8] = [
     "aws_ca_bundle",
     "aws_config_file",
+    "aws_default_profile",
     "aws_ec2_metadata_disabled",
     "aws_ec2_metadata_service_endpoint",
     "aws_profile",
+    "aws_security_token",
     "aws_shared_credentials_file",
 ];
 
@@ -47,19 +50,23 @@ pub(super) fn connect(url: &Url, config: &StoreConfig) -> Result<Arc<dyn ObjectS
     };
     let mut settings = Settings::read(url.scheme(), &config.options);
     let profile = settings.is_s3().then(|| Profile::apply(&mut settings));
+    check::combination(url, &settings)?;
     let transport = settings.transport(config, profile.as_ref())?;
     macro_rules! configure {
         ($builder:ty) => {{
-            let builder = <$builder>::from_env().with_url(url.as_str());
+            let builder = <$builder>::new().with_url(url.as_str());
             let mut builder = builder.with_client_options(settings.client_options()?);
             for (name, value) in &settings.pairs {
                 let is_option = config.options.iter().any(|it| it.0 == *name);
                 match name.parse() {
                     // The client's own read timeout would count a whole upload as silence.
                     Ok(_) if name.ends_with("read_timeout") => {}
-                    Ok(name) => builder = builder.with_config(name, value),
+                    Ok(key) => {
+                        check::setting(name, value)?;
+                        builder = builder.with_config(key, value);
+                    }
                     Err(_) if !is_option || AWS_SETTINGS.contains(&name.as_str()) => {}
-                    Err(_) => return Err(format!("unknown option `{name}`")),
+                    Err(_) => return Err(format!("{BAD_SETTING}: unknown option `{name}`")),
                 }
             }
             let builder = builder.with_http_connector(transport);
@@ -82,12 +89,23 @@ pub(super) fn connect(url: &Url, config: &StoreConfig) -> Result<Arc<dyn ObjectS
         "gs" => configure!(GoogleCloudStorageBuilder).build().map(shared),
         _ => configure!(MicrosoftAzureBuilder).build().map(shared),
     };
-    let store = store.map_err(|error| describe(&error))?;
+    let store = store.map_err(|error| refusal(&error))?;
     Ok(Arc::new(PrefixStore::new(store, prefix)))
 }
 
 fn shared(store: impl ObjectStore) -> Arc<dyn ObjectStore> {
     Arc::new(store)
+}
+
+/// Describes why a client was not built. The location has been parsed, so the cause is a setting.
+fn refusal(error: &object_store::Error) -> String {
+    let text = describe(error);
+    match text.split_once("unknown variant ") {
+        // The variant is the `type` of a file of Google credentials.
+        Some((_, variant)) => format!("{UNSUPPORTED_GOOGLE}: {variant}"),
+        None if diagnosis::Diagnosis::of_text(&text).is_some() => text,
+        None => format!("{BAD_SETTING}: {text}"),
+    }
 }
 
 /// Returns an error's message with its deepest cause, which the HTTP client's messages omit.
@@ -100,6 +118,9 @@ fn describe(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// One cloud's environment variables in lower case, and then the options, which override them.
+///
+/// Values are trimmed, because a secret from a file keeps its line break. An empty value counts as
+/// unset, as in the AWS tools.
 struct Settings {
     prefix: &'static str,
     pairs: Vec<(String, String)>,
@@ -107,17 +128,25 @@ struct Settings {
 
 impl Settings {
     fn read(scheme: &str, options: &[(String, String)]) -> Self {
-        let prefix = match scheme {
-            "s3" => "aws_",
-            "gs" => "google_",
-            _ => "azure_",
+        // Two clouds also have a variable without their prefix, which the others override.
+        let (prefix, bare) = match scheme {
+            "s3" => ("aws_", None),
+            "gs" => ("google_", Some("SERVICE_ACCOUNT")),
+            _ => ("azure_", Some("IDENTITY_ENDPOINT")),
         };
+        let bare = bare.and_then(|it| Some((it.to_ascii_lowercase(), std::env::var(it).ok()?)));
         let upper = prefix.to_ascii_uppercase();
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             let name = name.to_str().filter(|it| it.starts_with(&upper))?;
             Some((name.to_ascii_lowercase(), value.into_string().ok()?))
         });
-        let pairs = variables.chain(options.iter().cloned()).collect();
+        let mut pairs: Vec<(String, String)> = Vec::new();
+        for (name, value) in bare.into_iter().chain(variables).chain(options.to_vec()) {
+            match value.trim() {
+                "" => pairs.retain(|it| it.0 != name),
+                value => pairs.push((name, value.to_owned())),
+            }
+        }
         Self { prefix, pairs }
     }
 
@@ -128,8 +157,7 @@ impl Settings {
     /// Returns the setting `name`, which may also be spelled with the cloud's prefix.
     fn get(&self, name: &str) -> Option<&str> {
         let is_named = |key: &str| key.strip_prefix(self.prefix).unwrap_or(key) == name;
-        let found = self.pairs.iter().rfind(|it| is_named(&it.0))?;
-        Some(found.1.as_str()).filter(|value| !value.is_empty())
+        Some(&self.pairs.iter().rfind(|it| is_named(&it.0))?.1)
     }
 
     fn is_on(&self, name: &str) -> bool {
@@ -176,7 +204,8 @@ impl Settings {
         let Some(text) = self.get("read_timeout").or_else(|| self.get("timeout")) else {
             return Ok(IDLE_TIMEOUT);
         };
-        humantime::parse_duration(text).map_err(|error| format!("the timeout {text:?}: {error}"))
+        let invalid = |error| format!("{BAD_SETTING}: the timeout {text:?}: {error}");
+        humantime::parse_duration(text).map_err(invalid)
     }
 
     fn transport(

@@ -294,6 +294,84 @@ fn a_profile_gives_keys_region_and_endpoint_unless_variables_do() {
 }
 
 #[test]
+fn settings_are_read_as_the_aws_tools_read_them() {
+    let cloud = Cloud::new();
+    let sections = [
+        ("default", "A"),
+        ("profile b", "B"),
+        ("profile  'my shop'", "C"),
+    ];
+    let sections = sections.map(|(name, key)| {
+        format!("[{name}]\nregion = first\naws_access_key_id = {key}\naws_secret_access_key = s\n")
+    });
+    cloud.write_aws("config", &sections.concat());
+    let endpoint = format!("{}\n", cloud.store.url());
+    let cases: [(Variables<'_>, &str); 6] = [
+        (&KEYS.map(|it| (it.0, "")), "=A/"),
+        (&[("AWS_REGION", ""), ("AWS_ENDPOINT", &endpoint)], "=A/"),
+        (&[("AWS_DEFAULT_PROFILE", "b")], "=B/"),
+        (
+            &[("AWS_DEFAULT_PROFILE", "b"), ("AWS_PROFILE", "my shop")],
+            "=C/",
+        ),
+        (&[("AWS_ACCESS_KEY_ID", "D\r\n"), KEYS[1]], "=D/"),
+        (
+            &[KEYS[0], KEYS[1], ("AWS_SECURITY_TOKEN", "T")],
+            "security-token: T",
+        ),
+    ];
+    for (variables, sent) in cases {
+        cloud.run(STATUS, variables).code(0);
+        cloud.assert_sent(&[sent, "/first/"]);
+    }
+}
+
+#[test]
+fn a_setting_that_fits_no_request_is_named_without_its_value() {
+    let cloud = Cloud::new();
+    let token = cloud.world.secret("token", "hidden\n");
+    let key = r#"{"gcs_base_url": "hidden"}"#;
+    for (scheme, name, value) in [
+        ("s3", "AWS_ENDPOINT", "hidden:9000"),
+        ("s3", "AWS_ENDPOINT", "http://127.0.0.1:99999/hidden"),
+        ("s3", "AWS_ENDPOINT", "http://127.0.0.1/hidden path"),
+        ("s3", "AWS_SESSION_TOKEN", "hidden\nline"),
+        ("s3", "AWS_METADATA_ENDPOINT", "hidden"),
+        ("s3", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token),
+        ("s3", "AWS_HTTP2_MAX_FRAME_SIZE", "1"),
+        ("s3", "AWS_POOL_IDLE_TIMEOUT", "18446744073709551615s"),
+        ("gs", "GOOGLE_BASE_URL", "hidden"),
+        ("gs", "GOOGLE_SERVICE_ACCOUNT_KEY", key),
+        ("gs", "GCE_METADATA_HOST", "hidden host"),
+        ("az", "AZURE_ENDPOINT", "hidden:10000"),
+        ("az", "AZURE_STORAGE_ACCOUNT_NAME", "\"hidden\""),
+        ("az", "AZURE_TENANT_ID", "hidden tenant"),
+        ("az", "IDENTITY_ENDPOINT", "hidden"),
+        ("az", "IDENTITY_HEADER", "hidden\n"),
+    ] {
+        let url = format!("{scheme}://bucket/shop");
+        let ran = cloud.run_with_keys(&["backup", "status", &url], &[(name, value)]);
+        let ran = ran.fails(2, name, "correct the setting");
+        assert!(!ran.err.contains("hidden"), "{}", ran.err);
+    }
+    let flag = cloud.run_with_keys(STATUS, &[("AWS_SKIP_SIGNATURE", "perhaps")]);
+    flag.fails(2, "perhaps", "correct the setting");
+    let wrapped = "[default]\naws_access_key_id = A\n  B\naws_secret_access_key = s\n";
+    cloud.write_aws("credentials", wrapped);
+    let ran = cloud.run(STATUS, &[("AWS_EC2_METADATA_DISABLED", "true")]);
+    ran.fails(1, "invalid aws_access_key_id", "AWS_PROFILE");
+}
+
+#[test]
+fn federated_google_credentials_are_named_as_unsupported() {
+    let cloud = Cloud::new();
+    let file = cloud.world.secret("key", r#"{"type": "external_account"}"#);
+    let variables = [("GOOGLE_APPLICATION_CREDENTIALS", file.as_str())];
+    let ran = cloud.run(&["backup", "status", "gs://bucket/shop"], &variables);
+    ran.fails(2, "not supported: `external_account`", "service account");
+}
+
+#[test]
 fn a_profile_without_a_usable_key_is_explained() {
     let cloud = Cloud::new();
     cloud.write_aws("config", "[profile work]\nsso_session = company\n");

@@ -21,7 +21,7 @@ use object_store::{
     aws::{AmazonS3ConfigKey as Key, AwsCredential},
 };
 
-use super::Settings;
+use super::{Settings, check};
 use crate::{
     diagnosis::{NO_CREDENTIALS, UNSUPPORTED_PROFILE},
     task::blocking,
@@ -52,6 +52,8 @@ impl Profile {
         let metadata = settings.get("ec2_metadata_service_endpoint");
         let metadata = metadata.map(|it| it.trim_end_matches('/').to_owned());
         settings.add_default("metadata_endpoint", metadata);
+        let token = settings.get("security_token").map(str::to_owned);
+        settings.add_default("session_token", token);
         let profile = Self::locate(settings);
         let values = profile.read()?;
         let value = |name: &str| values.get(name).cloned();
@@ -84,8 +86,9 @@ impl Profile {
             path.strip_prefix("~/")
                 .map_or(path.into(), |it| home.join(it))
         };
+        let name = settings.get("profile").or(settings.get("default_profile"));
         Self {
-            name: settings.get("profile").unwrap_or("default").to_owned(),
+            name: name.unwrap_or("default").to_owned(),
             config: file("config_file", "~/.aws/config"),
             credentials: file("shared_credentials_file", "~/.aws/credentials"),
         }
@@ -96,12 +99,12 @@ impl Profile {
         let (mut config, mut credentials) = (sections(&self.config)?, sections(&self.credentials)?);
         let found = [
             config.remove(&self.name).filter(|_| self.name == "default"),
-            config.remove(&format!("profile {}", self.name)),
+            section(&config, "profile", &self.name).cloned(),
             credentials.remove(&self.name),
         ];
         let mut values: Values = found.into_iter().flatten().flatten().collect();
         let services = values.get("services");
-        let services = services.and_then(|name| config.get(&format!("services {name}")));
+        let services = services.and_then(|name| section(&config, "services", name));
         let s3 = services.and_then(|it| it.get("s3")).into_iter();
         let mut nested = s3.flat_map(|it| it.lines().filter_map(|line| line.split_once('=')));
         if let Some((_, url)) = nested.find(|it| it.0.trim() == "endpoint_url") {
@@ -116,12 +119,21 @@ impl Profile {
         if let Some((_, kind)) = UNSUPPORTED.iter().find(|it| values.contains_key(it.0)) {
             return Err(unsupported(*kind));
         }
+        for key in [
+            "aws_access_key_id",
+            "aws_session_token",
+            "aws_security_token",
+        ] {
+            // An indented line continues the value before it.
+            let checked = values.get(key).map_or(Ok(()), |it| check::line(it));
+            checked.map_err(|why| format!("the profile {name:?} has an invalid {key}: {why}"))?;
+        }
         let value = |name: &str| values.get(name).cloned();
         match (value("aws_access_key_id"), value("aws_secret_access_key")) {
             (Some(key_id), Some(secret_key)) => Ok(AwsCredential {
                 key_id,
                 secret_key,
-                token: value("aws_session_token"),
+                token: value("aws_session_token").or(value("aws_security_token")),
             }),
             _ if values.contains_key("credential_process") => {
                 Err(unsupported("credential_process"))
@@ -148,6 +160,17 @@ impl CredentialProvider for Profile {
                 source: format!("{NO_CREDENTIALS}: {reason}").into(),
             })
     }
+}
+
+/// Returns the section `[KIND NAME]`. The AWS tools quote a name that has a space.
+fn section<'a>(config: &'a HashMap<String, Values>, kind: &str, name: &str) -> Option<&'a Values> {
+    let spellings = [name.to_owned(), format!("'{name}'"), format!("\"{name}\"")];
+    spellings.iter().find_map(|spelling| {
+        config.iter().find_map(|(header, values)| {
+            let (first, rest) = header.split_once(char::is_whitespace)?;
+            (first == kind && rest.trim() == spelling).then_some(values)
+        })
+    })
 }
 
 /// Reads the sections of a file. A missing file has none.
