@@ -98,3 +98,6 @@ pub(crate) const BENCH_COUNT: u64 = 1_000_000_000;
 
 /// The longest `--duration` of `quorate bench`, and the longest latency that it records.
 pub(crate) const BENCH_DURATION: Duration = Duration::from_secs(24 * 3_600);
+
+/// How often a joiner checks whether discovery has found its inviter at a new address.
+pub(crate) const INVITER_LOOK: Duration = Duration::from_millis(100);

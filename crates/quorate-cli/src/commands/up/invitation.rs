@@ -5,6 +5,8 @@
 //! `DIR/key` is *pending*: its invitation was refused or not answered. It keeps its peer key, which
 //! the inviter may already have listed, and it never bootstraps a group.
 
+mod record;
+
 use std::{
     fs,
     net::{Ipv6Addr, SocketAddr},
@@ -15,11 +17,14 @@ use data_encoding::HEXLOWER;
 use quorate::{
     Network, Ticket,
     access::{Invitation, RedeemError},
+    data_dir,
 };
+use tokio::time::sleep;
 
 use super::UpArgs;
 use crate::{
     base::{
+        limits::INVITER_LOOK,
         names,
         outcome::{Code, Failure},
         output::log::{Level, event},
@@ -35,7 +40,10 @@ const ASK_AGAIN: &str = "run `quorate invite` on a member, with --reusable for a
                          --memory, and pass its output to --invite";
 
 const TRY_AGAIN: &str = "check that the inviter runs with a quorum, and with a --listen address \
-                         that this machine can reach over UDP; then run the same command again";
+                         that this machine can reach over UDP; then run the same command again, \
+                         with --peer HOST:PORT if the inviter's address has changed";
+
+const CONTINUING: &str = "continuing with the group in the data directory";
 
 /// The value of `--invite`.
 #[derive(Clone, Debug)]
@@ -77,8 +85,14 @@ pub(super) fn load(args: &mut UpArgs) -> Result<Option<Invitation>, Failure> {
                 let hint = "after --invite @, name a file with the output of `quorate invite`";
                 Failure::new(code, format!("{}: {problem}", path.display()), hint)
             };
-            let text = read_file(&path).map_err(|why| problem(Code::Failed, why))?;
-            decode(&text).map_err(|why| problem(Code::Usage, why))?
+            let text = read_file(&path).map_err(|why| problem(Code::Failed, why));
+            match text.and_then(|it| decode(&it).map_err(|why| problem(Code::Usage, why))) {
+                Ok(invitation) => invitation,
+                Err(failure) => match without_file(args, &path, failure)? {
+                    Some(recorded) => recorded,
+                    None => return Ok(None),
+                },
+            }
         }
     };
     let group = Some(&args.group).filter(|it| *it != names::GROUP);
@@ -103,6 +117,33 @@ pub(super) fn load(args: &mut UpArgs) -> Result<Option<Invitation>, Failure> {
     Ok(Some(invitation))
 }
 
+/// Lets a member restart although the file of its invitation is gone or unusable. Returns the
+/// invitation that its directory has recorded, if any. Any other peer gets `failure`.
+fn without_file(
+    args: &mut UpArgs,
+    source: &Path,
+    failure: Failure,
+) -> Result<Option<Invitation>, Failure> {
+    let recorded = match &args.data_dir {
+        Some(directory) => record::of(directory),
+        None if args.memory => None,
+        None => record::find(source),
+    };
+    if recorded.is_none() {
+        let found = args.data_dir.as_deref().map(data_dir::inspect);
+        let Some(Ok(found)) = found.filter(|it| it.iter().any(|it| !it.log.groups.is_empty()))
+        else {
+            return Err(failure);
+        };
+        args.network.get_or_insert(found.network);
+        // A missing key file would get a new secret.
+        args.key_file.take_if(|it| !it.exists());
+    }
+    let why = failure.message;
+    event(Level::Warn, &format!("{why}; {CONTINUING}"));
+    Ok(recorded)
+}
+
 /// Returns a ticket without a secret. With it, a peer dials the inviter and only joins, and its
 /// data directory remembers both.
 pub(super) fn inviter(invitation: &Invitation) -> Ticket {
@@ -117,6 +158,7 @@ pub(super) fn inviter(invitation: &Invitation) -> Ticket {
 /// Returns true if `directory` was last started with this invitation.
 pub(super) fn is_of(directory: &Path, invitation: &Invitation) -> bool {
     fs::read_to_string(directory.join(FILE)).is_ok_and(|it| it.trim() == hash(invitation))
+        || record::of(directory).as_ref() == Some(invitation)
 }
 
 /// Returns true if `directory` was started with an invitation, and has not received the secret.
@@ -147,25 +189,38 @@ pub(super) async fn redeem(
     network: &Network,
     given: Option<[u8; 32]>,
 ) -> Result<[u8; 32], Failure> {
+    let secret = admitted(invitation, args, network, given).await?;
+    if let (Some(Source::File(source)), Some(found)) = (&args.invite, network.recovery()) {
+        record::write(&found.path, invitation, source)?;
+    }
+    Ok(secret)
+}
+
+async fn admitted(
+    invitation: &Invitation,
+    args: &UpArgs,
+    network: &Network,
+    given: Option<[u8; 32]>,
+) -> Result<[u8; 32], Failure> {
     let directory = network.recovery().map(|found| found.path.as_path());
     let has_group = network.recovery().is_some_and(|it| !it.groups.is_empty());
     let own = || given.map_or_else(|| stored_secret::find(network, &args.group), Ok);
-    let remember = || match directory {
+    let is_own = directory.is_some_and(|it| is_of(it, invitation));
+    let remember = || match directory.filter(|_| !is_own) {
         Some(directory) => secret_file::replace(&directory.join(FILE), &hash(invitation)),
         None => Ok(()),
     };
     if !has_group {
         remember()?;
-    } else if directory.is_some_and(|it| is_of(it, invitation)) {
+    } else if is_own || invitation.peer == network.peer() {
         // The inviter may be down, or may need this peer for its quorum.
         return own();
     }
-    let ticket = match network.redeem(invitation).await {
+    let ticket = match present(invitation.clone(), network).await {
         Ok(ticket) => ticket,
         Err(error) if has_group => {
             let why = failure(&error, invitation).message;
-            let line = format!("{why}; continuing with the group in the data directory");
-            event(Level::Warn, &line);
+            event(Level::Warn, &format!("{why}; {CONTINUING}"));
             return own();
         }
         Err(error) => return Err(failure(&error, invitation)),
@@ -186,6 +241,32 @@ pub(super) async fn redeem(
         remember()?;
     }
     Ok(ticket.secret)
+}
+
+/// Redeems the invitation, and starts again if discovery finds the inviter at another address. A
+/// container gets a new address when it is replaced.
+async fn present(mut invitation: Invitation, network: &Network) -> Result<Ticket, RedeemError> {
+    loop {
+        let moved = async {
+            loop {
+                let status = network.discovery().await;
+                let inviter = status.as_ref().and_then(|it| it.peer(invitation.peer));
+                let known = inviter.iter().flat_map(|it| &it.addresses).map(|it| &it.0);
+                let new = known.filter(|it| !invitation.addresses.contains(it));
+                let new = Vec::from_iter(new.cloned());
+                if !new.is_empty() {
+                    return new;
+                }
+                sleep(INVITER_LOOK).await;
+            }
+        };
+        let new = tokio::select! {
+            biased;
+            new = moved => new,
+            redeemed = network.redeem(&invitation) => return redeemed,
+        };
+        invitation.addresses.splice(..0, new);
+    }
 }
 
 fn failure(error: &RedeemError, invitation: &Invitation) -> Failure {

@@ -1,7 +1,8 @@
 //! `quorate up --invite`, and peers that come without an invitation.
 
-use std::fs;
+use std::{fs, net::UdpSocket};
 
+use quorate::{Ticket, access::Invitation};
 use quorate_tests::{Up, World, eventually, finish};
 
 use super::{
@@ -47,6 +48,62 @@ fn an_invitation_admits_one_peer_which_restarts_without_the_inviter() {
     let joiner = up(&["--invite", &other, "--data-dir", &directory]);
     joiner.wait_line(|line| line.contains("continuing with the group"));
     assert_eq!(announced(&joiner, "peer"), id);
+}
+
+#[test]
+fn a_member_restarts_after_the_file_of_its_invitation_is_deleted() {
+    let (world, home) = (World::new(), World::new());
+    let names = ["--network=shop", "--group=orders", "--bootstrap=alone"];
+    let inviter = start(&world, "a", &names);
+    succeed(&world, &inviter, &["access", "close"]);
+    let file = home.secret("invitation", &invite(&world, &inviter, &[]));
+    let option = format!("--invite=@{file}");
+    let command = |words: &[&str]| home.command(&[&["up", "--json", "--reader"], words].concat());
+    let first = Up::start(command(&[&option]));
+    first.wait_ready();
+    let (id, directory) = (announced(&first, "peer"), announced(&first, "data_dir"));
+    drop(first);
+    fs::remove_file(&file).unwrap();
+
+    let restarts = |words: &[&str]| {
+        let again = Up::start(command(words));
+        again.wait_line(|line| line.contains(&file) && line.contains("continuing"));
+        again.wait_ready();
+        assert_eq!(announced(&again, "peer"), id);
+    };
+    restarts(&[&option]);
+    restarts(&[&option, "--data-dir", &directory]);
+    let (other, empty) = (format!("{option}2"), dir(&home, "empty"));
+    let new_peers: [&[&str]; 3] = [
+        &[&other],
+        &[&option, "--memory"],
+        &[&option, "--data-dir", &empty],
+    ];
+    for words in new_peers {
+        finish(command(words), b"").fails(1, &file, "quorate invite");
+    }
+    // Release 0.1.2 wrote no such record.
+    fs::remove_file(format!("{directory}/invitation-file")).unwrap();
+    restarts(&[&option, "--data-dir", &directory, "--group=orders"]);
+}
+
+#[test]
+fn a_joiner_finds_an_inviter_that_has_moved_and_the_inviter_does_not_wait_for_itself() {
+    let (world, other) = (World::new(), World::new());
+    let inviter = start(&world, "a", &["--bootstrap=alone"]);
+    succeed(&world, &inviter, &["access", "close"]);
+    let mut invitation: Invitation = invite(&world, &inviter, &[]).parse().unwrap();
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    invitation.addresses = vec![silent.local_addr().unwrap().into()];
+    let invitation = invitation.to_string();
+    drop(inviter);
+    let inviter = start(&world, "a", &["--invite", &invitation]);
+    let ticket: Ticket = announced(&inviter, "ticket").parse().unwrap();
+    let address = ticket.addresses[0].to_string();
+    inviter.wait_ready();
+    assert!(!inviter.lines().concat().contains("cannot redeem"));
+    let joiner = other.up(&["--invite", &invitation, "--peer", &address]);
+    joiner.wait_ready();
 }
 
 #[test]
