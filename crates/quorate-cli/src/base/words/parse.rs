@@ -5,14 +5,19 @@
 //! removed.
 
 use std::{
+    error::Error as _,
     io,
     net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _},
 };
 
 use bytesize::ByteSize;
+use quorate_api::failure::{Code, Failure};
 
 pub(crate) use quorate_api::parse::{duration, duration_in, seconds, ttl};
 pub(crate) use quorate_http::unstable::parse::{cursor, lease, lock_name};
+
+/// The start of the error for a name that may resolve later.
+const NO_NAME_SERVER: &str = "the host name cannot be resolved at the moment";
 
 /// Parses a number of bytes: `4096`, `32MiB`, `32 MB`, `32M`, `1.5GiB`.
 ///
@@ -72,13 +77,36 @@ fn listen_address_with(
         "" | "*" => Ok((Ipv4Addr::UNSPECIFIED, port).into()),
         _ if is_name => {
             let hint = "use an IP address of this machine";
-            let found = resolve(host, port)
-                .map_err(|error| format!("the host name cannot be resolved ({error}): {hint}"))?;
+            let found = resolve(host, port).map_err(|error| match is_temporary(&error) {
+                true => format!("{NO_NAME_SERVER} ({error})"),
+                false => format!("the host name cannot be resolved ({error}): {hint}"),
+            })?;
             let first = found.into_iter().min_by_key(SocketAddr::is_ipv6);
             first.ok_or_else(|| format!("the host name has no address: {hint}"))
         }
         _ => Err(EXPECTED.to_owned()),
     }
+}
+
+/// Returns true for `EAI_AGAIN`, of which the standard library keeps only the text, and for an
+/// error of the system. Only `WSAHOST_NOT_FOUND` and `WSANO_DATA` are final among those.
+fn is_temporary(error: &io::Error) -> bool {
+    let text = error.to_string().to_ascii_lowercase();
+    match error.raw_os_error() {
+        Some(code) => ![11_001, 11_004].contains(&code),
+        None => text.contains("temporary failure") || text.contains("try again"),
+    }
+}
+
+/// Returns the failure for an option that was refused only because no name server answers. That is
+/// no usage error, which a service manager would take as a reason not to restart the peer.
+pub(crate) fn name_server_outage(error: &clap::Error) -> Option<Failure> {
+    let why = error.source()?.to_string();
+    let flag = error.get(clap::error::ContextKind::InvalidArg)?.to_string();
+    let flag = flag.split(' ').next()?;
+    let hint = "try again once the name server answers, or use an IP address of this machine";
+    why.starts_with(NO_NAME_SERVER)
+        .then(|| Failure::new(Code::Failed, format!("{flag}: {why}"), hint))
 }
 
 /// Parses an epoch. The limit leaves room for later epochs, and JSON numbers stay exact.
@@ -116,6 +144,25 @@ mod tests {
             "99999999999999999GiB",
         ] {
             assert!(size(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_an_outage_of_the_name_server_is_no_usage_error() {
+        for (reason, is_outage) in [
+            ("Temporary failure in name resolution", true),
+            ("Try again", true),
+            ("Name or service not known", false),
+            ("Name does not resolve", false),
+        ] {
+            let resolve = move |_: &str, _| Err(io::Error::other(reason));
+            let option = clap::Arg::new("listen").long("listen");
+            let option = option.value_parser(move |it: &str| listen_address_with(it, resolve));
+            let command = clap::Command::new("up").arg(option);
+            let parsed = command.try_get_matches_from(["up", "--listen=db1:7000"]);
+            let failure = name_server_outage(&parsed.unwrap_err());
+            let found = failure.map(|it| (it.code, it.message.starts_with("--listen: ")));
+            assert_eq!(found, is_outage.then_some((Code::Failed, true)), "{reason}");
         }
     }
 

@@ -20,7 +20,10 @@ use clap::{
     parser::ValueSource,
 };
 
-use crate::base::outcome::{self, Failure};
+use crate::base::{
+    outcome::{self, Failure},
+    words::parse::name_server_outage,
+};
 
 use setting::Setting;
 
@@ -39,7 +42,9 @@ pub(crate) fn parse_arguments<T: Parser>() -> Result<T, Failure> {
         settings = resolve(up, &arguments[1..], std::env::vars_os())?;
         arguments.splice(2..2, settings.iter().flat_map(Setting::flags));
     }
-    outcome::parse_arguments(arguments, |error| explain(error, &settings))
+    outcome::parse_arguments(arguments, |error| {
+        name_server_outage(error).or_else(|| explain(error, &settings))
+    })
 }
 
 /// Returns the settings that `arguments` do not override, those of the file first.
