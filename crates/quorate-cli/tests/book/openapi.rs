@@ -193,3 +193,32 @@ fn bounds_are_those_that_the_peer_enforces_and_bodies_suit_generators() {
         }
     }
 }
+
+#[test]
+fn a_generated_client_learns_of_needed_bodies_widths_and_choices() {
+    let world = World::new();
+    let peer = world.alone();
+    let http = peer.http.to_string();
+    let api = Api::of(&http);
+    for (method, path, operation) in api.operations().filter(|it| it.1.contains("/{name}/")) {
+        if let Some(body) = operation.get("requestBody") {
+            let own = path.replace("{name}", path.split('/').nth(3).unwrap());
+            let answer = exchange::ask(&http, &method, &own);
+            let is_needed = answer.body.contains("it is missing");
+            assert_eq!(body["required"], is_needed, "{path}: {answer:?}");
+        }
+        let parameters = operation["parameters"].as_array().unwrap().iter();
+        for missing in parameters.filter(|it| it["name"] == "missing") {
+            assert_eq!(missing["schema"]["enum"][0], "empty", "{path}");
+        }
+    }
+    let mut parts = vec![&api.0];
+    while let Some(part) = parts.pop() {
+        let is_integer = part["type"] == "integer" || part["type"][0] == "integer";
+        assert!(!is_integer || part["format"].is_string(), "{part}");
+        parts.extend(part.as_array().into_iter().flatten());
+        parts.extend(part.as_object().into_iter().flat_map(|it| it.values()));
+    }
+    let error = &api.0["paths"]["/v1/outbox"]["post"]["responses"]["default"]["description"];
+    assert!(error.as_str().unwrap().contains("may have been applied"));
+}

@@ -26,6 +26,7 @@ fn every_released_route_is_still_served() {
     for stored in fixture::files(OPENAPI, "0.1.1") {
         let mut released = read(&stored);
         add_unstated_bounds(&mut released);
+        add_unstated_arguments(&mut released);
         assert_none(&stored, &openapi::breaks(&released, &current));
     }
 }
@@ -43,6 +44,42 @@ fn add_unstated_bounds(description: &mut Value) {
         };
         parameter["schema"]["minimum"] = 1.into();
         parameter["schema"]["maximum"] = maximum.into();
+    }
+}
+
+/// Adds the rules for the arguments of collections that release 0.1.2 enforced, and did not
+/// describe. It refused a request without a body unless all of the body's fields were optional.
+fn add_unstated_arguments(description: &mut Value) {
+    const OPTIONAL_BODY: [&str; 5] = ["claim", "clear", "create", "drop", "pop"];
+    let state = |name: &str, schema: &mut Value| {
+        if schema["type"] == "integer" && schema["format"].is_null() {
+            schema["format"] = if name == "limit" { "int32" } else { "int64" }.into();
+        }
+        match name {
+            "index" | "id" | "size" => schema["minimum"] = 0.into(),
+            "missing" => schema["enum"] = ["empty"].into(),
+            "end" => schema["enum"] = ["front", "back"].into(),
+            _ => {}
+        }
+    };
+    let paths = description["paths"].as_object_mut().unwrap().iter_mut();
+    for (path, methods) in paths.filter(|it| it.0.starts_with("/v1/collections/")) {
+        let Some((_, name)) = path.split_once("/{name}/") else {
+            continue;
+        };
+        for operation in methods.as_object_mut().unwrap().values_mut() {
+            for parameter in operation["parameters"].as_array_mut().unwrap() {
+                let name = parameter["name"].as_str().unwrap().to_owned();
+                state(&name, &mut parameter["schema"]);
+            }
+            if let Some(body) = operation.get_mut("requestBody") {
+                body["required"] = (!OPTIONAL_BODY.contains(&name)).into();
+                let fields = &mut body["content"]["application/json"]["schema"]["properties"];
+                for (name, schema) in fields.as_object_mut().unwrap() {
+                    state(name, schema);
+                }
+            }
+        }
     }
 }
 

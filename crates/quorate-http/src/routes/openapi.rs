@@ -57,7 +57,23 @@ fn with_collections(api: &openapi::OpenApi) -> serde_json::Value {
     let text = &mut paths["/v1/collections/transaction"]["post"]["description"];
     let conditions = collections::describe::conditions();
     *text = format!("{}\n\n{conditions}", text.as_str().unwrap_or_default()).into();
+    add_widths(&mut api);
     api
+}
+
+/// Generators take an integer without a format for 32 bits, and a `usize` has none.
+fn add_widths(part: &mut serde_json::Value) {
+    match part {
+        serde_json::Value::Array(items) => items.iter_mut().for_each(add_widths),
+        serde_json::Value::Object(fields) => {
+            let kind = fields.get("type");
+            if kind.is_some_and(|it| it == "integer" || it[0] == "integer") {
+                fields.entry("format").or_insert("int64".into());
+            }
+            fields.values_mut().for_each(add_widths);
+        }
+        _ => {}
+    }
 }
 
 fn complete(mut api: openapi::OpenApi) -> openapi::OpenApi {
@@ -90,8 +106,12 @@ fn add_common_parts(operation: &mut Operation) {
             .insert("application/octet-stream".to_owned(), bytes);
     }
     let error = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
+    let text = match operation.operation_id.as_deref() {
+        Some("send_outbox") => "An error. Some writes may have been applied: send the batch again.",
+        _ => "An error. After a 504 the outcome is unknown; otherwise nothing changed.",
+    };
     let error = ResponseBuilder::new()
-        .description("An error. After a 504 the outcome is unknown; otherwise nothing changed.")
+        .description(text)
         .content("application/json", error);
     let responses = &mut operation.responses.responses;
     responses.insert("default".to_owned(), error.into());

@@ -8,7 +8,10 @@ use super::{
     kind_name,
     table::{Access, CONDITIONS, OPERATIONS, Operation, Returns, Run, Signature},
 };
-use crate::{auth::rights::Usage, base::parameter};
+use crate::{
+    auth::rights::Usage,
+    base::{limits::PAGE_ITEMS, parameter},
+};
 
 /// Returns the path items, by path. `common` has what every operation shares.
 pub(crate) fn paths(common: &Value) -> Map<String, Value> {
@@ -76,8 +79,10 @@ fn describe(operation: &Operation, common: &Value) -> Value {
         let required = Vec::from_iter(fields.iter().filter(|it| it.1).map(|it| it.0.clone()));
         let properties = Map::from_iter(fields.into_iter().map(|(name, _, schema)| (name, schema)));
         let schema = json!({ "type": "object", "required": required, "properties": properties });
-        described["requestBody"] =
-            json!({ "content": { "application/json": { "schema": schema } } });
+        described["requestBody"] = json!({
+            "required": !signature.required.is_empty(),
+            "content": { "application/json": { "schema": schema } },
+        });
     }
     described["parameters"] = json!(parameters);
     described["responses"]["200"]["content"] = content(operation.returns);
@@ -99,18 +104,32 @@ fn shared_parameters(operation: &Operation) -> Vec<Value> {
         (_, Access::Read) => {}
         _ => all.extend(parameter::IdempotencyKey::into_params(|| None)),
     }
-    all.iter().map(|it| json!(it)).collect()
+    let mut all = Vec::from_iter(all.iter().map(|it| json!(it)));
+    if let Some(missing) = all.iter_mut().find(|it| it["name"] == "missing") {
+        missing["schema"]["enum"] = json!(["empty"]);
+    }
+    all
 }
 
 /// Returns the fields of an argument: each name, whether it is required, and its schema.
 fn fields(signature: &Signature, argument: Argument) -> Vec<(String, bool, Value)> {
     let (name, kind, description) = argument.describe();
-    let mut schema = json!({ "description": description });
+    let mut schema = match argument {
+        Argument::Index | Argument::Id | Argument::Size => json!({ "minimum": 0 }),
+        Argument::Limit => json!({ "format": "int32", "minimum": 1, "maximum": PAGE_ITEMS }),
+        Argument::End => json!({ "enum": ["front", "back"] }),
+        _ => json!({}),
+    };
+    schema["description"] = json!(description);
     match kind {
         Type::Text => schema["type"] = json!("string"),
         Type::Integer => schema["type"] = json!("integer"),
         Type::Boolean => schema["type"] = json!("boolean"),
         Type::Stored => {
+            if signature.required.contains(&argument) {
+                let required = format!("{description} Required, unless `{name}_base64` is given.");
+                schema["description"] = json!(required);
+            }
             let description =
                 format!("Bytes in place of `{name}`, if the format is text or bytes.");
             let base64 = json!({ "type": "string", "description": description });
