@@ -147,16 +147,33 @@ impl Drop for Accepted {
 ///
 /// Over the rate, a client must first prove its address. Those that have done so have a rate of
 /// their own, which forged packets cannot use up.
+///
+/// A ClientHello that spans packets hides its protocol. It may be a member's, so such handshakes
+/// have the same two rates apart from those of the known clients.
 pub(crate) fn handshake_filter() -> IncomingFilter {
-    // When each of the two rates has its whole burst again.
-    let restored = Mutex::new([Instant::now(); 2]);
+    let rates = Mutex::new(Rates([[Instant::now(); 2]; 2]));
     Arc::new(move |incoming: &Incoming| {
         let offered = incoming.decrypt().and_then(|initial| initial.alpns());
-        if !offered.is_some_and(|all| all.map_while(Result::ok).any(|it| it == ALPN)) {
+        let is_client = offered.map(|all| all.map_while(Result::ok).any(|it| it == ALPN));
+        lock(&rates).admit(is_client, incoming.remote_addr_validated(), Instant::now())
+    })
+}
+
+/// When each rate has its whole burst again, by known protocol and by validated address.
+struct Rates([[Instant; 2]; 2]);
+
+impl Rates {
+    /// `is_client` is `None` if the first packet does not show the protocol.
+    fn admit(
+        &mut self,
+        is_client: Option<bool>,
+        is_validated: bool,
+        now: Instant,
+    ) -> IncomingFilterOutcome {
+        if is_client == Some(false) {
             return IncomingFilterOutcome::Accept;
         }
-        let (is_validated, now) = (incoming.remote_addr_validated(), Instant::now());
-        let restored = &mut lock(&restored)[usize::from(is_validated)];
+        let restored = &mut self.0[usize::from(is_client.is_some())][usize::from(is_validated)];
         if *restored < now + CLIENT_HANDSHAKE_INTERVAL * CLIENT_HANDSHAKE_BURST {
             *restored = now.max(*restored) + CLIENT_HANDSHAKE_INTERVAL;
             IncomingFilterOutcome::Accept
@@ -165,7 +182,7 @@ pub(crate) fn handshake_filter() -> IncomingFilter {
         } else {
             IncomingFilterOutcome::Retry
         }
-    })
+    }
 }
 
 fn close(connection: &Connection, reason: &str) {
@@ -174,4 +191,29 @@ fn close(connection: &Connection, reason: &str) {
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handshakes_that_hide_their_protocol_have_rates_of_their_own() {
+        let start = Instant::now();
+        let mut rates = Rates([[start; 2]; 2]);
+        let mut accepted = |is_client, is_validated, now| {
+            let outcomes = (0..100).map(|_| rates.admit(is_client, is_validated, now));
+            let accepted = outcomes.filter(|it| matches!(it, IncomingFilterOutcome::Accept));
+            accepted.count()
+        };
+        for is_client in [Some(true), None] {
+            for is_validated in [false, true] {
+                let burst = CLIENT_HANDSHAKE_BURST as usize;
+                assert_eq!(accepted(is_client, is_validated, start), burst);
+                let later = start + CLIENT_HANDSHAKE_INTERVAL;
+                assert_eq!(accepted(is_client, is_validated, later), 1);
+            }
+        }
+        assert_eq!(accepted(Some(false), false, start), 100);
+    }
 }
