@@ -1,7 +1,9 @@
-//! Console events on Windows. Ctrl-C is SIGINT, and every other event is SIGTERM.
+//! Console events on Windows. Ctrl-C is SIGINT, and a break, a close or a shutdown is SIGTERM.
 //!
-//! The console sends an event to all its processes, so none needs forwarding. After a close, a
-//! logoff or a shutdown, Windows ends the process within a few seconds, which an orderly stop fits.
+//! The console sends an event to all its processes, so none needs forwarding. After a close or a
+//! shutdown, Windows ends the process within a few seconds, which an orderly stop fits.
+//!
+//! The logoff event has no handler: only services get it, and it may be any user's logoff.
 
 use std::{
     io,
@@ -35,7 +37,6 @@ pub(super) enum Handler {
     C(console::CtrlC),
     Break(console::CtrlBreak),
     Close(console::CtrlClose),
-    Logoff(console::CtrlLogoff),
     Shutdown(console::CtrlShutdown),
 }
 
@@ -45,7 +46,6 @@ impl Handler {
             Self::C(it) => it.poll_recv(cx),
             Self::Break(it) => it.poll_recv(cx),
             Self::Close(it) => it.poll_recv(cx),
-            Self::Logoff(it) => it.poll_recv(cx),
             Self::Shutdown(it) => it.poll_recv(cx),
         }
     }
@@ -57,7 +57,6 @@ pub(super) fn listen(kind: Signal) -> io::Result<Vec<Handler>> {
         Signal::Terminate => vec![
             Handler::Break(console::ctrl_break()?),
             Handler::Close(console::ctrl_close()?),
-            Handler::Logoff(console::ctrl_logoff()?),
             Handler::Shutdown(console::ctrl_shutdown()?),
         ],
         _ => Vec::new(),
