@@ -17,39 +17,49 @@ use quorate::{
     iroh::SecretKey,
     prelude::*,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Serialize, de::IgnoredAny};
 
 const NETWORK: &str = "shop";
 const GROUP: &str = "orders";
+const ISSUER: &str = "https://id.example.org/shop";
 const AUDIENCE: &str = "shop/orders";
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct Claims {
-    /// The group for which the token is meant.
-    aud: String,
+    /// The issuer. The tenants of one identity provider may share a key.
+    iss: &'static str,
+    /// The services for which the token is meant. One of them may also be a plain string.
+    aud: [&'static str; 2],
     /// The time of expiry, in seconds since the Unix epoch.
-    exp: u64,
+    exp: f64,
     /// The joiner's key, so that a stolen token admits no other peer.
     sub: String,
 }
 
 /// Signs a token, as the identity provider would.
-fn issue(issuer: &SecretKey, audience: &str, exp: u64, peer: PeerId) -> errors::Result<String> {
-    let (aud, sub) = (audience.to_owned(), peer.to_string());
+fn issue(issuer: &SecretKey, peer: PeerId, alter: impl Fn(&mut Claims)) -> errors::Result<String> {
+    let mut claims = Claims {
+        iss: ISSUER,
+        aud: ["mail", AUDIENCE],
+        exp: get_current_timestamp() as f64 + 3_600.5,
+        sub: peer.to_string(),
+    };
+    alter(&mut claims);
     let key = EncodingKey::from_ed_der(&issuer.to_bytes());
-    let header = Header::new(Algorithm::EdDSA);
-    jsonwebtoken::encode(&header, &Claims { aud, exp, sub }, &key)
+    jsonwebtoken::encode(&Header::new(Algorithm::EdDSA), &claims, &key)
 }
 
 /// Checks the token that `peer` has presented. TLS has proven that the joiner holds that key.
 fn verify(issuer: &DecodingKey, peer: PeerId, token: &[u8]) -> errors::Result<()> {
     let mut rules = Validation::new(Algorithm::EdDSA);
-    // By default, a token without an audience or a subject would pass.
-    rules.set_required_spec_claims(&["aud", "exp", "sub"]);
+    // By default, a token without an issuer, an audience or a subject would pass.
+    rules.set_required_spec_claims(&["iss", "aud", "exp", "sub"]);
+    rules.set_issuer(&[ISSUER]);
     rules.set_audience(&[AUDIENCE]);
     rules.sub = Some(peer.to_string());
     rules.validate_nbf = true;
-    jsonwebtoken::decode::<Claims>(token, issuer, &rules).map(drop)
+    // The rules read the claims in all forms that RFC 7519 allows, which `Claims` would not.
+    jsonwebtoken::decode::<IgnoredAny>(token, issuer, &rules).map(drop)
 }
 
 /// Bootstraps the group, closes it, and admits the holders of the issuer's tokens.
@@ -83,17 +93,23 @@ pub(crate) async fn main() -> Result<()> {
 
     let joiner = Network::builder(NETWORK).without_rendezvous();
     let joiner = joiner.build().await?;
-    let (me, other, now) = (joiner.peer(), member.peer(), get_current_timestamp());
-    let (past, future) = (now - 3_600, now + 3_600);
+    let (me, other) = (joiner.peer(), member.peer());
     for (what, token) in [
-        ("a forged token", issue(&forger, AUDIENCE, future, me)?),
-        ("an expired token", issue(&issuer, AUDIENCE, past, me)?),
-        ("another group's token", issue(&issuer, "mail", future, me)?),
+        ("a forged token", issue(&forger, me, |_| {})?),
         (
-            "another peer's token",
-            issue(&issuer, AUDIENCE, future, other)?,
+            "an expired token",
+            issue(&issuer, me, |it| it.exp -= 7_200.0)?,
         ),
-        ("its own token", issue(&issuer, AUDIENCE, future, me)?),
+        (
+            "another tenant's token",
+            issue(&issuer, me, |it| it.iss = "https://id.example.org/bank")?,
+        ),
+        (
+            "another group's token",
+            issue(&issuer, me, |it| it.aud[1] = "shop/stock")?,
+        ),
+        ("another peer's token", issue(&issuer, other, |_| {})?),
+        ("its own token", issue(&issuer, me, |_| {})?),
     ] {
         println!("joiner: presenting {what}");
         let invitation = Invitation::new(NETWORK, GROUP, member.peer(), member.addresses(), token);
