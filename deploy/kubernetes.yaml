@@ -21,6 +21,7 @@ spec:
   serviceName: quorate
   replicas: 3
   podManagementPolicy: Parallel
+  updateStrategy: { type: OnDelete }
   selector: { matchLabels: { app: quorate } }
   template:
     metadata: { labels: { app: quorate } }
@@ -73,6 +74,8 @@ spec:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }
+          lifecycle:
+            preStop: { exec: { command: [sleep, "5"] } }
           startupProbe:
             tcpSocket: { port: http }
             periodSeconds: 2

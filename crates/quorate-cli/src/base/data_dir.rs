@@ -7,12 +7,36 @@ use quorate::with_causes;
 
 use crate::{
     base::outcome::{Code, Failure},
-    platform::permissions,
+    platform::permissions::{self, Access},
 };
 
-/// The next step for root in another user's directory.
-pub(crate) const AS_OWNER: &str = "run the command as that user, for example with `sudo -u`, so \
-                                   that the peer can read the new files";
+/// Returns the next step for root in another user's directory.
+pub(crate) fn as_owner(path: &Path) -> String {
+    match dynamic_state_directory(path) {
+        Some(name) => format!(
+            "this is the state of a systemd unit with DynamicUser=yes, which its owner cannot \
+             reach: put `systemd-run --pipe --wait -p DynamicUser=yes -p StateDirectory={name} -p \
+             StateDirectoryMode=0700` before the command, and give the directory's full path"
+        ),
+        None => "run the command as that user, for example with `sudo -u`, so that the peer can \
+                 read the new files"
+            .to_owned(),
+    }
+}
+
+/// Returns NAME for a path in `private/NAME`, where systemd hides the state of a dynamic user from
+/// all but root.
+fn dynamic_state_directory(path: &Path) -> Option<String> {
+    let is_hidden = |parent: &Path| {
+        let is_closed = |it| permissions::access(parent, &it) == Access::Nobody;
+        let metadata = parent.metadata().ok().filter(permissions::is_own);
+        parent.ends_with("private") && metadata.is_some_and(is_closed)
+    };
+    let path = path.canonicalize().ok()?;
+    let mut above = path.ancestors();
+    let state = above.find(|it| it.parent().is_some_and(is_hidden))?;
+    Some(state.file_name()?.to_str()?.to_owned())
+}
 
 /// Returns the message, hint and exit code for a data directory that cannot be used.
 pub(crate) fn failure(error: &DataDirError) -> Failure {
@@ -48,7 +72,9 @@ pub(crate) fn failure(error: &DataDirError) -> Failure {
              state from the others. Keep the old directory: without other members, it is the only \
              copy of the data",
         ),
-        DataDirError::OtherOwner { .. } => (Code::Failed, AS_OWNER),
+        DataDirError::OtherOwner { path, .. } => {
+            return Failure::new(Code::Failed, with_causes(error), as_owner(path));
+        }
         DataDirError::Log { source, .. } => of_log(source),
         DataDirError::Io { source, .. } => (Code::Failed, of_io(source.kind())),
         _ => (Code::Failed, "try again"),

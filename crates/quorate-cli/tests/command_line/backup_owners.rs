@@ -197,6 +197,24 @@ fn root_restores_for_the_directorys_owner_and_does_not_maintain_it() {
 }
 
 #[test]
+fn root_is_told_how_to_reach_the_state_of_a_dynamic_user() {
+    let Some(world) = root_world() else { return };
+    let state = world.path("private/unit");
+    world
+        .up(&["--data-dir", state.join("data").to_str().unwrap()])
+        .wait_ready();
+    give(&state, USER);
+    std::os::unix::fs::symlink("private/unit", world.path("unit")).unwrap();
+    for (private, hint) in [(0o700, "-p StateDirectory=unit "), (0o755, "sudo -u")] {
+        mode(&world.path("private"), private);
+        for words in ["recover --accept-data-loss", "step-aside", "checkpoint gc"] {
+            let words = Vec::from_iter(words.split(' ').chain(["unit/data"]));
+            run(&world, &words).fails(1, "belongs to the user", hint);
+        }
+    }
+}
+
+#[test]
 fn maintenance_deletes_leftovers_but_not_the_files_of_later_writes() {
     let world = World::new();
     let store = back_up(&world, 0o700, "022");

@@ -85,6 +85,18 @@ fn the_systemd_unit_reads_its_credential_in_the_main_command() {
 }
 
 #[test]
+fn the_package_and_the_book_create_the_user_that_the_recipes_name() {
+    let unit = read("deploy/quorate.service");
+    assert!(!unit.contains("\nDynamicUser="));
+    let user = between(&unit, "\nUser=", "\n").next().unwrap();
+    let script = read(".ci/deb/postinst");
+    let creation = between(&script, "useradd ", "\n").next().unwrap();
+    assert!(creation.ends_with(&format!(" {user}")));
+    let page = read("book/src/deployment.md");
+    assert!(page.contains(creation) && page.contains(&format!("sudo -u {user} quorate recover")));
+}
+
+#[test]
 fn the_containers_start_with_secrets_that_others_can_read() {
     for (file, mount) in [
         ("deploy/compose.yaml", "/run/secrets"),

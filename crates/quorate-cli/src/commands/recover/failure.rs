@@ -6,7 +6,7 @@ use quorate::{
 };
 
 use crate::base::{
-    data_dir::{AS_OWNER, failure_of_named},
+    data_dir::{as_owner, failure_of_named},
     outcome::{Code, Failure},
 };
 
@@ -44,7 +44,9 @@ pub(super) fn of(error: HistoryError) -> Failure {
             Code::Damaged,
             "use the version of quorate that wrote the directory, or a newer one",
         ),
-        HistoryError::OtherOwner { .. } => (Code::Failed, AS_OWNER),
+        HistoryError::OtherOwner { path, .. } => {
+            return Failure::new(Code::Failed, with_causes(&error), as_owner(path));
+        }
         HistoryError::NoSpace { .. } => (
             Code::Failed,
             "no data was lost; free enough space for a copy of the log and of the state, and try \
