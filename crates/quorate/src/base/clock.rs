@@ -1,10 +1,12 @@
-//! The driver's monotonic and wall clocks, which supply the core's time.
+//! The driver's monotonic and wall clocks, which supply the core's time, and [`BootInstant`].
 
 use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
 use quorate_core::{Now, Time, Wall};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+
+use crate::{limits::SUSPEND_CHECK, platform};
 
 /// A monotonic clock with an origin of its own, and the wall clock.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +49,85 @@ impl Clock {
     }
 }
 
+/// A monotonic instant whose elapsed time includes suspends, during which `Instant` stands still on
+/// Linux and macOS.
+///
+/// Only the length of the suspends comes from the system, and the rest from tokio, so the instant
+/// also follows a paused clock. The wall clock is not used, because it can jump.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct BootInstant {
+    awake: Instant,
+    /// The system's clocks without and with suspends.
+    system: (std::time::Instant, Duration),
+}
+
+impl BootInstant {
+    pub(crate) fn now() -> Self {
+        Self {
+            awake: Instant::now(),
+            system: (std::time::Instant::now(), boot_time()),
+        }
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        // The readings of the boot time lie between those of the other clock, so the difference is
+        // exactly zero without a suspend.
+        let with_suspends = boot_time().saturating_sub(self.system.1);
+        let suspended = with_suspends.saturating_sub(self.system.0.elapsed());
+        self.awake.elapsed() + suspended
+    }
+
+    /// Returns the instant `later`, as if every suspend since `self` had come after it.
+    pub(crate) fn moved_to(self, later: Instant) -> Self {
+        let (awake, system) = (later, self.system);
+        Self { awake, system }
+    }
+
+    /// Waits until `time` has elapsed. Timers stand still during a suspend, so this ends up to
+    /// [`SUSPEND_CHECK`] after the machine has woken.
+    pub(crate) async fn wait(self, time: Duration) {
+        while let Some(left) = time.checked_sub(self.elapsed()).filter(|it| !it.is_zero()) {
+            sleep(left.min(SUSPEND_CHECK)).await;
+        }
+    }
+}
+
+fn boot_time() -> Duration {
+    let time = platform::boot_time().unwrap_or_default();
+    #[cfg(test)]
+    let time = time + tests::SUSPENDED.get();
+    time
+}
+
 /// Reads the wall clock.
 pub(crate) fn today() -> DateTime<Utc> {
     Utc::now()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    thread_local! {
+        pub(super) static SUSPENDED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    }
+
+    /// Lets `time` pass for this thread's [`BootInstant`]s, but not for its timers.
+    pub(crate) fn suspend(time: Duration) {
+        SUSPENDED.set(SUSPENDED.get() + time);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_boot_instant_follows_a_paused_clock_and_counts_suspends() {
+        let (start, hour) = (BootInstant::now(), Duration::from_secs(3600));
+        start.wait(hour).await;
+        assert_eq!(start.elapsed().as_secs(), 3600);
+
+        let woken = Instant::now();
+        tokio::join!(start.wait(hour * 2), async { suspend(hour * 2) });
+        assert!(woken.elapsed() <= SUSPEND_CHECK);
+        assert!(start.elapsed() > hour * 2);
+    }
 }

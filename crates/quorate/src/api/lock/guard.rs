@@ -268,7 +268,8 @@ impl LockGuard {
     /// Returns true once this peer cannot prove that it holds the lock. Does no I/O.
     ///
     /// A peer that is cut off reports the loss before the group gives the lock to another. A lease
-    /// that somebody else revokes is reported when this peer applies the revocation.
+    /// that somebody else revokes is reported when this peer applies the revocation. The time for
+    /// which the machine was suspended counts, and [`Self::lost`] completes within 1 s of waking.
     ///
     /// A loss is final. If the lease has survived, the guard gives up the lock when it is dropped,
     /// or one TTL after the loss.
