@@ -22,6 +22,7 @@ mod formation;
 mod functions;
 mod history;
 mod hostile;
+mod idle_workers;
 mod leases;
 mod leaving;
 mod locks;

@@ -1,6 +1,7 @@
 //! [`Queue`], the handle to a work queue whose jobs are claimed under leases.
 
 pub(crate) mod claim;
+pub(crate) mod turn;
 
 use std::{future::Future, marker::PhantomData, time::Duration};
 
@@ -133,7 +134,9 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
     /// Waits for a job, and claims it under a new lease that the [`Claim`] keeps alive. If this
     /// process dies, the job is delivered again after `ttl`; see [`Group::lease`].
     ///
-    /// The wait has no timeout and outlasts a lost quorum. An idle worker writes nothing.
+    /// The wait has no timeout and outlasts a lost quorum. An idle worker writes nothing, and a
+    /// new job wakes only one of this peer's waiting workers.
+    ///
     /// Cancel-safe: a job that the dropped future has claimed becomes available again.
     ///
     /// # Errors

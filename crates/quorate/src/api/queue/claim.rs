@@ -13,14 +13,13 @@ use quorate_state::collections::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep};
 
-use super::{Job, Queue, claimed_job};
+use super::{Job, Queue, claimed_job, turn::Turn};
 use crate::{
     api::{
         lease::{Lease, Leases, Validity, is_transient},
         write::{Committed, Undecoded, Write, WriteError},
     },
     limits::{LEASE_RETRY, MAX_TTL},
-    model::query::ReadError,
 };
 
 /// A job that this task has claimed. The claim's lease is kept alive in the background.
@@ -43,18 +42,23 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Claim<T> {
         if queue.handle.prefix(Kind::Queue, &[]).is_none() {
             return Err(WriteError::Refused(Refusal::Name));
         }
+        let closed = |_| WriteError::Closed { value: () };
+        let mut turn = Turn::of(&queue.handle).await.map_err(closed)?;
         loop {
-            match queue.wait_until(|jobs| Ok(jobs.available() > 0)).await {
-                // With `WrongKind`, the write is refused too and returns the proper error.
-                Ok(_) | Err(ReadError::WrongKind { .. }) => {}
-                Err(_) => return Err(WriteError::Closed { value: () }),
-            }
+            let began = Instant::now();
             match Self::attempt(&queue, ttl).await {
-                Ok(Some(claim)) => return Ok(claim),
-                Ok(None) => {}
-                Err(error) if is_transient(&error) => sleep(LEASE_RETRY).await,
+                Ok(Some(claim)) => {
+                    turn.keep();
+                    return Ok(claim);
+                }
+                Ok(None) => turn.lose(began.elapsed()),
+                Err(error) if is_transient(&error) => {
+                    turn.end();
+                    sleep(LEASE_RETRY).await;
+                }
                 Err(error) => return Err(error),
             }
+            turn = Turn::of(&queue.handle).await.map_err(closed)?;
         }
     }
 
