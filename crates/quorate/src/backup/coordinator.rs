@@ -61,7 +61,7 @@ use crate::{
 
 /// The state that outlives a history of the group, shared with the handle.
 pub(super) struct Context {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     pub(super) group: Arc<GroupShared>,
     /// The name of the group's state machine.
     machine: String,

@@ -24,13 +24,17 @@ use super::{
     tap,
 };
 use crate::{
-    api::group::Group,
-    limits::{BACKUP_CHECK, BACKUP_HOLD_GRACE},
+    api::{
+        group::Group,
+        read::{Read, Reading},
+    },
+    limits::{BACKUP_CHECK, BACKUP_CLOSE_READ, BACKUP_HOLD_GRACE, BACKUP_POLL},
     mailbox::{
         request::Request,
         shared::Shared,
         tap::{Hold, TapRequest},
     },
+    model::query::ReadError,
 };
 
 /// A continuous backup of one group on this peer.
@@ -120,19 +124,42 @@ impl Backup {
         }))
     }
 
-    /// Waits until everything that this peer knows to be committed can be restored, and returns the
-    /// restorable index.
+    /// Waits until every write that any peer has acknowledged before the call can be restored, and
+    /// returns the restorable index.
     ///
     /// The writer uploads at once. A standby waits for the writer. The call waits for as long as
-    /// the store is unavailable, so give it a timeout. Cancel-safe.
+    /// the store or a quorum is unavailable, so give it a timeout. Cancel-safe.
     ///
     /// # Errors
-    /// [`BackupError::Closed`] if the network is closed first.
+    /// [`BackupError::Closed`] if the backup or the network is closed first.
     pub async fn flush(&self) -> Result<Index, BackupError> {
+        let mut status = self.context.status.subscribe();
+        let acknowledged = tokio::select! {
+            index = self.read_index() => index?,
+            _ = status.wait_for(|it| it.role == BackupRole::Stopped) => Err(BackupError::Closed)?,
+        };
+        self.upload(acknowledged).await
+    }
+
+    /// Returns an index that covers every acknowledged write. The local commit index can trail it,
+    /// even for a write through this peer.
+    async fn read_index(&self) -> Result<Index, BackupError> {
+        let Context { shared, group, .. } = &*self.context;
+        loop {
+            match Reading::snapshot(shared, group, Read::Linearizable).await {
+                Ok(state) => return Ok(state.cursor().index),
+                Err(ReadError::Closed) => return Err(BackupError::Closed),
+                Err(_) => sleep(BACKUP_POLL).await,
+            }
+        }
+    }
+
+    /// Waits until `index` and everything that this peer knows to be committed can be restored.
+    async fn upload(&self, index: Index) -> Result<Index, BackupError> {
         let context = &self.context;
         // The driver publishes the status after its replies, so this waits for one more turn.
         context.ask(TapRequest::Machine).await;
-        let target = context.group.status.borrow().commit;
+        let target = index.max(context.group.status.borrow().commit);
         context.flush(target);
         let mut status = context.status.subscribe();
         let reached = |status: &BackupStatus| status.restorable_index.filter(|it| *it >= target);
@@ -147,8 +174,14 @@ impl Backup {
     pub async fn close(&self, limit: Duration) -> BackupStatus {
         let began = Instant::now();
         if self.status().role == BackupRole::Writer {
+            let flushing = async {
+                // The last peer of a group that shuts down has no quorum, and must upload too.
+                let read = timeout(BACKUP_CLOSE_READ.min(limit / 4), self.read_index()).await;
+                let acknowledged = read.ok().and_then(Result::ok);
+                self.upload(acknowledged.unwrap_or_default()).await
+            };
             // The returned status shows what is left.
-            drop(timeout(limit - limit / 4, self.flush()).await);
+            drop(timeout(limit - limit / 4, flushing).await);
         }
         self.context.stop();
         let mut status = self.context.status.subscribe();

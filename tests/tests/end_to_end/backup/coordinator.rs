@@ -312,3 +312,37 @@ async fn a_stored_configuration_has_the_holds_of_removed_and_demoted_members() {
     let members = stored.without_holds();
     assert_eq!(peers.map(|peer| members.stored_hold(peer)), [None; 3]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_at_a_follower_covers_every_acknowledged_write() {
+    let (mut cluster, (_, store)) = (cluster(3).await, faulty(0));
+    let (leader, _) = soon(cluster.leader()).await.unwrap();
+    let (late, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let groups = [leader, late, third].map(|i| cluster.peer(i).group.clone());
+    let (backup, mut model) = (started(&groups[1], options(&store)).await, Model::default());
+    for key in 0..21 {
+        model.write(&groups[key as usize % 3], key..key + 1).await;
+        assert!(soon(backup.flush()).await.unwrap() >= model.last());
+    }
+
+    cluster.partition(&[&[leader, third], &[late]]);
+    model.write(&groups[0], 21..22).await;
+    let mut flushing = Box::pin(backup.flush());
+    let cut_off = tokio::time::timeout(Duration::from_secs(1), &mut flushing);
+    assert!(cut_off.await.is_err());
+    cluster.heal();
+    assert!(soon(flushing).await.unwrap() >= model.last());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_closes_without_a_quorum_uploads_what_it_has() {
+    let (mut cluster, (_, store)) = (cluster(3).await, faulty(0));
+    let (group, mut model) = (cluster.peer(0).group.clone(), Model::default());
+    let backup = started(&group, options(&store).max_lag(NEVER)).await;
+    model.write(&group, 0..3).await;
+    soon(cluster.converged()).await.unwrap();
+    cluster.partition(&[&[0], &[1], &[2]]);
+    let (flushed, status) = soon(async { tokio::join!(backup.flush(), backup.close(NEVER)) }).await;
+    assert!(matches!(flushed, Err(BackupError::Closed)));
+    assert!(status.restorable_index >= Some(model.last()));
+}
