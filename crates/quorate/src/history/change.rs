@@ -103,6 +103,8 @@ pub(super) enum Form {
     ListValue(u64),
     /// The claim of the job with this id in a snapshot.
     Claim(u64),
+    /// The delay of the job with this id in a snapshot.
+    Delay(u64),
 }
 
 impl Change {
@@ -195,6 +197,7 @@ impl Change {
                 value: self.raw.value.as_deref()?,
             },
             Form::Claim(id) => Event::JobClaimed { id },
+            Form::Delay(id) => Event::JobDelayed { id },
         })
     }
 
@@ -282,6 +285,7 @@ impl Command {
 pub struct Update {
     /// The entry's position. A stream that resumes from it continues with the next update.
     pub position: Position,
-    /// The changes, in order; at least one.
+    /// The changes, in order. Only
+    /// [`updates_with_progress`](super::Recovered::updates_with_progress) yields updates without.
     pub changes: Vec<Change>,
 }

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use quorate_core::Cursor;
 use quorate_state::{
     View,
-    collections::{self, Cause, Kind, ListView, QueueView, split_key},
+    collections::{self, Cause, Kind, ListView, QueueView, lease, split_key},
+    tree::Tree,
 };
 
 use super::change::{Change, Form};
@@ -18,19 +19,27 @@ use super::change::{Change, Form};
 pub(super) struct Item {
     /// The change that creates the item. Its key is the resume key.
     pub(super) change: Change,
-    /// The claim, if the item is a job that a worker holds.
-    pub(super) claim: Option<Change>,
+    /// The claim or the delay, if the item is a job that is not available.
+    pub(super) hold: Option<Change>,
 }
 
 /// A snapshot of a group.
 #[derive(Clone, Copy)]
 pub(super) struct Items<'a> {
-    pub(super) state: View<'a>,
-    pub(super) cursor: Cursor,
-    pub(super) in_collections: bool,
+    state: View<'a>,
+    cursor: Cursor,
+    in_collections: bool,
 }
 
 impl<'a> Items<'a> {
+    pub(super) fn new(tree: &'a Tree, cursor: Cursor, in_collections: bool) -> Self {
+        Self {
+            state: View::new(tree),
+            cursor,
+            in_collections,
+        }
+    }
+
     /// Returns the items under `prefix`, from the resume key `from` on.
     pub(super) fn under(
         self,
@@ -65,6 +74,19 @@ impl<'a> Items<'a> {
             })
     }
 
+    /// Returns the number of items under `prefix`, without copying them; O(n).
+    pub(super) fn count(self, prefix: &[u8]) -> u64 {
+        let mut last_list = None;
+        let count = |(key, _)| match split_key(key) {
+            _ if !self.in_collections => 1,
+            Some((Kind::List, name, _)) if last_list.replace(name) == Some(name) => 0,
+            Some((Kind::List, name, _)) => ListView::new(self.state, name).map_or(0, |it| it.len()),
+            Some(_) => 1,
+            None => 0,
+        };
+        self.state.prefix(prefix).map(count).sum()
+    }
+
     fn change(self, key: Bytes, value: Bytes, form: Form) -> Change {
         let (cursor, value) = (self.cursor, Some(value));
         let raw = quorate_state::Change { cursor, key, value };
@@ -77,21 +99,25 @@ impl<'a> Items<'a> {
             false => Form::Table,
         };
         let change = self.change(Bytes::copy_from_slice(key), value, form);
-        let claim = self.claimed_job(&change).map(|id| Change {
+        let hold = self.hold(&change).map(|form| Change {
             raw: change.raw.clone(),
-            form: Form::Claim(id),
+            form,
         });
-        Item { change, claim }
+        Item { change, hold }
     }
 
-    fn claimed_job(self, change: &Change) -> Option<u64> {
+    fn hold(self, change: &Change) -> Option<Form> {
         let (_, name) = change
             .collection()
             .filter(|(kind, _)| *kind == Kind::Queue)?;
         let collections::Event::JobPushed { id, .. } = change.encoded_event()? else {
             return None;
         };
-        QueueView::new(self.state, name)?.get(id)?.lease.map(|_| id)
+        match QueueView::new(self.state, name)?.get(id)?.lease {
+            Some(_) => Some(Form::Claim(id)),
+            // A delay is a TTL on the job's key.
+            None => lease::expiry_of(self.state, &change.raw.key).map(|_| Form::Delay(id)),
+        }
     }
 
     fn list(self, name: &str, first: u64) -> impl Iterator<Item = Item> + Send + use<'a> {
@@ -101,7 +127,7 @@ impl<'a> Items<'a> {
             let key = [&prefix[..], &index.to_be_bytes()].concat().into();
             Item {
                 change: self.change(key, value.to_bytes(), Form::ListValue(index)),
-                claim: None,
+                hold: None,
             }
         })
     }

@@ -41,3 +41,6 @@ pub const MAX_SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Bytes of commands and changes after which a save is due early. This bounds what a handler has
 /// to buffer.
 pub const SAVE_BYTES: usize = 16 << 20;
+
+/// The time between two live updates that only advance the position. Each costs a save.
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

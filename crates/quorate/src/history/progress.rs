@@ -1,6 +1,7 @@
 //! The progress of a recovery.
 //!
 //! Only saved positions are reported, so the progress does not go backwards after a crash either.
+//! For the same reason, nothing is reported before the saved position has been read.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,6 +23,10 @@ pub struct Progress {
     pub saved: Index,
     /// The last entry of the recovery.
     pub end: Index,
+    /// The number of items in the starting snapshot, once they are counted.
+    pub items: u64,
+    /// The number of those items whose effect is saved.
+    pub saved_items: u64,
     /// The number of failed attempts in this run that were retried.
     pub retries: u64,
     /// The estimated time until the end, at this run's average rate.
@@ -64,14 +69,22 @@ impl Phase {
 }
 
 impl Progress {
-    /// Returns the completed percentage, which is 100 only in [`Phase::Done`].
+    /// Returns the completed percentage, which is 100 only in [`Phase::Done`]. An item of the
+    /// starting snapshot counts as much as an entry.
     pub fn percent(&self) -> u8 {
         if self.phase == Phase::Done {
             return 100;
         }
-        let total = u128::from(self.end.0.saturating_sub(self.start.0));
-        let done = u128::from(self.saved.0.saturating_sub(self.start.0));
+        let (done, total) = self.work();
         (done * 100).checked_div(total).unwrap_or(0).min(99) as u8
+    }
+
+    /// Returns the number of saved items and entries, and the number of all.
+    fn work(&self) -> (u128, u128) {
+        let sum = |items: u64, last: Index| {
+            u128::from(items) + u128::from(last.0.saturating_sub(self.start.0))
+        };
+        (sum(self.saved_items, self.saved), sum(self.items, self.end))
     }
 }
 
@@ -84,8 +97,10 @@ struct State {
     progress: Progress,
     /// The number of operations that are being retried, and the latest failure among them.
     retrying: Option<(usize, Phase)>,
-    /// The first position that this run reported, for the rate.
-    first: Option<(Instant, Index)>,
+    /// The work that was done at this run's first report, for the rate.
+    first: Option<(Instant, u128)>,
+    /// Whether `progress` includes the work of earlier runs.
+    is_known: bool,
 }
 
 impl State {
@@ -111,8 +126,11 @@ impl Reporter {
                 return None;
             }
             loop {
-                let mut now = state.borrow_and_update().shown();
-                if last.as_ref() == Some(&now) {
+                let (mut now, is_known) = {
+                    let state = state.borrow_and_update();
+                    (state.shown(), state.is_known)
+                };
+                if last.as_ref() == Some(&now) || !(is_known || now.phase.is_last()) {
                     if state.changed().await.is_ok() {
                         continue;
                     }
@@ -128,15 +146,22 @@ impl Reporter {
         self.update(|state| state.progress.phase = phase);
     }
 
+    /// Starts the reports, once the work of earlier runs has been read.
+    pub(super) fn begin(&self) {
+        self.update(|state| state.is_known = true);
+    }
+
     pub(super) fn saved(&self, record: &Record) {
         let saved = record.position.cursor.index.min(record.end);
         self.update(|state| {
-            let (since, first) = *state.first.get_or_insert((Instant::now(), saved));
-            let (done, left) = (saved.0.saturating_sub(first.0), record.end.0 - saved.0);
-            let seconds = since.elapsed().as_secs_f64() * left as f64 / done as f64;
-            let progress = &mut state.progress;
-            progress.remaining = Duration::try_from_secs_f64(seconds).ok();
+            let (progress, items) = (&mut state.progress, record.items.unwrap_or_default());
             (progress.start, progress.saved, progress.end) = (record.start, saved, record.end);
+            (progress.saved_items, progress.items) = (items.handled, items.all);
+            let (done, total) = progress.work();
+            let (since, first) = *state.first.get_or_insert((Instant::now(), done));
+            let (done, left) = (done.saturating_sub(first), total.saturating_sub(done));
+            let seconds = since.elapsed().as_secs_f64() * left as f64 / done as f64;
+            progress.remaining = Duration::try_from_secs_f64(seconds).ok();
         });
     }
 
@@ -195,6 +220,7 @@ mod tests {
     #[test]
     fn retrying_is_shown_until_the_last_failing_operation_ends() {
         let reporter = Reporter::default();
+        reporter.begin();
         let (mut one, mut two) = (reporter.retrying(), reporter.retrying());
         one.failed(1, "down".to_owned());
         one.failed(2, "down".to_owned());

@@ -84,6 +84,7 @@ impl Range {
             end,
             position: Position::new(sources.genesis, replay.applied()),
             stage,
+            items: None,
         };
         Ok((record, replay))
     }

@@ -4,16 +4,19 @@
 //!
 //! ```text
 //! quorate-history-1 HANDLER_VERSION START END GENESIS/TERM/INDEX STAGE
+//! quorate-history-2 HANDLER_VERSION START END GENESIS/TERM/INDEX STAGE HANDLED/ITEMS
 //! ```
 //!
 //! `STAGE` is `log`, or `snapshot` before the first item of a starting snapshot, or `snapshot:KEY`
-//! with the next item's key in hexadecimal.
+//! with the next item's key in hexadecimal. Format 2 counts the items of a starting snapshot, for
+//! the progress. Every other record has format 1, which earlier releases read.
 
 use quorate_core::Index;
 
 use crate::base::position::{Position, parse_number};
 
 const FORMAT: &str = "quorate-history-1";
+const WITH_ITEMS: &str = "quorate-history-2";
 
 /// How far a recovery has come.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +28,15 @@ pub(super) struct Record {
     /// The last entry that was handled, or the starting snapshot.
     pub(super) position: Position,
     pub(super) stage: Stage,
+    /// Present from the first item of a starting snapshot until the recovery is finalized.
+    pub(super) items: Option<ItemCount>,
+}
+
+/// The items of a starting snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct ItemCount {
+    pub(super) handled: u64,
+    pub(super) all: u64,
 }
 
 /// What the handler receives next.
@@ -49,12 +61,26 @@ impl Record {
             }
         };
         let (version, start, end) = (self.version, self.start.0, self.end.0);
-        format!("{FORMAT} {version} {start} {end} {} {stage}", self.position).into_bytes()
+        let fields = format!("{version} {start} {end} {} {stage}", self.position);
+        let line = match self.items {
+            Some(ItemCount { handled, all }) => format!("{WITH_ITEMS} {fields} {handled}/{all}"),
+            None => format!("{FORMAT} {fields}"),
+        };
+        line.into_bytes()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let fields: Vec<&str> = str::from_utf8(bytes).ok()?.split(' ').collect();
-        let [FORMAT, version, start, end, position, stage] = fields[..] else {
+        let (fields, items) = match &fields[..] {
+            [FORMAT, fields @ ..] => (fields, None),
+            [WITH_ITEMS, fields @ .., items] => {
+                let (handled, all) = items.split_once('/')?;
+                let (handled, all) = (parse_number(handled)?, parse_number(all)?);
+                (fields, Some(ItemCount { handled, all }))
+            }
+            _ => return None,
+        };
+        let [version, start, end, position, stage] = *fields else {
             return None;
         };
         let stage = match stage {
@@ -73,6 +99,7 @@ impl Record {
             end: Index(parse_number(end)?),
             position: position.parse().ok()?,
             stage,
+            items,
         })
     }
 }
@@ -102,8 +129,21 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_count_of_items_keeps_its_meaning() {
+        let stored = "quorate-history-2 3 10 900 00112233445566778899aabbccddeeff/2/10 \
+                      snapshot:00ff 40/70";
+        let record = Record::decode(stored.as_bytes()).unwrap();
+        assert_eq!(record.items.map(|it| (it.handled, it.all)), Some((40, 70)));
+        assert_eq!(record.encode(), stored.as_bytes());
+        assert_eq!(
+            Record::decode(stored.replace(" 40/70", "").as_bytes()),
+            None
+        );
+    }
+
+    #[test]
     fn damaged_and_later_records_are_refused() {
-        let later = format!("{STORED} log").replace("history-1", "history-2");
+        let later = format!("{STORED} log").replace("history-1", "history-3");
         let damaged = ["", " lo", " log 1", " snapshot:0", " snapshot:\u{e9}0"];
         let damaged = damaged.map(|end| format!("{STORED}{end}"));
         for text in damaged.into_iter().chain([later, String::new()]) {

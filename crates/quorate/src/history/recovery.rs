@@ -1,8 +1,8 @@
 //! [`Recovery`], which configures and runs a recovery from history, and its result.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, future::ready, sync::Arc, time::Duration};
 
-use futures::Stream;
+use futures::{Stream, TryStreamExt as _};
 use quorate_backup::Reader;
 use quorate_core::{GenesisId, Index};
 use quorate_net::with_causes;
@@ -173,8 +173,9 @@ impl Recovery {
         self
     }
 
-    /// Streams the run's progress: the current value, then each change. A slow reader skips values,
-    /// but never the last one, which says how the run ended. Cancel-safe.
+    /// Streams the run's progress: the current value once the run has read its saved position, then
+    /// each change. A slow reader skips values, but never the last one, which says how the run
+    /// ended. Cancel-safe.
     pub fn progress(&self) -> impl Stream<Item = Progress> + Send + Unpin + use<> {
         self.options.retry.reporter.subscribe()
     }
@@ -218,6 +219,10 @@ impl Recovery {
         if let Saved::Progress(record) | Saved::Finalized(record) = &saved {
             options.retry.reporter.saved(record);
         }
+        // A finalized recovery reports only its last value, which has 100 percent.
+        if !matches!(saved, Saved::Finalized(_)) {
+            options.retry.reporter.begin();
+        }
         journal.execute(Step::Load).await?;
         let is_complete =
             |it: &Record| it.stage == Stage::Log && it.position.cursor.index >= it.end;
@@ -260,7 +265,8 @@ impl Recovered {
     /// Passes the live changes after the saved position to [`Handler::handle_change`], and saves
     /// them with their position. Returns when the network closes.
     ///
-    /// Each change takes effect exactly once, also across restarts. Cancel-safe.
+    /// Each change takes effect exactly once, also across restarts. The saved position also
+    /// follows the entries outside the scope; see [`Self::updates_with_progress`]. Cancel-safe.
     ///
     /// # Errors
     /// As for [`Self::updates`], or the handler or the store failed.
@@ -275,7 +281,7 @@ impl Recovered {
             return Err(RecoveryError::Concurrent { name: H::NAME });
         };
         journal.execute(Step::Load).await?;
-        let updates = self.updates(record.position);
+        let updates = self.updates_with_progress(record.position);
         let run = Run::new(&mut journal, &self.options, record, self.save_interval);
         Box::pin(run.follow(updates)).await
     }
@@ -284,11 +290,26 @@ impl Recovered {
     /// itself. The stream ends when the network closes, or after an error. Cancel-safe.
     ///
     /// Unlike [`Map::changes`](crate::Map::changes), the stream has no gaps. Changes that this peer
-    /// no longer retains are replayed from the recovery's sources.
+    /// no longer retains are replayed from the recovery's sources. Every update has a change, so
+    /// the stored position of a quiet scope can get too old to resume from. To avoid that, use
+    /// [`Self::updates_with_progress`].
     ///
     /// # Errors
     /// [`RecoveryError::NoPeers`], [`RecoveryError::OtherHistory`], or a failed replay.
     pub fn updates(
+        &self,
+        after: Position,
+    ) -> impl Stream<Item = Result<Update, RecoveryError>> + Send + Unpin + use<> {
+        let updates = self.updates_with_progress(after);
+        updates.try_filter(|update| ready(!update.changes.is_empty()))
+    }
+
+    /// Like [`Self::updates`], and yields an update without changes when only the position has
+    /// advanced: at most once a second, and after each compaction of this peer's log.
+    ///
+    /// # Errors
+    /// As for [`Self::updates`].
+    pub fn updates_with_progress(
         &self,
         after: Position,
     ) -> impl Stream<Item = Result<Update, RecoveryError>> + Send + Unpin + use<> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::{Applied, Body, Cursor, Entries, Index};
+use quorate_state::unstable::{guard::Guard, has_guards};
 use quorate_state::{Collections, Machine as _, tree::Tree};
 use tokio::runtime::Handle;
 
@@ -53,7 +54,7 @@ impl Replay {
             match Box::pin(state.load(sources)).await {
                 Ok(replayer) => {
                     let opened = Self::advance(sources, replayer, at, end).await;
-                    return opened.map_err(|error| first_error.unwrap_or(error));
+                    return opened.map_err(|error| first_error.unwrap_or(explain(error, at)));
                 }
                 Err(error @ (RecoveryError::Backup(_) | RecoveryError::Mismatch { .. })) => {
                     tracing::warn!(
@@ -190,6 +191,20 @@ impl Options {
     }
 }
 
+/// Explains why entries up to the position `at` are needed, although the handler gets none of them.
+fn explain(mut error: RecoveryError, at: Index) -> RecoveryError {
+    if let RecoveryError::Missing { last, sources, .. } = &mut error
+        && *last <= at
+    {
+        sources.push_str(&format!(
+            "; a replay needs an earlier snapshot to rebuild the state at index {}, and only a \
+             data directory or a backup keeps snapshots",
+            at.0
+        ));
+    }
+    error
+}
+
 fn check_version(options: &Options, index: Index, version: u32) -> Result<(), RecoveryError> {
     match version <= *options.machine.versions().end() {
         true => Ok(()),
@@ -230,6 +245,13 @@ fn apply(
             (Body::Named(named), Applied::Outcome(outcome)) => (&named.bytes, outcome),
             _ => continue,
         };
+        // A handler sees the machine's own command and outcome, without a guard.
+        let (guard, inner) = match has_guards(&replayer.replica) {
+            true => Guard::split(bytes),
+            false => (Guard::default(), &bytes[..]),
+        };
+        let outcome = guard.accept(outcome).unwrap_or_default();
+        let bytes = &bytes.slice_ref(inner);
         let own = std::iter::from_fn(|| all_changes.next_if(|it| it.cursor.index <= index));
         let changes = options.changes(&Vec::from_iter(own));
         if !changes.is_empty() || options.includes(bytes) {

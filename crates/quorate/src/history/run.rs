@@ -16,8 +16,9 @@ use super::{
     journal::{Journal, Step},
     limits::SAVE_BYTES,
     progress::Phase,
-    record::{Record, Stage},
+    record::{ItemCount, Record, Stage},
     replay::Replay,
+    retry::Task,
     sources::Options,
     store::Store,
 };
@@ -75,6 +76,7 @@ impl<'a, 'b, S: Store, H: Handler<Transaction = S::Transaction>> Run<'a, 'b, H, 
         let prepared = self.journal.handler.pre_finalize().await;
         prepared.map_err(RecoveryError::Handler)?;
         self.save().await?;
+        self.record.items = None;
         self.journal.execute(Step::Finalize(&self.record)).await?;
         Ok(self.record)
     }
@@ -144,28 +146,32 @@ impl<'a, 'b, S: Store, H: Handler<Transaction = S::Transaction>> Run<'a, 'b, H, 
     async fn handle_snapshot(&mut self, replay: &mut Replay) -> Result<(), RecoveryError> {
         let (tree, options) = (replay.state()?, self.options);
         let (cursor, prefix) = (replay.applied(), &options.scope.prefix);
+        let in_collections = options.in_collections();
         let from = match &self.record.stage {
             Stage::Items(key) => key.clone(),
             _ => {
                 let handled = self.journal.handler.handle_snapshot(View::new(&tree));
                 handled.map_err(RecoveryError::Handler)?;
+                let (tree, prefix) = (tree.clone(), prefix.clone());
+                let counting = move || Items::new(&tree, cursor, in_collections).count(&prefix);
+                let all = Task::blocking(counting).join().await?;
+                self.record.items = Some(ItemCount { handled: 0, all });
                 Vec::new()
             }
         };
-        let items = Items {
-            state: View::new(&tree),
-            cursor,
-            in_collections: options.in_collections(),
-        };
-        for Item { change, claim } in items.under(prefix, &from) {
+        let items = Items::new(&tree, cursor, in_collections);
+        for Item { change, hold } in items.under(prefix, &from) {
             if self.is_due() {
                 self.record.stage = Stage::Items(change.raw.key.to_vec());
                 self.save().await?;
             }
-            for change in [change].into_iter().chain(claim) {
+            for change in [change].into_iter().chain(hold) {
                 let handled = self.journal.handler.handle_change(&change).await;
                 handled.map_err(RecoveryError::Handler)?;
                 self.unsaved_bytes += change.size();
+            }
+            if let Some(items) = &mut self.record.items {
+                items.handled += 1;
             }
             // A handler that never waits would otherwise block the thread for the whole snapshot.
             tokio::task::coop::consume_budget().await;

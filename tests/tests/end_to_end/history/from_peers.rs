@@ -4,26 +4,28 @@ use std::{ops::Range, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use quorate::{
-    Bootstrap, Group, GroupKey, GroupProfile, Index, Network, Position, Read,
+    Bootstrap, Cursor, Group, GroupKey, GroupProfile, Index, Network, Position, Queue, QueueEvent,
+    Read, WriteRefusal,
     backup::{
         Backup, BackupOptions,
         store::{Reader, StoreConfig, testing::Faults},
     },
     history::{
-        BoxError, Command, Handler, MemoryStore, MemoryTransaction, Recovery, RecoveryError, Scope,
-        Start,
+        BoxError, Change, Command, Handler, MemoryStore, MemoryTransaction, Recovery,
+        RecoveryError, Scope, Start,
     },
-    limits::{BUFFERED_CHANGES, SUBSCRIBER_CHANGES},
+    limits::{BUFFERED_CHANGES, REPORTED_REMOVALS, SUBSCRIBER_CHANGES},
     testing::Cluster,
 };
 
 use super::{
     application::{Database, Recorder, Seen, recover},
+    simulated_time::elapse,
     stored_log::{StoredLog, docs as docs_of_backup, faulty_store, open_writer},
 };
 use crate::common::{
     bank::{Bank, Order, Refused, bank, deposit_to},
-    eventually, short_log, soon, steady,
+    eventually, fill, preload, short_log, soon, steady,
 };
 
 fn docs(group: &Group) -> Recovery {
@@ -271,6 +273,151 @@ async fn a_spawned_recovery_follows_until_the_network_closes() {
         .unwrap();
     cluster.close().await;
     assert_eq!(soon(following).await.unwrap().unwrap(), expected);
+}
+
+/// Writes to another map until the log no longer has the entries that it had before.
+async fn compact(group: &Group) {
+    let (before, other) = (group.status().applied.index, group.map::<u64, u64>("other"));
+    while group.status().base.index <= before {
+        fill(&other, 0..BUFFERED_CHANGES as u64 / 4).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_saved_position_follows_writes_outside_the_scope() {
+    let (_cluster, group) = alone(short_log()).await;
+    let mut expected = write(&group, 0..3).await;
+    let (mut handler, mut database) = (Recorder::<1>::default(), Database::default());
+    let done = soon(docs(&group).run(&mut handler, &mut database)).await;
+    let (done, mut committed) = (done.unwrap(), handler.committed.subscribe());
+    let writing = async {
+        for _ in 0..5 {
+            compact(&group).await;
+        }
+        elapse(Duration::from_secs(2)).await;
+    };
+    tokio::select! {
+        ended = done.follow(&mut handler, &mut database) => panic!("{ended:?}"),
+        () = writing => {}
+    }
+    let done = soon(docs(&group).run(&mut handler, &mut database)).await;
+    let done = done.unwrap();
+    assert_eq!(done.position().cursor, group.status().applied);
+
+    expected.extend(write(&group, 3..4).await);
+    let saves = database.commits.len();
+    let writing = async {
+        soon(committed.wait_for(|count| *count == 4)).await.unwrap();
+        for _ in 0..10 {
+            group.counter("other count").add(1).await.unwrap();
+            elapse(Duration::from_millis(200)).await;
+        }
+        elapse(Duration::from_secs(60)).await;
+    };
+    tokio::select! {
+        ended = done.follow(&mut handler, &mut database) => panic!("{ended:?}"),
+        () = writing => {}
+    }
+    assert_eq!(database.seen(), expected);
+    assert!(database.commits.len() - saves <= 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_removal_is_replayed_without_a_data_directory_after_compaction() {
+    let (_cluster, group) = alone(short_log()).await;
+    let (map, keys) = (group.map("docs"), REPORTED_REMOVALS + 1);
+    preload(&map, keys).await;
+    let recovery = docs(&group).start(Start::Snapshot);
+    let done = soon(Database::default().run(recovery)).await.unwrap();
+    let mut updates = done.updates(done.position());
+    let clearing = async {
+        compact(&group).await;
+        elapse(Duration::from_secs(2)).await;
+        map.clear().await.unwrap().cursor
+    };
+    let (update, cleared) = soon(async { tokio::join!(updates.next(), clearing) }).await;
+    let update = update.unwrap().unwrap();
+    assert_eq!(update.position.cursor, cleared);
+    assert_eq!(update.changes.len() as u64, keys);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recent_position_without_an_earlier_snapshot_names_what_is_needed() {
+    let (_cluster, group) = alone(short_log()).await;
+    let last = write(&group, 0..2_000).await.pop().unwrap().0;
+    let recovery = docs(&group).start(Start::AfterIndex(Index(last - 5)));
+    let error = soon(recover(recovery)).await.unwrap_err().to_string();
+    assert!(error.contains("a data directory or a backup"), "{error}");
+}
+
+/// Records the events of the queue `jobs`, and the cursors of the commands.
+#[derive(Default)]
+struct Jobs(Vec<QueueEvent<u8>>, Vec<Cursor>);
+
+impl Handler for Jobs {
+    type Transaction = MemoryTransaction;
+    const NAME: &'static str = "jobs";
+
+    async fn handle_command(&mut self, command: &Command) -> Result<(), BoxError> {
+        self.1.push(command.cursor);
+        Ok(())
+    }
+
+    async fn handle_change(&mut self, change: &Change) -> Result<(), BoxError> {
+        self.0.extend(change.event_as::<Queue<u8>>()?);
+        Ok(())
+    }
+
+    async fn save(&mut self, _: &mut MemoryTransaction) -> Result<(), BoxError> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_has_the_claims_and_delays_of_jobs_and_counts_its_items() {
+    let (_cluster, group) = alone(GroupProfile::lan()).await;
+    let (queue, hour) = (group.queue::<u8>("jobs"), Duration::from_secs(3_600));
+    let pushes = (queue.push(1), queue.push(2), queue.push_after(3, hour));
+    group.atomically((pushes, queue.push(4))).await.unwrap();
+    let _claim = queue.claim(hour).await.unwrap();
+    let second = queue.claim(hour).await.unwrap();
+    second.nack_after(hour).await.unwrap();
+    let values = Vec::from_iter((0..3).map(|it| group.list("list").push_back(it)));
+    group.atomically(values).await.unwrap();
+
+    let (mut jobs, mut store) = (Jobs::default(), MemoryStore::default());
+    let recovery = Recovery::from_peers(&group).start(Start::Snapshot);
+    let progress = recovery.progress();
+    soon(recovery.run(&mut jobs, &mut store)).await.unwrap();
+    let pushed = |value| QueueEvent::Pushed {
+        id: u64::from(value),
+        value,
+    };
+    let (claimed, delayed) = (QueueEvent::Claimed, QueueEvent::Delayed);
+    let held = [
+        [pushed(1), claimed(1)],
+        [pushed(2), delayed(2)],
+        [pushed(3), delayed(3)],
+    ];
+    assert_eq!(jobs.0, [&held.concat()[..], &[pushed(4)]].concat());
+    let last = progress.collect::<Vec<_>>().await.pop().unwrap();
+    assert_eq!((last.saved_items, last.items), (7, 7));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_write_tells_its_place_in_the_history() {
+    let (_cluster, group) = alone(GroupProfile::lan()).await;
+    let add = |delta| group.counter("n").add(delta).refusal_as_outcome();
+    let (applied, refused) = (add(i64::MAX).await.unwrap(), add(1).await.unwrap());
+    assert_eq!(applied.outcome, Ok(i64::MAX));
+    assert!(matches!(
+        refused.outcome,
+        Err(WriteRefusal::Overflow { .. })
+    ));
+    let (mut seen, mut store) = (Jobs::default(), MemoryStore::default());
+    let running = Recovery::from_peers(&group).run(&mut seen, &mut store);
+    soon(running).await.unwrap();
+    assert_eq!(seen.1, [applied.cursor, refused.cursor]);
 }
 
 /// Records the commands of the bank, with their outcomes and the tables that they changed.

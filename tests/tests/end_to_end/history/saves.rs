@@ -41,8 +41,9 @@ async fn a_crash_before_or_after_any_commit_gives_the_same_result() {
         // The handler's memory is ahead of the store now, and the next run must discard it.
         let (resumed, after) = database.watch(recovery(), &mut handler).await;
         resumed.unwrap();
-        let known = after.iter().filter(|it| it.end > Index(0));
-        assert!(known.into_iter().all(|it| it.saved >= failed.saved));
+        assert!(after.iter().all(|it| it.saved >= failed.saved));
+        let percents = before.iter().chain(&after).map(|it| it.percent());
+        assert!(percents.is_sorted(), "{crash:?}");
         assert_eq!(database.memory, whole.memory, "{crash:?}");
     }
 }
@@ -140,6 +141,24 @@ async fn saves_are_at_most_10_s_apart_and_progress_only_advances() {
         let left = delay * log.changes_in(midway.saved.0 + 1..=400).len() as u32;
         assert!((left / 2..left * 2).contains(&midway.remaining.unwrap()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_items_of_a_snapshot_count_as_progress() {
+    let log = StoredLog::generate(1, 60);
+    let reader = log.store(&faulty_store(1).1, &[25]).await.reader();
+    let recovery = || docs(&reader).start(Start::SnapshotAt(Index(60)));
+    let (mut database, mut handler) = (Database::default(), Recorder::default());
+    let first = recovery().save_interval(Duration::ZERO);
+    let (_, progress) = database.watch(first, &mut handler).await;
+    assert!(progress.iter().any(|it| (30..70).contains(&it.percent())));
+    let items = progress.last().unwrap().items;
+    assert_eq!(items, database.seen().len() as u64);
+
+    let (_, again) = database.watch(recovery(), &mut handler).await;
+    assert!(again.iter().all(|it| it.percent() == 100));
+    let marker = &database.memory.contents()["recorder/finalized"];
+    assert!(marker.starts_with(b"quorate-history-1 "));
 }
 
 #[tokio::test(start_paused = true)]
