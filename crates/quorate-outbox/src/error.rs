@@ -28,9 +28,17 @@ pub enum OutboxError {
     /// No write has this id. It may have been dismissed.
     #[error("the outbox has no write {0}; it may have been dismissed")]
     Unknown(u64),
-    /// The write cannot be dismissed, because the group may already have applied it.
-    #[error("write {0} is pending; wait for its outcome before dismissing it")]
+    /// The write has no result yet. It cannot be dismissed, because the group may have applied it.
+    #[error("write {0} is pending; wait for its outcome first")]
     Pending(u64),
+    /// The write is decided, but its result cannot be returned.
+    #[error("write {id} has no result: {reason}")]
+    NoResult {
+        /// The write's id.
+        id: u64,
+        /// The cause.
+        reason: String,
+    },
     /// The outbox sends nothing until it is restarted.
     #[error("the outbox has stopped: {0}; review the pending writes, then restart the outbox")]
     Stopped(Stop),

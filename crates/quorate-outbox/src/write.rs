@@ -28,7 +28,8 @@ pub enum WriteState {
         /// The position in the log that decided the write.
         cursor: String,
     },
-    /// The write was refused for good. If a condition failed, the other branch ran, exactly once.
+    /// The write was refused for good, or was a conditional write that found another value. If a
+    /// condition of a transaction failed, the other branch ran, exactly once.
     #[non_exhaustive]
     Refused {
         /// The cause, for people.

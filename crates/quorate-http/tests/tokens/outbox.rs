@@ -94,6 +94,23 @@ async fn a_replay_returns_the_stored_receipts_whatever_its_token_may_do() {
 }
 
 #[tokio::test]
+async fn a_lone_insert_that_has_lost_is_refused() {
+    let (_cluster, peer) = alone().await;
+    let admin = peer.client(Some(ADMIN));
+    let book = json!({
+        "kind": "map", "name": "m", "op": "insert_if_absent", "key": "17", "value": 1,
+    });
+    let set = json!({ "kind": "once", "name": "o", "op": "set", "value": 1 });
+    let writes = [[&book], [&book], [&set], [&set]].map(|it| json!({ "then": it }));
+    let writes = [&writes[..], &[json!({ "then": [add(1), book] })]].concat();
+    let reply = send(&admin, &batch(&history(&admin).await, 0, &writes)).await;
+    let (yes, no) = ("applied", "refused");
+    assert_eq!(column(&reply, "state"), json!([yes, no, yes, no, yes]));
+    let results = json!([[true], [false], [true], [false], [1, false]]);
+    assert_eq!(column(&reply, "results"), results);
+}
+
+#[tokio::test]
 async fn locks_leases_and_oversized_writes_are_refused_and_block_nothing() {
     let (_cluster, peer) = alone().await;
     let admin = peer.client(Some(ADMIN));

@@ -28,7 +28,8 @@ use quorate_core::Cursor;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, MapOutcome, Op, OpOutcome, Outcome, Raw, Refusal, command::to_vec, execute, quota,
+    Command, MapOp, MapOutcome, OnceOp, Op, OpOutcome, Outcome, Raw, Refusal, command::to_vec,
+    execute, quota,
 };
 use crate::{
     limits,
@@ -124,7 +125,8 @@ pub struct Receipt<'a> {
 pub enum Verdict {
     /// The write took effect.
     Applied,
-    /// A condition or a compare-and-exchange failed. A transaction ran its other branch.
+    /// A condition or a compare-and-exchange failed. A transaction ran its other branch. From
+    /// machine version 4 on, also the verdict of a write that [`has_lost`].
     ConditionFailed,
     /// The machine refused the command.
     Refused,
@@ -164,6 +166,46 @@ pub fn position(view: View<'_>, device: &Device) -> Position {
     let stored = view.get_own(&[&POSITION, &device[..]].concat());
     let stored = stored.and_then(|it| postcard::from_bytes(&it.in_one_piece()).ok());
     stored.unwrap_or_default()
+}
+
+/// Returns true if `command` is one conditional write that found another value and changed nothing.
+/// `outcome` is the detail of its receipt.
+///
+/// Machine version 3 stores [`Verdict::Applied`] for most such writes, so a sender corrects that.
+/// The checks that a server adds to a transaction do not count as operations.
+pub fn has_lost(command: &[u8], outcome: Option<&[u8]>) -> bool {
+    let ops = match decode(command) {
+        Ok(Command::One(op)) => vec![op],
+        Ok(Command::Transaction {
+            conditions,
+            then,
+            otherwise,
+        }) if conditions.is_empty() && otherwise.is_empty() => then,
+        _ => return false,
+    };
+    let is_check = |op: &Op<'_>| matches!(op, Op::Declare { .. } | Op::Len { .. });
+    let Some((write, _)) = ops.split_last().filter(|(_, it)| it.iter().all(is_check)) else {
+        return false;
+    };
+    let needs_absence = match write {
+        Op::Map { op, .. } => matches!(op, MapOp::Put { if_absent, .. } if *if_absent),
+        Op::Once { op, .. } => matches!(op, OnceOp::Set(_)),
+        _ => false,
+    };
+    let last = match outcome.map(Outcome::decode) {
+        Some(Ok(Outcome::One(outcome))) => Some(outcome),
+        Some(Ok(Outcome::Transaction { mut outcomes, .. })) => outcomes.pop(),
+        Some(_) => None,
+        // Only the winner's value can make the outcome of such a write too long to store.
+        None => return needs_absence,
+    };
+    match last {
+        Some(OpOutcome::Map(MapOutcome::Exchanged { swapped, .. })) => !swapped,
+        Some(OpOutcome::Map(MapOutcome::Previous(found)) | OpOutcome::Value(found)) => {
+            needs_absence && found.is_some()
+        }
+        _ => false,
+    }
 }
 
 fn receipt_key(device: &Device, sequence: u64) -> Vec<u8> {
@@ -235,6 +277,10 @@ fn run(cx: &mut ApplyContext<'_>, command: &[u8]) -> (Verdict, Bytes) {
             | Outcome::Refused(Refusal::Mismatch { .. }),
         ) => Verdict::ConditionFailed,
         Ok(Outcome::Refused(_)) => Verdict::Refused,
+        _ if cx.planted().has_bug(quorate_core::Bug::LostInsertApplied) => Verdict::Applied,
+        _ if cx.collections_version() >= 4 && has_lost(command, Some(&outcome)) => {
+            Verdict::ConditionFailed
+        }
         _ => Verdict::Applied,
     };
     (verdict, outcome)

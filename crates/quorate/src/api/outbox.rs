@@ -2,16 +2,17 @@
 
 pub(crate) mod view;
 
-use std::{fmt, future::Future, path::Path};
+use std::{collections::BTreeSet, fmt, future::Future, path::Path};
 
 use bytes::Bytes;
+use quorate_core::GenesisId;
 use quorate_outbox::{
     Answer, Batch, Failure, OutboxError, OutboxStatus, Queue, QueuedWrite, Receipt, Stop,
 };
 use quorate_state::collections::{
     Command, MapOp, Op, QueueOp, Raw, Test,
     lease::Expiry,
-    outbox::{self, Action},
+    outbox::{self, Action, Verdict},
 };
 use tokio::time::{Instant, sleep};
 
@@ -19,7 +20,7 @@ use super::{
     group::Group,
     outbox_batch::{BatchError, Decision},
     read::Read,
-    write::{Rejected, Write, WriteError},
+    write::{Rejected, Undecoded, Write, WriteError},
 };
 use crate::{
     base::position::{Position, parse_genesis},
@@ -109,6 +110,35 @@ impl Outbox {
     /// [`OutboxError::Unknown`], [`OutboxError::Stopped`] or [`OutboxError::Closed`].
     pub async fn wait(&self, id: u64) -> Result<QueuedWrite, OutboxError> {
         Ok(self.queue.wait(id).await?.to_write())
+    }
+
+    /// Returns the outcome that the decided write `id` would have returned if it had been awaited,
+    /// also after a restart. Does no I/O.
+    ///
+    /// `like` supplies the types. It is the same operation on the same collection, or a transaction
+    /// of the same shape. Its keys and values do not matter, and it is not sent.
+    ///
+    /// # Errors
+    /// [`OutboxError::Unknown`] or [`OutboxError::Pending`]. [`OutboxError::NoResult`] if the state
+    /// machine refused the write, the outcome exceeds 16 KiB, or `like` is another kind of write.
+    pub fn result<I, O>(&self, id: u64, like: Write<I, O>) -> Result<O, OutboxError> {
+        let entry = self.queue.get(id).ok_or(OutboxError::Unknown(id))?;
+        let receipt = entry.receipt.as_ref().ok_or(OutboxError::Pending(id))?;
+        let no_result = |reason: String| OutboxError::NoResult { id, reason };
+        let parts = like.into_parts(self.group.id()).ok();
+        let parts = parts.filter(|(command, _)| names(command) == names(&entry.payload));
+        let other = "it is another operation than the given one; pass a write like the queued one";
+        let (_, decoder) = parts.ok_or_else(|| no_result(other.to_owned()))?;
+        let Some(detail) = receipt.detail.clone() else {
+            let why = "it has not run, its outcome exceeds 16 KiB, or an earlier release sent it";
+            return Err(no_result(why.to_owned()));
+        };
+        decoder.decode(&detail.into()).map_err(|it| match it {
+            Undecoded::Refused(refusal) => no_result(refusal.to_string()),
+            Undecoded::Foreign(why) => {
+                no_result(format!("{why}; pass a write like the queued one"))
+            }
+        })
     }
 
     /// Forgets decided writes, with one fsync. If the future is dropped, all or none are forgotten.
@@ -215,16 +245,32 @@ impl Outbox {
             let applied = self.group.snapshot(Read::AtLeast(last.cursor)).await;
             applied.map_err(|error| Failure::Problem(error.to_string()))?;
         }
-        let receipt = |decision: &Decision| Receipt {
-            cursor: Position::new(genesis, decision.cursor).to_string(),
-            refusal: decision.refusal(),
-            detail: None,
-        };
+        let decided = decisions.into_iter().zip(&batch.writes);
+        let receipts = decided.map(|(decision, (_, command))| receipt(genesis, decision, command));
         Ok(Answer {
             history: genesis.to_string(),
-            receipts: decisions.iter().map(receipt).collect(),
+            receipts: receipts.collect(),
         })
     }
+}
+
+fn receipt(genesis: GenesisId, mut decision: Decision, command: &[u8]) -> Receipt {
+    let detail = decision.detail.as_deref();
+    if decision.verdict == Verdict::Applied && outbox::has_lost(command, detail) {
+        decision.verdict = Verdict::ConditionFailed;
+    }
+    let outcome = detail.filter(|_| decision.verdict != Verdict::Skipped);
+    Receipt {
+        cursor: Position::new(genesis, decision.cursor).to_string(),
+        refusal: decision.refusal(),
+        detail: outcome.map(<[u8]>::to_vec),
+    }
+}
+
+/// Returns the collections that a command names.
+fn names(command: &[u8]) -> Option<BTreeSet<&str>> {
+    let command = Command::decode(command).ok()?;
+    Some(command.ops().filter_map(Op::name).collect())
 }
 
 fn needs_lease(op: &Op<'_>) -> bool {

@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use futures::future::try_join_all;
 use quorate::{
-    Group, Read,
+    FirstWrite, Group, Read,
     outbox::{Outbox, OutboxError, Stop, WriteState},
     testing::Cluster,
 };
@@ -200,4 +200,43 @@ async fn writes_that_cannot_wait_are_refused_at_the_push() {
         refused.to_string().contains("no data directory"),
         "{refused}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_has_lost_is_refused_and_results_outlive_a_restart() {
+    let mut peers = Peers::start().await;
+    let (group, outbox) = restart(&mut peers, true).await;
+    let (seats, once) = (group.map::<u64, String>("seats"), group.once("once"));
+    let (list, large) = (group.list::<u64>("list"), "x".repeat(20_000));
+    let book = |seat, name: &str| seats.insert_if_absent(seat, name.to_owned());
+    let ids = [
+        outbox.push("", book(17, "ann")).await,
+        outbox.push("", book(17, "bob")).await,
+        outbox.push("", once.set(1_u64)).await,
+        outbox.push("", once.set(2)).await,
+        outbox.push("", book(18, &large)).await,
+        outbox.push("", book(18, "bob")).await,
+        outbox.push("", list.push_back(5)).await,
+        outbox.push("", list.pop_front()).await,
+        outbox.push("", list.remove(3)).await,
+    ];
+    let ids = ids.map(Result::unwrap);
+    let applied = [true, false, true, false, true, false, true, true, false];
+    for (id, applied) in ids.into_iter().zip(applied) {
+        assert_eq!(is_applied(&outbox, id).await, applied, "write {id}");
+    }
+
+    let (_, outbox) = restart(&mut peers, true).await;
+    let results = [ids[0], ids[1]].map(|id| outbox.result(id, book(0, "")));
+    assert_eq!(results, [Ok(None), Ok(Some("ann".to_owned()))]);
+    assert_eq!(outbox.result(ids[3], once.set(0)), Ok(FirstWrite::Lost(1)));
+    assert_eq!(outbox.result(ids[7], list.pop_front()), Ok(Some(5)));
+    for (result, cause) in [
+        (outbox.result(ids[5], book(0, "")).map(drop), "16 KiB"),
+        (outbox.result(ids[7], once.set(0)).map(drop), "another"),
+        (outbox.result(ids[8], list.remove(0)).map(drop), "range"),
+    ] {
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
 }

@@ -3,8 +3,9 @@
 use proptest::prelude::*;
 
 use super::super::{
-    Collections, Command, CounterOp, CounterView, Op, Outcome, Raw,
-    outbox::{Action, Position, Reply, Step, Verdict, position},
+    CellOp, Collections, Command, CounterOp, CounterView, Declaration, Kind, MapOp, OnceOp, Op,
+    Outcome, Raw,
+    outbox::{Action, Position, Reply, Step, Verdict, has_lost, position},
 };
 use crate::{
     limits,
@@ -97,4 +98,78 @@ fn a_copy_and_a_group_that_lost_writes_diverge_and_receipts_are_bounded() {
     assert_eq!(group.send(1, (next, 0), None), Err(Reply::Diverged));
     assert_eq!(group.send(0, (next, next - 1), None), Err(Reply::Current));
     assert_eq!(group.0.len(), items - limits::RECEIPTS);
+}
+
+/// Queues `command` twice under `version`. Returns each stored verdict, and what a sender derives.
+fn twice(command: &Command<'_>, version: u32) -> [(Verdict, bool); 2] {
+    let (mut tree, command) = (Tree::new(Salt([1; 32])), command.encode());
+    [1, 2].map(|device| {
+        let step = Command::Outbox(Step {
+            device: [device; 16],
+            acknowledged: 0,
+            after: Position::default(),
+            write: Some(([1; 16], Action::Run(Raw(&command)))),
+        });
+        let cursor = Cursor::new(Term(2), Index(device.into()));
+        let mut cx = ApplyContext::new(&mut tree, cursor, version, None);
+        match Outcome::decode(&Collections.apply(&mut cx, &step.encode())).unwrap() {
+            Outcome::Outbox(Reply::Receipt(it)) => {
+                (it.verdict, has_lost(&command, it.detail.map(|it| it.0)))
+            }
+            other => panic!("{other:?}"),
+        }
+    })
+}
+
+fn transaction(then: Vec<Op<'_>>) -> Command<'_> {
+    Command::Transaction {
+        conditions: Vec::new(),
+        then,
+        otherwise: Vec::new(),
+    }
+}
+
+fn put(value: Raw<'_>, if_absent: bool) -> Op<'_> {
+    let (key, expiry) = (Raw(b"k"), None);
+    let op = MapOp::Put {
+        key,
+        value,
+        expiry,
+        if_absent,
+    };
+    Op::Map { name: "n", op }
+}
+
+#[test]
+fn a_lone_write_that_has_lost_is_stored_as_such_from_version_4_on() {
+    let (name, applied, large) = ("n", (Verdict::Applied, false), [0; limits::RECEIPT_BYTES]);
+    for value in [Raw(b"v"), Raw(&large)] {
+        let op = OnceOp::Set(value);
+        let (declaration, kind) = (Declaration::CreateJson, Kind::Map);
+        let check = Op::Declare {
+            kind,
+            name,
+            declaration,
+        };
+        for command in [
+            Command::One(put(value, true)),
+            Command::One(Op::Once { name, op }),
+            transaction(vec![check, put(value, true)]),
+        ] {
+            assert_eq!(twice(&command, 3), [applied, (Verdict::Applied, true)]);
+            assert_eq!(
+                twice(&command, 4),
+                [applied, (Verdict::ConditionFailed, true)]
+            );
+        }
+        let both = transaction(vec![put(value, false), put(value, true)]);
+        for command in [Command::One(put(value, false)), both] {
+            assert_eq!(twice(&command, 4), [applied; 2]);
+        }
+    }
+    let (expect, value) = (None, Some(Raw(b"v")));
+    let op = CellOp::CompareExchange { expect, value };
+    let exchange = transaction(vec![Op::Cell { name, op }]);
+    assert_eq!(twice(&exchange, 3), [applied, (Verdict::Applied, true)]);
+    assert_eq!(twice(&exchange, 4)[1].0, Verdict::ConditionFailed);
 }
