@@ -71,7 +71,9 @@ class Client:
         for process in self.processes:
             if process.returncode is None:
                 process.kill()
-            await process.communicate()
+            # After a failure, a scenario may still be reading the output.
+            process.stdin.close()
+            await process.wait()
 
 
 class Barrier:
