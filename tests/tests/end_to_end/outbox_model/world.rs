@@ -13,7 +13,7 @@ use super::{
     device::{Device, Handle, ITEMS, ZERO, count_of, log_of},
     link::{Link, Mode, SharedNet},
 };
-use crate::common::{eventually, short_log, soon};
+use crate::common::{PATIENCE, eventually, short_log, soon};
 
 const NAMES: [&str; 3] = ["phone", "laptop", "member"];
 
@@ -194,7 +194,9 @@ impl World {
             let (last, filler) = (group.status().applied, group.counter("filler"));
             eventually(async || {
                 futures::future::join_all((0..32).map(|_| filler.add(1))).await;
-                group.checkpoint().await.ok()?;
+                // The checkpoints of all tests share one thread with a low priority, so on a busy
+                // machine each can outlast the cluster's short timeout.
+                group.checkpoint().timeout(PATIENCE).await.ok()?;
                 (group.status().base >= last).then_some(())
             })
             .await;
