@@ -27,7 +27,7 @@ pub use collections::{
 };
 pub use error::ErrorBody;
 pub use keys::{CasBody, ClientBody, DeletedBody, Exchanged, ItemBody, PageBody, Written};
-pub use leases::{LeaseBody, LeasesBody, RevokedBody};
+pub use leases::{LeaseBody, LeasesBody, OrphanedBody, RevokedBody};
 pub use locks::{AcquiredBody, ContenderBody, ElectionsBody, LockBody, LocksBody, ReleasedBody};
 pub use members::{
     AddressesBody, ChangeBody, ChangedBody, LeaderBody, LeaveBody, LeftBody, MemberAddresses,

@@ -114,6 +114,14 @@ pub enum Bug {
     RevokedLinkKept,
     /// A retired secret still admits an unlisted peer.
     RetiredSecretAccepted,
+    /// An outcome does not echo its request's fingerprint, so a reused key is acknowledged.
+    FingerprintNotEchoed,
+    /// A write takes effect although its token was revoked by an earlier entry.
+    RevokedTokenWrites,
+    /// One token's clients can fill the client table for all tokens.
+    NoReserveForOtherTokens,
+    /// A queued insert that found its key taken is reported as applied.
+    LostInsertApplied,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -178,6 +186,10 @@ impl Bug {
             Self::UnlistedJoins,
             Self::RevokedLinkKept,
             Self::RetiredSecretAccepted,
+            Self::FingerprintNotEchoed,
+            Self::RevokedTokenWrites,
+            Self::NoReserveForOtherTokens,
+            Self::LostInsertApplied,
         ])
     }
 

@@ -57,6 +57,8 @@ mod scratch;
 pub mod state_op;
 pub mod sync;
 pub mod time;
+#[doc(hidden)]
+pub mod unstable;
 pub mod versions;
 pub mod wire;
 

@@ -62,7 +62,7 @@ mod election;
 mod log;
 pub(crate) mod membership;
 mod planted;
-mod proposal;
+pub(crate) mod proposal;
 mod quiescence;
 mod read;
 pub(crate) mod replication;
@@ -159,6 +159,8 @@ pub(crate) struct Raft {
     matched: Index,
     /// The leader's commit index at the start of this stream, or in its latest `Behind`.
     catch_up_target: Option<Index>,
+    /// The highest commit index that a leader has reported, even beyond this log.
+    reported_commit: Index,
     /// The highest read sequence seen in this stream.
     read_seen: u64,
     ack_due: bool,
@@ -259,6 +261,7 @@ impl Raft {
             stream_id: 0,
             matched: Index(0),
             catch_up_target: None,
+            reported_commit: Index(0),
             read_seen: 0,
             ack_due: false,
             staging: None,
@@ -556,6 +559,7 @@ impl Raft {
     /// Raises the commit index to `commit`, but not beyond the entries that match the leader's.
     fn raise_commit(&mut self, commit: Index) {
         self.catch_up_target.get_or_insert(commit);
+        self.reported_commit = self.reported_commit.max(commit);
         let matched = self.known_to_match();
         self.commit = self.commit.max(commit.min(matched));
     }

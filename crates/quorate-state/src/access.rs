@@ -10,6 +10,7 @@
 //! 0 12 2 hash    a token
 //! 0 12 3 name    the hash of the token with that name
 //! 0 12 4 hash    an invitation
+//! 0 12 5 key     the last name of a peer; release 0.1.2 stores these without reading them
 //! ```
 //!
 //! The only command is an *edit*: a compare-and-swap on the revision, with a list of writes.
@@ -35,6 +36,7 @@ use quorate_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
+    guard::{Caller, Owner},
     space::ACCESS,
     tree::{Salt, Tree},
 };
@@ -45,6 +47,7 @@ const POLICY: u8 = 1;
 const TOKEN: u8 = 2;
 const TOKEN_NAME: u8 = 3;
 const INVITATION: u8 = 4;
+const PEER_NAME: u8 = 5;
 
 /// The start of an edit, with its format version.
 const EDIT: &[u8] = b"quorate access 1\0";
@@ -85,6 +88,8 @@ pub enum Grant {
     },
     /// Every right.
     Admin,
+    /// Reading a peer's metrics. Any token may read its status.
+    Monitor,
 }
 
 /// A stored token, without its text.
@@ -161,12 +166,34 @@ pub fn is_edit(command: &SessionCommand) -> bool {
     command.client == SYSTEM && command.bytes.starts_with(EDIT)
 }
 
+/// Returns the tokens that an edit removes.
+pub(crate) fn revoked_by(command: &[u8]) -> Vec<Owner> {
+    let edit = command.strip_prefix(EDIT).map(postcard::from_bytes::<Edit>);
+    let writes = edit
+        .and_then(Result::ok)
+        .into_iter()
+        .flat_map(|it| it.writes);
+    let removed = writes.filter(|(_, value)| value.is_none());
+    let owner = |key: &[u8]| key.strip_prefix(&[TOKEN])?.first_chunk().copied();
+    removed.filter_map(|(key, _)| owner(&key)).collect()
+}
+
+/// Returns true if a state, or a copy of its records, has this token; O(log n).
+pub(crate) fn has_token(tree: &Tree, owner: &Owner) -> bool {
+    let mut prefix = [TOKEN; ACCESS.len() + 1 + size_of::<Owner>()];
+    prefix[..ACCESS.len()].copy_from_slice(&ACCESS);
+    prefix[ACCESS.len() + 1..].copy_from_slice(owner);
+    tree.first(&prefix).is_some()
+}
+
 /// The access records of one state. Cloning is O(1).
 #[derive(Clone, Debug)]
 pub struct Records {
     tree: Tree,
     /// A copy of the stored revision, which the driver reads at every turn.
     revision: u64,
+    /// A copy of the policy's field, which every anonymous write reads.
+    has_tokens: bool,
 }
 
 impl Default for Records {
@@ -178,7 +205,12 @@ impl Default for Records {
 impl Records {
     /// Reads the records in a state, and keeps that whole state alive; O(log n).
     pub fn of(tree: Tree) -> Self {
-        let mut records = Self { tree, revision: 0 };
+        let mut records = Self {
+            tree,
+            revision: 0,
+            has_tokens: false,
+        };
+        records.has_tokens = records.policy().has_tokens;
         records.revision = records.get(REVISION, &[]).unwrap_or(0);
         records
     }
@@ -207,7 +239,17 @@ impl Records {
             write(state, &key, value.as_deref());
             write(&mut self.tree, &key, value.as_deref());
         }
+        self.has_tokens = self.policy().has_tokens;
         Bytes::from_static(APPLIED)
+    }
+
+    /// Returns true if `caller` may still write; O(log tokens). Expiry is not checked, because it
+    /// depends on a clock.
+    pub(crate) fn admits(&self, caller: Caller) -> bool {
+        match caller {
+            Caller::Anonymous => !self.has_tokens,
+            Caller::Token(owner) => has_token(&self.tree, &owner),
+        }
     }
 
     /// Returns the number of edits that have taken effect.
@@ -239,6 +281,11 @@ impl Records {
     /// Returns the invitation with this hash.
     pub fn invitation(&self, hash: &Hash) -> Option<InvitationInfo> {
         self.get(INVITATION, hash)
+    }
+
+    /// Returns the last name that was stored for `peer`.
+    pub fn peer_name(&self, peer: PeerId) -> Option<String> {
+        self.get(PEER_NAME, &peer.0)
     }
 
     fn get<T: DeserializeOwned>(&self, table: u8, key: &[u8]) -> Option<T> {

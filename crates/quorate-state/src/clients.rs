@@ -43,10 +43,17 @@
 //! A full table refuses registrations instead of evicting a live client. The guarantee that a
 //! client stays registered while it is active must not depend on the number of other clients.
 //!
+//! *Owners.* From version 4 of the collections on, a client may belong to a token. Once the table
+//! has its limit of clients or of numbers, a reserve above that limit stays open to the owners that
+//! hold little, so one token cannot starve the others. The clients without an owner count as one
+//! owner. A revoked token's clients are removed like expired ones, and before them.
+//!
 //! A command changes a few small items, at O(log n) each. It never re-encodes anything that grows
 //! with the number of its client's commands.
 
+pub(crate) mod command;
 pub(crate) mod items;
+mod owners;
 #[cfg(test)]
 mod tests;
 mod write_behind;
@@ -57,8 +64,16 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use write_behind::WriteBehind;
 
-use self::items::{Record, Totals};
-use crate::{limits, tree::Tree};
+use self::{
+    items::{Record, Totals},
+    owners::Count,
+};
+use crate::{
+    guard::{self, Owner},
+    limits,
+    tree::Tree,
+    unstable::has_room,
+};
 
 /// The limits of the client table.
 ///
@@ -118,14 +133,26 @@ pub(crate) enum Admission {
 pub(crate) struct Admitted {
     totals: Totals,
     record: Record,
+    /// The numbers that the command has closed, which its owner's count still includes.
+    closed: u64,
 }
 
 impl ClientLimits {
     /// Registers the client of the entry at `cursor`.
-    pub(crate) fn register(&self, table: &mut WriteBehind, cursor: Cursor, at: Wall) -> Applied {
+    pub(crate) fn register(
+        &self,
+        table: &mut WriteBehind,
+        cursor: Cursor,
+        at: Wall,
+        owner: Option<Owner>,
+    ) -> Applied {
         let mut totals = self.begin(table, cursor, at);
-        let room = totals.clients < self.clients;
+        let own = || held(table, &totals, owner).clients;
+        let room = has_room(self.clients, totals.clients, own);
         if room {
+            if let Some(owner) = &owner {
+                owners::add(table.machines_mut(), cursor.index, owner);
+            }
             totals.clients += 1;
             let record = Record {
                 used: cursor.index,
@@ -141,6 +168,16 @@ impl ClientLimits {
         } else {
             Applied::Full
         }
+    }
+
+    /// Removes `client` with its numbers, of which it has at most [`Self::window`].
+    pub(crate) fn release(&self, table: &mut WriteBehind, cursor: Cursor, at: Wall, client: Index) {
+        let mut totals = self.begin(table, cursor, at);
+        let tree = table.flushed();
+        while let Some(record) = Record::load(tree, client) {
+            remove_one(tree, &mut totals, client, record);
+        }
+        table.set_totals(totals);
     }
 
     /// Decides whether to apply the command with key `name`, in the entry at `cursor`.
@@ -162,13 +199,14 @@ impl ClientLimits {
         };
         record.used = cursor.index;
         record.clock = totals.clock;
+        let mut closed = 0;
         if name.open > record.open {
             let forgotten = table
                 .set_record(name.client, record)
                 .forget_below(name.open);
             totals.numbers = totals.numbers.saturating_sub(forgotten.numbers);
             release(&mut totals, &mut record, forgotten.bytes);
-            record.open = name.open;
+            (record.open, closed) = (name.open, forgotten.numbers);
         }
         let refused = match find(table, &record, name) {
             Recalled::Applied(remembered) => Some(Applied::Repeated(Box::new(remembered))),
@@ -176,12 +214,25 @@ impl ClientLimits {
             Recalled::Expired => Some(Applied::Expired),
             Recalled::NotSeen => {
                 let far = name.sequence - record.open >= self.window;
-                (far || totals.numbers >= self.numbers).then_some(Applied::Full)
+                let own = || {
+                    let owner = owners::of(table.machines(), name.client);
+                    let uncounted = owner.map_or(0, |_| closed);
+                    held(table, &totals, owner)
+                        .numbers
+                        .saturating_sub(uncounted)
+                };
+                let room = has_room(self.numbers, totals.numbers, own);
+                (far || !room).then_some(Applied::Full)
             }
         };
         match refused {
-            None => Admission::Apply(Admitted { totals, record }),
+            None => Admission::Apply(Admitted {
+                totals,
+                record,
+                closed,
+            }),
             Some(refused) => {
+                owners::count_numbers(table.machines_mut(), name.client, 0, closed);
                 table.set_record(name.client, record);
                 table.set_totals(totals);
                 Admission::Refused(refused)
@@ -190,21 +241,26 @@ impl ClientLimits {
     }
 
     /// Records that the command with key `name` was applied at `cursor`, with its outcome.
+    /// `has_echo` says that the outcome starts with a guard's echo.
     pub(crate) fn remember(
         &self,
         table: &mut WriteBehind,
         admitted: Admitted,
         cursor: Cursor,
         name: ClientSequence,
-        outcome: &Bytes,
+        (outcome, has_echo): (&Bytes, bool),
     ) {
         let Admitted {
             mut totals,
             mut record,
+            closed,
         } = admitted;
+        owners::count_numbers(table.machines_mut(), name.client, 1, closed);
         totals.numbers = totals.numbers.saturating_add(1);
         let size = outcome.len() as u64;
-        let fits = size <= self.client_bytes && size <= self.bytes;
+        // An outcome that fits must also fit with its echo.
+        let bare = size.saturating_sub(if has_echo { guard::ECHO as u64 } else { 0 });
+        let fits = bare <= self.client_bytes && bare <= self.bytes;
         if fits {
             self.make_room(table, &mut totals, &mut record, name.client, size);
             record.bytes = record.bytes.saturating_add(size);
@@ -271,11 +327,23 @@ impl ClientLimits {
         }
     }
 
-    /// Advances the table's clock, and removes some items of expired clients.
+    /// Advances the table's clock, and removes some items of revoked and of expired clients.
     fn begin(&self, table: &mut WriteBehind, cursor: Cursor, at: Wall) -> Totals {
         table.write_if_many();
         let mut totals = table.totals();
         totals.tick(cursor.term, at, self.step);
+        for _ in 0..self.sweep {
+            let revoked = table.may_have_revoked.then(|| table.machines());
+            let Some(client) = revoked.and_then(owners::first_revoked) else {
+                table.may_have_revoked = false;
+                break;
+            };
+            let tree = table.flushed();
+            match Record::load(tree, client) {
+                Some(record) => remove_one(tree, &mut totals, client, record),
+                None => owners::forget(tree, client),
+            }
+        }
         // No client can expire while the log is shorter than `idle_entries`.
         let old_enough = cursor.index.0 >= self.idle_entries;
         // A later use has a higher index and no lower clock, so its client cannot expire earlier.
@@ -290,19 +358,11 @@ impl ClientLimits {
     /// least recently used client, if the removal has reached one that is not idle.
     fn expire(&self, tree: &mut Tree, totals: &mut Totals, index: Index) -> Option<Record> {
         for _ in 0..self.sweep {
-            let (client, mut record) = items::least_recently_used(tree)?;
+            let (client, record) = items::least_recently_used(tree)?;
             if !self.is_idle(&record, index, totals.clock) {
                 return Some(record);
             }
-            if let Some((sequence, at)) = items::lowest_number(tree, client) {
-                let bytes = items::remove_number(tree, client, sequence, at);
-                totals.numbers = totals.numbers.saturating_sub(1);
-                release(totals, &mut record, bytes);
-                record.store(tree, client, Some(record.used));
-            } else {
-                record.remove(tree, client);
-                totals.clients = totals.clients.saturating_sub(1);
-            }
+            remove_one(tree, totals, client, record);
         }
         None
     }
@@ -310,6 +370,39 @@ impl ClientLimits {
     fn is_idle(&self, record: &Record, index: Index, clock: u64) -> bool {
         index.since(record.used) >= self.idle_entries
             && clock.saturating_sub(record.clock) >= self.idle_time
+    }
+}
+
+/// Marks the clients of a revoked token for removal by the following entries.
+pub(crate) fn revoke(table: &mut WriteBehind, owner: &Owner) {
+    owners::revoke(table.machines_mut(), owner);
+    table.may_have_revoked = true;
+}
+
+/// Returns the clients and numbers of `owner`, or those that have no owner.
+fn held(table: &WriteBehind, totals: &Totals, owner: Option<Owner>) -> Count {
+    let Some(owner) = owner else {
+        let owned = owners::count(table.machines(), &[]);
+        return Count {
+            clients: totals.clients.saturating_sub(owned.clients),
+            numbers: totals.numbers.saturating_sub(owned.numbers),
+        };
+    };
+    owners::count(table.machines(), &owner)
+}
+
+/// Removes the lowest number of a client, or else the client, from a flushed tree.
+fn remove_one(tree: &mut Tree, totals: &mut Totals, client: Index, mut record: Record) {
+    if let Some((sequence, at)) = items::lowest_number(tree, client) {
+        let bytes = items::remove_number(tree, client, sequence, at);
+        totals.numbers = totals.numbers.saturating_sub(1);
+        release(totals, &mut record, bytes);
+        record.store(tree, client, Some(record.used));
+        owners::count_numbers(tree, client, 0, 1);
+    } else {
+        record.remove(tree, client);
+        totals.clients = totals.clients.saturating_sub(1);
+        owners::forget(tree, client);
     }
 }
 

@@ -11,7 +11,8 @@
 //! Machine version 1 has only maps, with insert, remove and compare-and-exchange. Version 2 adds
 //! everything else, and keeps its bookkeeping in hidden keys (see `layout.rs`). Version 3 stores
 //! a map key in one item instead of two (see `map.rs`), delays jobs, records which collections
-//! hold JSON, and applies the writes of outboxes.
+//! hold JSON, and applies the writes of outboxes. Version 4 checks a command's guard (see
+//! `unstable/guard.rs`), and records the tokens that own clients and leases.
 
 mod cell;
 mod command;
@@ -137,7 +138,7 @@ impl Machine for Collections {
     }
 
     fn versions(&self) -> RangeInclusive<u32> {
-        1..=TREE_2_VERSION
+        1..=crate::guard::VERSION
     }
 
     fn is_exempt_from_quota(&self, command: &[u8]) -> bool {

@@ -34,6 +34,8 @@ pub mod table;
 pub mod tree;
 pub mod typed;
 mod undo;
+#[doc(hidden)]
+pub mod unstable;
 pub mod value;
 mod verdict;
 
@@ -50,6 +52,8 @@ pub use table::{ItemError, Table};
 pub use typed::{StateMachine, Typed};
 #[cfg(feature = "cbor")]
 pub use value::Cbor;
+
+use unstable::guard;
 
 #[allow(deprecated)]
 pub use compat::root::*;

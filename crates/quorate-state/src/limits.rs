@@ -193,6 +193,14 @@ pub const CLIENT_CLOCK_STEP: u64 = 60 * 1_000;
 /// millisecond, and is more than one entry adds.
 pub const CLIENT_SWEEP: u64 = 64;
 
+/// Bytes above the quota up to which leases are still granted, because a worker needs one to drain
+/// a queue: about a thousand leases.
+pub(crate) const LEASE_RESERVE_BYTES: u64 = 128 << 10;
+
+/// Live leases that a group may have however far its state is above the quota, as it is after the
+/// quota was lowered.
+pub(crate) const RESERVED_LEASES: u64 = 1_024;
+
 /// Clients and commands in the client table's cache before it is flushed: one client with a full
 /// window, or 2,500 clients with one command each. The limit changes no result.
 pub const CLIENT_CHANGES: usize = 5_000;
@@ -208,6 +216,13 @@ const _: () = assert!(PIECE + KEY < quorate_core::limits::BULK_FRAME);
 
 /// The tokens that a group stores.
 pub(crate) const TOKENS: usize = 100_000;
+
+/// The milliseconds for which an expired token stays listed. A peer whose clock is ahead by less
+/// than this week removes no valid token.
+pub(crate) const EXPIRED_TOKEN_TIME: u64 = 7 * 24 * 60 * 60 * 1_000;
+
+/// The expired tokens that one edit removes, which keeps the edit near 100 KiB.
+pub(crate) const EXPIRED_TOKENS: usize = 1_024;
 
 /// The grants of one token.
 pub(crate) const GRANTS: usize = 64;

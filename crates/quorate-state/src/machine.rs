@@ -261,6 +261,8 @@ pub struct ApplyContext<'a> {
     removed: Vec<Tree>,
     undo: Option<Undo>,
     known_map: Option<&'a mut KnownMap>,
+    /// The token that sent the command.
+    pub(crate) owner: Option<crate::guard::Owner>,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -288,6 +290,7 @@ impl<'a> ApplyContext<'a> {
             removed: Vec::new(),
             undo: None,
             known_map: None,
+            owner: None,
         }
     }
 

@@ -11,6 +11,7 @@
 
 mod blocking_job;
 mod checkpoint;
+mod command;
 mod quota;
 mod restore;
 
@@ -23,7 +24,7 @@ use std::{
 use bytes::Bytes;
 use quorate_core::{
     Applied, Body, Canary, ClientSequence, Cursor, Entry, Genesis, GenesisId, HistoryStatus, Index,
-    Part, Planted, SessionCommand, SessionId, StateDone, StateOp, Versions,
+    Part, Planted, SessionId, StateDone, StateOp, Versions,
     limits::{SKETCH_BYTES, WIDE_OUTLINE_NODES},
 };
 
@@ -31,10 +32,10 @@ use self::blocking_job::BlockingJobs;
 use crate::{
     access::{self, Records},
     changes::PackedChanges,
-    clients::{self, Admission, ClientLimits, WriteBehind},
+    clients::{self, ClientLimits, WriteBehind},
     known_map::KnownMap,
     limits,
-    machine::{ApplyContext, Change, Machine, View},
+    machine::{Change, Machine, View},
     space,
     tree::{Assembly, Digesting, DropQueue, LocalNodeIndex, Salt, Tree, Weighing, chunk::Want},
 };
@@ -426,13 +427,12 @@ impl Replica {
             {
                 Applied::Superseded
             }
-            Body::Command(command) => Applied::Outcome(self.run(cursor, command, wants_outcome)),
-            Body::Named(named) if access::is_edit(named) => {
-                let tree = self.state.machines_mut();
-                Applied::Outcome(self.records.apply(tree, &named.bytes))
+            Body::Command(command) => {
+                Applied::Outcome(self.run(cursor, self.split(command), wants_outcome))
             }
+            Body::Named(named) if access::is_edit(named) => self.apply_edit(&named.bytes),
             Body::Named(named) => self.apply_named(cursor, named),
-            Body::Register { at } => self.clients.register(&mut self.state, cursor, *at),
+            Body::Register { at } => self.clients.register(&mut self.state, cursor, *at, None),
             Body::Configuration(configuration) => {
                 space::set_configuration(self.state.machines_mut(), configuration);
                 Applied::Silent
@@ -440,37 +440,6 @@ impl Replica {
             Body::Noop | Body::Marker(_) | Body::Dissolve { .. } | Body::Upgrade { .. } => {
                 Applied::Silent
             }
-        }
-    }
-
-    fn run(&mut self, cursor: Cursor, command: &[u8], wants_outcome: bool) -> Bytes {
-        let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, None);
-        cx.set_replica(self.epoch, self.planted, self.removal_limit);
-        cx.set_known_map(&mut self.known_map);
-        cx.set_custom(self.is_custom);
-        cx.set_wants_outcome(wants_outcome);
-        if let Some(changes) = &mut self.changes {
-            cx.set_feed(changes);
-        }
-        let outcome = self.machine.apply(&mut cx, command);
-        for removed in cx.into_removed() {
-            self.drop_queue.defer_drop(removed);
-            self.has_removed_ranges = true;
-        }
-        outcome
-    }
-
-    fn apply_named(&mut self, cursor: Cursor, named: &SessionCommand) -> Applied {
-        let name = named.client;
-        match self.clients.admit(&mut self.state, cursor, name, named.at) {
-            Admission::Apply(admitted) => {
-                // Every peer stores this outcome, so every peer must compute it.
-                let outcome = self.run(cursor, &named.bytes, true);
-                self.clients
-                    .remember(&mut self.state, admitted, cursor, name, &outcome);
-                Applied::Outcome(outcome)
-            }
-            Admission::Refused(applied) => applied,
         }
     }
 

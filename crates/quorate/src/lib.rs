@@ -198,6 +198,8 @@ pub mod platform;
 pub mod prelude;
 pub mod rendezvous;
 pub mod testing;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use api::admin::{AdminRequest, LeaveError, TransferError};
 pub use api::cell::{Cell, CellEvent, CellView};

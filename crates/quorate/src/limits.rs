@@ -12,8 +12,12 @@ pub use quorate_state::limits::{
 #[allow(deprecated)]
 pub use crate::compat::limits::*;
 
-/// How long a peer accepts stored tokens after it has lost contact with its leader.
+/// How long a peer accepts stored tokens after the leader last confirmed a commit index that the
+/// peer has applied.
 pub const TOKEN_CONTACT: Duration = Duration::from_secs(10);
+
+/// The resolution of that time. A finer one would cost clock readings in most turns.
+pub(crate) const CONFIRMATION_STEP: Duration = Duration::from_millis(100);
 
 /// How long a change of the admission waits for the members to report that they have stored it.
 pub const ACCESS_CONFIRMATION: Duration = Duration::from_secs(2);
@@ -28,6 +32,13 @@ pub const JOINERS: usize = 16;
 /// The pause before another attempt to redeem an invitation or to save `DIR/access`, and between
 /// two reads of another peer's file.
 pub(crate) const ACCESS_RETRY: Duration = Duration::from_millis(500);
+
+/// The interval at which a member looks for new names to store. A look sends no message.
+pub(crate) const NAME_POLL: Duration = Duration::from_secs(1);
+
+/// The least difference from the leader's wall clock that is reported. It is well above the age of
+/// an entry that a peer in contact applies.
+pub(crate) const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// The pause between two writes of `DIR/applied-*`, and so about what a crash removes from the last
 /// known state.
@@ -288,6 +299,19 @@ pub const MIN_HANDLE_TTL: Duration = Duration::from_millis(100);
 
 /// The pause before a failed write of a lease or a lock is repeated.
 pub const LEASE_RETRY: Duration = Duration::from_millis(50);
+
+/// The longest time for which the holder of a lease does not notice that its machine has slept.
+pub(crate) const SUSPEND_CHECK: Duration = Duration::from_secs(1);
+
+/// How long a job is left to the worker that was woken for it: a client's round trip and a commit.
+pub(crate) const CLAIM_TURN: Duration = Duration::from_millis(500);
+
+/// The longest delay before a claim, on a peer whose last claims have lost to other peers.
+pub(crate) const CLAIM_BACKOFF: Duration = Duration::from_millis(250);
+
+/// The longest wait of a closing backup for a quorum to confirm the last acknowledged write.
+#[cfg(feature = "backup")]
+pub(crate) const BACKUP_CLOSE_READ: Duration = Duration::from_secs(1);
 
 pub use quorate_state::limits::{EXPIRY_BATCH, LOCK_VALUE, LOCK_WAITERS, MAX_TTL};
 

@@ -36,3 +36,13 @@ pub struct RevokedBody {
     /// The write's position in the log.
     pub cursor: Option<String>,
 }
+
+/// The leases of revoked tokens that a request has ended.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct OrphanedBody {
+    /// The ids of the leases.
+    pub leases: Vec<String>,
+    /// Whether further such leases remain, for another request.
+    pub more: bool,
+}

@@ -121,7 +121,8 @@ fn a_released_peer_gets_a_snapshot_only_if_it_can_read_it() {
         Program::upgraded_from(),
         Program::this_build(),
     );
-    let peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &new, nth)).collect();
+    let hold = ["--hold-upgrade", "0.1.2"];
+    let peers = Vec::from_iter((0..PEERS).map(|nth| start_with(&world, &new, nth, &hold)));
     compact_logs(&peers);
     assert_eq!(peers[0].status()["version"], 3);
     let mut joiner = start(&world, &old, PEERS);

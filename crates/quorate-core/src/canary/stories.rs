@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 71] = [
+static CATALOG: [Description; 75] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -453,5 +453,25 @@ static CATALOG: [Description; 71] = [
         Bug::RetiredSecretAccepted,
         "retired-secret-accepted",
         "A retired secret still admits an unlisted peer.",
+    ),
+    own(
+        Bug::FingerprintNotEchoed,
+        "fingerprint-not-echoed",
+        "An outcome does not name its request, so another request under that key is acknowledged.",
+    ),
+    own(
+        Bug::RevokedTokenWrites,
+        "revoked-token-writes",
+        "A write takes effect although an earlier entry has revoked its token.",
+    ),
+    own(
+        Bug::NoReserveForOtherTokens,
+        "no-reserve-for-other-tokens",
+        "The clients of one token can fill the client table for all tokens.",
+    ),
+    own(
+        Bug::LostInsertApplied,
+        "lost-insert-applied",
+        "A queued insert that found its key taken is reported as applied.",
     ),
 ];

@@ -269,6 +269,12 @@ impl<'a> GroupView<'a> {
     }
 }
 
+/// Returns the highest commit index that a leader has reported, which the log of a lagging peer has
+/// not reached.
+pub fn leader_commit(view: &GroupView<'_>) -> Index {
+    view.raft().map_or(view.commit, Raft::leader_commit)
+}
+
 /// This peer's view of another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]

@@ -22,9 +22,9 @@
 //! - The entry was overwritten.
 //! - This peer was the leader and has stepped down.
 //!
-//! A resent command may already have been applied, so it is never reported as busy or unavailable,
-//! and as superseded only if the history was dissolved. After a snapshot install, the peer at once
-//! looks up its unresolved commands in the snapshot's client table.
+//! A resent command may already have been applied, so it is never reported as busy, unavailable or
+//! expired, and as superseded only if the history was dissolved. After a snapshot install, the peer
+//! at once looks up its unresolved commands in the snapshot's client table.
 //!
 //! A *registration* is also safe to resend: a duplicate only creates an unused client, which
 //! expires.
@@ -49,6 +49,13 @@ use crate::{
     time::Time,
     wire::{Forward, ForwardOutcome, Outcomes, Proposal},
 };
+
+/// The start of a command of the collections that is wrapped in a guard.
+pub const GUARDED: &[u8] = b"\x02\xff\xfe";
+
+/// The bytes by which such a command may exceed [`limits::COMMAND`], so that the largest command
+/// fits into a guard.
+pub const GUARD_BYTES: usize = 32;
 
 impl Raft {
     /// Queues a local client's proposal, or refuses it at once.
@@ -230,6 +237,9 @@ impl Raft {
 
 fn is_too_large(proposal: &Proposal) -> bool {
     match proposal {
+        Proposal::Command(command) if command.bytes.starts_with(GUARDED) => {
+            command.bytes.len() > limits::COMMAND + GUARD_BYTES
+        }
         Proposal::Command(command) => command.bytes.len() > limits::COMMAND,
         Proposal::Register => false,
     }

@@ -4,6 +4,10 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use axum::extract::Request;
 use quorate::access::Grant;
+use quorate_state::{
+    access::hash,
+    unstable::guard::{self, Guard},
+};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -83,6 +87,21 @@ impl Caller {
         match right.missing_from(self.grants()) {
             Some(right) => Err(right.refusal(self.identity().principal().unwrap_or_default())),
             None => Ok(()),
+        }
+    }
+
+    /// Returns the guard that refuses a write in the log once this caller is no longer admitted.
+    pub(crate) fn guard(&self) -> Guard {
+        let caller = match self.identity() {
+            Identity::Stored { text, .. } => {
+                Some(guard::Caller::Token(guard::owner(&hash(text.as_bytes()))))
+            }
+            Identity::Anonymous => Some(guard::Caller::Anonymous),
+            _ => None,
+        };
+        Guard {
+            caller,
+            fingerprint: None,
         }
     }
 

@@ -54,7 +54,7 @@ pub(crate) fn preflight(request: &Request) -> Option<Response> {
         (
             header::ACCESS_CONTROL_ALLOW_HEADERS,
             "Authorization, Content-Type, If-Match, If-None-Match, Last-Event-ID, Quorate-Events, \
-             Quorate-Request",
+             Quorate-Nonce, Quorate-Request",
         ),
         (header::ACCESS_CONTROL_MAX_AGE, "600"),
     ];

@@ -14,7 +14,7 @@ use subtle::ConstantTimeEq as _;
 use crate::{
     auth::{authenticate::Identity, caller::Caller, rights::Right},
     base::{error::ApiError, params::Params, parse},
-    peer::writer::WriteOptions,
+    peer::{fingerprint, writer::WriteOptions},
 };
 
 type Tag = [u8; 16];
@@ -81,6 +81,12 @@ impl Caller {
         Ok(key.id)
     }
 
+    /// Fails with 403 unless this caller may use `client`.
+    pub(crate) fn own_client(&self, client: Tagged<ClientId>) -> Result<ClientId, ApiError> {
+        self.check_tag("client", client.id, client.tag)?;
+        Ok(client.id)
+    }
+
     fn tag(&self, kind: &str, id: impl fmt::Display) -> Option<Tag> {
         match self.identity() {
             Identity::Stored { token, .. } if !self.has(Right::Admin) => {
@@ -130,9 +136,13 @@ impl Params {
 
 impl WriteOptions {
     pub(crate) fn of(params: &Params, request: &Request) -> Result<Self, ApiError> {
+        let (timeout, key) = (params.timeout()?, idempotency_key(request)?);
+        let mut guard = Caller::of(request).guard();
+        guard.fingerprint = key.map(|_| fingerprint::of_head(request, params));
         Ok(Self {
-            timeout: params.timeout()?,
-            key: idempotency_key(request)?,
+            key,
+            timeout,
+            guard,
         })
     }
 }

@@ -281,8 +281,8 @@ impl ApiError {
             StatusCode::INSUFFICIENT_STORAGE,
             "quota_exceeded",
             format!("the write would grow the state beyond its limit of {limit} bytes"),
-            "delete keys, or restart the voters with a higher --max-state-bytes; the write was \
-             not applied",
+            "delete keys, end leases, or restart the voters with a higher --max-state-bytes; the \
+             write was not applied",
         )
     }
 
@@ -292,6 +292,12 @@ impl ApiError {
             WriteRefusal::Key => Self::malformed(
                 format!("the key is too long: the limit is {KEY} bytes"),
                 "use a shorter key",
+            ),
+            WriteRefusal::Unauthorized => Self::new(
+                StatusCode::UNAUTHORIZED,
+                "unauthorized",
+                message,
+                "ask an administrator for a token from `quorate token create`",
             ),
             WriteRefusal::Lease(LeaseRefusal::Expired) => Self::lease_not_found(),
             WriteRefusal::Lease(LeaseRefusal::TooManyWaiters) => Self::busy(message),

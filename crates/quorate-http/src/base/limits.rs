@@ -19,8 +19,8 @@ pub(crate) const SPARE_LAG: u64 = 8_192;
 /// Bytes of a compare-and-swap body: the largest command in base64, plus the JSON around it.
 pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
 
-/// Requests that wait for a lock or a job at a time. The other half of the connections stays free
-/// for renewals.
+/// Requests that wait for a lock or a job at a time, apart from the reserve for other tokens. More
+/// would leave no connections for renewals.
 pub(crate) const LONG_POLLS: usize = CONNECTIONS / 2;
 
 /// Waiters that are listed per lock, which keeps a response below a client's limit.
@@ -62,7 +62,11 @@ pub(crate) const REFUSALS: usize = 64;
 /// File descriptors that HTTP clients leave for the log, checkpoints and the peer's own sockets.
 pub(crate) const RESERVED_FILES: usize = 128;
 
-/// Open watches at a time. Each watch may hold a queue of changes.
+/// Leases of revoked tokens that one request ends, each with a write of its own.
+pub(crate) const ORPHANED_LEASES: usize = 256;
+
+/// Open watches at a time, apart from the reserve for other tokens. Each watch may hold a queue of
+/// changes.
 pub(crate) const WATCHERS: usize = 256;
 
 /// How long a peer may be without a quorum before its watches end: longer than an election.
@@ -79,6 +83,13 @@ pub(crate) const PAGE_ITEMS: usize = 10_000;
 
 /// Bytes of JSON in a page. A single larger item makes a page of its own.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
+
+/// Snapshots that are retained for the further pages of listings. Listings at one cursor share a
+/// snapshot, and each snapshot keeps the values that are overwritten meanwhile in memory.
+pub(crate) const PAGE_SNAPSHOTS: usize = 256;
+
+/// How long such a snapshot is retained after its last page: three default calls of a client.
+pub(crate) const PAGE_SNAPSHOT_IDLE: Duration = Duration::from_secs(30);
 
 /// Exports at a time. Each keeps the values that are overwritten meanwhile in memory.
 pub(crate) const EXPORTS: usize = 8;
@@ -107,9 +118,12 @@ pub(crate) const FAILURE_BURST: u32 = 20;
 /// The time in which an address earns one more failure. It equals the `Retry-After` of a 429.
 pub(crate) const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Slots for the failures of addresses. An unknown token costs a read barrier, so this also bounds
-/// the barriers per second.
+/// Slots for the failures of addresses, few of which then share an allowance.
 pub(crate) const FAILURE_SLOTS: usize = 1_024;
+
+/// The least time between two read barriers for unknown tokens, which bounds the load that they
+/// put on the leader.
+pub(crate) const BARRIER_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Writes in one batch of an outbox: half of the receipts that the group keeps for a device.
 pub(crate) const OUTBOX_WRITES: usize = 512;
@@ -122,6 +136,21 @@ pub(crate) const OUTBOX_RESULTS: usize = 1 << 20;
 
 /// Bytes of audit lines that wait for the disk: about a second of requests at full speed.
 pub(crate) const AUDIT_BYTES: usize = 8 << 20;
+
+/// Bytes of audit lines in one write to a pipe, which Linux does not mix with those of stderr.
+pub(crate) const AUDIT_PIPE_BYTES: usize = 4 << 10;
+
+/// The pause before the audit log is written again after a failure.
+pub(crate) const AUDIT_RETRY: Duration = Duration::from_millis(500);
+
+/// The pause before a full pipe is written again, which allows for 30 MB/s.
+pub(crate) const AUDIT_PIPE_RETRY: Duration = Duration::from_millis(2);
+
+/// How long the audit log may accept nothing before that counts as a failure.
+pub(crate) const AUDIT_STALL: Duration = Duration::from_secs(10);
+
+/// Bytes from which a name in a failed request may be a secret: 128 bits in hexadecimal.
+pub(crate) const AUDIT_SECRET_BYTES: usize = 32;
 
 /// Keys in one audit line. The line has the number of further ones.
 pub(crate) const AUDIT_KEYS: usize = 100;

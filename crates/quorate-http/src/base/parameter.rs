@@ -82,6 +82,10 @@ parameters! {
     Collection: Path "name", String;
     /// The id of the lease.
     Lease: Path "lease", String;
+    /// The client's id up to its slash.
+    ClientHistory: Path "history", String;
+    /// The client's id after its slash.
+    Client: Path "client", String;
 
     /// How long the request may take: 5,000 by default, at most 600,000.
     Timeout: Query "timeout_ms", UpTo<{ LONGEST_TIMEOUT.as_millis() as usize }>;
@@ -92,6 +96,8 @@ parameters! {
     Prefix: Query "prefix", String;
     /// The first item of the page: the `next` of the previous page.
     Start: Query "start", String;
+    /// The `snapshot` of the previous page, to read this page from the same state.
+    Snapshot: Query "snapshot", String;
     /// The key to stop before.
     End: Query "end", String;
     /// The most items in the page: 1,000 by default, at most 10,000.
@@ -110,6 +116,8 @@ parameters! {
     Text: Query "text", bool;
     /// Deletes every key, in place of `prefix`.
     All: Query "all", bool;
+    /// Must be true: selects the leases of revoked tokens.
+    Orphaned: Query "orphaned" required, bool;
     /// The time to live, such as `30s`. A bare number is seconds.
     LeaseTtl: Query "ttl" required, String;
     /// The lease that holds or waits.
@@ -135,7 +143,8 @@ parameters! {
     Check: Query "check", bool;
 
     /// An idempotency key, `CLIENT/SEQ` or `CLIENT/SEQ/OPEN`. A retry with the same key gets the
-    /// original response.
+    /// original response. Another request gets 409, also if it differs only in the header
+    /// `Quorate-Nonce`, which a client draws at random for each write.
     IdempotencyKey: Header "Quorate-Request", String;
     /// Requires that the key has one of these entity tags, or with `*` that it exists.
     IfMatch: Header "If-Match", String;

@@ -50,6 +50,11 @@ impl Params {
         Self { pairs }
     }
 
+    /// Iterates over the names and values.
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.pairs.iter().map(|(name, it)| (&name[..], &it[..]))
+    }
+
     /// Returns the bytes of a parameter.
     pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
         let found = self.pairs.iter().find(|(known, _)| known == name);

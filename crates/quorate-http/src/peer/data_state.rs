@@ -3,15 +3,16 @@
 use std::{ops::Deref, sync::Arc};
 
 use quorate::{Group, Map};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
     base::{
         blob::{Blob, KV},
-        error::ApiError,
         limits::{EXPORTS, LONG_POLLS, WATCHERS},
     },
-    peer::{event_cache::SharedEvents, local_peer::LocalPeer, writer::Writer},
+    peer::{
+        event_cache::SharedEvents, local_peer::LocalPeer, page_snapshots::PageSnapshots,
+        slots::Slots, writer::Writer,
+    },
 };
 
 /// The state of the routes for collections, keys, leases and locks.
@@ -25,13 +26,16 @@ pub(crate) struct App {
     /// Supplies idempotency keys for writes that arrive without one.
     pub(crate) writer: Writer,
     /// Limits the number of open watches.
-    pub(crate) watchers: Arc<Semaphore>,
+    pub(crate) watchers: Arc<Slots>,
     /// The encoded events that watchers share.
     pub(crate) events: SharedEvents,
+    /// The states of the listings in progress.
+    pub(crate) pages: PageSnapshots,
     /// Limits the number of running exports.
-    pub(crate) exports: Arc<Semaphore>,
-    /// Limits the number of requests that wait for a lock or a job.
-    long_polls: Semaphore,
+    pub(crate) exports: Arc<Slots>,
+    /// Limits the number of requests that wait for a lock or a job. Without a limit, waiters could
+    /// take all connections, and holders could not renew their leases.
+    pub(crate) long_polls: Arc<Slots>,
 }
 
 impl App {
@@ -41,18 +45,12 @@ impl App {
             kv: group.map(KV),
             group,
             writer: Writer::default(),
-            watchers: Arc::new(Semaphore::new(WATCHERS)),
+            watchers: Slots::new(WATCHERS, "open watches"),
             events: SharedEvents::default(),
-            exports: Arc::new(Semaphore::new(EXPORTS)),
-            long_polls: Semaphore::new(LONG_POLLS),
+            pages: PageSnapshots::new(),
+            exports: Slots::new(EXPORTS, "running exports"),
+            long_polls: Slots::new(LONG_POLLS, "requests that wait for a lock or a job"),
         }
-    }
-
-    /// Takes a slot for a request that waits. Without a limit, waiters could take all connections,
-    /// and holders could not renew their leases.
-    pub(crate) fn long_poll(&self) -> Result<SemaphorePermit<'_>, ApiError> {
-        let full = |_| ApiError::at_limit(LONG_POLLS, "requests that wait for a lock or a job");
-        self.long_polls.try_acquire().map_err(full)
     }
 }
 

@@ -14,12 +14,15 @@
 
 use std::time::{Duration, Instant};
 
-use quorate::{Client, ClientError, Committed, IdempotencyKey, Write, WriteError};
+use quorate::{
+    Client, ClientError, Committed, IdempotencyKey, Write, WriteError, unstable::guarded,
+};
+use quorate_state::unstable::guard::Guard;
 use tokio::{sync::Mutex, time::timeout};
 
 use crate::{
     base::{error::ApiError, limits::OWN_CLIENT_IDLE},
-    peer::data_state::App,
+    peer::{data_state::App, fingerprint},
 };
 
 /// What a request says about how to send its write.
@@ -27,6 +30,24 @@ use crate::{
 pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     pub(crate) timeout: Duration,
+    /// Has a fingerprint if there is a `key`. A handler adds the body that it reads.
+    pub(crate) guard: Guard,
+}
+
+impl WriteOptions {
+    /// Adds a body of bytes to the fingerprint.
+    pub(crate) fn with_bytes(mut self, body: &[u8]) -> Self {
+        let head = self.guard.fingerprint;
+        self.guard.fingerprint = head.map(|it| fingerprint::with_bytes(it, body));
+        self
+    }
+
+    /// Adds a JSON body to the fingerprint.
+    pub(crate) fn with_json(mut self, body: &[u8]) -> Self {
+        let head = self.guard.fingerprint;
+        self.guard.fingerprint = head.map(|it| fingerprint::with_json(it, body));
+        self
+    }
 }
 
 /// The client that this peer registers at its first write without an idempotency key.
@@ -52,16 +73,18 @@ impl App {
     where
         WriteError<I>: std::fmt::Display,
     {
-        let within = options.timeout;
         if let Some(name) = options.key {
-            let done = write.idempotency_key(name).timeout(within).await;
+            let write = guarded(write, options.guard).idempotency_key(name);
+            let done = write.timeout(options.timeout).await;
             return done.map_err(|error| match error {
-                // The stored outcome belongs to a write of another kind.
-                WriteError::Decoding { .. } => ApiError::name_in_use(&name.to_string()),
+                // An outcome without a fingerprint can still belong to a write of another kind.
+                WriteError::KeyReused { .. } | WriteError::Decoding { .. } => {
+                    ApiError::name_in_use(&name.to_string())
+                }
                 error => self.write_error(&error),
             });
         }
-        let done = self.commit(write, within).await?;
+        let done = self.commit(write, options).await?;
         done.ok_or_else(|| self.write_error(&WriteError::<I>::Unknown))
     }
 
@@ -70,12 +93,19 @@ impl App {
     pub(crate) async fn commit<I, O>(
         &self,
         write: Write<I, O>,
-        within: Duration,
+        options: WriteOptions,
     ) -> Result<Option<Committed<O>>, ApiError>
     where
         WriteError<I>: std::fmt::Display,
     {
-        let began = Instant::now();
+        let (began, within) = (Instant::now(), options.timeout);
+        let write = guarded(
+            write,
+            Guard {
+                fingerprint: None,
+                ..options.guard
+            },
+        );
         let client = timeout(within, self.own_client()).await;
         let write = write.timeout(within.saturating_sub(began.elapsed()));
         let done = match client {

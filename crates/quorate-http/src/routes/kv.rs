@@ -9,10 +9,7 @@ pub(crate) mod import;
 pub(crate) mod list;
 pub(crate) mod txn;
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use axum::{
     body::Body,
@@ -126,7 +123,7 @@ pub(crate) async fn put(
     // The body is read first, so that a client that is still sending receives the refusal.
     let value = Blob(body::take(request.into_body(), largest(&key)).await?);
     check_whole(range.as_deref(), value.0.len())?;
-    let (condition, expiry) = (condition?, expiry?);
+    let (condition, expiry, options) = (condition?, expiry?, options.with_bytes(&value.0));
     let has_revisions = app.has_revisions();
     let done = match (&condition, expiry) {
         (Precondition::Absent, None) => {
@@ -135,7 +132,7 @@ pub(crate) async fn put(
             app.write(write, options).await?
         }
         (Precondition::Present, None) if options.key.is_none() && !has_revisions => {
-            replace(&app, &key, value, options.timeout).await?
+            replace(&app, &key, value, options).await?
         }
         _ => {
             let write = match expiry {
@@ -209,9 +206,9 @@ async fn replace(
     app: &App,
     key: &[u8],
     value: Blob,
-    timeout: Duration,
+    options: WriteOptions,
 ) -> Result<Committed<Option<bool>>, ApiError> {
-    let began = Instant::now();
+    let (began, timeout) = (Instant::now(), options.timeout);
     let snapshot = app.read(Read::Linearizable, timeout).await?;
     let current = snapshot.get::<Vec<u8>, Blob>(KV, key);
     let mut current = current.map_err(|error| ApiError::of_read(&error, None))?;
@@ -225,7 +222,7 @@ async fn replace(
             .kv
             .compare_exchange(key.to_vec(), current, Some(value.clone()));
         let done = app
-            .write(write, WriteOptions { key: None, timeout })
+            .write(write, WriteOptions { timeout, ..options })
             .await?;
         if done.outcome.swapped {
             return Ok(Committed {

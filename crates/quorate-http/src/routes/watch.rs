@@ -51,7 +51,7 @@ use quorate_api::{
     wire::PositionEvent,
 };
 use tokio::{
-    sync::{OwnedSemaphorePermit, watch},
+    sync::watch,
     task::yield_now,
     time::{Instant, sleep, timeout},
 };
@@ -62,12 +62,12 @@ use crate::{
         blob::KV,
         connection::Origin,
         error::ApiError,
-        limits::{CHUNK_BYTES, WATCH_STALL, WATCHERS},
+        limits::{CHUNK_BYTES, WATCH_STALL},
         parameter,
         params::{self, Params},
         response::{EVENT_STREAM, mark},
     },
-    peer::{cursors::of_this_history, data_state::App, event_cache::EventCache},
+    peer::{cursors::of_this_history, data_state::App, event_cache::EventCache, slots::Slot},
 };
 
 pub(crate) use event::{Window, format};
@@ -130,8 +130,7 @@ pub(crate) async fn serve<S: Source>(
         Ok(Err(_)) => return Err(ApiError::stopping()),
         Err(_) => return Err(ApiError::not_here_yet(start.cursor, here.cursor)),
     }
-    let permit = Arc::clone(&app.watchers).try_acquire_owned();
-    let permit = permit.map_err(|_| ApiError::at_limit(WATCHERS, "open watches"))?;
+    let permit = app.watchers.take(Caller::of(&request).guard().owner())?;
     let mut changes = subscribe(Since::Position(start));
     // The driver answers in order, so after this call it has also answered the subscription.
     app.group.events().await.map_err(|_| ApiError::stopping())?;
@@ -231,7 +230,7 @@ struct Watcher<S: Source> {
     probed: bool,
     stopping: watch::Receiver<bool>,
     app: Arc<App>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Slot,
 }
 
 /// What woke a watcher.

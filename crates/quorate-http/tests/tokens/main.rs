@@ -1,7 +1,10 @@
 //! Stored tokens, against a server and a group in this process.
 #![allow(clippy::unwrap_used)] // All of it is tests.
 
+mod administration;
 mod audit;
+mod guards;
+mod idle_workers;
 mod leaks;
 mod lifetime;
 mod outbox;

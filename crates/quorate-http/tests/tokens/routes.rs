@@ -54,6 +54,7 @@ export_collections | admin | GET /v1/collections/export
 list_collections | | GET /v1/collections
 send_outbox | | POST /v1/outbox | {"device":"ZEROS","acknowledged":0,"chain":"ZEROS"}
 register_client | | POST /v1/clients
+release_client | | DELETE /v1/clients/a/b?no=1
 grant_lease | lease | POST /v1/leases?ttl=1h
 get_lease | lease | GET /v1/leases/LEASE
 keep_alive | lease | POST /v1/leases/LEASE/keep-alive

@@ -53,12 +53,12 @@ impl Deref for Key {
     }
 }
 
-fn value<const N: usize>(words: [u64; N]) -> [[u8; 8]; N] {
+pub(super) fn value<const N: usize>(words: [u64; N]) -> [[u8; 8]; N] {
     words.map(u64::to_be_bytes)
 }
 
 /// Decodes `bytes` as exactly `N` integers.
-fn words<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
+pub(super) fn words<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     let (words, rest) = bytes.as_chunks::<8>();
     let words: &[[u8; 8]; N] = words.try_into().ok()?;
     rest.is_empty().then(|| words.map(u64::from_be_bytes))

@@ -241,7 +241,7 @@ fn apply(
     match LIMITS.admit(table, cursor, name, Wall(at)) {
         Admission::Refused(applied) => applied,
         Admission::Apply(admitted) => {
-            LIMITS.remember(table, admitted, cursor, name, says);
+            LIMITS.remember(table, admitted, cursor, name, (says, false));
             Applied::Outcome(says.clone())
         }
     }
@@ -273,9 +273,9 @@ proptest! {
             match act {
                 Act::Other => {}
                 Act::Register => {
-                    let done = LIMITS.register(&mut table, cursor, Wall(at));
+                    let done = LIMITS.register(&mut table, cursor, Wall(at), None);
                     prop_assert_eq!(&done, &model.register(cursor, at));
-                    LIMITS.register(&mut at_once, cursor, Wall(at));
+                    LIMITS.register(&mut at_once, cursor, Wall(at), None);
                     // The id of a refused registration is used too.
                     registered.push(index);
                 }
@@ -324,17 +324,17 @@ fn a_clock_a_year_ahead_expires_nobody_and_holds_nobody_back() {
     let now = 1_700_000_000_000;
     for client in 1..=3 {
         assert_eq!(
-            limits.register(&mut table, at(1, client), Wall(now)),
+            limits.register(&mut table, at(1, client), Wall(now), None),
             Applied::Registered
         );
     }
     // A leader whose clock is ahead, and after many entries one whose clock is right.
     let index = 1_000_000;
-    limits.register(&mut table, at(2, index), Wall(now + YEAR));
-    limits.register(&mut table, at(2, index + 1), Wall(now + YEAR + 1_000));
-    limits.register(&mut table, at(3, index + 2), Wall(now + 5_000));
+    limits.register(&mut table, at(2, index), Wall(now + YEAR), None);
+    limits.register(&mut table, at(2, index + 1), Wall(now + YEAR + 1_000), None);
+    limits.register(&mut table, at(3, index + 2), Wall(now + 5_000), None);
     // A clock that is set right while its leader leads.
-    limits.register(&mut table, at(3, index + 3), Wall(now + YEAR));
+    limits.register(&mut table, at(3, index + 3), Wall(now + YEAR), None);
     for client in 1..=3 {
         let recalled = limits.recall(&table, Index(index + 3), named(client, 0, 0));
         assert_eq!(recalled, Recalled::NotSeen, "client {client} is known");
@@ -343,7 +343,7 @@ fn a_clock_a_year_ahead_expires_nobody_and_holds_nobody_back() {
     let mut wall = now;
     for minute in 0..16 {
         wall += 60_000;
-        limits.register(&mut table, at(4, index + 10 + minute), Wall(wall));
+        limits.register(&mut table, at(4, index + 10 + minute), Wall(wall), None);
     }
     let recalled = limits.recall(&table, Index(index + 30), named(1, 0, 0));
     assert_eq!(
@@ -358,7 +358,7 @@ fn a_client_in_use_never_expires_and_one_of_a_standing_group_neither() {
     let mut table = empty();
     let mut at = 0;
     let mut index = 1;
-    LIMITS.register(&mut table, Cursor::new(Term(1), Index(1)), Wall(at));
+    LIMITS.register(&mut table, Cursor::new(Term(1), Index(1)), Wall(at), None);
     for sequence in 0..50 {
         // Much time but few entries, then many entries but little time.
         (index, at) = if sequence % 2 == 0 {
@@ -382,7 +382,7 @@ fn a_client_in_use_never_expires_and_one_of_a_standing_group_neither() {
 fn damaged_items_read_as_absent() {
     let mut table = empty();
     let cursor = |index| Cursor::new(Term(1), Index(index));
-    LIMITS.register(&mut table, cursor(1), Wall(1));
+    LIMITS.register(&mut table, cursor(1), Wall(1), None);
     let says = Bytes::from(vec![1; LIMITS.client_bytes as usize - 1]);
     apply(&mut table, cursor(2), named(1, 0, 0), 1, &says);
     let tree = table.written().clone();
@@ -401,7 +401,7 @@ fn damaged_items_read_as_absent() {
             apply(&mut table, cursor(3), named(1, 0, 0), 2, &says);
             apply(&mut table, cursor(4), named(1, 1, 0), 3, &says);
             apply(&mut table, cursor(5), named(1, 2, 2), 4, &says);
-            LIMITS.register(&mut table, cursor(50), Wall(5));
+            LIMITS.register(&mut table, cursor(50), Wall(5), None);
         }
     }
 }

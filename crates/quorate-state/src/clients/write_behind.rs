@@ -28,6 +28,8 @@ pub(crate) struct WriteBehind {
     pending: Pending,
     /// A record whose last use is no later than that of any client.
     pub(super) least_recent: Option<Record>,
+    /// False if no client belongs to a revoked token, which saves a lookup for each command.
+    pub(super) may_have_revoked: bool,
 }
 
 /// A client that has changed since the last flush.
@@ -79,6 +81,7 @@ impl WriteBehind {
             clients: BTreeMap::new(),
             pending: Pending::default(),
             least_recent: None,
+            may_have_revoked: true,
         }
     }
 
@@ -88,7 +91,8 @@ impl WriteBehind {
         &self.tree
     }
 
-    /// Like [`Self::machines`], but mutable. The caller must not change the client table.
+    /// Like [`Self::machines`], but mutable. The caller must not change the items that the
+    /// cache holds.
     pub(crate) fn machines_mut(&mut self) -> &mut Tree {
         &mut self.tree
     }

@@ -7,7 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::{Condition, Kind, Op, OpOutcome, lease::LeaseRefusal, outbox};
-use crate::{limits, tree::InsertError};
+use crate::{
+    guard::{Guard, split_echo},
+    limits,
+    tree::InsertError,
+};
 
 /// The version of these encodings.
 pub(super) const VERSION: u8 = 1;
@@ -158,6 +162,10 @@ pub enum Refusal {
     /// The collection exists, and is not recorded to hold JSON.
     #[error("the collection does not hold JSON")]
     NotJson,
+    /// The sender's token was revoked before the command was applied, or the sender had none and
+    /// the group now requires one.
+    #[error("the sender's token was revoked, or the group now requires a token")]
+    Unauthorized,
 }
 
 /// The bytes are not an outcome that this version knows.
@@ -178,7 +186,7 @@ impl<'a> Command<'a> {
     ///
     /// Refuses unknown versions, malformed bytes, and too many operations, conditions or items.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Refusal> {
-        Self::decode_as(bytes, u32::MAX)
+        Self::decode_as(Guard::split(bytes).1, u32::MAX)
     }
 
     /// Decodes a command as machine `version` does, which is at least 2.
@@ -246,7 +254,7 @@ impl<'a> Outcome<'a> {
     ///
     /// Refuses bytes that no known version writes.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, OutcomeError> {
-        decode(bytes).map_err(|_| OutcomeError)
+        decode(split_echo(bytes).1).map_err(|_| OutcomeError)
     }
 }
 

@@ -229,6 +229,18 @@ pub fn list(state: View<'_>) -> impl Iterator<Item = LeaseInfo> + '_ {
     records::leases_of(state, state.epoch()).map(move |(lease, record)| info(state, lease, record))
 }
 
+pub(crate) fn orphaned(state: View<'_>) -> impl Iterator<Item = LeaseId> + '_ {
+    let is_revoked = move |owner| !crate::access::has_token(state.tree(), &owner);
+    records::leases_of(state, state.epoch())
+        .filter(move |(lease, _)| records::owner(state, *lease).is_some_and(is_revoked))
+        .map(|(lease, _)| lease.id)
+}
+
+/// Returns the number of leases; O(log n).
+pub(crate) fn count(state: View<'_>) -> u64 {
+    records::count_leases(state)
+}
+
 /// Returns the expiry of the item with the machine key `item`, if it has one; O(log n).
 pub fn expiry_of(state: View<'_>, item: &[u8]) -> Option<ItemExpiry> {
     // Clearing a collection leaves the records of its items until they expire.
@@ -301,6 +313,8 @@ pub(super) fn renew(cx: &mut ApplyContext<'_>, id: LeaseId, ttl: u64) -> LeaseOu
     let lease = LeaseKey::current(cx.view(), id);
     if let Some(old) = records::lease(cx.view(), lease) {
         records::remove_timer(cx, Class::Lease, old.timer, &lease.encode());
+    } else if let Some(owner) = cx.owner {
+        records::put_owner(cx, lease, &owner);
     }
     let timer = Timer::pending(cx);
     records::put_lease(cx, lease, LeaseRecord { ttl, timer });
@@ -310,7 +324,7 @@ pub(super) fn renew(cx: &mut ApplyContext<'_>, id: LeaseId, ttl: u64) -> LeaseOu
     }
 }
 
-pub(super) fn is_alive(state: View<'_>, id: LeaseId) -> bool {
+pub(crate) fn is_alive(state: View<'_>, id: LeaseId) -> bool {
     records::lease(state, LeaseKey::current(state, id)).is_some()
 }
 

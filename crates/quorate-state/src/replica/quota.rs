@@ -3,7 +3,16 @@
 use quorate_core::{ClientSequence, Cursor, Recalled};
 
 use super::Replica;
-use crate::{machine::ApplyContext, space::MACHINE};
+use crate::{
+    collections::{
+        Command, Op,
+        lease::{self, LeaseOp},
+    },
+    limits,
+    machine::{ApplyContext, Change},
+    space::MACHINE,
+    tree::Tree,
+};
 
 impl Replica {
     /// Returns the bytes of the machine's keys and values; O(log n). The client table is left out,
@@ -14,7 +23,8 @@ impl Replica {
     }
 
     /// Returns the bytes by which `command` would grow the current state, or 0 if the machine
-    /// exempts it from the limit. For a custom machine, the command's size is the estimate.
+    /// exempts it from the limit or it only overwrites values with ones that are no longer. For a
+    /// custom machine, the command's size is the estimate.
     ///
     /// Costs as much as applying the command, on a fork of the state.
     pub fn growth(&self, command: &[u8]) -> u64 {
@@ -27,11 +37,29 @@ impl Replica {
         let mut fork = self.state.machines().clone();
         let (before, cursor) = (fork.bytes(), self.applied);
         let cursor = Cursor::new(cursor.term, cursor.index.next());
-        let mut cx = ApplyContext::new(&mut fork, cursor, self.version, None);
+        let mut changes = Vec::new();
+        let mut cx = ApplyContext::new(&mut fork, cursor, self.version, Some(&mut changes));
         cx.set_wants_outcome(false);
         self.machine.apply(&mut cx, command);
         drop(cx);
+        // An overwrite lengthens a key's revisions now and then, by a bounded number of bytes.
+        let state = self.state.machines();
+        if fork.len() <= state.len() && changes.iter().all(|it| is_no_longer(state, it)) {
+            return 0;
+        }
         fork.bytes().saturating_sub(before)
+    }
+
+    pub(crate) fn exceeds_lease_reserve(&self, command: &[u8], excess: u64) -> bool {
+        let state = self.view();
+        let is_new_lease = |op: &Op<'_>| match *op {
+            Op::Lease(LeaseOp::Grant { lease, .. }) => !lease::is_alive(state, lease),
+            _ => false,
+        };
+        excess >= limits::LEASE_RESERVE_BYTES
+            && !self.is_custom
+            && lease::count(state) >= limits::RESERVED_LEASES
+            && Command::decode(command).is_ok_and(|it| it.ops().any(is_new_lease))
     }
 
     /// Returns true if a command with this idempotency key would change nothing, because the key
@@ -40,4 +68,12 @@ impl Replica {
         let recalled = self.clients.recall(&self.state, self.applied.index, key);
         !matches!(recalled, Recalled::NotSeen)
     }
+}
+
+/// Returns true if `change` removes an item of `state`, or replaces it with one that is no longer.
+fn is_no_longer(state: &Tree, change: &Change) -> bool {
+    change.value.as_ref().is_none_or(|new| {
+        let old = state.get(&[&[MACHINE], &change.key[..]].concat());
+        old.is_some_and(|old| new.len() as u64 <= old.len())
+    })
 }

@@ -4,6 +4,7 @@
 mod clients;
 mod clients_golden;
 mod common;
+mod guards;
 mod host;
 mod opaque;
 mod replica;

@@ -29,10 +29,12 @@ use std::{
 };
 
 use quorate_core::{ClientOp, Reply};
+use quorate_state::unstable::guard::{self, ClientCommand, Owner};
 use tokio::time::{Instant, Sleep};
 
 use super::{
     admin::AdminCall,
+    group::Group,
     write::{Committed, Write, WriteCall, WriteError},
 };
 use crate::{
@@ -94,22 +96,58 @@ struct Number {
     sequence: u64,
 }
 
+/// As [`Group::client`], for a client that belongs to a token if the machine's version has owners.
+/// Fails with [`ClientError::Unknown`] if the token is revoked.
+pub async fn register_client(group: &Group, owner: Option<Owner>) -> Result<Client, ClientError> {
+    let owner = owner.filter(|_| has_owners(group));
+    register(&group.shared, &group.group_shared, owner).await
+}
+
+/// Forgets a client and its outcomes, if the machine's version can.
+pub async fn release_client(group: &Group, id: ClientId) -> Result<(), ClientError> {
+    if !has_owners(group) || group.group_shared.status.borrow().genesis != Some(id.genesis) {
+        return Ok(());
+    }
+    let command = ClientCommand::Release(id.index).encode();
+    let make = |deadline| ClientOp::Write { command, deadline };
+    match Call::new(&group.shared, AdminCall::new(group.id(), make)).await {
+        Ok(Reply::Expired) => Ok(()),
+        answer => Err(ClientError::of(&answer)),
+    }
+}
+
+fn has_owners(group: &Group) -> bool {
+    group.group_shared.status.borrow().version >= guard::VERSION
+}
+
+impl ClientError {
+    fn of(answer: &Result<Reply, CallError>) -> Self {
+        match answer {
+            Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,
+            Ok(Reply::Unavailable) => Self::Unavailable,
+            Ok(Reply::Closed) | Err(CallError::Closed) => Self::Closed,
+            _ => Self::Unknown,
+        }
+    }
+}
+
 /// Registers a client.
 pub(crate) fn register(
     shared: &Arc<Shared>,
     group_shared: &Arc<GroupShared>,
+    owner: Option<Owner>,
 ) -> impl Future<Output = Result<Client, ClientError>> + Send + use<> {
     let (shared, group_shared) = (Arc::clone(shared), Arc::clone(group_shared));
     let before = group_shared.status.borrow().genesis;
-    let make = |deadline| ClientOp::Register { deadline };
+    let make = move |deadline| match owner.map(|it| ClientCommand::Register(it).encode()) {
+        Some(command) => ClientOp::Write { command, deadline },
+        None => ClientOp::Register { deadline },
+    };
     let call = Call::new(&shared, AdminCall::new(group_shared.group, make));
     async move {
         let cursor = match call.await {
             Ok(Reply::Registered { cursor }) => cursor,
-            Ok(Reply::Busy) | Err(CallError::Busy) => return Err(ClientError::Busy),
-            Ok(Reply::Unavailable) => return Err(ClientError::Unavailable),
-            Ok(Reply::Closed) | Err(CallError::Closed) => return Err(ClientError::Closed),
-            _ => return Err(ClientError::Unknown),
+            answer => return Err(ClientError::of(&answer)),
         };
         // The driver publishes the status at the end of the turn in which it replied.
         let mut status = group_shared.status.clone();

@@ -174,7 +174,7 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`ClientError`].
     pub fn client(&self) -> impl Future<Output = Result<Client, ClientError>> + Send + use<M> {
-        register(&self.shared, &self.group_shared)
+        register(&self.shared, &self.group_shared, None)
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`.

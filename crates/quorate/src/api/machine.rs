@@ -104,7 +104,7 @@ impl<M: StateMachine> Group<M> {
                         let value = command;
                         return Err(WriteError::QuotaExceeded { limit, value });
                     }
-                    Err(CallError::Gone) => return Err(WriteError::Unknown),
+                    Err(CallError::Gone | CallError::KeyReused) => return Err(WriteError::Unknown),
                 }
             }
         }

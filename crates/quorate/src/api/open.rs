@@ -260,8 +260,8 @@ impl<M> GroupBuilder<M> {
     /// feature and no storage format that the previous program lacks. A hold cannot undo an
     /// upgrade, and the peer still runs a later version that is already in effect.
     ///
-    /// The collections have version 1 in release 0.1.0, version 2 in release 0.1.1 and version 3
-    /// since release 0.1.2. A hold of their version 3 leaves access control and the comparison of
+    /// The collections have version 1 in release 0.1.0, version 2 in 0.1.1, version 3 in 0.1.2 and
+    /// version 4 since. A hold of their version 3 leaves access control and the comparison of
     /// digests available. Any other hold rules both out.
     pub fn hold_upgrade(mut self, version: u32) -> Self {
         self.member.held_version = Some(version);

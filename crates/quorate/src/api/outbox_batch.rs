@@ -11,6 +11,7 @@ use quorate_state::collections::{
     Command, Outcome, Raw,
     outbox::{Action, Device, Position, Reply, Step, Verdict},
 };
+use quorate_state::unstable::guard::Guard;
 
 use super::{
     collection::handle::Handle,
@@ -81,6 +82,18 @@ impl Group {
         acknowledged: Position,
         writes: &[([u8; 16], Action<'_>)],
     ) -> Result<(GenesisId, Vec<Decision>), BatchError> {
+        let device = (device, Guard::default());
+        (self.submit_guarded_outbox(device, history, acknowledged, writes)).await
+    }
+
+    /// As [`Self::submit_outbox`]. A write that `guard` refuses does not use up its number.
+    pub(crate) async fn submit_guarded_outbox(
+        &self,
+        (device, guard): (Device, Guard),
+        history: Option<GenesisId>,
+        acknowledged: Position,
+        writes: &[([u8; 16], Action<'_>)],
+    ) -> Result<(GenesisId, Vec<Decision>), BatchError> {
         upgrade::require(&Handle::new(self, ""), VERSION, self.shared.timeout).await?;
         let genesis = || self.group_shared.status.borrow().genesis;
         let here = genesis().ok_or(WriteError::Unavailable { value: () })?;
@@ -95,11 +108,11 @@ impl Group {
         };
         let mut sent = FuturesOrdered::new();
         if writes.is_empty() {
-            sent.push_back(self.propose(step));
+            sent.push_back(self.propose(step).guarded(guard));
         }
         for &(chain, action) in writes {
             step.write = Some((chain, action));
-            sent.push_back(self.propose(step));
+            sent.push_back(self.propose(step).guarded(guard));
             let sequence = step.after.sequence.saturating_add(1);
             step.after = Position { sequence, chain };
         }

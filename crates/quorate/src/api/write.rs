@@ -13,6 +13,7 @@ use bytes::Bytes;
 use quorate_core::{Cursor, GroupId, PeerId, Reply, Time};
 use quorate_state::{
     collections::{OpOutcome, Outcome, Refusal},
+    unstable::guard::{self, Guard},
     value::Comparison,
 };
 use tokio::sync::oneshot;
@@ -112,6 +113,7 @@ pub enum WriteError<I> {
     )]
     TooLarge,
     /// The state machine refused the write, as it does on every peer. Nothing changed.
+    /// [`Write::refusal_as_outcome`] gives the cursor of the refusal.
     #[error("the write was refused: {0}")]
     Refused(Refusal),
     /// The write was applied, but its outcome cannot be decoded as this handle's types. Another
@@ -173,6 +175,16 @@ pub enum WriteError<I> {
     QuotaExceeded {
         /// The smallest limit of all voters, in bytes.
         limit: u64,
+        /// The input of the write.
+        value: I,
+    },
+    /// The idempotency key belongs to a write with another [`Write::fingerprint`]. Not applied.
+    #[error(
+        "the idempotency key belongs to a different write: this write was not applied, give it a \
+         new key"
+    )]
+    #[non_exhaustive]
+    KeyReused {
         /// The input of the write.
         value: I,
     },
@@ -318,6 +330,8 @@ pub struct Write<I, O> {
     upgrade: Option<Box<UpgradeWait>>,
     /// Present for a compare-and-exchange.
     retry: Option<Box<Retry<I>>>,
+    /// The checks that every attempt carries into the log.
+    guard: Guard,
 }
 
 /// The payload of a write request.
@@ -326,6 +340,7 @@ pub(crate) struct WriteCall {
     group: GroupId,
     command: Bytes,
     name: Option<Box<IdempotencyKey>>,
+    guard: Option<Box<Guard>>,
 }
 
 impl WriteCall {
@@ -343,6 +358,7 @@ impl IntoRequest for WriteCall {
             group: self.group,
             command: self.command,
             name: self.name,
+            guard: self.guard,
             deadline,
             reply,
         })
@@ -362,12 +378,14 @@ impl<I, O> Write<I, O> {
             group,
             command,
             name: None,
+            guard: None,
         };
         Self {
             call: command.map(|command| Call::new(shared, payload(command))),
             pending: Some((input, Decoder::Function(decode))),
             upgrade: None,
             retry: None,
+            guard: Guard::default(),
         }
     }
 
@@ -384,6 +402,7 @@ impl<I, O> Write<I, O> {
             pending: self.pending.map(|(input, decoder)| (input, wrap(decoder))),
             upgrade: self.upgrade,
             retry: self.retry,
+            guard: self.guard,
         }
     }
 
@@ -395,6 +414,9 @@ impl<I, O> Write<I, O> {
             Some(((call, _), _)) if call.group != group => "an operation belongs to another group",
             Some(((call, _), _)) if call.name.is_some() => {
                 "an operation has an idempotency key; set the key on the transaction's commit"
+            }
+            Some(((call, _), _)) if call.guard.is_some() => {
+                "an operation has a fingerprint; set it on the transaction's commit"
             }
             Some(((call, _), (_, decoder))) => return Ok((call.command, decoder)),
             None => "an operation has been polled already",
@@ -411,6 +433,21 @@ impl<I, O> Write<I, O> {
         })
     }
 
+    /// Makes a refusal by the state machine an outcome, so that it comes with its cursor.
+    ///
+    /// [`WriteError::Refused`] then means that the write was refused before it reached the log.
+    pub fn refusal_as_outcome(self) -> Write<I, Result<O, Refusal>>
+    where
+        O: 'static,
+    {
+        self.decoding(|decoder| {
+            Decoder::Closure(Box::new(|outcome| match decoder.decode(outcome) {
+                Err(Undecoded::Refused(refusal)) => Ok(Err(refusal)),
+                decoded => decoded.map(Ok),
+            }))
+        })
+    }
+
     /// Drops the input, so that errors do not return it. With [`Self::map_outcome`], this gives
     /// different operations one type, to collect them in a `Vec` for a [`crate::Transaction`].
     ///
@@ -421,6 +458,7 @@ impl<I, O> Write<I, O> {
             pending: self.pending.map(|(_, decoder)| ((), decoder)),
             upgrade: self.upgrade,
             retry: None,
+            guard: self.guard,
         }
     }
 
@@ -449,7 +487,8 @@ impl<I, O> Write<I, O> {
     ///
     /// A retry returns the cursor and the outcome of the original. After a leader change the peer
     /// resends the write until its deadline. Of two different writes with the same key, only the
-    /// first to reach the log is applied. Has no effect after the first poll.
+    /// first to reach the log is applied, and the second gets its outcome unless both have a
+    /// [`Self::fingerprint`]. Has no effect after the first poll.
     ///
     /// Use this method for keys that must outlive the process. Otherwise use a [`crate::Client`],
     /// which manages the keys.
@@ -461,6 +500,31 @@ impl<I, O> Write<I, O> {
             if let Some(retry) = &mut self.retry {
                 retry.named = true;
             }
+        }
+        self
+    }
+
+    /// Ties the write's [idempotency key](Self::idempotency_key) to `request`: any bytes that are
+    /// the same in all retries of this write, and differ for other writes. If a write with another
+    /// fingerprint has used the key, this one fails with [`WriteError::KeyReused`].
+    ///
+    /// Only a hash of `request` is sent. It is checked from version 4 of the built-in collections
+    /// on, and never for a custom machine. Has no effect after the first poll.
+    pub fn fingerprint(self, request: &[u8]) -> Self {
+        let guard = Guard {
+            fingerprint: Some(guard::fingerprint(request)),
+            ..self.guard
+        };
+        self.guarded(guard)
+    }
+
+    /// Sets the checks that are decided in the log.
+    pub(crate) fn guarded(mut self, guard: Guard) -> Self {
+        if let Ok(call) = &mut self.call
+            && let Some(payload) = call.payload_mut()
+        {
+            self.guard = guard;
+            payload.guard = boxed(guard);
         }
         self
     }
@@ -484,6 +548,16 @@ impl<I, O> Write<I, O> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Reply, CallError>>> {
+        Poll::Ready(match ready!(self.poll_call(cx)) {
+            Some(Ok(Reply::Committed { cursor, outcome })) => {
+                let own = self.guard.accept(outcome).ok_or(CallError::KeyReused);
+                Some(own.map(|outcome| Reply::Committed { cursor, outcome }))
+            }
+            answer => answer,
+        })
+    }
+
+    fn poll_call(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Reply, CallError>>> {
         let Ok(call) = &mut self.call else {
             return Poll::Ready(None);
         };
@@ -525,6 +599,7 @@ impl<I, O> Write<I, O> {
                 group: retry.group,
                 command,
                 name: None,
+                guard: boxed(self.guard),
             };
             let mut call = Call::new(&retry.shared, payload);
             call.set_timeout(retry.remaining());
@@ -564,9 +639,15 @@ impl<I, O> Write<I, O> {
             Ok(Reply::TooLarge) => WriteError::TooLarge,
             Ok(Reply::Closed) | Err(CallError::Closed) => WriteError::Closed { value },
             Err(CallError::QuotaExceeded(limit)) => WriteError::QuotaExceeded { limit, value },
+            Err(CallError::KeyReused) => WriteError::KeyReused { value },
             Ok(_) | Err(CallError::Gone) => WriteError::Unknown,
         })
     }
+}
+
+/// Returns a guard as a request carries it. Most writes have none, and allocate nothing.
+fn boxed(guard: Guard) -> Option<Box<Guard>> {
+    (guard != Guard::default()).then(|| Box::new(guard))
 }
 
 impl<I, O> Unpin for Write<I, O> {}

@@ -289,7 +289,7 @@ fn has_collections(log: &RecoveredGroup) -> bool {
     log.entries.iter().all(|entry| match &entry.body {
         Body::Command(bytes) => Command::decode(bytes).is_ok(),
         Body::Named(named) => {
-            quorate_state::access::is_edit(named) || Command::decode(&named.bytes).is_ok()
+            named.client == quorate_core::access::SYSTEM || Command::decode(&named.bytes).is_ok()
         }
         _ => true,
     })

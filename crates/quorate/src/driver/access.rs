@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use quorate_core::{GroupId, PeerInput, access::Admission, wire::Capabilities};
+use quorate_core::{GroupId, PeerInput, access::Admission};
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 
 use super::Driver;
@@ -85,15 +85,15 @@ impl Driver {
 
     /// Notes the start of a turn, and whether the process was paused before it.
     pub(super) fn note_turn(&mut self) {
-        let now = self.now.time;
-        if self.shared.was_paused(now) {
+        let (now, uptime) = (self.now.time, self.shared.uptime());
+        if self.shared.was_paused_at(uptime) {
             self.hosts.activate_all();
             self.hosts.retain_active(|_, host| {
                 host.note_pause(now);
                 true
             });
         }
-        self.shared.last_turn.store(now.0, Ordering::Release);
+        self.shared.last_turn.store(uptime.0, Ordering::Release);
     }
 
     pub(super) fn merge_admission(&mut self, group: GroupId, it: Admission, is_current: bool) {
@@ -114,9 +114,8 @@ impl Driver {
                     self.step(self.now, PeerInput::AdmissionSaved { group, saved });
                 }
             }
-            AccessRequest::Support(peers, reply) => {
-                let supports =
-                    |it| Some(self.peer.capabilities(it)?.contains(Capabilities::ACCESS));
+            AccessRequest::Support(needed, peers, reply) => {
+                let supports = |it| Some(self.peer.capabilities(it)?.contains(needed));
                 drop(reply.send(peers.into_iter().map(supports).collect()));
             }
             request => self.take_redemption_request(request),

@@ -5,6 +5,7 @@
 //! other peers are not counted, so the state can exceed the limit by those.
 
 use quorate_core::{ClientOp, Freshness, GroupId, Index, Input, Now, Reply};
+use quorate_state::unstable::exceeds_lease_reserve;
 
 use super::{Driver, Waiter, group::host::Host};
 use crate::mailbox::{call::CallError, request::WriteRequest};
@@ -54,8 +55,11 @@ impl Driver {
         let host = self.hosts.get(&group)?;
         let (limit, bytes) = host.enforced_quota()?;
         let pending = self.peer.view(group)?.uncommitted_bytes as u64;
-        let room = limit.saturating_sub(bytes.saturating_add(pending));
-        let is_exceeded = command.len() as u64 >= room && host.replica().growth(command) > room;
+        let (used, replica) = (bytes.saturating_add(pending), host.replica());
+        let room = limit.saturating_sub(used);
+        let is_exceeded = command.len() as u64 >= room
+            && (replica.growth(command) > room
+                || exceeds_lease_reserve(replica, command, used.saturating_sub(limit)));
         is_exceeded.then_some(limit)
     }
 
@@ -89,7 +93,7 @@ impl Driver {
     pub(super) fn finish_over_quota(&mut self, held: Held, read: &Reply) {
         let (limit, number, write) = (held.limit, held.number, held.write);
         let fits = self.exceeded_limit(write.group, &write.command).is_none();
-        let named = self.named(write.group, write.command, write.name.as_deref());
+        let named = self.command_of(&write);
         let answer = match (read, named, self.hosts.get_mut(&write.group)) {
             (Reply::Fresh { .. }, Ok(command), Some(host)) => {
                 let is_admitted = fits && host.writes.admitted < number;

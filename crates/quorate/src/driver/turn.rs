@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
@@ -10,6 +9,7 @@ use quorate_core::{
 };
 use quorate_net::AnyBatch;
 use quorate_state::Machine;
+use quorate_state::unstable::has_guards;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
@@ -24,7 +24,7 @@ use super::{
     other_members, trace,
 };
 use crate::{
-    base::{clock::Clock, name::IdempotencyKey},
+    base::clock::Clock,
     limits::{TURN_ROUNDS, TURN_STATE},
     mailbox::{
         call::CallError,
@@ -437,14 +437,9 @@ impl Driver {
         if let Some(limit) = self.admit_write(now, write.group, &write.command) {
             return self.refuse_over_quota(now, limit, write);
         }
-        let WriteRequest {
-            group,
-            command,
-            name,
-            deadline,
-            reply,
-        } = write;
-        match self.named(group, command, name.as_deref()) {
+        let command = self.command_of(&write);
+        let (group, deadline, reply) = (write.group, write.deadline, write.reply);
+        match command {
             Ok(command) => {
                 let op = ClientOp::Write { command, deadline };
                 let since = now.time;
@@ -493,13 +488,17 @@ impl Driver {
         request
     }
 
-    /// Attaches an idempotency key to a command. Fails if the key is not valid in this history.
-    pub(super) fn named(
-        &self,
-        group: GroupId,
-        bytes: Bytes,
-        name: Option<&IdempotencyKey>,
-    ) -> Result<Command, Reply> {
+    /// Returns the command of a write, with its guard and its idempotency key.
+    pub(super) fn command_of(&self, write: &WriteRequest) -> Result<Command, Reply> {
+        let (group, name) = (write.group, write.name.as_deref());
+        let is_guarded = || (self.hosts.get(&group)).is_some_and(|it| has_guards(it.replica()));
+        let bytes = match &write.guard {
+            // The core refuses a command that is too large.
+            Some(guard) if write.command.len() <= crate::limits::COMMAND && is_guarded() => {
+                guard.wrap(&write.command)
+            }
+            _ => write.command.clone(),
+        };
         let Some(name) = name else {
             return Ok(Command::anonymous(bytes));
         };
@@ -666,7 +665,13 @@ impl Driver {
                 self.discovery.peer_table.expect(other.member.peer, date);
             }
             let peers = self.discovery.peer_table.show();
-            host.show(&view, &members, &peers, self.silence.peers(), date);
+            host.show(
+                &view,
+                &members,
+                &peers,
+                self.silence.peers(),
+                (self.now.time, date),
+            );
             host.show_last_known(&view, &members, self.now);
             host.begin_turn();
             view.leader.is_none() || !host.is_idle()

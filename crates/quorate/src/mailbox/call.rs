@@ -67,6 +67,8 @@ pub(crate) enum CallError {
     Gone,
     /// The write would grow a state that has reached this limit. The write was not executed.
     QuotaExceeded(u64),
+    /// The idempotency key belongs to another request. The write was not executed.
+    KeyReused,
 }
 
 impl<D: IntoRequest> Call<D> {

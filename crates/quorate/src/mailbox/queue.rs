@@ -156,6 +156,7 @@ mod tests {
             group: GroupId([0; 16]),
             command: Bytes::from(vec![0; bytes]),
             name: None,
+            guard: None,
             deadline: Time::NEVER,
             reply,
         });

@@ -101,6 +101,7 @@ pub(crate) struct WriteRequest {
     pub(crate) group: GroupId,
     pub(crate) command: Bytes,
     pub(crate) name: Option<Box<IdempotencyKey>>,
+    pub(crate) guard: Option<Box<quorate_state::unstable::guard::Guard>>,
     pub(crate) deadline: Time,
     pub(crate) reply: oneshot::Sender<Result<Reply, CallError>>,
 }

@@ -41,8 +41,9 @@ pub(crate) struct Shared {
     pub(crate) succeeds: bool,
     /// Whether this incarnation has ended, because other peers refused it as a copy.
     pub(crate) over: AtomicBool,
-    /// The start of the driver's last turn, in nanoseconds of `clock`.
+    /// The start of the driver's last turn, in nanoseconds of [`Self::uptime`].
     pub(crate) last_turn: AtomicU64,
+    pub(crate) started: crate::base::clock::BootInstant,
     /// The reason why the endpoint closed, if it closed before the driver stopped.
     pub(crate) endpoint_failure: OnceLock<String>,
     /// Closed once the driver has finished shutting down.
@@ -50,10 +51,19 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Returns true if the driver has not run for [`TOKEN_CONTACT`], as in a paused process. A peer
-    /// with links wakes far more often.
-    pub(crate) fn was_paused(&self, now: Time) -> bool {
-        now.since(Time(self.last_turn.load(Ordering::Acquire))) >= TOKEN_CONTACT
+    /// Returns true if the driver has not run for [`TOKEN_CONTACT`], as in a paused process or a
+    /// suspended machine. A peer with links wakes far more often.
+    pub(crate) fn was_paused(&self) -> bool {
+        self.was_paused_at(self.uptime())
+    }
+
+    pub(crate) fn was_paused_at(&self, uptime: Time) -> bool {
+        uptime.since(Time(self.last_turn.load(Ordering::Acquire))) >= TOKEN_CONTACT
+    }
+
+    /// Returns the time since the start, including suspends.
+    pub(crate) fn uptime(&self) -> Time {
+        Time(0).after(self.started.elapsed())
     }
 
     /// Returns this peer's data directory, if it has one.

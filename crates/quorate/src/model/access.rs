@@ -1,9 +1,12 @@
 //! The access records and the admission of a group, as its handles see them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_core::{
-    PeerId,
+    PeerId, Time,
     access::{Admission, Policy, Progress},
 };
 use quorate_state::{
@@ -11,6 +14,8 @@ use quorate_state::{
     access::{InvitationInfo, Records, Token},
 };
 use tokio::time::Instant;
+
+use crate::base::clock::BootInstant;
 
 /// The state of access control that the driver publishes for one group.
 #[derive(Debug, Default)]
@@ -21,6 +26,8 @@ pub(crate) struct AccessView {
     pub(crate) is_known: bool,
     pub(crate) others: BTreeMap<PeerId, Progress>,
     pub(crate) contact: Contact,
+    /// `None` while the state is current without further confirmations.
+    pub(crate) confirmation: Option<Confirmation>,
     /// Whether this peer is the only voter, so that nothing is committed without it.
     pub(crate) is_sole_voter: bool,
 }
@@ -34,12 +41,34 @@ pub(crate) enum Contact {
     LostAt(Instant),
 }
 
+/// The last time at which the leader confirmed a commit index that this peer has applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Confirmation {
+    pub(crate) at: Time,
+    /// An instant, and the age at that instant.
+    noted: (BootInstant, Duration),
+}
+
+impl Confirmation {
+    pub(crate) fn new(at: Time, now: Time) -> Self {
+        let noted = (BootInstant::now(), now.since(at));
+        Self { at, noted }
+    }
+
+    /// Returns the time since the confirmation, including suspends.
+    pub(crate) fn age(&self) -> Duration {
+        self.noted.0.elapsed() + self.noted.1
+    }
+}
+
 /// The admission of a group, as one peer knows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct AccessStatus {
     /// Whether only listed peers are admitted.
     pub closed: bool,
+    /// Whether the group has ever stored a token, and so refuses anonymous callers.
+    pub requires_tokens: bool,
     /// Whether a rotation has added a secret and has not retired the previous one.
     pub rotating: bool,
     /// Whether this peer holds the members' newest secret. True in an open group.
@@ -98,6 +127,7 @@ fn status_of(policy: &Policy, records: &Records, members: &BTreeSet<PeerId>) -> 
     let peers = BTreeSet::from_iter(keys.chain(members));
     AccessStatus {
         closed: policy.is_closed,
+        requires_tokens: policy.has_tokens,
         rotating: policy.accepted > 1,
         has_secret: !policy.is_closed,
         peers: peers.into_iter().map(describe).collect(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::Method;
-use quorate_api::wire::{LeaseBody, LeasesBody};
+use quorate_api::wire::{LeaseBody, LeasesBody, OrphanedBody};
 use quorate_client::unstable::{
     answer::Answer,
     call::{ApiRequest, parameter, segment},
@@ -63,8 +63,11 @@ enum LeaseCommand {
     /// End a lease now.
     Revoke {
         /// The lease's id.
-        #[arg(value_parser = id)]
-        lease: String,
+        #[arg(value_parser = id, required_unless_present = "orphaned")]
+        lease: Option<String>,
+        /// End the leases of all revoked tokens, instead of letting them expire.
+        #[arg(long, conflicts_with = "lease")]
+        orphaned: bool,
         #[command(flatten)]
         common: Common,
     },
@@ -106,7 +109,10 @@ pub(crate) fn lease(args: LeaseArgs) -> Outcome {
                 once,
                 common,
             } => renew(&lease, once, &common).await,
-            LeaseCommand::Revoke { lease, common } => {
+            LeaseCommand::Revoke { lease, common, .. } => {
+                let Some(lease) = lease else {
+                    return revoke_orphaned(&common).await;
+                };
                 let call = keep_alive::revoke(&lease, common.target.timeout_ms);
                 let answer = common.target.peer().await?.ask(call).await?;
                 common.print(&answer, &format!("lease {lease} revoked"))
@@ -145,6 +151,23 @@ async fn renew(lease: &str, once: bool, common: &Common) -> Result<(), Failure> 
     }
     output::say("renewing it until this command is stopped");
     Err(alive.run_through_outages().await)
+}
+
+async fn revoke_orphaned(common: &Common) -> Result<(), Failure> {
+    let (peer, timeout) = (common.target.peer().await?, common.target.timeout_ms);
+    let (leases, more) = (Vec::new(), true);
+    let mut all = OrphanedBody { leases, more };
+    while all.more {
+        let call = ApiRequest::new(Method::DELETE, "/v1/leases?orphaned=true", timeout);
+        let part: OrphanedBody = peer.ask(call).await?.json()?;
+        all.leases.extend(part.leases);
+        all.more = part.more;
+    }
+    print(&match common.output.format() {
+        Format::Table => format!("leases of revoked tokens ended: {}\n", all.leases.len()),
+        Format::Json | Format::Jsonl => output::line(&all),
+    })
+    .map(drop)
 }
 
 async fn list(consistency: &Consistency, common: &Common) -> Result<(), Failure> {

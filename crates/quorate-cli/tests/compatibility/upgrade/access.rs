@@ -65,9 +65,16 @@ fn each_version_accepts_the_invitations_and_connection_strings_of_the_other() {
     if old.is_before_0_1_2() {
         return;
     }
-    for (host, guest) in [(&old, &new), (&new, &old)] {
+    // A new group would start at a machine version that the released guest lacks.
+    for (host, guest, hold) in [(&old, &new, "none"), (&new, &old, "0.1.2")] {
         let (home, away) = (World::new(), World::new());
-        let member = host.up(&home, &["--data-dir=member", "--bootstrap=alone"]);
+        let options = [
+            "--data-dir=member",
+            "--bootstrap=alone",
+            "--hold-upgrade",
+            hold,
+        ];
+        let member = host.up(&home, &options);
         succeed(&member, &Request::put("/v1/kv/k", "v"));
         let options = ["--timeout-ms=30s", "--http", &member.http.to_string()];
         let ask = |words: &[&str]| {

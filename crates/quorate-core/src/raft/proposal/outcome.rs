@@ -32,10 +32,11 @@ pub(in crate::raft) fn of_entry(cursor: Cursor, sent: bool, applied: Applied) ->
     adjust_for_copies(sent, outcome)
 }
 
-/// Turns `Busy`, which promises "not applied", into `Unknown` if a log may hold another copy.
+/// Turns the outcomes that promise "not applied" into `Unknown` if a log may hold another copy. A
+/// client can be released between two copies.
 pub(in crate::raft) fn adjust_for_copies(sent: bool, outcome: ForwardOutcome) -> ForwardOutcome {
     match outcome {
-        ForwardOutcome::Busy if sent => ForwardOutcome::Unknown,
+        ForwardOutcome::Busy | ForwardOutcome::Expired if sent => ForwardOutcome::Unknown,
         outcome => outcome,
     }
 }
@@ -47,7 +48,8 @@ pub(in crate::raft) fn known(recalled: &Recalled) -> Option<ForwardOutcome> {
             cursor: remembered.cursor,
             outcome: remembered.outcome.clone(),
         },
-        Recalled::Expired => ForwardOutcome::Expired,
+        // A copy may have been applied before the client expired.
+        Recalled::Expired => ForwardOutcome::Unknown,
         Recalled::Dropped => ForwardOutcome::Dropped,
         Recalled::NotSeen => return None,
     })

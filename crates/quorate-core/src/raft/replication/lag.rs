@@ -70,6 +70,11 @@ impl Raft {
         self.lag.chunk_bytes += bytes as u64;
     }
 
+    /// Returns the highest index that this peer knows to be committed.
+    pub(crate) fn leader_commit(&self) -> Index {
+        self.reported_commit.max(self.commit)
+    }
+
     /// Returns true if the group commits entries faster than this follower receives them.
     pub(crate) fn is_outrun(&self) -> bool {
         self.lag.outrun >= MEASUREMENTS && self.leader.is_some() && !self.is_leader()

@@ -94,6 +94,7 @@ fn shared_parameters(operation: &Operation) -> Vec<Value> {
         parameter::Collection::into_params(|| None),
         parameter::Missing::into_params(|| None),
         parameter::After::into_params(|| None),
+        parameter::Snapshot::into_params(|| None),
         parameter::Consistency::into_params(|| None),
         parameter::Timeout::into_params(|| None),
     ]

@@ -37,7 +37,7 @@ use crate::{
         body,
         codec::{Codec, Field, Format},
         error::ApiError,
-        limits::{CHUNK_BYTES, EXPORTS},
+        limits::CHUNK_BYTES,
         metadata::millis,
         parameter,
         params::Params,
@@ -84,8 +84,7 @@ pub(crate) async fn export(
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["consistency", "timeout_ms"])?;
     let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
-    let permit = Arc::clone(&app.exports).try_acquire_owned();
-    let permit = permit.map_err(|_| ApiError::at_limit(EXPORTS, "running exports"))?;
+    let permit = app.exports.take(Caller::of(&request).guard().owner())?;
     let position = app.place(snapshot.cursor());
     let (sender, mut chunks) = mpsc::channel(1);
     // The sizes in the first lines reveal a cut-off export, so no pass computes a length.
@@ -245,6 +244,7 @@ pub(crate) async fn import(
     let caller = Caller::of(&request);
     let body = body::take(request.into_body(), IMPORT_BODY).await?;
     let body = quorate_api::encoding::without_bom(body.into());
+    let options = options.with_bytes(&body);
     let lines = (1..).zip(body.split(|byte| *byte == b'\n'));
     let (mut steps, mut imported) = (Vec::new(), 0);
     for (number, line) in lines.filter(|(_, line): &(u64, _)| !line.trim_ascii().is_empty()) {

@@ -63,9 +63,9 @@ pub(crate) async fn send(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let options = WriteOptions::of(&Params::of(request.uri(), &["timeout_ms"])?, &request)?;
+    let mut options = WriteOptions::of(&Params::of(request.uri(), &["timeout_ms"])?, &request)?;
     let caller = Caller::of(&request);
-    let body = read_json::<OutboxBody>(request).await;
+    let body = read_json::<OutboxBody>(request, &mut options).await;
     caller.check()?;
     let body = body?;
     if options.key.is_some() {
@@ -90,7 +90,13 @@ pub(crate) async fn send(
         Err(_) => (it.chain, Action::Skip(Raw(&it.bytes))),
     }));
     let group = &app.group;
-    let submitted = group.submit_outbox(device, history, acknowledged, &actions);
+    let submitted = quorate::unstable::submit_outbox(
+        group,
+        (device, options.guard),
+        history,
+        acknowledged,
+        &actions,
+    );
     let done = tokio::time::timeout(options.timeout, submitted).await;
     let done = done.unwrap_or_else(|_| Err(WriteError::Unknown.into()));
     if matches!(done, Err(BatchError::OtherHistory)) {

@@ -45,6 +45,7 @@ impl Operation {
     pub(super) fn parameters(&self) -> &'static [&'static str] {
         match (self.access, self.run) {
             (_, Run::Watch) => &["from", "timeout_ms"],
+            (_, Run::List) => &["missing", "snapshot", "consistency", "timeout_ms"],
             (Access::Read, _) => &["missing", "consistency", "timeout_ms"],
             _ => &["missing", "timeout_ms"],
         }
@@ -124,9 +125,10 @@ pub(crate) async fn operate(
         }
         _ if is_read => read(&app, target, fields, (&params, &client), may_be_missing).await?,
         _ => {
-            let options = WriteOptions::of(&params, &request)?;
+            let mut options = WriteOptions::of(&params, &request)?;
             let codec = app.fixed_codec(target.kind, &target.name)?;
-            let step = target.step(codec, read_json(request).await?, &client.caller)?;
+            let fields = read_json(request, &mut options).await?;
+            let step = target.step(codec, fields, &client.caller)?;
             write(&app, &step, (options, &client), may_be_missing).await?
         }
     };
@@ -163,7 +165,10 @@ impl Target {
 
 /// Reads a JSON body. An empty body is an empty object. The media type is not checked, because
 /// `curl -d` sends another one, and the guard already refuses the forms of foreign pages.
-pub(super) async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T, ApiError> {
+pub(super) async fn read_json<T: DeserializeOwned>(
+    request: Request,
+    options: &mut WriteOptions,
+) -> Result<T, ApiError> {
     precondition::refuse_any(request.headers())?;
     let json = encoding::without_bom(body::take(request.into_body(), TXN_BODY).await?.into());
     let json = if json.trim_ascii().is_empty() {
@@ -171,6 +176,7 @@ pub(super) async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T
     } else {
         &json[..]
     };
+    *options = options.with_json(json);
     serde_json::from_slice(json).map_err(|error| {
         let hint = "send one JSON object with the arguments; /v1/openapi.json describes them";
         ApiError::malformed(format!("invalid request body: {error}"), hint)
@@ -186,11 +192,11 @@ async fn read(
     (params, client): (&Params, &Client),
     may_be_missing: bool,
 ) -> Answer {
-    let (read, timeout) = (params.read(app)?, params.timeout()?);
+    let read = params.read(app)?;
     let wait = params.wait()?.unwrap_or_default();
     wait_for_job(app, &target.name, wait, client).await?;
-    let snapshot = app.read(read, timeout).await?;
-    let (cursor, mut tree) = (snapshot.cursor(), items::tree(snapshot));
+    let snapshot = app.pages.read(app, params, read).await?;
+    let (cursor, mut tree) = (snapshot.cursor(), items::tree(snapshot.clone()));
     let codec = app.codec_in(View::new(&tree), target.kind, &target.name)?;
     let Step { operation, input } = target.step(codec, fields, &client.caller)?;
     // A worker may start before the first job is pushed.
@@ -215,9 +221,12 @@ async fn read(
             outcome::json(&queue.map_or(0, |queue| queue.available()))
         }
         Run::List | Run::Watch => {
-            let page =
-                spawn_blocking(move || page(View::new(&tree), &input).map(|it| outcome::json(&it)));
-            page.await.map_err(|_| ApiError::stopping())??
+            let page = spawn_blocking(move || page(View::new(&tree), &input));
+            let mut page = page.await.map_err(|_| ApiError::stopping())??;
+            if page.next.is_some() {
+                page.snapshot = app.pages.retain(app, snapshot, read);
+            }
+            outcome::json(&page)
         }
     };
     Ok((cursor, result))
@@ -256,7 +265,7 @@ async fn write(
         if result.get() == "null" && step.is_claim() && step.input.ttl.is_some() {
             // Nobody learns the id of this lease. If the write fails, the lease still expires.
             let revoke = app.group.leases().revoke(step.input.holder());
-            drop(app.commit(revoke, options.timeout).await);
+            drop(app.commit(revoke, options).await);
         }
         let needs_collection = step.operation.access == Access::Change && !step.is_claim();
         return match applied.was_missing && needs_collection && !may_be_missing {
@@ -266,7 +275,8 @@ async fn write(
     }
 }
 
-/// Waits until a job is available or `wait` has passed. Returns false if the client has gone.
+/// Waits for this client's turn to claim a job, or until `wait` has passed. Returns false if the
+/// client has gone.
 async fn wait_for_job(
     app: &App,
     name: &str,
@@ -276,8 +286,8 @@ async fn wait_for_job(
     if wait.is_zero() {
         return Ok(true);
     }
-    let _permit = app.long_poll()?;
-    let (queue, mut stopping) = (app.group.queue::<()>(name), app.stopping.clone());
+    let _permit = app.long_polls.take(client.caller.guard().owner())?;
+    let mut stopping = app.stopping.clone();
     let client_gone = async {
         match &client.socket {
             Some(socket) => socket.end_of_input().await,
@@ -285,8 +295,12 @@ async fn wait_for_job(
         }
     };
     tokio::select! {
-        // The operation that follows reports a wrong kind.
-        _ = queue.wait_until(|queue| Ok(queue.available() > 0)) => {}
+        // The operation that follows reports an error. The claim may be another request, so the
+        // turn ends when that is applied, or times out.
+        turn = quorate::unstable::Turn::wait(&app.group, name) => if let Ok(turn) = turn {
+            client.caller.check()?;
+            turn.keep();
+        },
         () = tokio::time::sleep(wait) => {}
         cause = client.caller.ended() => return Err(cause),
         _ = stopping.wait_for(|stopping| *stopping) => return Err(ApiError::stopping()),

@@ -67,9 +67,10 @@ pub(crate) async fn transact(
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
-    let options = WriteOptions::of(&params, &request)?;
+    let mut options = WriteOptions::of(&params, &request)?;
     let caller = Caller::of(&request);
-    let transaction = Transaction::parse(&app, &caller, read_json(request).await?)?;
+    let body = read_json(request, &mut options).await?;
+    let transaction = Transaction::parse(&app, &caller, body)?;
     let (conditions, branches) = transaction.plan();
     let applied = app.apply(conditions, branches, options, &caller).await?;
     Ok(app.respond(applied.cursor, |cursor| TransactionResult {

@@ -8,14 +8,17 @@ use axum::{
     extract::{Request, State},
     response::Response,
 };
-use quorate::{LeaseId, LeaseInfo};
-use quorate_api::wire::{LeaseBody, LeasesBody, RevokedBody};
+use futures::future::try_join_all;
+use quorate::{LeaseId, LeaseInfo, Read, View};
+use quorate_api::wire::{LeaseBody, LeasesBody, OrphanedBody, RevokedBody};
+use quorate_state::{Fork, unstable::orphaned_leases};
 
 use crate::{
     auth::{caller::Caller, ownership::tagged_lease},
     base::{
         body,
         error::ApiError,
+        limits::ORPHANED_LEASES,
         metadata::millis,
         parameter,
         params::{self, Params},
@@ -45,6 +48,7 @@ pub(crate) async fn grant(
         )
     })?;
     let done = app.write(app.group.leases().grant(ttl), options).await?;
+    caller.note(None, Some(done.outcome.to_string().as_bytes()));
     let lease = caller.show_lease(done.outcome);
     Ok(app.respond(done.cursor, |_| renewed_body(lease, ttl)))
 }
@@ -92,6 +96,39 @@ pub(crate) async fn revoke(
         })),
         false => Err(ApiError::lease_not_found()),
     }
+}
+
+/// Ends up to 256 of the leases that were granted to tokens that are now revoked.
+///
+/// A lease has a known token only if it was granted under machine version 4 or later.
+#[utoipa::path(
+    delete, path = "/v1/leases", operation_id = "revoke_orphaned_leases", tag = "leases",
+    params(parameter::Orphaned, parameter::Timeout),
+    responses((status = 200, description = "The leases have ended.", body = OrphanedBody)),
+)]
+pub(crate) async fn revoke_orphaned(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["orphaned", "timeout_ms"])?;
+    if !params.flag("orphaned")? {
+        return Err(ApiError::wrong_method(
+            "GET, POST, or DELETE with orphaned=true",
+        ));
+    }
+    let options = WriteOptions::of(&params, &request)?;
+    let state = Fork::from(app.read(Read::Linearizable, options.timeout).await?);
+    let mut leases =
+        Vec::from_iter(orphaned_leases(View::new(&state.tree)).take(ORPHANED_LEASES + 1));
+    let more = leases.len() > ORPHANED_LEASES;
+    leases.truncate(ORPHANED_LEASES);
+    let revoke = |lease: &LeaseId| app.commit(app.group.leases().revoke(*lease), options);
+    let done = try_join_all(leases.iter().map(revoke)).await?;
+    let last = done.iter().flatten().map(|it| it.cursor).max();
+    Ok(app.respond(last.unwrap_or(state.anchor), |_| OrphanedBody {
+        leases: leases.iter().map(LeaseId::to_string).collect(),
+        more,
+    }))
 }
 
 /// Reads a lease.

@@ -13,7 +13,7 @@ use quorate::{
     Contender, Cursor, LeaseId, LockKind, LockOutcome, LockQueue, Read, limits::LOCK_VALUE,
 };
 use quorate_api::wire::{AcquiredBody, ElectionsBody, LocksBody, ReleasedBody};
-use tokio::{sync::SemaphorePermit, time::sleep};
+use tokio::time::sleep;
 
 use crate::{
     auth::caller::Caller,
@@ -27,7 +27,7 @@ use crate::{
         params::{self, Params},
         parse, precondition,
     },
-    peer::{data_state::App, writer::WriteOptions},
+    peer::{data_state::App, slots::Slot, writer::WriteOptions},
 };
 
 use body::{held, holder_body, lock_body, not_held};
@@ -107,8 +107,9 @@ impl<'a> Target<'a> {
     }
 
     /// Takes a slot if the request may wait.
-    fn permit(&self, wait: Duration) -> Result<Option<SemaphorePermit<'a>>, ApiError> {
-        (!wait.is_zero()).then(|| self.app.long_poll()).transpose()
+    fn permit(&self, wait: Duration) -> Result<Option<Slot>, ApiError> {
+        let take = || self.app.long_polls.take(self.caller.guard().owner());
+        (!wait.is_zero()).then(take).transpose()
     }
 }
 
@@ -135,6 +136,7 @@ async fn acquire(app: &App, kind: LockKind, request: Request) -> Result<Response
     precondition::refuse_any(request.headers())?;
     let value = take_body(request.into_body(), VALUE).await;
     let value = value.map_err(|error| error.with_size_hint("use a shorter value"))?;
+    let options = options.with_bytes(&value);
     let value = body::encode(kind, value);
     let (lease, wait) = (lease(&params, &target.caller)?, params.wait()?);
     let _permit = target.permit(wait.unwrap_or_default())?;

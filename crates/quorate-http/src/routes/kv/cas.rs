@@ -53,6 +53,12 @@ pub(crate) async fn cas(
     let input: CasBody = body::json(request, CAS_BODY, SHAPE).await?;
     let expect = value("expect", input.expect)?;
     let value = value("value", input.value)?;
+    let options = [&expect, &value]
+        .iter()
+        .fold(options, |options, it| match it {
+            Some(Blob(bytes)) => options.with_bytes(b"=").with_bytes(bytes),
+            None => options.with_bytes(b""),
+        });
     let write = app.kv.compare_exchange(key, expect, value);
     let done = app.write(write, options).await?;
     let current = done.outcome.current;

@@ -22,12 +22,7 @@ use tokio::task::spawn_blocking;
 use crate::{
     auth::{authorize::while_admitted, caller::Caller},
     base::{
-        blob::Blob,
-        error::ApiError,
-        limits::{CHUNK_BYTES, EXPORTS},
-        parameter,
-        params::Params,
-        response::mark,
+        blob::Blob, error::ApiError, limits::CHUNK_BYTES, parameter, params::Params, response::mark,
     },
     peer::data_state::App,
 };
@@ -52,8 +47,7 @@ pub(crate) async fn export(
     let params = Params::of(request.uri(), &["prefix", "consistency", "timeout_ms"])?;
     let range = KeyRange::all().prefix(params.bytes("prefix").unwrap_or_default());
     let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
-    let permit = Arc::clone(&app.exports).try_acquire_owned();
-    let permit = permit.map_err(|_| ApiError::at_limit(EXPORTS, "running exports"))?;
+    let permit = app.exports.take(Caller::of(&request).guard().owner())?;
     let position = app.place(snapshot.cursor());
     let items = entries(&app, &snapshot, &range)?;
     // The permit moves into the task, so that a scan counts even after its client has gone.

@@ -31,7 +31,7 @@ use crate::{
         params::Params,
         precondition,
     },
-    peer::data_state::App,
+    peer::{data_state::App, writer::WriteOptions},
 };
 
 const SPLIT: &str = "use `quorate import`, which splits its input into batches";
@@ -57,7 +57,7 @@ pub(crate) async fn import(
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["text", "timeout_ms"])?;
-    let (values, timeout) = (Values::text_if(params.flag("text")?), params.timeout()?);
+    let values = Values::text_if(params.flag("text")?);
     precondition::refuse_any(request.headers())?;
     if request.headers().contains_key("quorate-request") {
         return Err(ApiError::malformed(
@@ -65,6 +65,7 @@ pub(crate) async fn import(
             "leave it out: a repeated import writes the same values again",
         ));
     }
+    let options = WriteOptions::of(&params, &request)?;
     // Some generated clients can send a body of bytes only with the generic type.
     body::check_type(request.headers(), "application/octet-stream")
         .or_else(|_| body::check_type(request.headers(), "application/x-ndjson"))?;
@@ -92,15 +93,15 @@ pub(crate) async fn import(
         if items.iter().any(|it| it.ttl.is_some()) {
             let writes: Vec<_> = items.into_iter().map(insert).collect();
             let write = app.group.transaction().then(writes).commit();
-            let done = app.commit(write, timeout).await;
+            let done = app.commit(write, options).await;
             done.map_err(|error| error.with_size_hint(SPLIT))?;
         } else {
             let items = items.into_iter().map(|it| (it.key, Blob(it.value)));
-            app.commit(app.kv.insert_many(items), timeout).await?;
+            app.commit(app.kv.insert_many(items), options).await?;
         }
     } else if let Some(entry) = items.pop() {
         // The largest value fits into an insert but not into a batch.
-        app.commit(insert(entry), timeout).await?;
+        app.commit(insert(entry), options).await?;
     }
     Ok(error::json(StatusCode::OK, &Imported { imported: count }))
 }

@@ -53,6 +53,7 @@ pub(crate) async fn txn(
     let caller = Caller::of(&request);
     let json = body::take(request.into_body(), TXN_BODY).await;
     let json = json.map_err(|error| error.with_size_hint(SPLIT))?;
+    let options = options.with_json(&json);
     let plan = input::plan(&app, &caller, json.into())?;
     let conditions = plan.conditions.into_iter();
     let transaction = conditions.fold(app.group.transaction(), |all, one| all.when(one));

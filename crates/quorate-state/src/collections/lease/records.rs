@@ -9,6 +9,7 @@
 //! 2 20 lease                     an ended lease that still has attachments
 //! 2 21 class 0 index target      a pending timer, by the log index of its request
 //! 2 21 class 1 deadline target   a running timer, by its deadline
+//! 2 22 lease                     the token that was granted a live lease
 //! ```
 //!
 //! `lease` is an epoch and an id. Numbers in keys are big-endian, and values are postcard.
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::LeaseId;
 use crate::{
+    guard::Owner,
     limits,
     machine::{ApplyContext, View},
     space::INDEX,
@@ -30,6 +32,7 @@ const ITEMS: [u8; 2] = [INDEX, 18];
 const ATTACHMENTS: [u8; 2] = [INDEX, 19];
 const ENDED: [u8; 2] = [INDEX, 20];
 const TIMERS: [u8; 2] = [INDEX, 21];
+const OWNERS: [u8; 2] = [INDEX, 22];
 
 const ATTACHED_LOCK: u8 = 0;
 const ATTACHED_ITEM: u8 = 1;
@@ -141,7 +144,7 @@ fn decode<T: DeserializeOwned>(value: ValueRef<'_>) -> Option<T> {
 
 fn put(cx: &mut ApplyContext<'_>, key: &[u8], record: &impl Serialize) {
     let mut buffer = [0; 32];
-    let value = postcard::to_slice(record, &mut buffer).expect("a record is at most three numbers");
+    let value = postcard::to_slice(record, &mut buffer).expect("a record is at most 32 bytes");
     cx.put_hidden(key, value)
         .expect("the length of an item's key was checked");
 }
@@ -190,7 +193,25 @@ pub(super) fn put_lease(cx: &mut ApplyContext<'_>, lease: LeaseKey, record: Leas
 
 pub(super) fn remove_lease(cx: &mut ApplyContext<'_>, lease: LeaseKey, record: LeaseRecord) {
     cx.remove_hidden(&lease_key(lease));
+    cx.remove_hidden(&owner_key(lease));
     remove_timer(cx, Class::Lease, record.timer, &lease.encode());
+}
+
+fn owner_key(lease: LeaseKey) -> Vec<u8> {
+    [&OWNERS[..], &lease.encode()].concat()
+}
+
+pub(super) fn put_owner(cx: &mut ApplyContext<'_>, lease: LeaseKey, owner: &Owner) {
+    put(cx, &owner_key(lease), owner);
+}
+
+pub(super) fn owner(state: View<'_>, lease: LeaseKey) -> Option<Owner> {
+    state.tree().get(&owner_key(lease)).and_then(decode)
+}
+
+pub(super) fn count_leases(state: View<'_>) -> u64 {
+    let ranks = state.tree().prefix_ranks(&LEASES);
+    ranks.end - ranks.start
 }
 
 /// Iterates over the leases that were granted in `epoch`.

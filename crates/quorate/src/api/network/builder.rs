@@ -545,6 +545,7 @@ impl NetworkBuilder {
             succeeds: started.recovered.succeeds,
             over: AtomicBool::new(false),
             last_turn: 0.into(),
+            started: crate::base::clock::BootInstant::now(),
             endpoint_failure: OnceLock::new(),
             finished: Semaphore::new(0),
         });

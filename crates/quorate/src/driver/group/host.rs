@@ -5,6 +5,7 @@
 //! its effects, publishes snapshots and status, and feeds the change streams and the metrics.
 
 mod access;
+mod confirmation;
 pub(in crate::driver) mod last_known;
 mod readiness;
 #[cfg(feature = "backup")]
@@ -86,6 +87,7 @@ pub(in crate::driver) struct Host {
     /// The revision and the readiness of the records that the core has last seen.
     access_seen: Option<(u64, bool)>,
     contact: Contact,
+    confirmations: confirmation::Confirmations,
     /// The end of the last pause of the process. Contact needs a message from after it.
     resumed_at: quorate_core::Time,
     state: StateHost,
@@ -151,6 +153,7 @@ impl Host {
         let group_shared = GroupShared {
             access: access.subscribe(),
             access_turn: Default::default(),
+            leader_clock: Default::default(),
             group,
             label: label.to_owned(),
             status,
@@ -171,6 +174,7 @@ impl Host {
             access,
             access_seen: None,
             contact: Contact::Never,
+            confirmations: Default::default(),
             resumed_at: Default::default(),
             state: StateHost::new(replica)
                 .with_storage(checkpoint_task.is_some())
@@ -255,6 +259,10 @@ impl Host {
         let replaces = matches!(op, StateOp::Begin { .. } | StateOp::Install { .. });
         let forks = matches!(op, StateOp::Cut { .. } | StateOp::Checkpoint { .. });
         let commands = commands_of(op);
+        if applies && self.contact == Contact::Now {
+            let (term, confirmed) = (self.status.borrow().term, self.access.borrow().confirmation);
+            self.group_shared.leader_clock.observe(op, term, confirmed);
+        }
         if applies {
             self.group_shared.published.take_back();
         }
@@ -567,12 +575,12 @@ impl Host {
         members: &[MemberView],
         peers: &Arc<[PeerStatus]>,
         silent: &[quorate_core::PeerId],
-        now: DateTime<Utc>,
+        (time, now): (quorate_core::Time, DateTime<Utc>),
     ) {
         self.state.end_turn(view);
         self.run_effects();
         self.readiness.observe(view);
-        self.observe_contact(view, members);
+        self.observe_contact(view, members, time);
         if self.state.is_outvoted() || !self.readiness.is_ready() {
             self.group_shared.published.take_back();
         }

@@ -5,11 +5,15 @@ use std::collections::BTreeMap;
 use quorate_core::{
     GroupView, MemberView, PeerId, Time,
     access::{Admission, Policy, Progress},
+    unstable::leader_commit,
 };
 use tokio::time::Instant;
 
 use super::{Host, last_known::heard};
-use crate::model::access::Contact;
+use crate::{
+    limits::CONFIRMATION_STEP,
+    model::access::{Confirmation, Contact},
+};
 
 impl Host {
     /// Readiness is part of the version, because equal revisions of two histories differ.
@@ -58,7 +62,12 @@ impl Host {
     }
 
     /// Notes at the end of a turn whether this peer would learn of a revocation.
-    pub(super) fn observe_contact(&mut self, view: &GroupView<'_>, members: &[MemberView]) {
+    pub(super) fn observe_contact(
+        &mut self,
+        view: &GroupView<'_>,
+        members: &[MemberView],
+        now: Time,
+    ) {
         let is_linked = |leader| members.iter().any(|it| it.member == leader && it.linked);
         let follows = view.leader.is_some_and(|it| it == view.me || is_linked(it))
             && self.readiness.is_ready()
@@ -68,8 +77,18 @@ impl Host {
             && !view.has_left()
             && !view.lacks_space();
         let is_sole_voter = view.configuration.quorum(|it| it == view.me);
+        let (commit, applied) = (leader_commit(view), view.applied.index);
+        let at = (self.confirmations).observe(heard(view, members, now), commit, applied);
+        // Such a group has no further turn until something changes.
+        let stays_current = is_sole_voter || (view.is_quiescent() && applied >= commit);
+        self.confirmations.stays_current = stays_current;
         self.access.send_if_modified(|view| {
             view.is_sole_voter = is_sole_voter;
+            view.confirmation = match view.confirmation {
+                _ if stays_current => None,
+                Some(known) if at.since(known.at) < CONFIRMATION_STEP => Some(known),
+                _ => Some(Confirmation::new(at, now)),
+            };
             false
         });
         let is_current = || {

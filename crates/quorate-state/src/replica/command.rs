@@ -1,0 +1,110 @@
+//! Applies one command: its idempotency key, then its guard, then the machine.
+//!
+//! In this order, a write that took effect before its token was revoked keeps its outcome.
+
+use bytes::Bytes;
+use quorate_core::{Applied, Bug, Cursor, SessionCommand};
+
+use super::Replica;
+use crate::{
+    access,
+    clients::{self, Admission},
+    collections::{Outcome, Refusal},
+    guard::{self, Caller, ClientCommand, Guard},
+    machine::ApplyContext,
+};
+
+impl Replica {
+    /// Returns true if the machine's version has guards.
+    pub(crate) fn has_guards(&self) -> bool {
+        !self.is_custom && self.version >= guard::VERSION
+    }
+
+    /// Splits a command into its guard and the machine's command.
+    pub(super) fn split<'a>(&self, command: &'a [u8]) -> (Guard, &'a [u8]) {
+        match self.has_guards() {
+            true => Guard::split(command),
+            false => (Guard::default(), command),
+        }
+    }
+
+    pub(super) fn apply_edit(&mut self, edit: &[u8]) -> Applied {
+        let outcome = self.records.apply(self.state.machines_mut(), edit);
+        if outcome == access::APPLIED {
+            for owner in access::revoked_by(edit) {
+                clients::revoke(&mut self.state, &owner);
+            }
+        }
+        Applied::Outcome(outcome)
+    }
+
+    pub(super) fn apply_named(&mut self, cursor: Cursor, named: &SessionCommand) -> Applied {
+        if let Some(command) = ClientCommand::decode(named).filter(|_| self.has_guards()) {
+            return self.change_clients(cursor, named, command);
+        }
+        let name = named.client;
+        match self.clients.admit(&mut self.state, cursor, name, named.at) {
+            Admission::Apply(admitted) => {
+                let (guard, command) = self.split(&named.bytes);
+                // Every peer stores this outcome, so every peer must compute it.
+                let mut outcome = self.run(cursor, (guard, command), true);
+                if !self.planted.has_bug(Bug::FingerprintNotEchoed) {
+                    outcome = guard.echo(outcome);
+                }
+                let stored = (&outcome, guard.fingerprint.is_some());
+                self.clients
+                    .remember(&mut self.state, admitted, cursor, name, stored);
+                Applied::Outcome(outcome)
+            }
+            Admission::Refused(applied) => applied,
+        }
+    }
+
+    fn change_clients(
+        &mut self,
+        cursor: Cursor,
+        &SessionCommand { at, .. }: &SessionCommand,
+        command: ClientCommand,
+    ) -> Applied {
+        match command {
+            ClientCommand::Register(owner) if self.records.admits(Caller::Token(owner)) => {
+                let is_ignored = self.planted.has_bug(Bug::NoReserveForOtherTokens);
+                let owner = Some(owner).filter(|_| !is_ignored);
+                return self.clients.register(&mut self.state, cursor, at, owner);
+            }
+            ClientCommand::Register(_) => {}
+            ClientCommand::Release(client) => {
+                self.clients.release(&mut self.state, cursor, at, client);
+            }
+        }
+        Applied::Expired
+    }
+
+    pub(super) fn run(
+        &mut self,
+        cursor: Cursor,
+        (guard, command): (Guard, &[u8]),
+        wants_outcome: bool,
+    ) -> Bytes {
+        if guard.caller.is_some_and(|it| !self.records.admits(it))
+            && !self.planted.has_bug(Bug::RevokedTokenWrites)
+        {
+            return Outcome::Refused(Refusal::Unauthorized).encode();
+        }
+        let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, None);
+        cx.set_replica(self.epoch, self.planted, self.removal_limit);
+        cx.set_known_map(&mut self.known_map);
+        cx.set_custom(self.is_custom);
+        cx.set_wants_outcome(wants_outcome);
+        cx.owner = guard.owner();
+        if let Some(changes) = &mut self.changes {
+            cx.set_feed(changes);
+        }
+        let outcome = self.machine.apply(&mut cx, command);
+        for removed in cx.into_removed() {
+            self.drop_queue.defer_drop(removed);
+            self.has_removed_ranges = true;
+        }
+        outcome
+    }
+}

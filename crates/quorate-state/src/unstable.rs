@@ -1,0 +1,35 @@
+//! Items that only Quorate's other crates use. This module has no stable API.
+
+pub mod guard;
+
+use crate::{
+    Replica, View,
+    collections::lease::{self, LeaseId},
+};
+
+/// Returns true if an owner may take one more of a resource of which `total` are taken, `own` by
+/// that owner.
+///
+/// Above `limit`, another quarter is a reserve for the owners that hold less than an eighth. A
+/// single owner therefore gets exactly `limit`. The client table uses this rule, so it changes only
+/// with the machine's version.
+pub fn has_room(limit: u64, total: u64, own: impl FnOnce() -> u64) -> bool {
+    total < limit || (total - limit < limit.div_ceil(4) && own() < limit.div_ceil(8))
+}
+
+/// Returns true if the version of the replica's machine has guards.
+pub fn has_guards(replica: &Replica) -> bool {
+    replica.has_guards()
+}
+
+/// Returns true if `command` would grant a new lease although the state, which is `excess` bytes
+/// above its quota, has used up the reserve for leases.
+pub fn exceeds_lease_reserve(replica: &Replica, command: &[u8], excess: u64) -> bool {
+    replica.exceeds_lease_reserve(command, excess)
+}
+
+/// Iterates over the live leases that were granted to a token that is now revoked; O(log n) for
+/// each live lease.
+pub fn orphaned_leases(state: View<'_>) -> impl Iterator<Item = LeaseId> + '_ {
+    lease::orphaned(state)
+}
