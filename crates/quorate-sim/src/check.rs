@@ -15,6 +15,7 @@ mod copies;
 pub(crate) mod dissolved;
 mod effective;
 mod election;
+mod guards;
 mod history_recorder;
 mod ledger;
 mod matching;
@@ -373,7 +374,8 @@ impl Checkers {
             .matching
             .observe(&mut process.mirror, view, |cursor, entry| {
                 if folded.is_ok() {
-                    folded = commit(fold, clients, tasks.as_mut(), genesis, cursor, entry)
+                    let (at, tokens) = ((cursor, entry), &access.guards.tokens);
+                    folded = commit(fold, clients, tasks.as_mut(), genesis, at, tokens)
                         .and_then(|applied| access.commit(entry, &applied, fold.replica()))
                         .and_then(|()| upgrades.commit(cursor, entry, fold));
                 }
@@ -615,11 +617,11 @@ fn commit(
     clients: &mut Clients,
     tasks: Option<&mut TaskChecker>,
     genesis: GenesisId,
-    cursor: Cursor,
-    entry: &Entry,
+    (cursor, entry): (Cursor, &Entry),
+    tokens: &BTreeSet<quorate_state::unstable::guard::Owner>,
 ) -> Result<Applied, Found> {
     let applied = fold.commit(cursor, entry)?;
-    let operation = clients.commit(genesis, cursor, entry, &applied)?;
+    let operation = clients.commit(genesis, cursor, entry, &applied, tokens)?;
     let (Some(tasks), Some(operation), Applied::Outcome(outcome)) = (tasks, operation, &applied)
     else {
         return Ok(applied);

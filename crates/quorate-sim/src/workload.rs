@@ -1,5 +1,6 @@
 //! The state machines under test, and the history of clients' operations.
 
+pub(crate) mod guarded;
 pub mod history;
 pub(crate) mod machine;
 pub(crate) mod opaque;

@@ -17,15 +17,21 @@ use quorate_core::{
 use quorate_state::{
     Replica,
     access::{APPLIED, Change, Hash, is_edit},
+    unstable::guard::owner,
 };
 
-use crate::util::{text::text, violation::Found};
+use super::guards::GuardChecker;
+use crate::{
+    util::{text::text, violation::Found},
+    workload::guarded,
+};
 
 /// The edits and the secrets of a run.
 #[derive(Debug, Default)]
 pub(crate) struct AccessChecker {
     /// The policy after the last committed entry.
     pub(crate) policy: Policy,
+    pub(crate) guards: GuardChecker,
     revision: u64,
     /// Each proposed edit, with the revision that its proposer read.
     proposed: BTreeMap<Bytes, (u64, Change)>,
@@ -63,7 +69,7 @@ impl AccessChecker {
     ) -> Result<(), Found> {
         let edit = match &entry.body {
             Body::Named(named) if is_edit(named) => &named.bytes,
-            _ => return Ok(()),
+            _ => return self.guards.commit(entry, applied, state),
         };
         if (self.secrets.iter()).any(|secret| edit.windows(32).any(|it| it == secret)) {
             let detail = "an edit contains a secret".to_owned();
@@ -79,6 +85,14 @@ impl AccessChecker {
         {
             let detail = text!("{} is listed by an invitation that was used", peer);
             return Err(Found::new("invitation-used-once", detail));
+        }
+        match current.map(|it| &it.1) {
+            Some(Change::CreateToken(hash, _)) => _ = self.guards.tokens.insert(owner(hash)),
+            Some(Change::RevokeToken(name)) => {
+                let revoked = name.parse().ok().map(guarded::owner);
+                self.guards.tokens.retain(|it| Some(*it) != revoked);
+            }
+            _ => {}
         }
         self.revision += u64::from(current.is_some());
         self.policy = state.records().policy();

@@ -22,7 +22,7 @@ use quorate_core::{
     Reply, Time,
 };
 
-use quorate_state::{ClientLimits, Replica};
+use quorate_state::{ClientLimits, Replica, unstable::guard::Owner};
 
 use super::ledger::{Expected, Ledger, Record};
 use crate::{
@@ -251,13 +251,17 @@ impl Clients {
         cursor: Cursor,
         entry: &Entry,
         applied: &Applied,
+        tokens: &BTreeSet<Owner>,
     ) -> Result<Option<usize>, Found> {
         if *applied == Applied::Superseded {
             // The history was dissolved before this entry.
             self.superseded += 1;
             return Ok(None);
         }
-        let named = self.ledger(genesis).names.commit(cursor, entry, applied)?;
+        let named = self
+            .ledger(genesis)
+            .names
+            .commit(cursor, entry, applied, tokens)?;
         let number = match (&entry.body, named) {
             (Body::Command(command), _) => self.sender(cursor, command)?,
             (Body::Named(command), Some(number)) => {

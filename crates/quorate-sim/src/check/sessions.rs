@@ -5,11 +5,15 @@
 //! took effect, and a refusal follows from the rules and stays true. A registration is acknowledged
 //! to only one client, or two clients would share sequence numbers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::{Applied, Body, ClientSequence, Cursor, Entry, Index, Recalled, Reply};
-use quorate_state::{ClientLimits, access::is_edit};
+use quorate_state::{
+    ClientLimits,
+    access::is_edit,
+    unstable::guard::{ClientCommand, Guard, Owner},
+};
 
 use super::table::Table;
 use crate::util::{text::text, violation::Found};
@@ -47,15 +51,31 @@ impl SessionChecker {
     }
 
     /// Checks a committed entry and its apply result. Returns the operation that takes effect, if
-    /// it has an idempotency key.
+    /// it has an idempotency key. `tokens` are the tokens that exist before the entry.
     pub(crate) fn commit(
         &mut self,
         cursor: Cursor,
         entry: &Entry,
         applied: &Applied,
+        tokens: &BTreeSet<Owner>,
     ) -> Result<Option<usize>, Found> {
+        self.table.keep_owners(tokens);
         let expected = match &entry.body {
-            Body::Register { at } => self.table.register(cursor, *at),
+            Body::Register { at } => self.table.register(cursor, *at, None),
+            Body::Named(named) if ClientCommand::decode(named).is_some() => {
+                match ClientCommand::decode(named) {
+                    Some(ClientCommand::Register(owner)) if tokens.contains(&owner) => {
+                        self.table.register(cursor, named.at, Some(owner))
+                    }
+                    Some(ClientCommand::Release(client)) => {
+                        self.table.release(cursor, named.at, client)
+                    }
+                    _ => {
+                        self.table.pass(cursor);
+                        Applied::Expired
+                    }
+                }
+            }
             Body::Named(named) if !is_edit(named) => {
                 let says = match applied {
                     Applied::Outcome(outcome) => outcome.clone(),
@@ -70,7 +90,10 @@ impl SessionChecker {
         };
         if expected != *applied {
             return Err(Found::new(
-                "client-table",
+                match applied {
+                    Applied::Full if !tokens.is_empty() => "reserve-for-other-tokens",
+                    _ => "client-table",
+                },
                 text!(
                     "entry {cursor} gives '{}', but the model gives '{}'",
                     applied,
@@ -80,6 +103,8 @@ impl SessionChecker {
         }
         *self.counts.entry(count_of(applied)).or_insert(0) += 1;
         match (&entry.body, applied) {
+            // The guard checker follows these commands.
+            (Body::Named(named), _) if Guard::split(&named.bytes).0.caller.is_some() => Ok(None),
             (Body::Named(named), Applied::Outcome(_)) => {
                 let name = (named.client.client, named.client.sequence);
                 match self.owners.get(&name) {

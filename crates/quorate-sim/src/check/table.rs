@@ -8,11 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::{Applied, ClientSequence, Cursor, Index, Recalled, Remembered, Wall};
-use quorate_state::ClientLimits;
+use quorate_state::{ClientLimits, unstable::guard::Owner};
 
 /// A registered client.
 #[derive(Clone, Debug)]
 struct Known {
+    owner: Option<Owner>,
+    /// Whether the owner has been revoked since the registration.
+    is_orphaned: bool,
     used: Index,
     clock: u64,
     open: u64,
@@ -58,12 +61,14 @@ impl Table {
     }
 
     /// Applies a registration, and returns the expected result.
-    pub(crate) fn register(&mut self, cursor: Cursor, at: Wall) -> Applied {
+    pub(crate) fn register(&mut self, cursor: Cursor, at: Wall, owner: Option<Owner>) -> Applied {
         self.stamped(cursor, at);
-        if self.clients.len() as u64 >= self.limits.clients {
+        if !self.has_room(self.limits.clients, owner, |_| 1) {
             return Applied::Full;
         }
         let known = Known {
+            owner,
+            is_orphaned: false,
             used: cursor.index,
             clock: self.clock,
             open: 0,
@@ -71,6 +76,34 @@ impl Table {
         };
         self.clients.insert(cursor.index, known);
         Applied::Registered
+    }
+
+    /// Applies the release of a client, and returns the expected result.
+    pub(crate) fn release(&mut self, cursor: Cursor, at: Wall, client: Index) -> Applied {
+        self.stamped(cursor, at);
+        self.clients.remove(&client);
+        self.answers.retain(|answer| answer.owner != client);
+        Applied::Expired
+    }
+
+    /// Marks the clients of all other tokens for removal.
+    pub(crate) fn keep_owners(&mut self, tokens: &BTreeSet<Owner>) {
+        for known in self.clients.values_mut() {
+            known.is_orphaned |= known.owner.is_some_and(|it| !tokens.contains(&it));
+        }
+    }
+
+    /// Returns true if `owner` may take one more of what each client has `count` of.
+    fn has_room(&self, limit: u64, owner: Option<Owner>, count: fn(&Known) -> usize) -> bool {
+        let all = || self.clients.values();
+        let total = all().map(count).sum::<usize>() as u64;
+        let own = || {
+            all()
+                .filter(|it| it.owner == owner)
+                .map(count)
+                .sum::<usize>() as u64
+        };
+        total < limit || (4 * total < 5 * limit && 8 * own() < limit)
     }
 
     /// Applies a command with an idempotency key, and returns the expected result. `says` is the
@@ -104,12 +137,13 @@ impl Table {
             Recalled::Expired => return Applied::Expired,
             Recalled::NotSeen => {}
         }
-        let numbers: usize = self.clients.values().map(|known| known.numbers.len()).sum();
+        let owner = self.clients.get(&name.client).and_then(|it| it.owner);
+        let has_room = self.has_room(self.limits.numbers, owner, |it| it.numbers.len());
         let Some(known) = self.clients.get_mut(&name.client) else {
             return Applied::Expired;
         };
         let far = name.sequence - known.open >= self.limits.window;
-        if far || numbers as u64 >= self.limits.numbers {
+        if far || !has_room {
             return Applied::Full;
         }
         known.numbers.insert(name.sequence, cursor.index);
@@ -184,6 +218,13 @@ impl Table {
         }
         self.stamp = (cursor, at);
         for _ in 0..self.limits.sweep {
+            let orphaned = self.clients.iter().filter(|(_, known)| known.is_orphaned);
+            let Some((_, client)) = orphaned.map(|(id, known)| (known.owner, *id)).min() else {
+                break;
+            };
+            self.remove_one(client);
+        }
+        for _ in 0..self.limits.sweep {
             let longest = self.clients.iter().min_by_key(|(_, known)| known.used);
             let Some(client) = longest.map(|(client, _)| *client) else {
                 return;
@@ -191,18 +232,20 @@ impl Table {
             if self.is_live(client) {
                 return;
             }
-            let numbers = self
-                .clients
-                .get_mut(&client)
-                .map(|known| &mut known.numbers);
-            match numbers.and_then(BTreeMap::pop_first) {
-                Some((_, index)) => {
-                    let kept = |answer: &Answer| answer.remembered.cursor.index != index;
-                    self.answers.retain(kept);
-                }
-                None => {
-                    self.clients.remove(&client);
-                }
+            self.remove_one(client);
+        }
+    }
+
+    /// Removes the lowest number of a client, or else the client.
+    fn remove_one(&mut self, client: Index) {
+        let numbers = self.clients.get_mut(&client).map(|it| &mut it.numbers);
+        match numbers.and_then(BTreeMap::pop_first) {
+            Some((_, index)) => {
+                let kept = |answer: &Answer| answer.remembered.cursor.index != index;
+                self.answers.retain(kept);
+            }
+            None => {
+                self.clients.remove(&client);
             }
         }
     }

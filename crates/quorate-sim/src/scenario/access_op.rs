@@ -14,6 +14,10 @@ pub(crate) enum AccessRequest {
     Redeem(u64, u64),
     /// Restarts an unlisted machine with this peer's admission, and so with its secrets.
     CopySecrets(u64),
+    CreateToken(u64),
+    RevokeToken(u64),
+    /// Runs a client with this token, which may release its registration at the end.
+    UseToken(u64, bool),
 }
 
 impl AccessRequest {
@@ -28,6 +32,10 @@ impl AccessRequest {
             ("invite", &[code, ttl]) => Self::Invite(code, ttl),
             ("redeem", &[code, machine]) => Self::Redeem(code, machine),
             ("copy-secrets", &[machine]) => Self::CopySecrets(machine),
+            ("create-token", &[token]) => Self::CreateToken(token),
+            ("revoke-token", &[token]) => Self::RevokeToken(token),
+            ("use-token", &[token]) => Self::UseToken(token, false),
+            ("use-token-and-release", &[token]) => Self::UseToken(token, true),
             _ => return None,
         })
     }
@@ -42,6 +50,10 @@ impl fmt::Display for AccessRequest {
             Self::Invite(code, ttl) => write!(f, "invite {code} {ttl}"),
             Self::Redeem(code, machine) => write!(f, "redeem {code} {machine}"),
             Self::CopySecrets(machine) => write!(f, "copy-secrets {machine}"),
+            Self::CreateToken(token) => write!(f, "create-token {token}"),
+            Self::RevokeToken(token) => write!(f, "revoke-token {token}"),
+            Self::UseToken(token, false) => write!(f, "use-token {token}"),
+            Self::UseToken(token, true) => write!(f, "use-token-and-release {token}"),
         }
     }
 }

@@ -8,3 +8,4 @@ pub(crate) mod planted;
 pub(crate) mod split_bootstrap;
 pub(crate) mod swarm;
 mod tasks;
+mod tokens;

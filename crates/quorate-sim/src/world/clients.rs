@@ -6,3 +6,4 @@ pub(crate) mod members;
 pub(crate) mod operator;
 pub(crate) mod sessions;
 pub(crate) mod tasks;
+mod tokens;

@@ -136,6 +136,9 @@ pub enum AnyFamily {
     ThinJoiner,
     /// Up to twelve peers join at most three members, one after another, over equal uplinks.
     Crowd,
+    /// Clients reuse idempotency keys and fill a small client table, under tokens that operators
+    /// revoke during faults.
+    Tokens,
 }
 
 impl AnyFamily {
@@ -152,6 +155,7 @@ impl AnyFamily {
             Self::Access,
             Self::ThinJoiner,
             Self::Crowd,
+            Self::Tokens,
         ])
     }
 
@@ -168,6 +172,7 @@ impl AnyFamily {
             Self::Access => "access",
             Self::ThinJoiner => "thin-joiner",
             Self::Crowd => "crowd",
+            Self::Tokens => "tokens",
         }
     }
 
@@ -198,6 +203,7 @@ impl AnyFamily {
             Self::Recovery => finish(tasks::recovery(seed, (nodes, seconds), rng)),
             Self::Access => finish(access::draw(seed, (nodes, seconds), rng)),
             Self::ThinJoiner => finish(bandwidth::thin_joiner(seed, (nodes, seconds), rng)),
+            Self::Tokens => finish(super::tokens::draw(seed, (nodes, seconds), rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }
     }

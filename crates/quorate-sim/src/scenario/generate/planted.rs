@@ -16,6 +16,10 @@ impl AnyFamily {
                 Self::Leases
             }
             Bug::UnlistedJoins | Bug::RevokedLinkKept | Bug::RetiredSecretAccepted => Self::Access,
+            Bug::FingerprintNotEchoed
+            | Bug::RevokedTokenWrites
+            | Bug::NoReserveForOtherTokens
+            | Bug::LostInsertApplied => Self::Tokens,
             _ => Self::Family(Family::General),
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn add_both(scenario: &mut Scenario, rng: &mut Rng) {
     add_lock_clients(scenario, rng, every, ttl);
 }
 
-fn add_transactions(scenario: &mut Scenario, rng: &mut Rng) {
+pub(super) fn add_transactions(scenario: &mut Scenario, rng: &mut Rng) {
     let (every, keys) = (millis(rng, 20, 500), rng.scaled(2, 16));
     add_tasks(scenario, rng, every, |rng| Task::Transact {
         keys: Vec::from_iter((0..rng.between(1, 3)).map(|_| rng.below(keys) as u32)),

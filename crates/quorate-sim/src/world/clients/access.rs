@@ -12,14 +12,16 @@ use quorate_core::{
     ClientOp, Cursor, Freshness, Input, MemberChange, MemberError, Reply, RequestId,
     access::{Admission, Fingerprint, Policy, Progress},
 };
-use quorate_state::access::{APPLIED, Change, Context, Records, Refusal, hash, plan};
+use quorate_state::access::{APPLIED, Change, Context, Grant, Records, Refusal, Token, hash, plan};
 
+use super::tokens::TokenClient;
 use crate::{
     scenario::{access_op::AccessRequest, operation::Operation},
     util::{
         clock::nanos,
         rng::{DurationRange, Rng},
     },
+    workload::guarded,
     world::{SimEvent, World},
 };
 
@@ -68,6 +70,10 @@ enum Step {
     Confirmed(Option<u64>),
     /// Restarts a joiner with its part of the admission.
     Admit(usize),
+    /// Sends a client's next request.
+    Send(TokenClient),
+    /// Waits for the reply to that request.
+    Sent(TokenClient),
 }
 
 impl World {
@@ -106,6 +112,21 @@ impl World {
                 };
                 let change = Change::Redeem(self.nodes[joiner].peer, hash(&code.to_le_bytes()));
                 vec![Step::Plan(change), Step::Admit(joiner)]
+            }
+            AccessRequest::CreateToken(token) => {
+                let record = Token::new(&token.to_string(), vec![Grant::Admin], (0, None), [0; 32]);
+                vec![Step::Plan(Change::CreateToken(
+                    guarded::token(token),
+                    record,
+                ))]
+            }
+            AccessRequest::RevokeToken(it) => vec![Step::Plan(Change::RevokeToken(it.to_string()))],
+            AccessRequest::UseToken(token, releases) => {
+                vec![Step::Send(TokenClient::new(
+                    token,
+                    number - ACCESS_OPS,
+                    releases,
+                ))]
             }
             AccessRequest::CopySecrets(machine) => return self.copy_secrets(peer, machine),
         };
@@ -195,6 +216,17 @@ impl World {
                 self.submit(number, job, read);
                 vec![Step::Reply(None)]
             }
+            Step::Send(_) if !quorate_state::unstable::has_guards(living.replica()) => return None,
+            Step::Send(client) => {
+                self.submit(number, job, client.request(deadline)?);
+                vec![Step::Sent(client)]
+            }
+            Step::Sent(client) => match self.access.as_mut()?.replies.remove(&number) {
+                Some(reply) => vec![Step::Send(
+                    self.token_client_answered(job.peer, client, reply)?,
+                )],
+                None => vec![step],
+            },
             Step::Rotate => self.rotation(job)?,
             Step::Revoke(target) => self.revocation(job, target)?,
             Step::Plan(change) => match self.plan_edit(job.peer, &change)? {
