@@ -115,7 +115,9 @@ impl Turn {
     /// Ends the turn after a claim that found no job. The backoff lasts while the line does, so the
     /// worker holds the turn until it has its next one.
     pub(super) fn lose(&mut self, claim_time: Duration) {
-        let grow = |backoff: Duration| CLAIM_BACKOFF.min(backoff.max(claim_time * 2) * 2);
+        // A backoff below the timer's resolution would not separate the peers.
+        let least = (claim_time * 2).max(CLAIM_BACKOFF / 64);
+        let grow = |backoff: Duration| CLAIM_BACKOFF.min(backoff.max(least) * 2);
         self.line.update(|it| it.backoff = grow(it.backoff));
         self.end();
     }
