@@ -88,14 +88,14 @@ fn listen_address_with(
     }
 }
 
-/// Returns true for `EAI_AGAIN`, of which the standard library keeps only the text, and for an
-/// error of the system. Only `WSAHOST_NOT_FOUND` and `WSANO_DATA` are final among those.
+/// Returns true for `EAI_AGAIN`, of which the standard library keeps only the text, and for a name
+/// server that cannot be reached.
 fn is_temporary(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionRefused, NetworkUnreachable, TimedOut};
     let text = error.to_string().to_ascii_lowercase();
-    match error.raw_os_error() {
-        Some(code) => ![11_001, 11_004].contains(&code),
-        None => text.contains("temporary failure") || text.contains("try again"),
-    }
+    [ConnectionRefused, NetworkUnreachable, TimedOut].contains(&error.kind())
+        || text.contains("temporary")
+        || text.contains("try again")
 }
 
 /// Returns the failure for an option that was refused only because no name server answers. That is
