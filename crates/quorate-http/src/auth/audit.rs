@@ -106,7 +106,7 @@ impl Health {
     }
 
     /// Returns the number of lines that were lost since the start.
-    pub(crate) fn dropped(&self) -> usize {
+    pub(crate) fn dropped_total(&self) -> usize {
         self.0.lock().dropped_total
     }
 }
@@ -248,7 +248,7 @@ mod tests {
         assert!(health.warning().unwrap().contains("too slow"));
         audit.0.lock().is_closed = true;
         audit.0.write_until_closed(&mut Sink::open(&path).unwrap());
-        assert_eq!((health.warning(), health.dropped()), (None, 3));
+        assert_eq!((health.warning(), health.dropped_total()), (None, 3));
         let text = std::fs::read_to_string(path).unwrap();
         let last: serde_json::Value = serde_json::from_str(text.lines().nth(2).unwrap()).unwrap();
         assert_eq!(last["action"], "dropped");

@@ -87,6 +87,8 @@ async fn requests_that_wait_for_a_quorum_do_not_act_after_a_revocation() {
 async fn a_new_token_is_accepted_from_an_address_that_is_rate_limited() {
     let mut cluster = Cluster::memory(3).await.unwrap();
     let (leader, follower, [majority, minority]) = leader_and_follower(&cluster).await;
+    // The group's first change needs every member.
+    follower.token("first", vec![Grant::Admin]).await;
     cluster.partition(&[&majority, &minority]);
     let token = leader.token("new", vec![read("kv", "")]).await.token;
     let (new, wrong) = (token.as_deref(), follower.client(Some("wrong")));
