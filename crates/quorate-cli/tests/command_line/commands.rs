@@ -58,10 +58,15 @@ fn json_output_is_one_object_on_one_line() {
     let put = run(&["put", "k", "one", "-o", "json"]);
     let cursor = put["cursor"].as_str().unwrap().to_owned();
     assert_eq!(put, json!({"key": "k", "existed": false, "cursor": cursor}));
-    let get = run(&["get", "k", "--json"]);
+    let get = eventually("the release", || {
+        Some(run(&["get", "k", "--json"])).filter(|it| it["cursor"] != cursor)
+    });
     let revision = format!("0.{}", cursor.split_once('/').unwrap().1.replace('/', "."));
+    // The release of the command's registration follows its write.
+    let (history, index) = cursor.rsplit_once('/').unwrap();
+    let released = format!("{history}/{}", index.parse::<u64>().unwrap() + 1);
     let fields = json!({
-        "key": "k", "value": "b25l", "cursor": cursor, "created": revision, "modified": revision,
+        "key": "k", "value": "b25l", "cursor": released, "created": revision, "modified": revision,
     });
     assert_eq!(get, fields);
     let consistency = format!("at_least:{cursor}");
@@ -207,7 +212,13 @@ fn a_watched_status_is_printed_again_when_it_changes() {
     let up = world.alone();
     let http = up.http.to_string();
     // With its first write the peer also registers itself as a client.
-    world.run(&["put", "k", "u", "--http", &http]).code(0);
+    let put = || {
+        assert_eq!(
+            Request::put("/v1/kv/k", "v").send(up.http).unwrap().status,
+            200
+        )
+    };
+    put();
     let mut command = world.command(&["status", "--watch", "-o", "jsonl", "--http", &http]);
     let mut watch = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
@@ -217,7 +228,7 @@ fn a_watched_status_is_printed_again_when_it_changes() {
         line["applied"].as_u64().unwrap()
     };
     let before = applied();
-    world.run(&["put", "k", "v", "--http", &http]).code(0);
+    put();
     assert_eq!(applied(), before + 1);
     watch.kill().unwrap();
     watch.wait().unwrap();

@@ -14,8 +14,9 @@ use std::{
 use data_encoding::HEXLOWER;
 use hyper::{Method, header::HeaderValue};
 use quorate_api::{
+    escape,
     failure::{Code, Failure},
-    wire::ClientBody,
+    wire::{ClientBody, StatusSummary},
 };
 use serde::Deserialize;
 use tokio::{
@@ -155,8 +156,11 @@ impl Writer {
     /// Returns `None` if the group has refused the registration or the key, and changed nothing.
     async fn write_if_room(&self, call: ApiRequest) -> Option<Result<Answer, Failure>> {
         if let Err(failure) = self.registration(Deadline::Once).await {
-            let is_refused = matches!(failure.response, Some((..500 | 507, _)));
-            return (!is_refused).then_some(Err(failure));
+            return match failure.response {
+                Some((..500 | 507, _)) => None,
+                Some((504, _)) => Some(Err(no_quorum(&self.session).await)),
+                _ => Some(Err(failure)),
+            };
         }
         match self.write(call, Deadline::Once).await {
             Err(failure) if is_error(&failure, "busy") || refuses_key(&failure) => None,
@@ -247,11 +251,11 @@ impl Writer {
             Err(failure)
                 if failure.code == Code::Timeout && !matches!(deadline, Deadline::At(_)) =>
             {
-                return Err(Failure::new(
-                    Code::Timeout,
-                    "the group did not respond in time: nothing was changed",
-                    "run `quorate status` to see whether the group has a quorum",
-                ));
+                return Err(Failure {
+                    message: "the group did not respond in time: nothing was changed".to_owned(),
+                    hint: "run `quorate status` to see whether the group has a quorum".to_owned(),
+                    ..failure
+                });
             }
             Err(failure) if failure.hint.contains("may or may not") => {
                 let hint = "nothing was changed; retry, or run `quorate status`".to_owned();
@@ -328,6 +332,19 @@ async fn can_release(session: &Session) -> Result<bool, Failure> {
     let answer = session.peer().ask_unjudged(call).await?;
     let status = answer.judged().and_then(|it| it.json::<Status>());
     Ok(status.is_ok_and(|it| it.version >= RELEASING_VERSION))
+}
+
+/// Reports a registration that the group has not decided as a peer reports a write without a key.
+async fn no_quorum(session: &Session) -> Failure {
+    let call = ApiRequest::get("/v1/status", ANSWER_TIME);
+    let status = session.peer().ask_once(call).await;
+    let mut message = "timed out without a leader or a quorum: nothing was changed".to_owned();
+    let status = status.and_then(|it| it.json::<StatusSummary>());
+    if let Some(why) = status.ok().and_then(|it| it.standstill) {
+        message = format!("{message}; {}", escape::inert(&why));
+    }
+    let hint = "run `quorate status` to see which peers are missing, then retry";
+    Failure::new(Code::NoQuorum, message, hint)
 }
 
 fn nonce() -> Result<HeaderValue, Failure> {

@@ -21,7 +21,9 @@ fn the_hint_for_a_port_in_use_keeps_the_interface() {
 #[test]
 fn a_write_with_an_unknown_outcome_points_to_the_quorum() {
     let world = World::new();
-    let peers = world.group(3);
+    // In a newer group, the command would fail at its registration, before it writes.
+    let peers = [(); 3].map(|()| world.up(&["--expect=3", "--hold-upgrade=0.1.2"]));
+    peers.iter().for_each(Up::wait_ready);
     let ran = settles("a write with an unknown outcome", || {
         let leader = peers.iter().find(|it| it.status()["role"] == "leader");
         let leader = leader.ok_or("no leader")?;
