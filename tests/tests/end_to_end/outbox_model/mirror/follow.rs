@@ -134,21 +134,32 @@ async fn loaded(rig: &Rig, mirror: &Mirror<i64>, size: usize) -> Vec<String> {
 
 #[tokio::test]
 async fn writes_between_the_pages_of_a_load_give_one_state() {
-    let rig = Rig::start().await;
-    let map = rig.admin.map::<i64>(MAP);
-    rig.fill("", MANY).await;
-    rig.block("&start=");
-    let (_offline, mirror) = rig.open_map().await;
-    rig.requested("&start=").await;
-    let write = rig.admin.transaction().then(map.remove("0001"));
-    let write = write.then(map.insert("0000", &1));
-    write.then(map.insert("2099", &1)).commit().await.unwrap();
+    for has_snapshot in [true, false] {
+        let rig = Rig::start().await;
+        let map = rig.admin.map::<i64>(MAP);
+        rig.fill("", MANY).await;
+        if !has_snapshot {
+            rig.lose_snapshots();
+        }
+        rig.block("&start=");
+        let (_offline, mirror) = rig.open_map().await;
+        rig.requested("&start=").await;
+        let write = rig.admin.transaction().then(map.remove("0001"));
+        let write = write.then(map.insert("0000", &1));
+        write.then(map.insert("2099", &1)).commit().await.unwrap();
 
-    rig.block("/watch");
-    rig.requested("/watch").await;
-    assert_eq!(mirror.stored().unwrap_err().kind(), ErrorKind::Unavailable);
-    rig.block(None);
-    assert_eq!(loaded(&rig, &mirror, MANY - 1).await, ["0000", "2099"]);
+        rig.block("/watch");
+        rig.requested("/watch").await;
+        if has_snapshot {
+            let before = text(&mirror.stored().unwrap());
+            assert_eq!(before.matches("=0").count(), MANY);
+        } else {
+            assert_eq!(mirror.stored().unwrap_err().kind(), ErrorKind::Unavailable);
+        }
+        rig.block(None);
+        eventually(async || text(&mirror.stored().ok()?).contains("=1").then_some(())).await;
+        assert_eq!(loaded(&rig, &mirror, MANY - 1).await, ["0000", "2099"]);
+    }
 }
 
 #[tokio::test]

@@ -32,6 +32,8 @@ struct Route {
     server: SocketAddr,
     /// The proxy closes the connection of a request whose first line contains this text.
     blocked: Option<&'static str>,
+    /// Whether the proxy replaces the snapshot of a page by an unknown one.
+    loses_snapshots: bool,
 }
 
 pub(super) struct Rig {
@@ -65,7 +67,11 @@ impl Rig {
         let http = http.serve(&peer.net, &peer.group);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (proxy, blocked) = (listener.local_addr().unwrap(), None);
-        let route = watch::Sender::new(Route { server, blocked });
+        let route = watch::Sender::new(Route {
+            server,
+            blocked,
+            loses_snapshots: false,
+        });
         let (requests, mut tasks) = (watch::Sender::default(), JoinSet::new());
         let shared = (route.clone(), requests.clone());
         tasks.spawn(async move {
@@ -120,6 +126,10 @@ impl Rig {
     pub(super) fn block(&self, text: impl Into<Option<&'static str>>) {
         self.requests.send_replace(Vec::new());
         self.route.send_modify(|it| it.blocked = text.into());
+    }
+
+    pub(super) fn lose_snapshots(&self) {
+        self.route.send_modify(|it| it.loses_snapshots = true);
     }
 
     /// Sends the device's requests to the peer of `other`.
@@ -185,7 +195,12 @@ async fn forward(
                     break;
                 }
             }
-            to_server.write_all(&bytes[..size]).await?;
+            if route.loses_snapshots && text.contains("&snapshot=") {
+                let changed = text.replace("&snapshot=", "&snapshot=0");
+                to_server.write_all(changed.as_bytes()).await?;
+            } else {
+                to_server.write_all(&bytes[..size]).await?;
+            }
         }
         Ok(())
     };
