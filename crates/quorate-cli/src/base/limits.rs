@@ -11,12 +11,6 @@ pub(crate) const LOCK_LAST_ANSWER: Duration = Duration::from_secs(1);
 /// How long one long poll of `quorate queue work` lasts. A hanging peer is noticed after this time.
 pub(crate) const JOB_POLL: Duration = Duration::from_secs(10);
 
-/// The delay of a job after its first failure. It doubles with each delivery.
-pub(crate) const JOB_DELAY: Duration = Duration::from_secs(1);
-
-/// The longest delay of a failed job, and so the longest wait after its cause was fixed.
-pub(crate) const JOB_DELAY_MOST: Duration = Duration::from_secs(300);
-
 /// The time between two checks whether stopped processes have ended.
 pub(crate) const PROCESS_CHECK: Duration = Duration::from_millis(20);
 
