@@ -154,10 +154,13 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         self.assertNotIn("start", server.paths[-2])
         self.assertIn("start=n&snapshot=s2&", server.paths[-1])
 
-    def test_a_listing_that_never_finds_its_snapshot_fails(self):
+    def test_a_listing_that_never_finds_its_snapshot_goes_on_without_one(self):
         first = page("a", "g/1/1", "n", "s")
-        server = self.serve(lambda it: error(410, "gone") if "snapshot" in it.path else first)
-        self.assertRaises(quorate.UnavailableError, self.client(server, timeout=1).set("s").items)
+        server = self.serve(*[first, error(410, "gone")] * 3, first, page("b", "g/1/2"))
+        with self.assertLogs("quorate", "WARNING"):
+            keys = self.client(server).set("s").items()
+        self.assertEqual((keys, keys.is_exact), (["a", "b"], False))
+        self.assertNotIn("snapshot", server.paths[-1])
 
     def test_a_listing_from_several_cursors_says_so(self):
         server = self.serve(page("a", "g/1/2", "b"), page("b", "g/1/3"))

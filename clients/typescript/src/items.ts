@@ -1,12 +1,11 @@
 // The items and changes of collections, and the listing of all pages.
 
 import { fromBase64 } from "./bytes.js";
-import { is, QuorateError } from "./error.js";
+import { is } from "./error.js";
 import { json, withQuery } from "./http.js";
 import type { Integer, Json } from "./json.js";
-import { PAGE_ITEMS, PAUSE } from "./limits.js";
+import { LISTING_RESTARTS, PAGE_ITEMS } from "./limits.js";
 import type { Session } from "./session.js";
-import { sleep } from "./time.js";
 
 /** An item of a map. */
 export interface Entry<V = Json, K = string> {
@@ -92,24 +91,18 @@ export async function listAll(
 ): Promise<Listing<Fields>> {
   let listing: Listing<Fields> | undefined;
   let position: { start?: unknown; snapshot?: unknown } = {};
-  for (let deadline = Infinity; ; ) {
-    const began = performance.now();
+  for (let restarts = 0; ; ) {
     const query = withQuery(path, { ...position, limit: String(PAGE_ITEMS) });
     const reply = await session.read(query, signal).catch((error: unknown) => {
       signal?.throwIfAborted();
       // A peer of release 0.1.2 or earlier refuses the parameter as malformed.
       const lacksSnapshot = is(error, "cursor_expired", "invalid_input") && !!error.code;
       if (!position.snapshot || !lacksSnapshot) throw error;
-      deadline = Math.min(deadline, began + session.timeoutMs);
-      if (performance.now() < deadline) return undefined;
-      const message =
-        "no peer kept the listing's snapshot until its last page; " +
-        "if the address is a load balancer, pass the peers' own addresses";
-      throw new QuorateError("unavailable", message, error.code);
+      return undefined;
     });
     if (!reply) {
       [listing, position] = [undefined, {}];
-      await sleep(began + PAUSE - performance.now(), signal);
+      restarts += 1;
       continue;
     }
     const body = json<Fields>(reply, "cursor");
@@ -118,6 +111,6 @@ export async function listAll(
     if (body.cursor !== listing.cursor) listing.isExact = false;
     for (const item of items as Fields[]) listing.items.push(decodeItem(item));
     if (next === undefined || next === null) return listing;
-    position = { start: next, snapshot: snapshot ?? undefined };
+    position = { start: next, snapshot: (restarts < LISTING_RESTARTS && snapshot) || undefined };
   }
 }

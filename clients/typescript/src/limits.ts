@@ -62,3 +62,9 @@ export const WATCH_BATCH = 64 << 20;
 
 /** The silence after which a watch resumes elsewhere. A live peer sends a comment every 10 s. */
 export const WATCH_SILENCE = 15_000;
+
+/**
+ * How often a listing starts again because it has lost its snapshot. A failover costs one restart.
+ * Behind a load balancer that changes the peer for each page, no number would do.
+ */
+export const LISTING_RESTARTS = 3;

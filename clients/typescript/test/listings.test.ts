@@ -28,3 +28,15 @@ test("a listing from several cursors says so", async (context) => {
   assert.doesNotMatch((await peer.answer(page("b", "aa/1/2"))).url, /snapshot/);
   assert.deepEqual(await listing, { items: ["a", "b"], cursor: "aa/1/1", isExact: false });
 });
+
+test("a listing that never finds its snapshot goes on without one", async (context) => {
+  const peer = await Peer.start(context);
+  const listing = new Client(peer.url, PATIENT).set("s").items();
+  for (let restart = 0; restart < 3; restart++) {
+    await peer.answer(page("old", "aa/1/1", "n", "s1"));
+    await peer.refuse(410, "gone");
+  }
+  await peer.answer(page("a", "aa/1/1", "n", "s1"));
+  assert.doesNotMatch((await peer.answer(page("b", "aa/1/2"))).url, /snapshot/);
+  assert.deepEqual(await listing, { items: ["a", "b"], cursor: "aa/1/1", isExact: false });
+});

@@ -95,6 +95,10 @@ pub(crate) const MEMBERS_POLL: Duration = Duration::from_secs(10);
 /// Addresses of one client. The client asks all of them at once.
 pub const ENDPOINTS: usize = 64;
 
+/// How often a listing starts again because it has lost its snapshot. A failover costs one restart,
+/// and behind a load balancer that changes the peer for each page, no number would do.
+pub(crate) const LISTING_RESTARTS: u32 = 3;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,10 @@
 //! The pages of a listing, which are all read from the snapshot of the first one.
 
-use tokio::time::Instant;
-
 use crate::{
     client::Client,
     error::{Error, ErrorKind},
     kv::Cursor,
+    limits::LISTING_RESTARTS,
     unstable::{answer::Answer, call::ApiRequest},
 };
 
@@ -21,29 +20,23 @@ pub(crate) struct Page<T> {
 impl Client {
     /// Reads all pages of `request`, and returns their items with the cursor of their state.
     ///
-    /// Peers of release 0.1 retain no snapshot, so their pages may have later cursors.
+    /// Peers of release 0.1 retain no snapshot, and a load balancer may send each page to another
+    /// peer. The pages may then have later cursors.
     pub(crate) async fn listing<T>(
         &self,
         request: &ApiRequest,
         parse: fn(&Answer) -> Result<Page<T>, Error>,
     ) -> Result<(Vec<T>, Cursor), Error> {
-        let mut deadline = None;
+        let mut restarts = 0;
         'listing: loop {
             let mut all = parse(&self.page(request, None).await?)?;
-            let is_exact = all.snapshot.is_some();
+            let is_exact = all.snapshot.is_some() && restarts < LISTING_RESTARTS;
             while let Some(start) = all.next.take() {
                 let (request, snapshot) = (request.with("start", start), all.snapshot.take());
                 let page = parse(&self.page(&request, snapshot.as_deref()).await?)?;
                 if is_exact && page.cursor != all.cursor {
-                    let now = Instant::now();
-                    if now < *deadline.get_or_insert(now + self.shared.timeout) {
-                        continue 'listing;
-                    }
-                    return Err(Error::new(
-                        ErrorKind::Unavailable,
-                        "the listing kept losing its snapshot; a load balancer must send all \
-                         requests of a connection to one peer",
-                    ));
+                    restarts += 1;
+                    continue 'listing;
                 }
                 all.items.extend(page.items);
                 (all.next, all.snapshot) = (page.next, page.snapshot);

@@ -1,12 +1,10 @@
 """The reading of all pages of a listing from one snapshot."""
 
 import dataclasses
-import math
 from collections.abc import Callable, Iterable
-from time import monotonic
 from typing import Any, TypeVar
 
-from ._errors import CursorExpiredError, InvalidInputError, UnavailableError
+from ._errors import CursorExpiredError, InvalidInputError
 from ._session import Request, Session
 
 T = TypeVar("T")
@@ -15,6 +13,9 @@ OpenPage = Callable[[dict[str, Any]], tuple[dict[str, Any], Any]]
 
 # The most items that a peer puts into a page. A listing of one page needs no snapshot.
 _PAGE_ITEMS = 10_000
+# A failover costs one restart. Behind a load balancer that changes the peer for each page, no
+# number would do, so the listing then goes on without a snapshot.
+_RESTARTS = 3
 
 
 class Listing(list[T]):
@@ -33,31 +34,24 @@ class Listing(list[T]):
 async def list_all(
     session: Session, first: Request, open_page: OpenPage, convert: Callable[[Any], T]
 ) -> Listing[T]:
-    items, deadline = Listing[T]([], ""), math.inf
+    items, restarts = Listing[T]([], ""), 0
     position: dict[str, Any] = {}
     while True:
-        began, parameters = monotonic(), first.parameters | position | {"limit": _PAGE_ITEMS}
+        parameters = first.parameters | position | {"limit": _PAGE_ITEMS}
         try:
             body = (await session.call(dataclasses.replace(first, parameters=parameters))).json()
         except (CursorExpiredError, InvalidInputError) as error:
             # A peer of release 0.1.2 or earlier refuses the parameter as malformed.
             if not (position.get("snapshot") and error.code):
                 raise
-            deadline = min(deadline, began + session.timeout)
-            if monotonic() >= deadline:
-                raise UnavailableError(
-                    "no peer kept the listing's snapshot until its last page; "
-                    "if the address is a load balancer, pass the peers' own addresses",
-                    error.code,
-                ) from None
-            items, position = Listing[T]([], ""), {}
-            await session.pause(began)
+            items, position, restarts = Listing[T]([], ""), {}, restarts + 1
             continue
         page, start = open_page(body)
         items.cursor = items.cursor or body["cursor"]
         items.is_exact &= body["cursor"] == items.cursor
         items.extend(map(convert, page["items"]))
-        position = {"start": start, "snapshot": page.get("snapshot")}
+        snapshot = page.get("snapshot") if restarts < _RESTARTS else None
+        position = {"start": start, "snapshot": snapshot}
         if start is None:
             if not items.is_exact:
                 session.warnings.log("the pages of %s have different cursors", first.path)

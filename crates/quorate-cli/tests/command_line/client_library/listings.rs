@@ -65,6 +65,9 @@ async fn the_pages_of_keys_share_a_state_or_the_command_warns() {
     let put = || Request::put("/v1/kv/c?timeout_ms=60000", "");
     let listed = client_of(interfering(peer.http, 0, put())).kv();
     assert_eq!(listed.list("").await.unwrap().entries().len(), 2);
+    // Behind a load balancer that changes the peer for each page, the listing still ends.
+    let balanced = client_of(interfering(peer.http, usize::MAX, put())).kv();
+    assert_eq!(balanced.list("").await.unwrap().entries().len(), 3);
     for losses in [0, 1] {
         kv.delete("c").await.unwrap();
         let http = interfering(peer.http, losses, put());
