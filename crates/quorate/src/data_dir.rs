@@ -238,8 +238,18 @@ pub(crate) struct RecoveredLog {
 /// The exclusive lock on a data directory. Dropping it unlocks the directory.
 #[derive(Debug)]
 pub(crate) struct DirLock {
-    _file: File,
+    file: File,
     log: Option<File>,
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting shares the files until it
+        // runs its program.
+        for file in self.log.iter().chain([&self.file]) {
+            file.unlock().unwrap_or_default();
+        }
+    }
 }
 
 impl DataDir {
@@ -554,11 +564,25 @@ fn lock_log(path: &Path) -> Result<Option<File>, DataDirError> {
 fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
     let name = path.join(LOCK);
     match platform::lock(&name, how) {
-        Ok(_file) => Ok(DirLock { _file, log: None }),
+        Ok(file) => Ok(DirLock { file, log: None }),
         Err(LockError::Held(holder)) => Err(DataDirError::Locked {
             path: path.to_owned(),
             holder,
         }),
         Err(LockError::Io(doing, error)) => Err(DataDirError::io(&name, doing, error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dropped_lock_is_free_although_a_child_has_inherited_its_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let lock = try_lock(directory.path(), "").unwrap();
+        let _inherited = lock.file.try_clone().unwrap();
+        drop(lock);
+        try_lock(directory.path(), "").unwrap();
     }
 }
