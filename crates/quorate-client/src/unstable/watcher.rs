@@ -84,8 +84,10 @@ struct Stream {
     batch: Vec<Event>,
     bytes: usize,
     is_difference: bool,
-    /// When the last bytes arrived.
-    heard: Instant,
+    /// When the silence since the last bytes becomes too long.
+    deadline: Instant,
+    /// Whether the deadline has been extended since the last bytes.
+    is_extended: bool,
 }
 
 /// What a [`Stream`] delivers.
@@ -214,7 +216,8 @@ impl State {
             batch: Vec::new(),
             bytes: 0,
             is_difference: false,
-            heard: Instant::now(),
+            deadline: Instant::now() + WATCH_SILENCE,
+            is_extended: false,
         }))
     }
 
@@ -259,10 +262,14 @@ impl Stream {
                 }
                 continue;
             }
-            match timeout_at(self.heard + WATCH_SILENCE, self.body.frame()).await {
+            match timeout_at(self.deadline, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
-                    self.heard = Instant::now();
+                    (self.deadline, self.is_extended) = (Instant::now() + WATCH_SILENCE, false);
                     (self.events).feed(frame.data_ref().map_or(&[], Bytes::as_ref));
+                }
+                // Bytes may wait in the socket, if this process was paused or its caller was slow.
+                Err(_) if !self.is_extended => {
+                    (self.deadline, self.is_extended) = (Instant::now() + ANSWER_TIME, true);
                 }
                 Ok(None | Some(Err(_))) | Err(_) => return Ok(Item::Lost),
             }
