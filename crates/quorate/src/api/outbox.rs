@@ -245,8 +245,7 @@ impl Outbox {
             let applied = self.group.snapshot(Read::AtLeast(last.cursor)).await;
             applied.map_err(|error| Failure::Problem(error.to_string()))?;
         }
-        let decided = decisions.into_iter().zip(&batch.writes);
-        let receipts = decided.map(|(decision, (_, command))| receipt(genesis, decision, command));
+        let receipts = decisions.iter().map(|it| receipt(genesis, it));
         Ok(Answer {
             history: genesis.to_string(),
             receipts: receipts.collect(),
@@ -254,11 +253,8 @@ impl Outbox {
     }
 }
 
-fn receipt(genesis: GenesisId, mut decision: Decision, command: &[u8]) -> Receipt {
+fn receipt(genesis: GenesisId, decision: &Decision) -> Receipt {
     let detail = decision.detail.as_deref();
-    if decision.verdict == Verdict::Applied && outbox::has_lost(command, detail) {
-        decision.verdict = Verdict::ConditionFailed;
-    }
     let outcome = detail.filter(|_| decision.verdict != Verdict::Skipped);
     Receipt {
         cursor: Position::new(genesis, decision.cursor).to_string(),

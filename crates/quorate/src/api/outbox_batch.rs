@@ -9,7 +9,7 @@ use futures::{StreamExt, stream::FuturesOrdered};
 use quorate_core::{Cursor, GenesisId};
 use quorate_state::collections::{
     Command, Outcome, Raw,
-    outbox::{Action, Device, Position, Reply, Step, Verdict},
+    outbox::{Action, Device, Position, Reply, Step, Verdict, has_lost},
 };
 use quorate_state::unstable::guard::Guard;
 
@@ -116,7 +116,7 @@ impl Group {
             let sequence = step.after.sequence.saturating_add(1);
             step.after = Position { sequence, chain };
         }
-        let mut decisions = Vec::with_capacity(writes.len());
+        let mut decisions: Vec<Decision> = Vec::with_capacity(writes.len());
         let mut failure = None;
         while let Some(done) = sent.next().await {
             match done.map_err(Into::into).and_then(|it| decide(&it.outcome)) {
@@ -125,6 +125,14 @@ impl Group {
                     failure = Some(error).filter(|_| decisions.is_empty());
                     break;
                 }
+            }
+        }
+        for (decision, (_, action)) in decisions.iter_mut().zip(writes) {
+            // Machine version 3 stores that a conditional write has been applied even if it lost.
+            if let (Verdict::Applied, Action::Run(command)) = (decision.verdict, action)
+                && has_lost(command.0, decision.detail.as_deref())
+            {
+                decision.verdict = Verdict::ConditionFailed;
             }
         }
         // An unused history may have been dissolved meanwhile, and the replies be its successor's.
