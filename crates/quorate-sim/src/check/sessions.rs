@@ -90,9 +90,9 @@ impl SessionChecker {
         };
         if expected != *applied {
             return Err(Found::new(
-                match applied {
-                    Applied::Full if !tokens.is_empty() => "reserve-for-other-tokens",
-                    _ => "client-table",
+                match tokens.is_empty() {
+                    true => "client-table",
+                    false => "client-table-with-tokens",
                 },
                 text!(
                     "entry {cursor} gives '{}', but the model gives '{}'",

@@ -46,7 +46,7 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
         (Bug::RetiredSecretAccepted, "revoked-hears-nothing"),
         (Bug::FingerprintNotEchoed, "key-has-one-request"),
         (Bug::RevokedTokenWrites, "nothing-after-revocation"),
-        (Bug::NoReserveForOtherTokens, "reserve-for-other-tokens"),
+        (Bug::NoReserveForOtherTokens, "client-table-with-tokens"),
         (Bug::LostInsertApplied, "queued-write-real-result"),
     ] {
         let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).unwrap();

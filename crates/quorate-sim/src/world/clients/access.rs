@@ -222,9 +222,7 @@ impl World {
                 vec![Step::Sent(client)]
             }
             Step::Sent(client) => match self.access.as_mut()?.replies.remove(&number) {
-                Some(reply) => vec![Step::Send(
-                    self.token_client_answered(job.peer, client, reply)?,
-                )],
+                Some(reply) => vec![Step::Send(self.check_reply(job.peer, client, reply)?)],
                 None => vec![step],
             },
             Step::Rotate => self.rotation(job)?,

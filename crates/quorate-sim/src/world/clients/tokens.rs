@@ -71,7 +71,7 @@ impl TokenClient {
 
 impl World {
     /// Checks a reply. Returns the client if it continues.
-    pub(super) fn token_client_answered(
+    pub(super) fn check_reply(
         &mut self,
         peer: usize,
         mut client: TokenClient,
