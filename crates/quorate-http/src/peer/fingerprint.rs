@@ -106,7 +106,7 @@ mod tests {
     fn a_fingerprint_is_frozen_and_ignores_only_what_a_retry_may_change() {
         let json = r#"{"a":[1,-2,0.5,"x",null],"b":{"wait":true}}"#;
         let first = of("/v1/a?x=1&y=2", "7", json);
-        assert_eq!(first, 0);
+        assert_eq!(first, 3_473_679_198_410_453_925);
         let respelled = r#"{"wait":"3s", "b":{"wait":true}, "a":[1, -2, 5e-1, "\u0078", null]}"#;
         assert_eq!(of("/v1/%61?y=2&timeout_ms=9&x=1", "7", respelled), first);
         for other in [

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use quorate::{
-    access::Grant,
+    access::{AccessError, Grant},
     testing::{Cluster, ClusterPeer},
 };
 use quorate_http::{Builder, Server};
@@ -53,7 +53,15 @@ impl Peer {
     /// Creates a token, and returns a client that has it.
     pub(crate) async fn token(&self, name: &str, grants: Vec<Grant>) -> Client {
         let access = self.handles.group.access();
-        let created = access.create_token(name, grants, None).await.unwrap();
+        // The group's first change needs this peer's links to all members.
+        let created =
+            eventually(
+                async || match access.create_token(name, grants.clone(), None).await {
+                    Err(AccessError::Unreachable { .. }) => None,
+                    created => Some(created.unwrap()),
+                },
+            );
+        let created = created.await;
         self.client(Some(&created.text))
     }
 

@@ -19,13 +19,17 @@ use quorate_state::{
     },
 };
 
-/// The commands of [`a_stored_log_of_version_4_gives_the_same_digest`], and the digest after them.
-const FIXTURE: (&str, &str) = ("", "");
+/// The hash of the commands of [`a_stored_log_of_version_4_gives_the_same_digest`], and the
+/// state's digest.
+const FIXTURE: (&str, &str) = (
+    "e047931031c4c58e83996e9e7d8106546684e02f6d4f015159877c583d57fe98",
+    "c7270c1db32954127278e5968b92659c7fef808ee07b0d5e570220d97d91740d",
+);
 
 struct Group(Replica);
 
 impl Group {
-    /// Starts a group at `version`, with the tokens 1 and 2 and with room for 16 clients and numbers.
+    /// Starts a group at `version`, with the tokens 1 and 2 and room for 16 clients and numbers.
     fn new(version: u32) -> Self {
         let limits = ClientLimits {
             clients: 16,

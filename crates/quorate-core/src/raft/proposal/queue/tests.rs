@@ -192,7 +192,8 @@ fn the_client_table_of_a_snapshot_answers_unresolved_commands() {
         [
             (0, Reply::Dropped),
             (3, Reply::Committed { cursor, outcome }),
-            (4, Reply::Expired),
+            // The command may have been applied before its client expired.
+            (4, Reply::Unknown),
         ]
     );
     let told = replies(|out| waiting.close(&Reply::Closed, &Reply::Unknown, out));
