@@ -49,7 +49,7 @@ const COMMAND_TERMS: [(&str, &str); 12] = [
         "pass --http-token-file FILE with the token that the peer was started with, or one from \
          `quorate token create`",
     ),
-    ("GET /v1/access/self", "`quorate token list`"),
+    (", which GET /v1/access/self shows,", ","),
     ("send a valid token", "pass a valid --http-token-file"),
     (
         "read the state again, then watch from the Quorate-Cursor of that response",

@@ -122,6 +122,9 @@ pub(crate) async fn revoke_orphaned(
         Vec::from_iter(orphaned_leases(View::new(&state.tree)).take(ORPHANED_LEASES + 1));
     let more = leases.len() > ORPHANED_LEASES;
     leases.truncate(ORPHANED_LEASES);
+    for lease in &leases {
+        Caller::of(&request).note(None, Some(lease.to_string().as_bytes()));
+    }
     let revoke = |lease: &LeaseId| app.commit(app.group.leases().revoke(*lease), options);
     let done = try_join_all(leases.iter().map(revoke)).await?;
     let last = done.iter().flatten().map(|it| it.cursor).max();
