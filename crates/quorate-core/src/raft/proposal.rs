@@ -134,7 +134,10 @@ impl Raft {
         self.proposals.skip_taken(from, &mut forward);
         let refusal = if !self.is_leader() || forward.term != self.hard_state.term {
             Some(ForwardOutcome::NotLeader)
-        } else if self.is_full() || self.proposals.appended_len() >= limits::ORDERED {
+        } else if self.is_full()
+            || self.proposals.appended_len() >= limits::ORDERED
+            || self.cannot_check_tokens(from)
+        {
             Some(ForwardOutcome::Busy)
         } else {
             None

@@ -42,7 +42,8 @@
 //!
 //! A peer is *too old* if the active version is above its range. It keeps its log, acknowledges and
 //! votes, because the group depends on that. It serves no reads, and campaigns later than the peers
-//! that can serve clients.
+//! that can serve clients. It misses changes to the access records, so in a group that has those,
+//! the leader refuses its writes.
 //!
 //! A peer that cannot run the active version still applies entries other than commands, because it
 //! may be waiting for an upgrade. For example, a group whose members all support only versions 2
@@ -64,6 +65,7 @@ use crate::{
     client::{Reply, RequestId},
     cursor::{Cursor, Index},
     entry::Body,
+    id::Member,
     outbox::Outbox,
     time::Time,
     versions::Versions,
@@ -153,6 +155,28 @@ impl Raft {
             let stated = follower.versions;
             stated.is_some_and(|versions| versions.contains(version))
         })
+    }
+
+    /// On the leader: returns true if the group has access records and `member` may be too old to
+    /// have applied them.
+    pub(super) fn cannot_check_tokens(&self, member: Member) -> bool {
+        let (RoleState::Leader(leader), Some(version)) = (&self.role, self.version_in_effect())
+        else {
+            return false;
+        };
+        if !self.directory.uses_access || version == Versions::BEGINNING {
+            return false;
+        }
+        match leader.followers.get(&member).and_then(|it| it.versions) {
+            Some(stated) => stated.last() < version,
+            // A write can overtake the first ack. Only an earlier release sends it without a guard,
+            // and a group that is being upgraded is still below the leader's last version.
+            None => {
+                let contact = self.directory.others.get(&member.peer);
+                contact.is_some_and(|it| !it.shares_snapshots)
+                    && version == self.active_version.versions.last()
+            }
+        }
     }
 
     /// On the leader: proposes the next upgrade if it is due, or transfers leadership if this peer

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::access::{Admission, Policy};
 use quorate_core::wire::Replication;
-use quorate_core::{Body, Bootstrap, ClientSequence, Cursor, Index, Reply};
+use quorate_core::{Body, Bootstrap, ClientSequence, Cursor, Index, PeerInput, Reply, Versions};
 
 use crate::common::{Wire, assert_committed};
 
@@ -158,4 +159,31 @@ fn repeats_through_any_peer_are_told_the_same_and_strangers_are_refused() {
         client,
         "each registration is another client"
     );
+}
+
+#[test]
+fn a_peer_that_is_too_old_writes_only_until_the_group_has_access_records() {
+    let mut wire = Wire::new(0, Bootstrap::Join);
+    wire.versions = Versions::new(1..=2).unwrap();
+    wire.add(Bootstrap::Alone);
+    assert_committed(&wire.write(0, "upgraded"), "upgraded");
+    let current = wire.add(Bootstrap::Join);
+    wire.versions = Versions::ONLY_THE_FIRST;
+    let old = wire.add(Bootstrap::Join);
+    assert_committed(&wire.write(old, "before"), "before");
+
+    let mut policy = Policy::default();
+    policy.revision = 1;
+    let genesis = wire.nodes[0].peer.view(wire.group).unwrap().genesis;
+    let input = PeerInput::Admission {
+        group: wire.group,
+        admission: Box::new(Admission::new(genesis, policy, Vec::new())),
+        is_current: true,
+    };
+    for effect in wire.nodes[0].handle(wire.now, input) {
+        wire.execute(0, effect);
+    }
+    assert_eq!(wire.write(old, "after"), Reply::Busy);
+    assert_committed(&wire.write(current, "current"), "current");
+    assert!(!wire.nodes[0].effects.contains(&"after".into()));
 }
