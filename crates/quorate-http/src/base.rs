@@ -6,6 +6,7 @@ pub(crate) mod codec;
 pub(crate) mod connection;
 pub(crate) mod consistency;
 pub(crate) mod error;
+pub(crate) mod event_source;
 pub(crate) mod limits;
 pub(crate) mod metadata;
 pub(crate) mod parameter;

@@ -329,3 +329,17 @@ fn a_watcher_gets_the_difference_when_its_peer_installs_a_snapshot() {
         (Some(next), json!("next"))
     );
 }
+
+#[test]
+fn an_event_source_gets_an_ended_stream_from_a_peer_that_has_not_joined() {
+    let world = World::new();
+    let peer = world.up(&["--expect", "3"]);
+    let watch = || Request::get("/v1/watch");
+    let error = watch().send(peer.http).unwrap().error(503);
+    let mut stream = watch()
+        .header("Accept", "text/event-stream")
+        .open(peer.http);
+    let stream = stream.as_mut().unwrap();
+    assert_eq!(stream.status, 200);
+    assert_eq!(end(stream)["error"], error);
+}

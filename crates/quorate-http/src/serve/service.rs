@@ -29,6 +29,7 @@ use crate::{
     },
     base::{
         error::ApiError,
+        event_source::{end_at_outage, is_event_source},
         response::{CURSOR, mark},
     },
     peer::{data_state::App, local_peer::LocalPeer},
@@ -83,10 +84,14 @@ impl Service {
     pub async fn respond(&self, request: Request) -> Response {
         let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
         let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));
+        let is_event_source = is_event_source(&request);
         let mut response = match preflight {
             Some(response) => response,
             None => self.admit(request).await,
         };
+        if is_event_source {
+            response = Box::pin(end_at_outage(response)).await;
+        }
         if let Some(origin) = origin {
             cors::share(&mut response, origin);
         }

@@ -9,11 +9,11 @@ use std::{
 use axum::{
     body::Body,
     extract::{Request, State},
-    http::{HeaderMap, Method, StatusCode, header, request::Parts},
+    http::{HeaderMap, StatusCode},
     response::{IntoResponse as _, Response},
 };
 use clap::Args;
-use quorate_api::{limits::TIMEOUT, text, wire::ErrorBody};
+use quorate_api::limits::TIMEOUT;
 use quorate_client::unstable::{
     call::{ApiRequest, Peer},
     endpoint::CallError,
@@ -47,8 +47,6 @@ const LOCAL_HEADERS: [&str; 10] = [
     "transfer-encoding",
     "upgrade",
 ];
-
-const EVENT_STREAM: &str = "text/event-stream";
 
 /// Options of `quorate proxy`.
 #[derive(Debug, Args)]
@@ -147,7 +145,6 @@ async fn forward(State(proxy): State<Arc<Proxy>>, request: Request) -> Result<Re
     let (mut head, body) = request.into_parts();
     let mut parameters = head.uri.query().unwrap_or_default().split('&');
     let is_long_poll = parameters.any(|it| it.starts_with("wait="));
-    let is_event_source = is_event_source(&head);
     strip(&mut head.headers);
     let path = head.uri.path_and_query().map_or("/", |it| it.as_str());
     let call = ApiRequest {
@@ -169,49 +166,12 @@ async fn forward(State(proxy): State<Arc<Proxy>>, request: Request) -> Result<Re
     let error = |status, name, it: Failure| Err(ApiError::new(status, name, it.message, it.hint));
     let mut response = match sent {
         Ok(response) => response,
-        Err(error) if is_event_source && is_outage(&error) => ended_watch(error),
         Err(CallError::Status(it)) => (it.status, it.headers, Body::from(it.body)).into_response(),
         Err(CallError::NotSent(it)) => error(StatusCode::SERVICE_UNAVAILABLE, "no_member", it)?,
         Err(CallError::NoAnswer(it)) => error(StatusCode::GATEWAY_TIMEOUT, "no_answer", it)?,
     };
     strip(response.headers_mut());
     Ok(response)
-}
-
-/// Returns true for the watch of a browser's `EventSource`.
-fn is_event_source(head: &Parts) -> bool {
-    let path = head.uri.path();
-    let of_collection = path.starts_with("/v1/collections/") && path.ends_with("/watch");
-    let accept = head.headers.get(header::ACCEPT);
-    head.method == Method::GET
-        && (path == "/v1/watch" || of_collection)
-        && accept.is_some_and(|it| it == EVENT_STREAM)
-}
-
-fn is_outage(error: &CallError) -> bool {
-    match error {
-        CallError::NotSent(_) | CallError::NoAnswer(_) => true,
-        CallError::Status(answer) => {
-            matches!(answer.status.as_u16(), 502..=504) || answer.is_error("busy")
-        }
-    }
-}
-
-/// Returns a stream that ends at once with its cause. An `EventSource` reconnects after the end of
-/// a stream, but gives up for good after an error status.
-fn ended_watch(error: CallError) -> Response {
-    let own = match error {
-        CallError::NoAnswer(_) => "no_answer",
-        _ => "no_member",
-    };
-    let failure = error.failure();
-    let body = ErrorBody {
-        error: failure.response.map_or_else(|| own.to_owned(), |it| it.1),
-        message: failure.message,
-        hint: failure.hint,
-    };
-    let event = format!("event: end\ndata: {}\n\n", text::line(&body).trim_end());
-    ([(header::CONTENT_TYPE, EVENT_STREAM)], event).into_response()
 }
 
 fn strip(headers: &mut HeaderMap) {
