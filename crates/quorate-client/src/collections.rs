@@ -79,8 +79,7 @@ pub struct Info {
 
 /// All items of a collection, in memory. Reading them is cancel-safe.
 ///
-/// Each page of 1,000 items or 1 MiB is one call. All pages show the state at the cursor, except
-/// that those of peers of release 0.1 may include later writes.
+/// Each page of 1,000 items or 1 MiB is one call.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing<T> {
@@ -88,6 +87,9 @@ pub struct Listing<T> {
     pub items: Vec<T>,
     /// The position of the listed state. A watch after it delivers every later write.
     pub cursor: Cursor,
+    /// False if later pages may include writes after the cursor, which a watch then repeats. The
+    /// cause is a peer before release 0.1.3, or a load balancer that changes the peer.
+    pub is_exact: bool,
 }
 
 impl Client {

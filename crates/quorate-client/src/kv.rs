@@ -42,6 +42,7 @@ pub struct Entry {
 pub struct Listing {
     entries: Vec<Entry>,
     cursor: Cursor,
+    is_exact: bool,
 }
 
 /// A position in the group's log. Its text form, `GENESIS/TERM/INDEX`, can be stored and parsed.
@@ -126,13 +127,17 @@ impl Kv {
     /// Reads all keys with a prefix into memory, ordered by their bytes.
     ///
     /// Each page of 1,000 keys or 1 MiB is one call. All pages show the state at
-    /// [`Listing::cursor`], except that those of peers of release 0.1 may include later writes.
+    /// [`Listing::cursor`], if [`Listing::is_exact`].
     pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Listing, Error> {
         let prefix = parameter("prefix", checked(prefix.as_ref())?);
         let path = format!("/v1/kv?metadata=true{prefix}");
         let request = self.client.request(Method::GET, &path);
-        let (entries, cursor) = self.client.listing(&request, page).await?;
-        Ok(Listing { entries, cursor })
+        let (entries, cursor, is_exact) = self.client.listing(&request, page).await?;
+        Ok(Listing {
+            entries,
+            cursor,
+            is_exact,
+        })
     }
 
     async fn put_value(&self, key: &[u8], value: Vec<u8>, query: &str) -> Result<Cursor, Error> {
@@ -209,6 +214,12 @@ impl Listing {
     /// Returns the position of the listed state, for [`Kv::watch_after`].
     pub fn cursor(&self) -> &Cursor {
         &self.cursor
+    }
+
+    /// Returns false if later pages may include writes after the cursor, which a watch then
+    /// repeats. The cause is a peer before release 0.1.3, or a load balancer that changes the peer.
+    pub fn is_exact(&self) -> bool {
+        self.is_exact
     }
 }
 

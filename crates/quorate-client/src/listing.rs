@@ -18,7 +18,8 @@ pub(crate) struct Page<T> {
 }
 
 impl Client {
-    /// Reads all pages of `request`, and returns their items with the cursor of their state.
+    /// Reads all pages of `request`, and returns their items with the cursor of the first page, and
+    /// whether all pages had that cursor.
     ///
     /// Peers of release 0.1 retain no snapshot, and a load balancer may send each page to another
     /// peer. The pages may then have later cursors.
@@ -26,22 +27,24 @@ impl Client {
         &self,
         request: &ApiRequest,
         parse: fn(&Answer) -> Result<Page<T>, Error>,
-    ) -> Result<(Vec<T>, Cursor), Error> {
+    ) -> Result<(Vec<T>, Cursor, bool), Error> {
         let mut restarts = 0;
         'listing: loop {
             let mut all = parse(&self.page(request, None).await?)?;
-            let is_exact = all.snapshot.is_some() && restarts < LISTING_RESTARTS;
+            let may_restart = all.snapshot.is_some() && restarts < LISTING_RESTARTS;
+            let mut is_exact = true;
             while let Some(start) = all.next.take() {
                 let (request, snapshot) = (request.with("start", start), all.snapshot.take());
                 let page = parse(&self.page(&request, snapshot.as_deref()).await?)?;
-                if is_exact && page.cursor != all.cursor {
+                is_exact &= page.cursor == all.cursor;
+                if may_restart && !is_exact {
                     restarts += 1;
                     continue 'listing;
                 }
                 all.items.extend(page.items);
                 (all.next, all.snapshot) = (page.next, page.snapshot);
             }
-            return Ok((all.items, all.cursor));
+            return Ok((all.items, all.cursor, is_exact));
         }
     }
 

@@ -117,10 +117,14 @@ impl Handle {
     ) -> Result<Listing<T>, Error> {
         // The items are decoded at the end, so that the future is `Send` for every `T`.
         let request = self.step("list").maybe("prefix", prefix).get()?;
-        let (stored, cursor) = self.client.listing(&request, page).await?;
+        let (stored, cursor, is_exact) = self.client.listing(&request, page).await?;
         let items = stored.into_iter().map(|item| self.decode(&item, decode));
         let items = items.collect::<Result<_, _>>()?;
-        Ok(Listing { items, cursor })
+        Ok(Listing {
+            items,
+            cursor,
+            is_exact,
+        })
     }
 
     pub(crate) fn decode<T>(

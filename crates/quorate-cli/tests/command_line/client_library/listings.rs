@@ -47,7 +47,7 @@ async fn a_listing_and_a_watch_from_its_cursor_give_exactly_the_list() {
         let listing = client.list::<String>("l").items().await.unwrap();
         // A listing that starts again includes the first push.
         assert_eq!(listing.items.len(), 2 + losses);
-        assert!(listing.items[losses..] == large);
+        assert!(listing.items[losses..] == large && listing.is_exact);
         let mut watch = direct.watch_after(&listing.cursor).await.unwrap();
         assert_eq!(watch.next().await.unwrap()[0].value.as_deref(), Some("new"));
         assert_eq!(direct.size().await.unwrap(), 3 + losses as u64);
@@ -67,7 +67,8 @@ async fn the_pages_of_keys_share_a_state_or_the_command_warns() {
     assert_eq!(listed.list("").await.unwrap().entries().len(), 2);
     // Behind a load balancer that changes the peer for each page, the listing still ends.
     let balanced = client_of(interfering(peer.http, usize::MAX, put())).kv();
-    assert_eq!(balanced.list("").await.unwrap().entries().len(), 3);
+    let listing = balanced.list("").await.unwrap();
+    assert_eq!((listing.entries().len(), listing.is_exact()), (3, false));
     for losses in [0, 1] {
         kv.delete("c").await.unwrap();
         let http = interfering(peer.http, losses, put());
