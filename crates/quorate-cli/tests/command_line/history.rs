@@ -147,7 +147,7 @@ fn all_prints_every_collection_and_an_expiry_says_so() {
             group.counter("visits").add(1),
             group.list::<String>("names").push_back("ann".into()),
             group.priority_queue::<u8, u8, u8>("ranks").insert(1, 2, 3),
-            jobs.push(7),
+            jobs.push_after(7, Duration::from_secs(3600)),
             kv.insert_with_ttl(b"a".to_vec(), b"1".to_vec(), short),
         );
         let done = group.atomically(writes).await.unwrap();
@@ -170,6 +170,7 @@ fn all_prints_every_collection_and_an_expiry_says_so() {
         r#""names","kind":"list","event":"inserted","position":0,"value":"A2Fubg==""#,
         r#""ranks","kind":"priority queue","event":"put","key_base64":"AQ==","priority":"Ag==""#,
         &format!(r#""jobs","kind":"queue","event":"pushed","job":{job},"value":"Bw==""#),
+        &format!(r#""jobs","kind":"queue","event":"delayed","job":{job}"#),
         r#""kv","kind":"map","event":"put","#,
     ];
     assert_eq!(lines.len(), expected.len() + 1, "{all}");
@@ -177,7 +178,7 @@ fn all_prints_every_collection_and_an_expiry_says_so() {
         let start = format!("{{\"index\":{index},\"collection\":{expected}");
         assert!(line.starts_with(&start), "{line}");
     }
-    assert!(lines[5].contains(r#""event":"expired""#), "{all}");
+    assert!(lines[6].contains(r#""event":"expired""#), "{all}");
     let keys = history(&world, &[]).code(0).out;
     let expiry = "\"key\":\"a\",\"value\":null,\"expired\":true}\n";
     assert!(

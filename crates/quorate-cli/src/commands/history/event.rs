@@ -52,6 +52,7 @@ fn describe(change: &Change, kind: CollectionKind) -> Option<(&'static str, Vec<
         EncodedEvent::JobPushed { id, value: v } => ("pushed", vec![number("job", id), value(v)]),
         EncodedEvent::JobClaimed { id } => ("claimed", vec![number("job", id)]),
         EncodedEvent::JobReleased { id } => ("released", vec![number("job", id)]),
+        EncodedEvent::JobDelayed { id } => ("delayed", vec![number("job", id)]),
         EncodedEvent::JobRemoved { id } => ("removed", vec![number("job", id)]),
         _ => return None,
     };
