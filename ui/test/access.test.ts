@@ -32,6 +32,7 @@ browserTest("the page offers what its token allows", async (world) => {
   const grants = ["--read", "a/", "--read", "b/", "--write", "b/", "--write", MARKUP];
   const others = ["--read-in", "stock=eu/", "--lock", "jobs/"];
   const scoped = run("token", "create", "scoped", ...grants, ...others);
+  run("token", "create", "metrics", "--monitor");
   run("access", "close");
   run("invite", "--reusable");
   await page.getByText("This peer needs a token").waitFor();
@@ -40,6 +41,7 @@ browserTest("the page offers what its token allows", async (world) => {
   world.expectFailedRequests(/401/);
   await link("Access");
   await page.getByTestId("token").getByText(`write kv "${MARKUP}"*`).waitFor();
+  await page.getByTestId("token").getByText("monitor", { exact: true }).waitFor();
   await page.getByTestId("admission").getByText("solo").first().waitFor();
   await page.getByTestId("invitation").getByText("reusable").waitFor();
   await page.getByText("Admission is closed").waitFor();

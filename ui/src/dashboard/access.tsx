@@ -36,7 +36,9 @@ function Tokens({ tokens }: { tokens: Token[] }): JSX.Element {
   const row = (token: Token) => (
     <tr key={token.name} data-testid="token">
       <td class="name">{visible(token.name)}</td>
-      <td class="mono wide">{token.grants.map(describe).join(", ")}</td>
+      <td class="mono wide">
+        {[...token.grants.map(describe), ...(token.monitor ? ["monitor"] : [])].join(", ")}
+      </td>
       <td>{new Date(token.created).toLocaleString()}</td>
       <Expiry time={token.expires} />
     </tr>

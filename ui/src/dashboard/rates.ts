@@ -59,7 +59,7 @@ function between(before: Reading, now: Reading): Sample {
   };
 }
 
-/** Polls the metrics if `enabled`. Only an administrator may read them. */
+/** Polls the metrics if `enabled`. */
 export function useSamples(api: Api, enabled: boolean): Sample[] {
   const history = useRef<{ last?: Reading; samples: Sample[] }>({ samples: [] });
   const load = async () => {

@@ -167,6 +167,7 @@ export interface Caller {
 export interface Token {
   name: string;
   grants: Grant[];
+  monitor?: boolean;
   created: string;
   expires: string | null;
 }
