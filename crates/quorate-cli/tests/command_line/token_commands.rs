@@ -182,3 +182,15 @@ fn a_creation_whose_outcome_is_unknown_is_not_repeated() {
         assert!(listener.accept().is_err(), "the request was repeated");
     }
 }
+
+#[test]
+fn a_prefix_of_a_collection_that_does_not_exist_gets_a_warning() {
+    let world = World::new();
+    let peer = world.alone();
+    let insert = Request::post("/v1/collections/set/old/insert", &json!({"key": "a"}));
+    assert_eq!(insert.send(peer.http).unwrap().status, 200);
+    let line = "token create t --write-in new=a/ --write-in old=a/ --write-in whole";
+    let warned = run(&world, line).code(0).err;
+    assert!(warned.contains("collection new does not exist"), "{warned}");
+    assert_eq!(warned.matches("does not exist").count(), 1, "{warned}");
+}

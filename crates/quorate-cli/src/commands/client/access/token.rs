@@ -1,6 +1,6 @@
 //! `token`: creates, lists and revokes the tokens of clients.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use clap::{ArgGroup, Args, Subcommand};
 use hyper::Method;
@@ -22,7 +22,7 @@ use crate::{
         stdout::print,
         words::{self, parse},
     },
-    commands::client::find,
+    commands::client::{Consistency, collections::read_all, find},
     peer::local_token,
 };
 
@@ -173,6 +173,7 @@ async fn create(args: &CreateArgs) -> Result<(), Failure> {
         true => Some(addresses(&peer, common).await?),
         false => None,
     };
+    warn_of_undecided_kinds(args, &peer).await;
     let answer = ask_once(&peer, call, &check).await.map_err(|failure| {
         if !failure.message.contains("unknown field `monitor`") {
             return failure;
@@ -200,6 +201,27 @@ async fn create(args: &CreateArgs) -> Result<(), Failure> {
         describe(&new.stored)
     ));
     Ok(())
+}
+
+/// Warns of each collection that the token shares by a prefix and that does not exist yet. A
+/// refusal of the first write would break programs of earlier releases.
+async fn warn_of_undecided_kinds(args: &CreateArgs, peer: &Peer) {
+    let shared = args.write_in.iter().filter_map(|it| it.split_once('='));
+    let shared = shared.filter(|(name, prefix)| *name != KV && !prefix.is_empty());
+    let mut names = BTreeSet::from_iter(shared.map(|(name, _)| name));
+    let consistency = "local".to_owned();
+    if !names.is_empty()
+        && let Ok(all) = read_all(peer, &Consistency { consistency }, &args.common.target).await
+    {
+        names.retain(|name| all.iter().all(|it| it.name != *name));
+        for name in names {
+            output::say(format_args!(
+                "warning: the collection {} does not exist yet, so this token can decide whether \
+                 it is a map or a set; write its first item yourself",
+                escape::word(name.as_bytes())
+            ));
+        }
+    }
 }
 
 /// Asks for the members' addresses, and warns if no other machine can reach any of them.
