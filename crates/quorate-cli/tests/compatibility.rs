@@ -14,6 +14,7 @@ mod stored_by_command;
 mod stored_by_library;
 mod stored_collections;
 mod stored_exports;
+mod stored_guards;
 mod stored_members;
 mod stored_offline;
 mod upgrade;
