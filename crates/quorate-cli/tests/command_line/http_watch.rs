@@ -336,10 +336,9 @@ fn an_event_source_gets_an_ended_stream_from_a_peer_that_has_not_joined() {
     let peer = world.up(&["--expect", "3"]);
     let watch = || Request::get("/v1/watch");
     let error = watch().send(peer.http).unwrap().error(503);
-    let mut stream = watch()
-        .header("Accept", "text/event-stream")
-        .open(peer.http);
-    let stream = stream.as_mut().unwrap();
-    assert_eq!(stream.status, 200);
-    assert_eq!(end(stream)["error"], error);
+    let ended = watch().header("Accept", "text/event-stream");
+    let ended = ended.send(peer.http).unwrap();
+    assert_eq!(ended.status, 200);
+    let start = format!("event: end\ndata: {{\"error\":\"{error}\"");
+    assert!(ended.body.starts_with(start.as_bytes()), "{ended:?}");
 }
