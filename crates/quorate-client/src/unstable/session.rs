@@ -152,7 +152,7 @@ impl Session {
     }
 
     /// Chooses a successor of `failed`. Returns the failure if only another history is available.
-    async fn replace(&self, failed: &Arc<Peer>) -> Option<Failure> {
+    pub(super) async fn replace(&self, failed: &Arc<Peer>) -> Option<Failure> {
         // A concurrent request may have replaced the peer already.
         let is_current = || Arc::ptr_eq(failed, &self.peer());
         if !is_current() {
@@ -224,13 +224,6 @@ impl Session {
         let silent = || format!("{} did not respond", self.peer());
         let problem = locked(&self.problem).clone();
         problem.unwrap_or_else(silent)
-    }
-
-    /// Chooses the peer anew. Keeps the current peer if there is no choice.
-    pub(super) async fn choose_again(&self) {
-        if let Ok(peer) = self.selector.peer().await {
-            *locked(&self.peer) = Arc::new(peer);
-        }
     }
 
     pub(super) fn peer(&self) -> Arc<Peer> {

@@ -33,6 +33,8 @@ use super::{
     session::{Session, changed_nothing, is_temporary, locked},
 };
 
+const CLIENTS: &str = "/v1/clients";
+
 /// The first machine version in which a client can release its registration.
 const RELEASING_VERSION: u32 = 4;
 
@@ -78,7 +80,7 @@ impl Registration {
         let (session, _) = owner.filter(|(_, owner)| *owner == process::id())?;
         let call = ApiRequest {
             method: Method::DELETE,
-            ..ApiRequest::get(format!("/v1/clients/{}", self.id), RELEASE_TIME)
+            ..ApiRequest::get(format!("{CLIENTS}/{}", self.id), RELEASE_TIME)
         };
         Some(async move { drop(session.peer().exchange(call).await) })
     }
@@ -191,14 +193,17 @@ impl Writer {
         written.map_err(|it| {
             // These refuse the retry before the group has seen its key.
             let is_denied = refuses_token(&it) || matches!(it.response, Some((401 | 403, _)));
-            let is_open = is_denied || refuses_key(&it) || is_undecided(&it);
+            let is_unread = matches!(&it.response, Some((408, _))) || is_error(&it, "");
+            let is_open = is_denied || is_unread || refuses_key(&it) || is_undecided(&it);
             let is_unknown = may_be_applied && (is_open || it.code == Code::NoQuorum);
             if !is_unknown && !is_error(&it, "answer_dropped") {
                 return it;
             }
+            // The peer's words are only about the last attempt.
+            let cause = it.message.replace(": nothing was changed", "");
             Failure::new(
                 Code::Timeout,
-                format!("{OUTCOME_UNKNOWN}: {}", it.message),
+                format!("{OUTCOME_UNKNOWN}: {cause}"),
                 "run `quorate status`; once the group has a quorum, check the result before you \
                  retry",
             )
@@ -241,7 +246,7 @@ impl Writer {
         if let Some(registration) = &*current {
             return Ok(Arc::clone(registration));
         }
-        let mut call = ApiRequest::new(Method::POST, "/v1/clients", self.session.selector.timeout);
+        let mut call = ApiRequest::new(Method::POST, CLIENTS, self.session.selector.timeout);
         if let Deadline::At(_) = deadline {
             call = call.with_allowance();
         }
@@ -299,19 +304,23 @@ impl Writer {
             }
             Deadline::Timeout | Deadline::Once => (call, session.selector.timeout),
         };
-        let error = match session.peer().exchange_with_failover(call.clone()).await {
+        let peer = session.peer();
+        let error = match peer.exchange_with_failover(call.clone()).await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
         let is_in_doubt = !changed_nothing(&error);
         let failure = CallError::failure(error);
-        if !is_undecided(&failure) || (deadline == Deadline::Once && !is_in_doubt) {
+        // The outcome of a registration that has used up its time at the peer does not matter.
+        let has_timed_out = matches!(&failure.response, Some((504, name)) if !name.is_empty());
+        let is_over = !is_in_doubt || (has_timed_out && call.path.starts_with(CLIENTS));
+        if !is_undecided(&failure) || (deadline == Deadline::Once && is_over) {
             return Err(failure);
         }
         *may_be_applied |= is_in_doubt;
         let repeated = async {
             // A new choice avoids a second wait for a peer that hangs.
-            session.choose_again().await;
+            session.replace(&peer).await;
             let call = call.clone().with_allowance();
             (session.retry(&call, patience, is_temporary, may_be_applied)).await
         };
@@ -321,17 +330,19 @@ impl Writer {
     }
 }
 
-/// Returns true if the group would free a registration at once. Released peers cannot.
+/// Returns true if the group would free a registration at once. Released peers cannot. A peer that
+/// has applied nothing does not know the version yet, and a key matters more than a registration.
 async fn can_release(session: &Session) -> Result<bool, Failure> {
     #[derive(Deserialize)]
     struct Status {
         version: u32,
+        applied: Option<u64>,
     }
     let call = ApiRequest::get("/v1/status", session.selector.timeout);
     // After a refusal, the write's own refusal names the cause.
     let answer = session.peer().ask_unjudged(call).await?;
     let status = answer.judged().and_then(|it| it.json::<Status>());
-    Ok(status.is_ok_and(|it| it.version >= RELEASING_VERSION))
+    Ok(status.is_ok_and(|it| it.version >= RELEASING_VERSION || it.applied == Some(0)))
 }
 
 /// Reports a registration that the group has not decided as a peer reports a write without a key.

@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Starts a group of a machine version. Its first registrations and writes get `failures`, each at
-/// the next request for its route.
+/// the next request for its route. Version 1 stands for a peer that has applied nothing.
 fn group(version: u32, mut failures: Vec<(&'static str, Reply)>) -> Mock {
     let mut clients = 0;
     Mock::start(move |request| {
@@ -23,6 +23,7 @@ fn group(version: u32, mut failures: Vec<(&'static str, Reply)>) -> Mock {
         let body = json!({
             "version": version, "client": format!("g/{clients}"),
             "cursor": format!("{}/1/1", "0".repeat(32)), "existed": false, "deleted": 0,
+            "applied": version - 1, "peer": "p", "genesis": "g", "leader": "l",
             "swapped": true, "succeeded": true, "results": [], "result": 1,
         });
         Some((200, body))
@@ -81,10 +82,20 @@ fn a_plain_command_has_a_key_if_the_group_can_release_it_and_has_room() {
     let (keyed, plain) = ("PUT /v1/kv/k g/1/1/1", "PUT /v1/kv/k");
     let release = "DELETE /v1/clients/g/1";
     let (busy, lost) = (error(429, "busy"), (KEY, None));
+    let twice = vec![REGISTER, keyed, keyed, release];
+    let timed_out = ("/v1/clients", error(504, "timeout"));
     for (version, failures, code, expected) in [
         (3, vec![], 0, vec![plain]),
         (3, vec![lost.clone()], 1, vec![plain]),
-        (4, vec![lost], 0, vec![REGISTER, keyed, keyed, release]),
+        (4, vec![lost.clone()], 0, twice.clone()),
+        (1, vec![lost.clone()], 0, twice.clone()),
+        (
+            4,
+            vec![lost, (KEY, Some((404, json!("a proxy"))))],
+            5,
+            twice,
+        ),
+        (4, vec![timed_out], 4, vec![REGISTER, "GET /v1/status"]),
         (
             4,
             vec![("/v1/clients", busy.clone())],
@@ -117,6 +128,33 @@ fn a_plain_command_has_a_key_if_the_group_can_release_it_and_has_room() {
             .code(code);
         assert_eq!(mock.lines()[1..], expected);
     }
+}
+
+#[test]
+fn a_command_repeats_a_write_on_another_peer() {
+    let mocks = [0, 1].map(|_| group(4, vec![(KEY, None)]));
+    let http = format!("--http={},{}", mocks[0].http, mocks[1].http);
+    let put = ["put", "k", "v", &http, "--timeout-ms=60s"];
+    World::new().run(&put).code(0);
+    // Each peer loses its first write, so a command that stays would never ask the other.
+    for mock in mocks {
+        assert!(mock.seen().iter().any(|it| it.is("PUT", KEY)));
+    }
+}
+
+#[test]
+fn an_unknown_outcome_does_not_say_that_nothing_was_changed() {
+    let refusal =
+        json!({"error": "unauthorized", "message": "no: nothing was changed", "hint": ""});
+    let mock = group(4, vec![(KEY, None), (KEY, Some((401, refusal)))]);
+    let http = format!("--http={}", mock.http);
+    let ran = World::new().run(&["put", "k", "v", &http, "--timeout-ms=60s"]);
+    assert!(!ran.code(5).err.contains("nothing was changed"));
+}
+
+#[test]
+fn every_writing_command_has_a_key_and_releases_it() {
+    let (world, release) = (World::new(), "DELETE /v1/clients/g/1");
     for command in [
         "delete k",
         "delete --all",
