@@ -152,9 +152,18 @@ impl Guard {
 
     /// Returns true if `name` could be a token, an invitation or a key.
     pub(crate) fn may_be_secret(&self, name: &[u8]) -> bool {
-        let (text, mut own) = (String::from_utf8_lossy(name), self.token.iter());
         // Every credential that Quorate generates is long. An operator's token may be short.
-        name.len() >= AUDIT_SECRET_BYTES || own.any(|token| text.contains(token))
+        name.len() >= AUDIT_SECRET_BYTES || self.has_token(&String::from_utf8_lossy(name))
+    }
+
+    /// Returns true if `text` contains an administrator's token, or the form of a stored one.
+    pub(crate) fn has_token(&self, text: &str) -> bool {
+        let is_random = |it: &str| {
+            let start = it.as_bytes().get(..AUDIT_SECRET_BYTES);
+            start.is_some_and(|it| it.iter().all(u8::is_ascii_alphanumeric))
+        };
+        let mut own = self.token.iter().chain(&self.local_token);
+        text.split(STORED).skip(1).any(is_random) || own.any(|token| text.contains(token))
     }
 
     /// Like [`Self::identify`], but refuses the rights that exist only on the peer's own machine:

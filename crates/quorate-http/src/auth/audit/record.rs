@@ -165,7 +165,11 @@ impl<'a> Record<'a> {
 
 impl Drop for Record<'_> {
     fn drop(&mut self) {
-        let (asked, response) = (self.trail.lock(), self.response.as_ref());
+        let (mut asked, response) = (self.trail.lock(), self.response.as_ref());
+        for subject in &mut asked.subjects {
+            subject.collection.take_if(|it| self.guard.has_token(it));
+            subject.key.take_if(|it| self.guard.has_token(it));
+        }
         let has_succeeded = response.is_some_and(|it| it.0 == 200);
         let name = asked.unverified.as_deref();
         let name = name.filter(|it| has_succeeded || !self.guard.may_be_secret(it));

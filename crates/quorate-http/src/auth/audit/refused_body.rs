@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{
     auth::{authenticate::Identity, caller::Caller, rights::Right},
-    base::body,
+    base::{body, params::Params},
 };
 
 /// Takes the body of a request that a valid token has no right to make, and notes the name in it.
@@ -23,6 +23,12 @@ pub(crate) async fn note(request: &mut Request, caller: &Caller) {
         "/v1/access/tokens" => "name",
         "/v1/transfer-leader" => "to",
         path if path.starts_with("/v1/members/") => "member",
+        "/v1/checkpoint" => {
+            if let Some(name) = Params::unchecked(request.uri()).bytes("identifier") {
+                trail.add_unverified(name);
+            }
+            return;
+        }
         _ => return,
     };
     let bytes = body::take(mem::take(request.body_mut()), SMALL_BODY).await;
