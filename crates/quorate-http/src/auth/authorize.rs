@@ -7,6 +7,7 @@ use std::{
 };
 
 use axum::{
+    BoxError,
     body::{Body, HttpBody},
     extract::Request,
     http::Method,
@@ -121,18 +122,17 @@ struct Checked {
 
 impl HttpBody for Checked {
     type Data = Bytes;
-    type Error = axum::Error;
+    type Error = BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         if self.checked.elapsed() >= TOKEN_POLL {
-            let checked = self.caller.check();
-            checked.map_err(|cause| axum::Error::new(cause.to_json()))?;
+            self.caller.check().map_err(body::Interrupted)?;
             self.checked = Instant::now();
         }
-        Pin::new(&mut self.body).poll_frame(cx)
+        Pin::new(&mut self.body).poll_frame(cx).map_err(Into::into)
     }
 
     fn is_end_stream(&self) -> bool {

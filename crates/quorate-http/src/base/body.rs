@@ -21,6 +21,11 @@ use crate::base::{
     limits::{BODY_TIME, DRAIN, DRAIN_TIME},
 };
 
+/// The error of a body that the server itself has ended, with the response to give.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.to_json())]
+pub(crate) struct Interrupted(pub(crate) ApiError);
+
 /// Reads a JSON body of at most `most` bytes. `shape` is the hint for a body that fails to parse.
 pub async fn json<T: DeserializeOwned>(
     request: Request,
@@ -47,10 +52,13 @@ pub async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError> {
             tokio::spawn(drain(body));
             Err(ApiError::too_large(most))
         }
-        Ok(Err(_)) => Err(ApiError::malformed(
-            "the body ended early",
-            "send the number of bytes given in Content-Length",
-        )),
+        Ok(Err(error)) => Err(match error.into_inner().downcast::<Interrupted>() {
+            Ok(interrupted) => interrupted.0,
+            Err(_) => ApiError::malformed(
+                "the body ended early",
+                "send the number of bytes given in Content-Length",
+            ),
+        }),
         Err(_) => Err(ApiError::new(
             StatusCode::REQUEST_TIMEOUT,
             "slow_body",

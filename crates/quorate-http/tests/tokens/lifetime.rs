@@ -96,9 +96,9 @@ async fn expiry_ends_a_watch_an_export_and_a_slow_write() {
         export.finish().await;
         assert!(export.is_broken);
         put.write_all(b"x").await.unwrap();
-        let mut status = [0; 10];
+        let mut status = [0; 12];
         put.read_exact(&mut status).await.unwrap();
-        assert_eq!(&status, b"HTTP/1.1 4");
+        assert_eq!(&status, b"HTTP/1.1 401");
         assert_eq!(admin.ask("GET /v1/kv/slow", "").await.status, 404);
         return;
     }
