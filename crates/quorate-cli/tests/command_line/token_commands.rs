@@ -79,10 +79,9 @@ fn a_token_is_printed_once_and_allows_only_its_grants() {
     assert!(!table.contains(token) && !listed.out.contains(token));
 
     run(&world, "token create ci --admin").fails(1, "exists", "quorate token list");
-    assert_eq!(
-        run(&world, "token revoke ci").code(0).out,
-        "token ci revoked\n"
-    );
+    let revoked = run(&world, "token revoke ci").code(0);
+    assert_eq!(revoked.out, "token ci revoked\n");
+    assert!(revoked.err.contains("lease revoke --orphaned"));
     run(&world, "token revoke ci").fails(3, "token", "quorate token list");
     for line in ["get config/a", "status --watch", "watch config/"] {
         as_ci(line).fails(1, "revoked", "hint: ");

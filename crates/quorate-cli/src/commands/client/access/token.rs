@@ -116,7 +116,12 @@ pub(crate) fn token(args: TokenArgs) -> Outcome {
                 let call = common.request(Method::DELETE, &path);
                 let body: RevokedBody = common.ask(call).await?.json()?;
                 let text = format!("token {} revoked\n", escape::word(name.as_bytes()));
-                common.print(&body, &text).map(drop)
+                common.print(&body, &text)?;
+                output::say(
+                    "note: its leases keep their keys, claims and places at locks until they \
+                     expire; `quorate lease revoke --orphaned` ends them now",
+                );
+                Ok(())
             }
         }
     })
