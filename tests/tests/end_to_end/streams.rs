@@ -40,21 +40,21 @@ async fn a_stalled_consumer_causes_no_election_in_a_group_under_load() {
     // of unread packets would fail a QUIC connection.
     let small_items = async {
         for _ in 0..2_500 {
-            blocking.send(Bytes::from_static(b"x")).await.unwrap();
-            blocking.delivered().await.unwrap();
+            soon(blocking.send(Bytes::from_static(b"x"))).await.unwrap();
+            soon(blocking.delivered()).await.unwrap();
         }
     };
-    soon(async { tokio::join!(small_items, fill(&map, 100..2_000)) }).await;
+    tokio::join!(small_items, fill(&map, 100..2_000));
     let large = Bytes::from(vec![7; 64 << 10]);
     let flood = async {
         let mut last = Ok(());
         for _ in 0..1_000 {
-            dropping.send(large.clone()).await.unwrap();
+            soon(dropping.send(large.clone())).await.unwrap();
             last = blocking.try_send("", &large);
         }
         assert_eq!(last, Err(SendError::WouldBlock));
     };
-    soon(async { tokio::join!(flood, fill(&map, 2_000..4_000)) }).await;
+    tokio::join!(flood, fill(&map, 2_000..4_000));
 
     assert_equal(&cluster).await;
     assert_eq!(terms(), before);
