@@ -8,10 +8,7 @@ mod restarts;
 mod small_volume;
 mod volume;
 
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, time::Instant};
 
 use load::{Load, Written};
 use quorate_tests::{Dice, Up, World, settles};
@@ -22,9 +19,6 @@ const WRITERS: usize = 6;
 
 /// Writes that must be acknowledged between two events.
 const SOME: usize = 150;
-
-/// The minimum election timeout.
-const ELECTION: Duration = Duration::from_millis(250);
 
 #[test]
 fn nothing_acknowledged_is_lost_when_the_leader_is_killed() {
@@ -83,7 +77,8 @@ fn a_leader_that_was_paused_during_an_election_serves_no_stale_read() {
 fn a_stopping_leader_transfers_leadership() {
     let mut dice = Dice::from_env();
     let world = World::new();
-    let mut peers = world.group(3);
+    let mut peers = Vec::from_iter((0..3).map(|_| world.up(&["--expect=3", "--profile=wan"])));
+    peers.iter().for_each(Up::wait_ready);
     let load = Load::start(WRITERS, &addresses(&peers), &mut dice);
     let mut silences = Vec::new();
     for _ in 0..3 {
@@ -96,7 +91,7 @@ fn a_stopping_leader_transfers_leadership() {
         load.ask(&addresses(&peers));
         load.wait(SOME);
         silences.push(load.longest_silence(since, stopping.http));
-        peers.push(world.up(&[]));
+        peers.push(world.up(&["--profile=wan"]));
         voters(&peers);
         load.ask(&addresses(&peers));
     }
@@ -104,7 +99,8 @@ fn a_stopping_leader_transfers_leadership() {
     all_have(&peers, &written);
     // Only the shortest outage counts, because a busy machine may delay any single transfer.
     let shortest = silences.iter().min().unwrap();
-    assert!(*shortest < ELECTION, "nobody could write for {silences:?}");
+    let election = quorate::GroupProfile::wan().election_min;
+    assert!(*shortest < election, "nobody could write for {silences:?}");
 }
 
 #[test]

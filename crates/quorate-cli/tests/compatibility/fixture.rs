@@ -7,10 +7,13 @@
 
 use std::{
     env, fs,
+    net::TcpListener,
     path::{Path, PathBuf},
     process::Command,
+    time::{Duration, Instant},
 };
 
+use quorate_tests::{PATIENCE, pause};
 use serde_json::Value;
 
 use crate::compatibility::program::Program;
@@ -83,6 +86,18 @@ pub(crate) fn requested(writer: &Program, file: &str) -> Option<PathBuf> {
 /// Returns what the writer of `directory` recorded.
 pub(crate) fn expected(directory: &Path) -> Value {
     serde_json::from_slice(&fs::read(directory.join(EXPECTED)).unwrap()).unwrap()
+}
+
+/// Waits for other tests with the fixed `address`, also in other processes. Peers use only UDP, so
+/// the TCP port serves as a lock. The wait must outlast a whole test, which has many waits.
+pub(crate) fn reserve(address: &str) -> TcpListener {
+    let until = Instant::now() + PATIENCE * 10;
+    loop {
+        match TcpListener::bind(address) {
+            Err(_) if Instant::now() < until => pause(Duration::from_millis(100)),
+            bound => return bound.unwrap(),
+        }
+    }
 }
 
 fn tar(options: &[&str], archive: &Path, directory: &Path, members: &[&str]) {

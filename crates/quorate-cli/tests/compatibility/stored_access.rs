@@ -1,11 +1,11 @@
 //! A closed group with tokens and a revoked member: `DIR/access` and the replicated records.
 //! The fixture also has an unused invitation and a connection string, which name the member.
 
-use std::{net::TcpListener, path::Path};
+use std::path::Path;
 
 use chrono::Utc;
 use quorate::access::Invitation;
-use quorate_tests::{Request, Up, World, eventually, settles};
+use quorate_tests::{Request, Up, World, settles};
 use serde_json::{Value, json};
 
 use crate::compatibility::{
@@ -22,7 +22,7 @@ const INVITATION_DAYS: i64 = 3650;
 #[test]
 fn released_tokens_revocations_invitations_and_connection_strings_stay_in_effect() {
     for archive in fixture::archives(FIXTURE, "0.1.2") {
-        let (_address, world) = (reserve_address(), World::new());
+        let (_address, world) = (fixture::reserve(ADDRESS), World::new());
         fixture::unpack(&archive, &world.home());
         read_back_and_write(&world.home());
     }
@@ -31,7 +31,7 @@ fn released_tokens_revocations_invitations_and_connection_strings_stay_in_effect
 /// This test is also the generator of the fixture.
 #[test]
 fn access_written_by_this_command_is_remembered() {
-    let (_address, root, world) = (reserve_address(), World::new(), World::new());
+    let (_address, root, world) = (fixture::reserve(ADDRESS), World::new(), World::new());
     let (root, writer) = (root.home(), Program::old());
     let start = |name, options: &[&str]| start(&writer, &world, &root.join(name), options);
     let member = start("member", &["--bootstrap=alone", "--listen", ADDRESS]);
@@ -103,12 +103,6 @@ fn read_back_and_write(root: &Path) {
     }
 
     start("new", &["--invite", &run(&["invite"])]).wait_ready();
-}
-
-/// Waits for other tests with this address, also in other processes. The member uses only UDP, so
-/// the TCP port serves as a lock.
-fn reserve_address() -> TcpListener {
-    eventually("the address is free", || TcpListener::bind(ADDRESS).ok())
 }
 
 fn start(program: &Program, world: &World, directory: &Path, options: &[&str]) -> Up {

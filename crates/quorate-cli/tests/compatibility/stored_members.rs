@@ -4,7 +4,7 @@
 //! each other only through `DIR/discovery`. One voter has the removal in a checkpoint, and the
 //! other has it in its log.
 
-use std::{fs, net::TcpListener, path::Path};
+use std::{fs, path::Path};
 
 use quorate_tests::{Request, Up, World, eventually, settles};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ const FIRST: &str = "127.0.47.1:4701";
 #[test]
 fn a_released_group_remembers_its_addresses_and_its_removed_member() {
     for archive in fixture::archives(FIXTURE, "0.1.1") {
-        let (_addresses, world) = (reserve_addresses(), World::new());
+        let (_addresses, world) = (fixture::reserve(FIRST), World::new());
         fixture::unpack(&archive, &world.home());
         read_back_and_write(&world.home());
     }
@@ -31,7 +31,7 @@ fn a_released_group_remembers_its_addresses_and_its_removed_member() {
 /// This test is also the generator of the fixture.
 #[test]
 fn members_written_by_this_command_are_remembered() {
-    let (_addresses, world, writer) = (reserve_addresses(), World::new(), Program::old());
+    let (_addresses, world, writer) = (fixture::reserve(FIRST), World::new(), Program::old());
     let (root, machines) = (world.home(), NAMES.map(|_| World::new()));
     let start = |nth, options: &[&str]| start(&writer, &machines[nth], &root, nth, options);
     let a = start(
@@ -105,12 +105,6 @@ fn read_back_and_write(root: &Path) {
         assert_eq!(export(peer), written);
         wait_for_voters(peer, 3);
     }
-}
-
-/// Waits for other tests with these addresses, also in other processes. The peers use only UDP, so
-/// the TCP port serves as a lock.
-fn reserve_addresses() -> TcpListener {
-    eventually("the addresses are free", || TcpListener::bind(FIRST).ok())
 }
 
 fn start(program: &Program, machine: &World, root: &Path, nth: usize, options: &[&str]) -> Up {

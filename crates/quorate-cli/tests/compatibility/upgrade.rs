@@ -213,11 +213,15 @@ fn start_with(world: &World, program: &Program, nth: usize, more: &[&str]) -> Up
 /// Writes until every peer has compacted its log, so that a new peer needs a snapshot.
 fn compact_logs(peers: &[Up]) {
     let ballast = Request::put("/v1/kv/ballast", vec![b'x'; 500_000]);
-    eventually("every peer has compacted its log", || {
-        ballast.send(peers[0].http).unwrap();
-        let compacted = |peer: &Up| peer.status()["base"].as_u64().unwrap() > 1;
-        peers.iter().all(compacted).then_some(())
-    });
+    let compacted = |peer: &Up| peer.status()["base"].as_u64().unwrap() > 1;
+    // A peer retains 8 MiB. The limit counts writes, because a busy machine needs minutes for them.
+    for _ in 0..400 {
+        succeed(&peers[0], &ballast);
+        if peers.iter().all(compacted) {
+            return;
+        }
+    }
+    panic!("a peer has not compacted its log after 200 MB");
 }
 
 fn make_leader(peer: &Up) {

@@ -98,16 +98,17 @@ impl Load {
         *self.shared.addresses.lock().unwrap() = addresses.to_vec();
     }
 
-    /// Waits until `more` further writes are acknowledged.
+    /// Waits until `more` further writes are acknowledged. Panics if none is for [`PATIENCE`].
     #[track_caller]
     pub(crate) fn wait(&self, more: usize) {
-        let until = Instant::now() + PATIENCE;
+        let began = Instant::now();
         let mut acknowledged = self.shared.acknowledged.lock().unwrap();
         let wanted = acknowledged.len() + more;
         while acknowledged.len() < wanted {
             let stopped = self.writers.iter().any(JoinHandle::is_finished);
             assert!(!stopped, "a writer saw something wrong");
-            let left = until.saturating_duration_since(Instant::now());
+            let last = acknowledged.last().map_or(began, |it| it.0.max(began));
+            let left = PATIENCE.saturating_sub(last.elapsed());
             let missing = wanted - acknowledged.len();
             assert!(
                 !left.is_zero(),
