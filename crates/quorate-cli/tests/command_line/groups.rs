@@ -41,6 +41,20 @@ fn three_peers_without_options_form_one_group() {
 }
 
 #[test]
+fn a_write_waits_until_its_timeout_for_a_peer_that_is_still_joining() {
+    let world = World::new();
+    let _first = world.up(&["--expect", "2"]);
+    let mut patient = Up::spawn(world.command(&["put", "k", "v", "--timeout-ms=60s"]));
+    let began = std::time::Instant::now();
+    let hasty = world.run(&["put", "other", "v", "--timeout-ms=500"]);
+    hasty.fails(4, "nothing was changed", "quorate status");
+    assert!(began.elapsed().as_millis() >= 500);
+    let _second = world.up(&["--expect", "2"]);
+    assert_eq!(patient.wait_end().code(), Some(0));
+    assert_eq!(world.run(&["get", "k"]).code(0).out, "v");
+}
+
+#[test]
 fn a_group_stays_available_after_a_voter_leaves() {
     let world = World::new();
     let mut peers = world.group(3);

@@ -332,17 +332,20 @@ impl Writer {
 
 /// Returns true if the group would free a registration at once. Released peers cannot. A peer that
 /// has applied nothing does not know the version yet, and a key matters more than a registration.
+/// A peer that has not joined refuses a registration at once, but holds a write until it joins.
 async fn can_release(session: &Session) -> Result<bool, Failure> {
     #[derive(Deserialize)]
     struct Status {
         version: u32,
         applied: Option<u64>,
+        genesis: Option<String>,
     }
     let call = ApiRequest::get("/v1/status", session.selector.timeout);
     // After a refusal, the write's own refusal names the cause.
     let answer = session.peer().ask_unjudged(call).await?;
     let status = answer.judged().and_then(|it| it.json::<Status>());
-    Ok(status.is_ok_and(|it| it.version >= RELEASING_VERSION || it.applied == Some(0)))
+    let status = status.ok().filter(|it| it.genesis.is_some());
+    Ok(status.is_some_and(|it| it.version >= RELEASING_VERSION || it.applied == Some(0)))
 }
 
 /// Reports a registration that the group has not decided as a peer reports a write without a key.
