@@ -122,6 +122,12 @@ pub enum Bug {
     NoReserveForOtherTokens,
     /// A queued insert that found its key taken is reported as applied.
     LostInsertApplied,
+    /// A learner is promoted although it cannot reach a voter that stays.
+    PromotedWithoutLinks,
+    /// The choice of voters ignores their zones.
+    ZonesIgnored,
+    /// A voter is swapped for an equal learner, so a steady group never stops changing.
+    SwapWithoutGain,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -190,6 +196,9 @@ impl Bug {
             Self::RevokedTokenWrites,
             Self::NoReserveForOtherTokens,
             Self::LostInsertApplied,
+            Self::PromotedWithoutLinks,
+            Self::ZonesIgnored,
+            Self::SwapWithoutGain,
         ])
     }
 

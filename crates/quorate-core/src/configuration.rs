@@ -58,6 +58,11 @@ impl Configuration {
         !self.outgoing.is_empty()
     }
 
+    /// Returns true if there are too many members for links between all of them.
+    pub(crate) fn is_sparse(&self) -> bool {
+        self.voters.len() + self.learners.len() > limits::FULL_MESH
+    }
+
     /// Returns true if `member` is a voter in either half.
     pub fn is_voter(&self, member: Member) -> bool {
         // There are so few voters that a linear search is faster than a binary one.

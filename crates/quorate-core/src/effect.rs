@@ -132,6 +132,8 @@ pub enum CloseCode {
     Disowned = 11,
     /// The group's admission is closed, and one of the two peers is unlisted or revoked.
     NotAdmitted = 12,
+    /// Neither side needs the link. Either dials again when it does.
+    Idle = 13,
 }
 
 impl CloseCode {
@@ -155,6 +157,7 @@ impl CloseCode {
                 "the peer has a different group key: join it with a ticket from this group, or \
                  start both with the same key"
             }
+            Self::Idle => "neither peer needs the link",
             Self::BadFrame => "a frame could not be decoded",
             Self::TooLarge => "a frame exceeded the size limit",
             Self::UnknownVersion => {
@@ -188,6 +191,7 @@ impl CloseCode {
             Self::Stranger,
             Self::Disowned,
             Self::NotAdmitted,
+            Self::Idle,
         ]
         .into_iter()
         .find(|code| *code as u32 == number)

@@ -14,6 +14,7 @@
 //! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
 //! | [`divergence`], [`digest_comparison`] | comparison of state digests |
 //! | [`members`] | names, and operator membership requests |
+//! | [`links`] | the peers to which the group needs links |
 //! | [`quiescence`] | the timers that idle groups share |
 //! | [`presence`], [`view`] | reachable peers, and the read-only status |
 
@@ -25,6 +26,7 @@ pub(crate) mod compaction;
 mod digest_comparison;
 mod dispatch;
 pub(crate) mod divergence;
+pub(crate) mod links;
 mod members;
 pub(crate) mod presence;
 pub(crate) mod quiescence;
@@ -46,6 +48,7 @@ use self::{
         split_brain::SplitBrainResolver,
     },
     checkpoints::Checkpoints,
+    links::LinkNeeds,
     state_sync::StateSync,
 };
 use crate::{
@@ -116,6 +119,9 @@ pub(crate) struct Group {
     /// The round-trip times of linked peers that are not negligible.
     round_trips: BTreeMap<PeerId, Duration>,
     directory: Directory,
+    link_needs: LinkNeeds,
+    /// The leader that has no room for this peer.
+    refused_by: Option<PeerId>,
     /// Whether the first election of a new history starts at a term that depends on its id.
     has_distinct_terms: bool,
     /// Whether this peer has left before there was a history to leave.
@@ -196,6 +202,8 @@ impl Group {
             untrusted: BTreeSet::new(),
             round_trips: BTreeMap::new(),
             directory: Directory::default(),
+            link_needs: LinkNeeds::default(),
+            refused_by: None,
             has_distinct_terms,
             left: false,
             slot: 0,
@@ -478,6 +486,7 @@ impl Group {
             .min(self.pending_requests.deadline())
             .min(self.checkpoint_deadline())
             .min(self.split_brain.deadline())
+            .min(self.link_needs.due)
     }
 
     /// Acts on the consequences of an input: queued requests, bootstrap, divergence, catch-up and

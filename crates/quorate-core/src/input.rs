@@ -89,7 +89,7 @@ pub enum PeerInput {
         /// The written bytes.
         bytes: u64,
     },
-    /// Sets this peer's name and leader priority in an open group, and announces them.
+    /// Sets this peer's name, zone and priorities in an open group, and announces them.
     SetMemberProfile {
         /// The group.
         group: GroupId,
@@ -151,6 +151,14 @@ pub enum PeerInput {
         /// catching up.
         is_current: bool,
     },
+    /// Asks for a link to a member for the next 30 s. The input has no stable API.
+    #[doc(hidden)]
+    Connect {
+        /// The group.
+        group: GroupId,
+        /// The member.
+        peer: PeerId,
+    },
     /// The driver has stored a group's admission. The input has no stable API.
     #[doc(hidden)]
     AdmissionSaved {
@@ -172,7 +180,8 @@ impl From<Input> for PeerInput {
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Input {
-    /// Discovery has found an address of a peer in this network, so the peer can be dialed.
+    /// Discovery has found an address of a peer in this network, so the peer can be dialed. For a
+    /// known peer, the input ends a long backoff.
     Found(PeerId),
     /// The peer's address is no longer known, so the peer is not dialed any more.
     Lost(PeerId),

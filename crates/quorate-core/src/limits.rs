@@ -13,6 +13,13 @@ pub const VOTERS: usize = 15;
 /// Learners of a group. Each costs the leader a replication stream.
 pub const LEARNERS: usize = 256;
 
+/// The most members that all have links to each other. A link costs keep-alives on both sides.
+pub(crate) const FULL_MESH: usize = 5;
+
+/// The longest delay of an idle learner's heartbeats. With an election timeout of the WAN profile
+/// it stays below the time after which a peer without contact refuses tokens.
+pub(crate) const IDLE_SLACK: std::time::Duration = std::time::Duration::from_millis(3_500);
+
 /// How far a received term may exceed the local one: more elections than any group will hold, and
 /// too few to exhaust the term numbers.
 pub const TERM_JUMP: u64 = 1 << 32;
@@ -138,7 +145,7 @@ pub const HOLDS: usize = 128;
 /// Answers to membership changes that a leader keeps, to recognize a repeated request.
 pub const MEMBER_ANSWERS: usize = 4 * ADMIN_REQUESTS;
 
-/// Bytes of a member's name: as many as a DNS label has.
+/// Bytes of a member's name or zone: as many as a DNS label has.
 pub const MEMBER_NAME: usize = 63;
 
 /// Bytes of committed entries handed to the state in one operation: bounds a step's apply.

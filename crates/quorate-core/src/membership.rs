@@ -221,6 +221,18 @@ impl FromStr for MemberName {
     }
 }
 
+/// Returns the canonical name of a zone: a [`MemberName`] in lower case, because two spellings
+/// would count as two zones. The function has no stable API.
+///
+/// # Errors
+/// See [`MemberNameError`].
+#[doc(hidden)]
+pub fn zone_name(text: &str) -> Result<String, MemberNameError> {
+    text.to_ascii_lowercase()
+        .parse()
+        .map(|MemberName(name)| name)
+}
+
 impl fmt::Display for MemberName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
@@ -253,6 +265,13 @@ pub struct MemberProfile {
     /// The state machine version from which snapshots have the second tree format. As the leader,
     /// the peer refuses them to releases that lack it. This setting is not announced.
     pub tree_2_version: Option<u32>,
+    /// The peer's failure domain, written like a [`MemberName`] in lower case. The leader spreads
+    /// the voters over zones.
+    pub zone: Option<String>,
+    /// Among otherwise equal members, those with a higher priority vote.
+    pub voter_priority: u32,
+    /// Whether the peer has no data directory. The leader prefers voters that have one.
+    pub is_in_memory: bool,
 }
 
 /// The members of a group, as one peer sees them with the leader's help.
@@ -287,10 +306,17 @@ pub struct MemberStatus {
     pub member: Member,
     /// Whether the member votes.
     pub voter: bool,
-    /// The name that the member last announced to this process.
+    /// The name that the member last announced.
     pub name: Option<MemberName>,
-    /// The leader priority that the member last announced to this process.
+    /// The leader priority that the member last announced.
     pub leader_priority: u32,
+    /// The zone that the member last announced.
+    pub zone: Option<String>,
+    /// The voter priority that the member last announced.
+    pub voter_priority: u32,
+    /// Whether this learner is not promoted because it has failed to connect to a voter or to
+    /// another learner. `learner` is then `None`.
+    pub lacks_links: bool,
     /// The number of committed entries that the member has not acknowledged, if the leader knows.
     pub lag: Option<u64>,
     /// Whether the leader has heard from the member within an election timeout.

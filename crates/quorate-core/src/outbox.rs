@@ -12,7 +12,7 @@ use crate::{
     id::{GenesisId, Member, PeerId, SessionId},
     membership::MemberError,
     state_op::StateOp,
-    wire::{MemberMessage, Message, Replication, SyncMessage},
+    wire::{MemberMessage, Message, PlacementMessage, Replication, SyncMessage},
 };
 
 /// The pending outputs of one group. The peer drains them after each call into the group.
@@ -92,6 +92,12 @@ impl Outbox {
     /// Sends a control message.
     pub(crate) fn send(&mut self, to: Member, message: Message) {
         self.messages.push((to, None, message));
+    }
+
+    /// Sends a placement message, if the receiver understands it.
+    pub(crate) fn place(&mut self, to: Member, message: PlacementMessage) {
+        let message = MemberMessage::Placement(message);
+        self.member_messages.push((to, message));
     }
 
     /// Sends a control message to a member of a history that this peer is not part of.

@@ -104,6 +104,8 @@ pub struct Peer {
     quiescent: QuiescentSets,
     /// The group of each disk operation in progress.
     writing: VecDeque<(DiskId, GroupId)>,
+    /// Whether the groups' needs for links must be passed to the links again.
+    are_needs_stale: bool,
     /// Whether the WAL is out of space.
     full: bool,
     /// The free bytes on the volume, if the driver reports them.
@@ -151,6 +153,7 @@ impl Peer {
             due: TimerQueue::default(),
             quiescent: QuiescentSets::default(),
             writing: VecDeque::new(),
+            are_needs_stale: false,
             full: false,
             free_space: None,
             extensions: Vec::new(),
@@ -177,6 +180,15 @@ impl Peer {
     #[must_use]
     pub fn with_compression(mut self) -> Self {
         self.links.announce(Capabilities::ZSTD);
+        self
+    }
+
+    /// Makes this peer report no links, so that it counts as reachable for all. A model checker
+    /// then has fewer messages to order. The method has no stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_link_reports(mut self) -> Self {
+        self.links.withhold(Capabilities::PLACEMENT);
         self
     }
 
@@ -251,6 +263,11 @@ impl Peer {
                 is_current,
             } => self.merge_admission(now, group, (*admission, is_current), effects),
             PeerInput::AdmissionSaved { group, saved } => self.on_admission_saved(group, saved),
+            PeerInput::Connect { group, peer } => {
+                self.call_group(now, group, effects, |it, _, _| {
+                    it.demand_link(now.time, peer)
+                });
+            }
             PeerInput::HoldLog {
                 group,
                 after,
@@ -273,6 +290,7 @@ impl Peer {
         match input {
             Input::Found(peer) => {
                 self.links.found(peer, now.time);
+                self.are_needs_stale = true;
                 self.look_around(now, effects);
             }
             Input::Lost(peer) => {
@@ -341,11 +359,12 @@ impl Peer {
             touched.sort_unstable();
         }
         for id in touched.drain(..) {
-            let (mut news, mut is_idle) = (false, false);
+            let (mut news, mut is_idle, mut has_new_needs) = (false, false, false);
             // A follower that has just quiesced may still owe an ack, and must not wake for it.
             self.call_group(now, id, effects, |group, _, out| {
                 news = group.has_new_members();
                 group.settle(now, out);
+                has_new_needs = group.review_needs(now.time);
                 let raft = group.raft.as_mut();
                 is_idle = raft.is_some_and(|raft| raft.take_quiesce_due(now.time));
             });
@@ -356,13 +375,18 @@ impl Peer {
                 self.review_links(now, id, effects);
             }
             self.boots.due |= news;
+            self.are_needs_stale |= has_new_needs;
             self.settled(id);
         }
         // Groups that were touched during this loop settle the next time.
         touched.append(&mut self.touched);
         self.touched = touched;
-        if !self.groups.is_empty() && self.links.deadline() <= now.time {
-            effects.extend(self.due_dials(now.time).into_iter().map(Effect::Dial));
+        if std::mem::take(&mut self.are_needs_stale) {
+            self.apply_needs(now.time);
+        }
+        if self.links.deadline() <= now.time {
+            self.release_links(now.time);
+            effects.extend(self.links.due(now.time).into_iter().map(Effect::Dial));
         }
         self.remember_boots(effects);
         self.flush_control(effects);
@@ -393,13 +417,8 @@ impl Peer {
         if self.boots.ended {
             return None;
         }
-        let dial = if self.groups.is_empty() {
-            Time::NEVER
-        } else {
-            self.links.deadline()
-        };
-        let at = self.due.next().min(dial).min(self.links.overdue_at());
-        let at = at.min(self.quiescent.deadline());
+        let links = self.links.deadline().min(self.links.overdue_at());
+        let at = self.due.next().min(links).min(self.quiescent.deadline());
         (at != Time::NEVER).then_some(at)
     }
 
@@ -407,6 +426,16 @@ impl Peer {
     /// authenticated link to it.
     pub fn capabilities(&self, peer: PeerId) -> Option<Capabilities> {
         Some(self.links.get(self.links.route_of(peer)?)?.capabilities)
+    }
+
+    /// Like [`Self::capabilities`], but also for a member to which only a leader has a link. The
+    /// method has no stable API.
+    #[doc(hidden)]
+    pub fn member_capabilities(&self, peer: PeerId) -> Option<Capabilities> {
+        let groups = self.groups.values().filter(|it| it.is_idle_member(peer));
+        let mut relayed = groups.flat_map(Group::relayed_contacts);
+        let relayed = || Some(relayed.find(|it| it.0 == peer)?.1.capabilities);
+        self.capabilities(peer).or_else(relayed)
     }
 
     /// Returns the groups opened here, in order.
@@ -548,6 +577,9 @@ impl Peer {
             self.links.back_off(peer);
         }
         if let Some(member) = self.links.down(link, now.time, &mut self.random) {
+            if code == Some(CloseCode::Idle) {
+                self.links.note_released(member.peer);
+            }
             effects.push(Effect::Event(Event::PeerDown {
                 peer: member.peer,
                 code,
@@ -652,7 +684,7 @@ impl Peer {
     ) {
         self.call_group(now, id, effects, |group, quiescent, out| {
             if let Some(raft) = group.raft.as_mut().filter(|it| it.quiescent().is_some()) {
-                quiescent.wake(raft);
+                quiescent.wake(now.time, raft);
             }
             call(group, out);
         });

@@ -24,6 +24,8 @@
 //! | [`compaction`] | log compaction and retention | 7 |
 //! | [`membership::configurations`] | the configurations in the log | 6; D 4.1 |
 //! | [`membership::change`] | joint consensus | 6; D 4.3 |
+//! | `membership::placement`, `membership::promotion` | the choice of voters | ours |
+//! | [`membership::connectivity`], `membership::tolerance` | links between followers | ours |
 //! | [`membership::leave`] | removing a member, including the leader | D 4.2.2 |
 //! | [`membership::requests`], [`membership::operator`] | remove, promote, demote | ours |
 //! | [`membership::priority`] | leader priority | ours |
@@ -83,6 +85,7 @@ use self::{
     log::Log,
     membership::{
         configurations::Configurations,
+        connectivity::OwnLinks,
         directory::Directory,
         leave::{Leaver, Waiting},
         requests::MemberRequests,
@@ -99,7 +102,7 @@ use self::{
 use crate::{
     canary::{Canary, Planted},
     configuration::Configuration,
-    cursor::{Cursor, Index},
+    cursor::{Cursor, Index, Term},
     disk_op::{DiskId, DiskWrite, HardState},
     entry::Entry,
     event::GroupEvent,
@@ -110,6 +113,7 @@ use crate::{
     random::{Purpose, Random},
     time::{Now, Time, Wall},
     versions::Versions,
+    wire::Tolerance,
 };
 
 /// The recovered state and the settings with which a [`Raft`] starts.
@@ -179,6 +183,9 @@ pub(crate) struct Raft {
     /// The linked peers that may be learners but not voters.
     untrusted: BTreeSet<PeerId>,
     directory: Directory,
+    own_links: OwnLinks,
+    /// What the group survives, according to the leader of this term.
+    tolerance: Option<(Term, Tolerance)>,
     /// Whether the history's first election skips to a term that depends on the history's id.
     pub(crate) has_distinct_terms: bool,
     member_requests: MemberRequests,
@@ -274,6 +281,8 @@ impl Raft {
             linked: Vec::new(),
             untrusted: BTreeSet::new(),
             directory: Directory::default(),
+            own_links: OwnLinks::default(),
+            tolerance: None,
             has_distinct_terms: false,
             member_requests: MemberRequests::starting_at(first_number),
             elected_by_transfer: false,
@@ -391,7 +400,7 @@ impl Raft {
             return Time::NEVER;
         }
         let role = match &self.role {
-            _ if self.quiescent.is_some() => Time::NEVER,
+            _ if self.quiescent.is_some() => self.quiescent.map_or(Time::NEVER, |it| it.until),
             RoleState::Leader(leader) => leader.deadline(),
             RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) => {
                 campaign.ask_again_at.min(self.election_at)
@@ -410,6 +419,7 @@ impl Raft {
     /// Sets the linked members, and the untrusted ones among them.
     pub(crate) fn is_among(&mut self, linked: &[Member], untrusted: &BTreeSet<PeerId>) {
         self.linked = linked.to_vec();
+        self.own_links.checked = None;
         self.untrusted.clone_from(untrusted);
     }
 
@@ -518,6 +528,7 @@ impl Raft {
     fn set_leader(&mut self, leader: Option<Member>, out: &mut Outbox) {
         if self.leader != leader {
             self.leader = leader;
+            self.own_links = OwnLinks::default();
             if let Some(leader) = leader.filter(|leader| *leader != self.me) {
                 self.transfer_since = None;
                 self.tell_leader_of_leave(leader, out);

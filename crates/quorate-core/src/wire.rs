@@ -23,6 +23,7 @@ mod control_frame;
 mod extension;
 mod log_fetch;
 mod membership;
+mod placement;
 mod quiescence;
 mod replication;
 mod sync;
@@ -40,6 +41,9 @@ pub use control_frame::{decode_control, decode_control_into, encode_control};
 pub(crate) use extension::Extension;
 pub use log_fetch::{LogFetch, LogReply, LogRequest};
 pub(crate) use membership::{MemberMessage, Report, Row};
+pub(crate) use placement::{
+    DIRECTORY_ENTRIES, DirectoryEntry, LISTED_PEERS, PlacementMessage, Requested, Tolerance,
+};
 pub(crate) use quiescence::{Quiesce, QuiescenceMessage, Slot, Slots};
 pub(crate) use replication::Encoder;
 pub use replication::{

@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 75] = [
+static CATALOG: [Description; 78] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -473,5 +473,20 @@ static CATALOG: [Description; 75] = [
         Bug::LostInsertApplied,
         "lost-insert-applied",
         "A queued insert that found its key taken is reported as applied.",
+    ),
+    own(
+        Bug::PromotedWithoutLinks,
+        "promoted-without-links",
+        "A learner is promoted although it cannot reach a voter that stays.",
+    ),
+    own(
+        Bug::ZonesIgnored,
+        "zones-ignored",
+        "The choice of voters ignores their zones.",
+    ),
+    own(
+        Bug::SwapWithoutGain,
+        "swap-without-gain",
+        "A voter is swapped for an equal learner, so a steady group never stops changing.",
     ),
 ];

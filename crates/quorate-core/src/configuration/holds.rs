@@ -13,6 +13,9 @@
 //! as soon as it reads one, and no other type converts between the two forms. A random incarnation
 //! is reserved with a probability of 2^-48.
 //!
+//! A *pin* records an operator's promotion, which no swap may undo. It is stored as the removal of
+//! the peer's key with all bits inverted. No peer has that key, so earlier releases ignore a pin.
+//!
 //! Rejected alternative: a new kind of entry. Release 0.1.0 could not read such a log, and the
 //! state's digest would have to cover the new record.
 //!
@@ -85,6 +88,11 @@ fn encode(peer: PeerId, kind: u64, value: usize) -> Member {
     Member { peer, incarnation }
 }
 
+/// Returns the key under which the pin of `peer` is stored, and the reverse.
+fn inverted(peer: PeerId) -> PeerId {
+    PeerId(peer.0.map(|byte| !byte))
+}
+
 impl Holds {
     pub(crate) fn len(&self) -> usize {
         self.0.len()
@@ -108,9 +116,19 @@ impl Holds {
         limits.fold(limits::VOTERS, usize::min)
     }
 
+    /// Returns true if an operator has promoted `peer`, and has not demoted or removed it since.
+    pub(crate) fn is_pinned(&self, peer: PeerId) -> bool {
+        self.get(inverted(peer)).is_some()
+    }
+
+    /// Records that an operator has promoted `peer`.
+    pub(crate) fn pin(&mut self, peer: PeerId) {
+        self.remove(inverted(peer));
+    }
+
     /// Records the removal of `peer`.
     pub(crate) fn remove(&mut self, peer: PeerId) {
-        self.0.retain(|it| it.peer != peer);
+        self.forget(peer);
         self.0.push(encode(peer, REMOVED, usize::MAX));
         self.0.sort_by_key(|it| it.incarnation);
         let removed = self.0.iter_mut().filter(|it| kind(it) == Hold::Removed);
@@ -121,7 +139,7 @@ impl Holds {
 
     /// Records the demotion of `peer`, after which automatic promotion stops at `voters`.
     pub(crate) fn demote(&mut self, peer: PeerId, voters: usize) {
-        self.0.retain(|it| it.peer != peer);
+        self.forget(peer);
         self.0.push(encode(peer, DEMOTED, voters));
     }
 
@@ -133,14 +151,18 @@ impl Holds {
         }
     }
 
+    /// Drops the hold and the pin of `peer`.
+    fn forget(&mut self, peer: PeerId) {
+        (self.0).retain(|it| it.peer != peer && it.peer != inverted(peer));
+    }
+
     /// Drops the oldest holds on peers outside `members` until the holds fit. Returns false if
     /// they do not.
     pub(crate) fn make_room(&mut self, members: &Configuration, learners: usize) -> bool {
         while self.len() > limits::HOLDS || self.len() + learners > limits::LEARNERS {
-            let absent = self
-                .0
-                .iter()
-                .filter(|it| members.life_of(it.peer).is_none());
+            let is_absent = |peer| members.life_of(peer).is_none();
+            let absent = self.0.iter();
+            let absent = absent.filter(|it| is_absent(it.peer) && is_absent(inverted(it.peer)));
             let Some(oldest) = absent.min_by_key(|it| it.incarnation).copied() else {
                 return false;
             };
@@ -155,8 +177,11 @@ mod tests {
     use super::*;
 
     fn member(peer: u8) -> Member {
+        // The last byte keeps a key from being another one inverted.
+        let mut key = [peer; 32];
+        key[31] = 0;
         Member {
-            peer: PeerId([peer; 32]),
+            peer: PeerId(key),
             incarnation: Incarnation(7),
         }
     }
@@ -180,6 +205,19 @@ mod tests {
         assert_eq!(again.members, decoded.members);
         assert_eq!(again.holds.voter_limit(&again.members), 3);
         assert_eq!(again.to_stored(), stored);
+    }
+
+    #[test]
+    fn a_pin_is_no_hold_and_ends_with_a_demotion_or_a_removal() {
+        let (mut holds, peer) = (Holds::default(), member(1).peer);
+        holds.pin(peer);
+        assert_eq!((holds.is_pinned(peer), holds.get(peer)), (true, None));
+        holds.demote(peer, 3);
+        assert_eq!((holds.is_pinned(peer), holds.len()), (false, 1));
+        holds.promote(peer, 3);
+        holds.pin(peer);
+        holds.remove(peer);
+        assert_eq!((holds.is_pinned(peer), holds.len()), (false, 1));
     }
 
     #[test]

@@ -79,6 +79,13 @@ impl Group {
             | Message::Authorized { .. }
             | Message::FetchRefused { .. } => self.on_session_message(now.time, from, message, out),
             _ => {
+                // A peer that asks through another member may be unable to dial the leader.
+                if let Message::Join { member } = message
+                    && self.leader() == Some(self.me)
+                    && !self.is_linked(member.peer)
+                {
+                    self.demand_link(now.time, member.peer);
+                }
                 if let Some(raft) = &mut self.raft {
                     raft.on_message(now.time, from, message, out);
                 }

@@ -5,12 +5,14 @@
 
 use super::Group;
 use crate::{
+    access::Progress,
     id::{Member, PeerId},
+    limits,
     membership::MemberProfile,
     outbox::Outbox,
     raft::membership::directory::Contact,
     time::{Now, Time},
-    wire::{Address, Capabilities, MemberMessage},
+    wire::{Address, Capabilities, DirectoryEntry, MemberMessage, PlacementMessage},
 };
 
 impl Group {
@@ -39,18 +41,15 @@ impl Group {
         capabilities: Capabilities,
         out: &mut Outbox,
     ) {
-        let contact = Contact {
-            profile: MemberProfile::default(),
-            capable: capabilities.contains(Capabilities::MEMBERSHIP),
-            reads_tree_2: capabilities.contains(Capabilities::TREE_2),
-            was_refused: false,
-            shares_snapshots: capabilities.contains(Capabilities::SYNC_2),
-            linked_at: now,
-        };
-        // `links` is bounded, and keeps every member.
-        let others = &mut self.directory.others;
-        others.retain(|peer, _| self.links.contains_key(peer));
-        others.insert(member.peer, contact);
+        if let Some(contact) = self.contact(member.peer) {
+            *contact = Contact {
+                capabilities,
+                linked_at: now,
+                admission: contact.admission,
+                is_linked_to_leader: contact.is_linked_to_leader,
+                ..Contact::default()
+            };
+        }
         self.publish_directory();
         if self.directory.own != MemberProfile::default() {
             let message = MemberMessage::Profile(self.directory.own.clone());
@@ -69,16 +68,32 @@ impl Group {
     ) {
         match (message, &mut self.raft) {
             (MemberMessage::Profile(profile), _) => self.on_profile(from.peer, profile),
+            (MemberMessage::Placement(PlacementMessage::Full), _) => {
+                self.refused_by = Some(from.peer);
+            }
             _ if self.genesis != Some(address.genesis) => {}
+            (MemberMessage::Placement(PlacementMessage::Directory(entries)), _) => {
+                if self.leader() == Some(from) {
+                    self.on_directory(entries);
+                }
+            }
             (MemberMessage::Digest { anchor, digest }, _) => {
                 self.on_announced_digest(from, anchor, digest);
             }
-            (message, Some(raft)) => raft.on_member_message(now.time, from, message, out),
+            (message, Some(raft)) => {
+                if matches!(
+                    message,
+                    MemberMessage::Placement(PlacementMessage::Connect(_))
+                ) {
+                    self.link_needs.reviewed = None;
+                }
+                raft.on_member_message(now.time, from, message, out);
+            }
             (_, None) => {}
         }
     }
 
-    /// Returns the profiles of those `members` that this peer is or has had a link to.
+    /// Returns the profiles of those `members` that are known.
     pub(super) fn profiles<'a>(
         &'a self,
         members: impl Iterator<Item = &'a Member>,
@@ -87,6 +102,51 @@ impl Group {
             _ if member.peer == self.me.peer => Some((member.peer, &self.directory.own)),
             contact => Some((member.peer, &contact?.profile)),
         })
+    }
+
+    /// Records the part of the group's admission that a linked peer has stored.
+    pub(crate) fn note_admission(&mut self, peer: PeerId, admission: Progress) {
+        if let Some(contact) = self.directory.others.get_mut(&peer) {
+            contact.admission = admission;
+            self.publish_directory();
+        }
+    }
+
+    /// Returns what the leader has passed on of the members to which only it has a link.
+    pub(crate) fn relayed_contacts(&self) -> impl Iterator<Item = (PeerId, &Contact)> {
+        let contacts = self.directory.others.iter().map(|(peer, it)| (*peer, it));
+        contacts.filter(|(peer, it)| it.is_linked_to_leader && !self.is_linked(*peer))
+    }
+
+    /// Takes the leader's entries. A linked peer's own announcements count instead.
+    fn on_directory(&mut self, entries: Vec<DirectoryEntry>) {
+        let me = self.me.peer;
+        for entry in entries.into_iter().filter(|it| it.peer != me) {
+            let is_linked = self.is_linked(entry.peer);
+            let Some(contact) = self.contact(entry.peer) else {
+                continue;
+            };
+            contact.is_linked_to_leader = entry.is_linked;
+            if !is_linked {
+                (contact.capabilities, contact.admission) = (entry.capabilities, entry.admission);
+                contact.profile = entry.profile;
+            }
+        }
+        self.publish_directory();
+    }
+
+    /// Returns the entry of `peer`, which is created if there is room. Members and linked peers are
+    /// never evicted.
+    fn contact(&mut self, peer: PeerId) -> Option<&mut Contact> {
+        if self.directory.others.len() >= limits::PEERS {
+            let members = self.raft.as_ref().map(|raft| raft.configuration().1);
+            self.directory.others.retain(|other, _| {
+                self.peers.iter().any(|it| it.peer == *other)
+                    || members.is_some_and(|it| it.life_of(*other).is_some())
+            });
+        }
+        let others = &mut self.directory.others;
+        (others.len() < 2 * limits::PEERS).then(|| others.entry(peer).or_default())
     }
 
     fn on_profile(&mut self, from: PeerId, profile: MemberProfile) {

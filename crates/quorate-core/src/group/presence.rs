@@ -58,6 +58,8 @@ impl Group {
     /// Records when a link opened or closed, for status output.
     fn note_link(&mut self, now: Time, peer: PeerId) {
         self.links.insert(peer, now);
+        self.link_needs.reviewed = None;
+        self.refused_by.take_if(|it| *it == peer);
         if self.links.len() > limits::PEERS {
             let configuration = self.raft.as_ref().map(|raft| raft.configuration().1);
             let peers = &self.peers;

@@ -71,7 +71,8 @@ impl QuiescentSets {
             election_min,
             ..
         } = *raft.profile();
-        let remote = remote(raft.is_leader(), member);
+        let (remote, slack) = (remote(raft.is_leader(), member), raft.slack(member));
+        let (heartbeat, election_min) = (heartbeat + slack, election_min + slack);
         let set = self.0.entry(remote).or_insert_with(|| Set {
             groups: BTreeMap::new(),
             slots: Slots::default(),
@@ -94,16 +95,16 @@ impl QuiescentSets {
 
     /// Takes a quiescent group out of its sets, and restarts its timers from theirs.
     #[cold]
-    pub(crate) fn wake(&mut self, raft: &mut Raft) {
+    pub(crate) fn wake(&mut self, now: Time, raft: &mut Raft) {
         let Some(quiescent) = raft.quiescent() else {
             return;
         };
         let leads = raft.is_leader();
         let mut traffic = None;
-        raft.wake(|member| {
+        raft.wake(now, |member| {
             let remote = remote(leads, member);
             let set = self.0.get_mut(&remote)?;
-            set.groups.remove(&quiescent.slot);
+            set.groups.remove(&quiescent.slot)?;
             set.slots.remove(quiescent.slot);
             let heard = set.heard;
             traffic = (!leads).then_some((member.peer, set.traffic));
@@ -122,7 +123,9 @@ impl QuiescentSets {
         let own = raft.last_contact(member)?;
         let set = self.0.get(&remote(raft.is_leader(), member));
         let covering = set.zip(raft.quiescent());
-        let covering = covering.filter(|(set, quiescent)| set.heard > quiescent.since);
+        let covering = covering.filter(|(set, quiescent)| {
+            set.heard > quiescent.since && set.groups.contains_key(&quiescent.slot)
+        });
         Some(covering.map_or(own, |(set, _)| own.max(set.heard)))
     }
 

@@ -14,8 +14,14 @@
 
 use super::{Group, state_sync::StateSync};
 use crate::{
-    cursor::Cursor, entry::Requester, id::Member, limits, outbox::Outbox, sync::Leading,
-    time::Time, wire::SyncMessage,
+    cursor::Cursor,
+    entry::Requester,
+    id::Member,
+    limits,
+    outbox::Outbox,
+    sync::Leading,
+    time::Time,
+    wire::{Capabilities, SyncMessage},
 };
 
 impl Group {
@@ -24,10 +30,7 @@ impl Group {
         let Some((term, voters)) = self.leading_voters() else {
             return;
         };
-        let is_old = |voter: &Member| {
-            let contact = self.directory.others.get(&voter.peer);
-            contact.is_some_and(|it| !it.shares_snapshots)
-        };
+        let is_old = |voter: &Member| self.directory.lacks(voter.peer, Capabilities::SYNC_2);
         if voters.iter().any(is_old) || self.is_diverged() {
             return;
         }

@@ -20,7 +20,7 @@ use crate::{
         authorize, pass_on, refuse_request,
     },
     time::{Now, Time},
-    wire::{Address, Message, SyncMessage},
+    wire::{Address, Capabilities, Message, SyncMessage},
 };
 
 /// The state sync components of one group.
@@ -267,7 +267,8 @@ impl Group {
         let leads = self.raft.as_ref().is_some_and(|raft| raft.is_leader());
         let is_tree_2 = (self.directory.own.tree_2_version).is_some_and(|first| version >= first);
         let contact = self.directory.others.get_mut(&peer);
-        let Some(contact) = contact.filter(|it| leads && is_tree_2 && !it.reads_tree_2) else {
+        let contact = contact.filter(|it| !it.capabilities.contains(Capabilities::TREE_2));
+        let Some(contact) = contact.filter(|_| leads && is_tree_2) else {
             return false;
         };
         let effects = &mut self.state_sync.effects;

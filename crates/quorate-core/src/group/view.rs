@@ -107,6 +107,24 @@ impl<'a> GroupView<'a> {
         self.raft().map(Raft::membership).unwrap_or_default()
     }
 
+    /// Returns how many more voters may fail, and for each of the voters' zones whether the group
+    /// survives its loss. Returns `None` without a leader, or under one of an earlier release.
+    pub fn fault_tolerance(&self) -> Option<(usize, &'a [(String, bool)])> {
+        let tolerance = self.raft()?.tolerance()?;
+        Some((tolerance.failures, &tolerance.zones))
+    }
+
+    /// Returns true if this peer lacks a link to the member `peer` only because it needs none. The
+    /// leader has a link to that member.
+    pub fn is_idle_member(&self, peer: PeerId) -> bool {
+        self.group.is_idle_member(peer)
+    }
+
+    /// Returns true if the leader has refused this peer, because the group has no room for it.
+    pub fn is_group_full(&self) -> bool {
+        self.group.refused_by.is_some()
+    }
+
     /// Returns the hold on `peer` in the latest configuration.
     pub fn hold(&self, peer: PeerId) -> Option<Hold> {
         self.raft()?.hold(peer)

@@ -75,9 +75,30 @@ impl Peer {
         }
         if others.insert(peer, message.saved) != Some(message.saved) {
             self.changed_admissions.push(group);
+            // The leader of a large group passes the progress on at its next heartbeat.
+            self.with_group(now, group, effects, |group, _| {
+                group.note_admission(peer, message.saved);
+            });
         }
         let secrets = Admission::new(None, Default::default(), message.secrets);
         self.merge_admission(now, group, (secrets, false), effects);
+    }
+
+    /// Takes the progress of the members to which only the leader has a link.
+    pub(super) fn take_relayed_progress(&mut self, id: GroupId) {
+        let Some(group) = self.groups.get(&id) else {
+            return;
+        };
+        let mut has_changed = false;
+        for (peer, contact) in group.relayed_contacts() {
+            if contact.admission != Progress::default() {
+                let others = &mut self.keys.admissions.entry(id).or_default().others;
+                let has_room = others.len() < limits::PEERS || others.contains_key(&peer);
+                has_changed |=
+                    has_room && others.insert(peer, contact.admission) != Some(contact.admission);
+            }
+        }
+        self.changed_admissions.extend(has_changed.then_some(id));
     }
 
     /// Notes the group's voters, and closes every link whose verdict has changed. A peer that is

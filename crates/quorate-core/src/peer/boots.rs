@@ -22,6 +22,9 @@
 //! anyway, and can replace it. Of two voters, neither can end the other. With fewer reports the
 //! peer waits and says who refused it, and its operator may empty the directory.
 //!
+//! A learner of a large group has met only a few voters, and has promised nothing. One report ends
+//! its incarnation.
+//!
 //! A directory that was copied during its first catch-up does not know of its membership. It is
 //! judged by the voters that it knows. If it knows none, it has no log to lose, and one report is
 //! enough.
@@ -92,9 +95,13 @@ impl Boots {
         self.due = true;
     }
 
-    /// Returns true if the voters that have sent `Disowned` are a quorum without `me`.
+    /// Returns true if the voters that have sent `Disowned` are a quorum without `me`, or any
+    /// voter has for a learner of a large group.
     fn is_disowned_in(&self, me: Member, configuration: &Configuration) -> bool {
-        configuration.quorum(|voter| voter != me && self.reports.contains_key(&voter))
+        let reports = |voter: Member| voter != me && self.reports.contains_key(&voter);
+        let is_one_enough = configuration.is_sparse() && configuration.is_learner(me);
+        configuration.quorum(reports)
+            || (is_one_enough && configuration.voters.iter().copied().any(reports))
     }
 }
 

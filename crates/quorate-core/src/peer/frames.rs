@@ -14,7 +14,8 @@ use crate::{
     limits,
     time::Now,
     wire::{
-        Address, Control, Envelope, Extension, decode_bulk, decode_control_into, decode_replication,
+        Address, Control, Envelope, Extension, MemberMessage, PlacementMessage, decode_bulk,
+        decode_control_into, decode_replication,
     },
 };
 
@@ -79,11 +80,19 @@ impl Peer {
     fn on_extension(&mut self, now: Now, link: LinkId, message: Extension, effects: &mut Effects) {
         match message {
             Extension::RoundTrip(time) => self.on_round_trip(now, link, time, effects),
+            Extension::Release => self.on_release(now, link, effects),
             Extension::Member(address, message) => {
                 if let Some(from) = self.sender(link, address) {
+                    let is_directory = matches!(
+                        message,
+                        MemberMessage::Placement(PlacementMessage::Directory(_))
+                    );
                     self.with_group(now, address.group, effects, |group, out| {
                         group.on_member_message(now, from, address, message, out);
                     });
+                    if is_directory {
+                        self.take_relayed_progress(address.group);
+                    }
                 }
             }
             Extension::Sync(address, message) => {

@@ -14,12 +14,14 @@
 //! Nothing more is sent on it, but it is read until earlier messages have had time to arrive.
 
 mod dialing;
+mod release;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
+use self::dialing::Known;
 use super::{
     keys::{Identity, Keys, TlsSession, Verdict},
     round_trip::RoundTrip,
@@ -28,9 +30,10 @@ use crate::{
     boot::{Boot, Lineage},
     canary::Canary,
     effect::CloseCode,
+    group::links::Need,
     id::{GroupId, Incarnation, LinkId, Member, PeerId},
     limits,
-    random::{Purpose, Random},
+    random::Random,
     time::Time,
     wire::{Capabilities, Control, Hello, PROTOCOL_VERSION, Proof},
 };
@@ -75,6 +78,8 @@ pub(crate) struct Link {
     /// The capabilities that both sides have; none before the other side's `Hello`.
     pub(crate) capabilities: Capabilities,
     pub(crate) round_trip: RoundTrip,
+    /// If this peer does not need the link: when it says so, or never once it has.
+    release_at: Option<Time>,
     /// The messages that are sent when the peer settles.
     outbox: Vec<Control>,
 }
@@ -162,21 +167,6 @@ impl Link {
     }
 }
 
-/// A peer that can be dialed.
-#[derive(Clone, Hash, Debug)]
-struct Known {
-    /// The start of the dial in progress.
-    dialed_at: Option<Time>,
-    dial_at: Time,
-    /// Whether the dial is due, and waits for others to end.
-    is_queued: bool,
-    /// Until when this peer leaves the dial to the other side.
-    waits_until: Option<Time>,
-    pause: Duration,
-    /// Whether the peer has sent a `Hello`, or a dial has failed, since its address became known.
-    answered: bool,
-}
-
 /// All links of one peer.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Links {
@@ -186,12 +176,14 @@ pub(crate) struct Links {
     /// The link that carries messages to a peer: authenticated, and the survivor.
     routes: BTreeMap<PeerId, LinkId>,
     known: BTreeMap<PeerId, Known>,
-    /// The times of the next dial and of the next link timeout. They are cached, because every step
-    /// reads them and links rarely change.
+    /// The times of the next dial or release, and of the next link timeout. They are cached,
+    /// because every step reads them and links rarely change.
     dial_at: Time,
     overdue_at: Time,
     /// When a queued dial may start.
     dequeue_at: Time,
+    /// When the next peer that has long been absent may be dialed.
+    shared_backoff: Time,
     /// Whether any link has queued messages. Cached, because every settle reads it.
     has_queued: bool,
 }
@@ -230,6 +222,7 @@ impl Links {
             dial_at: Time::NEVER,
             overdue_at: Time::NEVER,
             dequeue_at: Time(0),
+            shared_backoff: Time(0),
             has_queued: false,
         }
     }
@@ -239,18 +232,26 @@ impl Links {
         self.announced = self.announced.union(more);
     }
 
+    /// Removes capabilities from those that new links announce.
+    pub(crate) fn withhold(&mut self, some: Capabilities) {
+        self.announced = self.announced.without(some);
+    }
+
     /// Recomputes the cached fields. Every change to `links` or `known` must end with this call.
     fn refresh(&mut self) {
         let linked = self.linked();
         let dials = self
             .known
             .iter()
-            .filter(|(peer, known)| known.dialed_at.is_none() && !linked.contains(*peer))
-            .map(|(_, known)| match known.is_queued {
-                true => known.dial_at.max(self.dequeue_at),
-                false => known.dial_at,
-            });
-        self.dial_at = dials.min().unwrap_or(Time::NEVER);
+            .filter(|(peer, _)| !linked.contains(*peer))
+            .map(
+                |(_, known)| match known.is_queued && known.need != Need::Now {
+                    true => known.due_at().max(self.dequeue_at),
+                    false => known.due_at(),
+                },
+            );
+        let releases = self.links.values().filter_map(|link| link.release_at);
+        self.dial_at = dials.chain(releases).min().unwrap_or(Time::NEVER);
         let ends = self.links.values().filter_map(Link::overdue_at);
         self.overdue_at = ends.map(|(at, _)| at).min().unwrap_or(Time::NEVER);
         self.has_queued = self.links.values().any(|link| !link.outbox.is_empty());
@@ -265,7 +266,7 @@ impl Links {
             exporter,
         } = new;
         if let Some(known) = self.known.get_mut(&peer) {
-            (known.is_queued, known.waits_until) = (false, None);
+            (known.is_queued, known.is_released) = (false, false);
         }
         if dialed {
             self.end_dial(peer, now);
@@ -286,6 +287,7 @@ impl Links {
             proven: BTreeSet::new(),
             capabilities: Capabilities::NONE,
             round_trip: RoundTrip::default(),
+            release_at: None,
             outbox: Vec::new(),
         };
         let mut proofs = Vec::from_iter(keys.groups().flat_map(|it| link.prove(keys, it)));
@@ -377,6 +379,8 @@ impl Links {
         }
         // A peer that shared no group may share this one.
         for known in self.known.values_mut() {
+            known.is_released = false;
+            known.end_absence();
             if known.pause > MAX_BACKOFF {
                 (known.pause, known.dial_at) = (FIRST_BACKOFF, Time(0));
             }
@@ -440,6 +444,7 @@ impl Links {
         self.routes.insert(member.peer, survivor);
         if let Some(known) = self.known.get_mut(&member.peer) {
             known.pause = FIRST_BACKOFF;
+            known.end_absence();
         }
         Some(Rerouted {
             member,
@@ -498,14 +503,8 @@ impl Links {
         };
         let greeted = |link: &Link| link.peer == peer && link.incarnation.is_some();
         let answered = self.links.values().any(greeted);
-        self.known.entry(peer).or_insert(Known {
-            dialed_at: None,
-            is_queued: false,
-            waits_until: None,
-            dial_at: now.after(wait),
-            pause: FIRST_BACKOFF,
-            answered,
-        });
+        let new = Known::new(now.after(wait), answered);
+        self.known.entry(peer).or_insert(new).end_absence();
         self.refresh();
     }
 
@@ -522,10 +521,14 @@ impl Links {
         self.refresh();
     }
 
-    /// Schedules another attempt after a failed dial.
-    pub(crate) fn dial_failed(&mut self, peer: PeerId, now: Time, random: &mut Random) {
-        self.end_dial(peer, now);
-        self.dial_later(peer, now, MAX_BACKOFF, random);
+    /// Stops dialing a peer whose link neither side has needed.
+    ///
+    /// A group that the peer has not proven may still ask for it, to look for another history. An
+    /// urgent need has arisen since the release, so that dial is made.
+    pub(crate) fn note_released(&mut self, peer: PeerId) {
+        if let Some(known) = self.known.get_mut(&peer) {
+            known.is_released = known.need <= Need::Late;
+        }
         self.refresh();
     }
 
@@ -533,16 +536,6 @@ impl Links {
     pub(crate) fn back_off(&mut self, peer: PeerId) {
         if let Some(known) = self.known.get_mut(&peer) {
             known.pause = MAX_BACKOFF;
-        }
-    }
-
-    fn dial_later(&mut self, peer: PeerId, now: Time, most: Duration, random: &mut Random) {
-        if let Some(known) = self.known.get_mut(&peer) {
-            known.answered = true;
-            let nanos = u64::try_from(known.pause.as_nanos()).unwrap_or(u64::MAX);
-            let wait = random.between(Purpose::Dial, nanos / 2, nanos);
-            known.dial_at = now.after(Duration::from_nanos(wait));
-            known.pause = (known.pause * 2).min(most);
         }
     }
 
@@ -567,7 +560,7 @@ impl Links {
         self.overdue_at
     }
 
-    /// Returns when the next dial is due.
+    /// Returns when the next dial or release is due.
     pub(crate) fn deadline(&self) -> Time {
         self.dial_at
     }

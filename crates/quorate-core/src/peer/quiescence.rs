@@ -19,6 +19,8 @@
 //! special handling. Rejected alternative: a heartbeat without a bitmap, and a message for each
 //! group that wakes. If that message were lost, a follower would never replace its leader.
 
+use std::time::Duration;
+
 use super::Peer;
 use crate::{
     effect::Effects,
@@ -30,7 +32,7 @@ use crate::{
 };
 
 impl Peer {
-    /// Quiesces a group that this peer leads, if all its followers understand link heartbeats.
+    /// Quiesces a group that this peer leads, if its linked followers understand link heartbeats.
     pub(super) fn quiesce_leader(&mut self, now: Now, id: GroupId, effects: &mut Effects) {
         let group = self.groups.get_mut(&id);
         let Some(group) = group.filter(|group| group.is_state_current()) else {
@@ -49,7 +51,7 @@ impl Peer {
         let Some(links) = links.collect::<Option<Vec<_>>>() else {
             return;
         };
-        raft.quiesce(now.time, group.slot);
+        raft.quiesce(now.time, group.slot, Duration::ZERO);
         for ((member, quiesce), link) in messages.into_iter().zip(links) {
             self.quiescent.insert(id, raft, member);
             let address = Address {
@@ -163,7 +165,7 @@ impl Peer {
                 && raft.accepts_quiesce(from, quiesce, out)
             {
                 out.mark("quiescence.follower");
-                raft.quiesce(now.time, quiesce.slot);
+                raft.quiesce(now.time, quiesce.slot, quiesce.slack);
                 sets.insert(address.group, raft, from);
             }
         });

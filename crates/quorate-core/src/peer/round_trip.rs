@@ -159,7 +159,7 @@ impl Peer {
                 if group.depends_on_round_trip(peer, time)
                     && let Some(raft) = &mut group.raft
                 {
-                    quiescent.wake(raft);
+                    quiescent.wake(now.time, raft);
                 }
                 group.set_round_trip(peer, time);
             });

@@ -8,7 +8,13 @@
 //! Link heartbeats only move timers. They never commit an entry or confirm a read.
 //!
 //! A leader's periodic work stops too. The leader therefore quiesces only if that work has nothing
-//! to do, and if the passing of time alone cannot change that.
+//! to do, and if the passing of time alone cannot change that. The exception is a member that has
+//! no link: the group quiesces without it, until that member is due to be replaced or removed.
+//!
+//! No election depends on a learner. In a large group, its link heartbeats are therefore further
+//! apart by a *slack*, and both sides add the slack to their timeouts.
+
+use std::time::Duration;
 
 use super::{
     Raft,
@@ -18,13 +24,17 @@ use super::{
 use crate::{
     cursor::Index,
     id::Member,
+    limits,
     outbox::Outbox,
     time::Time,
-    wire::{Message, Quiesce, Slot},
+    wire::{Capabilities, Message, Quiesce, Slot},
 };
 
 /// Heartbeats without any change after which a leader quiesces: 0.2 s with the default profile.
 const IDLE_HEARTBEATS: u32 = 4;
+
+/// The heartbeats that an idle learner goes without, up to [`limits::IDLE_SLACK`].
+const SKIPPED_HEARTBEATS: u32 = 19;
 
 /// Counts a leader's idle heartbeats.
 #[derive(Clone, Hash, Debug, Default)]
@@ -41,6 +51,10 @@ pub(crate) struct Quiescent {
     pub(crate) slot: Slot,
     /// Earlier link heartbeats and acks did not cover this group.
     pub(crate) since: Time,
+    /// When a leader must wake for an absent member.
+    pub(crate) until: Time,
+    /// A follower's slack.
+    slack: Duration,
 }
 
 impl Raft {
@@ -77,19 +91,36 @@ impl Raft {
         }
     }
 
-    /// Returns a leader's followers, each with the message that quiesces it.
+    /// Returns a leader's linked followers, each with the message that quiesces it.
     pub(crate) fn quiesce_messages(&self, slot: Slot) -> Vec<(Member, Quiesce)> {
         let RoleState::Leader(leader) = &self.role else {
             return Vec::new();
         };
-        let message = |progress: &Progress| Quiesce {
+        let message = |to: Member, progress: &Progress| Quiesce {
             slot,
             term: self.hard_state.term,
             stream_id: progress.stream_id,
             commit: self.commit,
+            slack: self.slack(to),
         };
         let followers = leader.followers.iter();
-        followers.map(|(to, it)| (*to, message(it))).collect()
+        let followers = followers.filter(|(to, _)| self.linked.contains(to));
+        followers.map(|(to, it)| (*to, message(*to, it))).collect()
+    }
+
+    /// Returns the slack of the link heartbeats between this peer and `member`.
+    pub(crate) fn slack(&self, member: Member) -> Duration {
+        let RoleState::Leader(leader) = &self.role else {
+            return self.quiescent.map_or(Duration::ZERO, |it| it.slack);
+        };
+        let is_idle = |it: &Progress| it.links.requested.is_empty();
+        let has_slack = self.is_sparse()
+            && self.configurations.latest().1.is_learner(member)
+            && self.linked.contains(&member)
+            && self.directory.has(member.peer, Capabilities::PLACEMENT)
+            && leader.followers.get(&member).is_some_and(is_idle);
+        let heartbeats = if has_slack { SKIPPED_HEARTBEATS } else { 0 };
+        (self.profile.heartbeat.saturating_mul(heartbeats)).min(limits::IDLE_SLACK)
     }
 
     /// Returns true if this peer follows `from` and is in the state that `quiesce` describes.
@@ -108,25 +139,40 @@ impl Raft {
             && self.is_at_rest()
     }
 
-    /// Stops the group's heartbeat and election timers.
-    pub(crate) fn quiesce(&mut self, now: Time, slot: Slot) {
-        self.quiescent = Some(Quiescent { slot, since: now });
+    /// Stops the group's heartbeat and election timers. `slack` is a follower's.
+    pub(crate) fn quiesce(&mut self, now: Time, slot: Slot, slack: Duration) {
+        let mut until = Time::NEVER;
+        if let RoleState::Leader(leader) = &self.role {
+            let followers = leader.followers.iter();
+            let absent = followers.filter(|(member, _)| !self.linked.contains(member));
+            let deadlines = absent.map(|(member, it)| self.absence_deadline(*member, it));
+            until = deadlines.filter(|at| *at > now).min().unwrap_or(until);
+        }
+        self.quiescent = Some(Quiescent {
+            slot,
+            since: now,
+            until,
+            slack,
+        });
     }
 
     /// Restarts the timers. `heard` returns when a link last stood in for a member, if it has.
     ///
     /// A leader's heartbeat is usually overdue then, and is sent at once.
-    pub(crate) fn wake(&mut self, mut heard: impl FnMut(Member) -> Option<Time>) {
-        self.quiescent = None;
-        if let RoleState::Leader(leader) = &mut self.role {
-            for (member, progress) in &mut leader.followers {
-                let at = heard(*member).unwrap_or_default();
-                progress.last_contact = progress.last_contact.max(at);
+    pub(crate) fn wake(&mut self, now: Time, mut heard: impl FnMut(Member) -> Option<Time>) {
+        if let RoleState::Leader(leader) = &self.role {
+            let slacks = Vec::from_iter(leader.followers.keys().map(|it| self.slack(*it)));
+            if let RoleState::Leader(leader) = &mut self.role {
+                for ((member, progress), slack) in leader.followers.iter_mut().zip(slacks) {
+                    let at = heard(*member).unwrap_or_default();
+                    progress.last_contact = progress.last_contact.max(at).after(slack).min(now);
+                }
             }
-        } else if let Some(at) = self.leader.and_then(heard) {
-            self.leader_contact = at;
-            self.put_off_election(at);
+        } else if let Some(leader) = self.leader {
+            self.leader_contact = heard(leader).unwrap_or(self.leader_contact);
+            self.put_off_election(self.last_leader_contact().after(self.slack(leader)));
         }
+        self.quiescent = None;
     }
 
     /// Absorbs an ack that tells a quiescent leader nothing new. Returns false for any other
@@ -178,6 +224,11 @@ impl Raft {
             return false;
         };
         let is_level = |(member, progress): (&Member, &Progress)| {
+            if !self.linked.contains(member) {
+                // The leader's timers stop the log from being kept for an absent member.
+                return now.since(progress.last_contact) >= self.profile.election_max
+                    && progress.needs().is_none_or(|index| index > self.commit);
+            }
             progress.mode == Mode::Replicate
                 && progress.matched == self.commit
                 && progress.read == self.reads.sequence()
@@ -193,6 +244,9 @@ impl Raft {
             && self.joins.is_empty()
             && self.leaves.is_empty()
             && leader.operator.is_empty()
+            && !leader.connectivity.is_pending
+            && (self.configurations.latest().1)
+                .quorum(|it| it == self.me || self.linked.contains(&it))
             && leader.followers.iter().all(is_level)
     }
 }

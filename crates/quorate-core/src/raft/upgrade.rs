@@ -69,6 +69,7 @@ use crate::{
     outbox::Outbox,
     time::Time,
     versions::Versions,
+    wire::Capabilities,
 };
 
 /// This peer's knowledge of the active state machine version.
@@ -172,8 +173,7 @@ impl Raft {
             // A write can overtake the first ack. Only an earlier release sends it without a guard,
             // and a group that is being upgraded is still below the leader's last version.
             None => {
-                let contact = self.directory.others.get(&member.peer);
-                contact.is_some_and(|it| !it.shares_snapshots)
+                self.directory.lacks(member.peer, Capabilities::SYNC_2)
                     && version == self.active_version.versions.last()
             }
         }

@@ -23,7 +23,7 @@ const LABEL: [u8; 8] = *b"quorate\0";
 
 /// The optional parts of the protocol that a peer understands.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Capabilities(u64);
+pub struct Capabilities(pub(super) u64);
 
 impl Capabilities {
     /// The capabilities of release 0.1.0.
@@ -46,6 +46,8 @@ impl Capabilities {
     pub(crate) const SYNC_2: Self = Self(1 << 9);
     /// The peer's transport reads bulk messages that are compressed with zstd.
     pub(crate) const ZSTD: Self = Self(1 << 10);
+    /// The peer reports and releases links, takes slow heartbeats, and places votes by zones.
+    pub(crate) const PLACEMENT: Self = Self(1 << 11);
     /// The peer decodes tokens that have the grant `Monitor`.
     pub const MONITOR: Self = Self(1 << 16);
     /// All capabilities of this build that do not depend on its transport.
@@ -58,12 +60,18 @@ impl Capabilities {
             | Self::TREE_2.0
             | Self::ACCESS.0
             | Self::MONITOR.0
-            | Self::SYNC_2.0,
+            | Self::SYNC_2.0
+            | Self::PLACEMENT.0,
     );
 
     /// Returns the capabilities of `self` and of `other`.
     pub(crate) fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
+    }
+
+    /// Returns the capabilities of `self` that `other` lacks.
+    pub(crate) fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
     }
 
     /// Returns true if `self` includes every capability of `other`.

@@ -20,6 +20,9 @@ pub(super) const TAG: u8 = 0x40;
 /// The kind of [`Extension::RoundTrip`]. Its payload is microseconds (u32, little-endian).
 const ROUND_TRIP: u8 = 0;
 
+/// The kind of [`Extension::Release`], which has no payload.
+const RELEASE: u8 = 0x33;
+
 /// A message that only some peers understand.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Extension {
@@ -33,6 +36,8 @@ pub(crate) enum Extension {
     Access(AccessState),
     /// A message about a catch-up in one group.
     Sync(Address, SyncMessage),
+    /// The sender does not need the link.
+    Release,
 }
 
 impl Extension {
@@ -40,6 +45,7 @@ impl Extension {
     pub(crate) fn requires(&self) -> Capabilities {
         match self {
             Self::RoundTrip(_) => Capabilities::ROUND_TRIP,
+            Self::Member(_, MemberMessage::Placement(_)) | Self::Release => Capabilities::PLACEMENT,
             Self::Member(..) => Capabilities::MEMBERSHIP,
             Self::Quiescence(_) => Capabilities::QUIESCENCE,
             Self::Access(_) => Capabilities::ACCESS,
@@ -60,6 +66,7 @@ impl Extension {
                 message.encode(address, &mut frame);
                 frame.into()
             }
+            Self::Release => Bytes::from_static(&[TAG, RELEASE]),
             Self::Access(message) => access::encode([TAG, access::STATE], message),
             Self::Sync(address, message) => sync::encode([TAG, sync::KIND], address, message),
             Self::Quiescence(message) => {
@@ -98,6 +105,7 @@ impl Extension {
                 let (address, message) = sync::decode(payload)?;
                 Ok(Some(Self::Sync(address, message)))
             }
+            [TAG, RELEASE, ..] => Ok(Some(Self::Release)),
             [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),
             _ => Err(Malformed("truncated extension message")),
         }

@@ -14,14 +14,17 @@
 //!
 //! A profile's settings are the limit on the state's size, 1 if that limit is a default, the held
 //! version, and the digest interval in milliseconds. A setting is written as its value plus one, or
-//! as 0 if it is absent. The settings are left out if all are absent, as release 0.1.1 does.
+//! as 0 if it is absent. The settings are left out if all are absent, as release 0.1.1 does. The
+//! zone, the voter priority and 1 for a peer in memory follow them, unless all are defaults.
+//!
+//! [`super::placement`] has the kinds from 7 on.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::{
-    Address, Malformed, Reader, put_bytes, put_varint,
+    Address, Malformed, PlacementMessage, Reader, placement, put_bytes, put_varint,
     replication::{put_address, take_address},
 };
 use crate::{
@@ -39,11 +42,12 @@ const REPORT: u8 = 5;
 const DIGEST: u8 = 6;
 
 /// The extension kinds of this module.
-pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=DIGEST;
+pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=placement::FULL;
 
 const ROW_BYTES: usize = 13;
 const REACHABLE: u8 = 0x80;
 const OUTDATED: u8 = 0x40;
+const LACKS_LINKS: u8 = 0x20;
 
 const _: () =
     assert!(128 + ROW_BYTES * (limits::LEARNERS + 2 * limits::VOTERS) <= limits::CONTROL_FRAME);
@@ -105,6 +109,8 @@ pub(crate) enum MemberMessage {
     Report { number: u64, report: Report },
     /// The sender's digest in a periodic comparison.
     Digest { anchor: Cursor, digest: Digest },
+    /// A message that also needs [`super::Capabilities::PLACEMENT`].
+    Placement(PlacementMessage),
 }
 
 /// The leader's view of the members.
@@ -122,6 +128,8 @@ pub(crate) struct Row {
     pub(crate) reachable: bool,
     /// Whether another member supports a newer state machine version.
     pub(crate) outdated: bool,
+    /// Whether missing links keep the member from being promoted.
+    pub(crate) lacks_links: bool,
     pub(crate) learner: Option<LearnerReason>,
     /// [`Row::UNKNOWN_LAG`] if the member has acknowledged nothing to this leader.
     pub(crate) lag: u32,
@@ -147,6 +155,7 @@ impl MemberMessage {
             Self::Query { .. } => QUERY,
             Self::Report { .. } => REPORT,
             Self::Digest { .. } => DIGEST,
+            Self::Placement(message) => message.kind(),
         });
         put_address(out, address);
         match self {
@@ -181,6 +190,7 @@ impl MemberMessage {
                 put_varint(out, anchor.index.0);
                 out.extend_from_slice(&digest.0);
             }
+            Self::Placement(message) => message.encode(out),
         }
     }
 
@@ -210,16 +220,17 @@ impl MemberMessage {
                 anchor: Cursor::new(Term(reader.varint()?), Index(reader.varint()?)),
                 digest: Digest(reader.array()?),
             },
-            _ => Self::Report {
+            REPORT => Self::Report {
                 number: reader.varint()?,
                 report: take_report(reader)?,
             },
+            _ => Self::Placement(PlacementMessage::decode(kind, reader)?),
         };
         Ok((address, message))
     }
 }
 
-fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
+pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
     put_varint(out, profile.leader_priority.into());
     let name = profile.name.as_ref().map_or("", |name| name.as_str());
     put_bytes(out, name.as_bytes());
@@ -230,14 +241,20 @@ fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
         profile.held_version.map(u64::from),
         profile.digest_interval.map(millis),
     ];
-    if settings.iter().any(Option::is_some) {
+    let is_placed = profile.zone.is_some() || profile.voter_priority > 0 || profile.is_in_memory;
+    if is_placed || settings.iter().any(Option::is_some) {
         for setting in settings {
             put_varint(out, setting.map_or(0, |value| value.saturating_add(1)));
         }
     }
+    if is_placed {
+        put_bytes(out, profile.zone.as_deref().unwrap_or("").as_bytes());
+        put_varint(out, profile.voter_priority.into());
+        out.push(u8::from(profile.is_in_memory));
+    }
 }
 
-fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malformed> {
+pub(super) fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malformed> {
     let narrow = |value| u32::try_from(value).unwrap_or(u32::MAX);
     let leader_priority = narrow(reader.varint()?);
     // A later release may allow more names, so an invalid one is no protocol error.
@@ -246,16 +263,21 @@ fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malformed> {
         0 => Ok(None),
         _ => reader.varint().map(|value| value.checked_sub(1)),
     };
-    Ok(MemberProfile {
+    let mut profile = MemberProfile {
         name,
         leader_priority,
-        max_log_bytes: None,
-        tree_2_version: None,
         max_state_bytes: setting()?,
         is_default_limit: setting()?.is_some(),
         held_version: setting()?.map(narrow),
         digest_interval: setting()?.map(Duration::from_millis),
-    })
+        ..MemberProfile::default()
+    };
+    if reader.remaining() > 0 {
+        profile.zone = placement::take_zone(reader)?;
+        profile.voter_priority = narrow(reader.varint()?);
+        profile.is_in_memory = reader.u8()? == 1;
+    }
+    Ok(profile)
 }
 
 /// Returns the position of `value` in `table`, or 0 if the table lacks it.
@@ -313,7 +335,8 @@ fn put_report(out: &mut Vec<u8>, report: &Report) {
         let reason = row.learner.map_or(0, |it| 1 + code(&REASONS, &it));
         out.extend_from_slice(&row.key);
         let flag = |is_set, bit| if is_set { bit } else { 0 };
-        out.push(reason | flag(row.reachable, REACHABLE) | flag(row.outdated, OUTDATED));
+        let flags = flag(row.reachable, REACHABLE) | flag(row.outdated, OUTDATED);
+        out.push(reason | flags | flag(row.lacks_links, LACKS_LINKS));
         out.extend_from_slice(&row.lag.to_le_bytes());
     }
 }
@@ -331,7 +354,8 @@ fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
             key,
             reachable: flags & REACHABLE != 0,
             outdated: flags & OUTDATED != 0,
-            learner: reason_of(flags & !(REACHABLE | OUTDATED)),
+            lacks_links: flags & LACKS_LINKS != 0,
+            learner: reason_of(flags & !(REACHABLE | OUTDATED | LACKS_LINKS)),
             lag: u32::from_le_bytes(reader.array()?),
         });
     }

@@ -2,11 +2,13 @@
 //!
 //! | Kind | Message | Payload |
 //! |---|---|---|
-//! | 0x30 | `Quiesce` | address, then slot, term, stream id and commit index as varints |
+//! | 0x30 | `Quiesce` | address; as varints slot, term, stream id, commit index, slack in ms |
 //! | 0x31 | `Heartbeat` | a bitmap of slots, prefixed with its length in bytes |
 //! | 0x32 | `Ack` | the same |
 //!
 //! Slot `n` is bit `n % 8` of byte `n / 8`.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -48,6 +50,8 @@ pub(crate) struct Quiesce {
     pub(crate) stream_id: u64,
     /// The commit index, which is also the end of the leader's log.
     pub(crate) commit: Index,
+    /// How much longer than usual the link heartbeats to this follower may be apart.
+    pub(crate) slack: Duration,
 }
 
 /// A set of slots, as a bitmap.
@@ -100,6 +104,9 @@ impl QuiescenceMessage {
                 for number in [it.slot as u64, it.term.0, it.stream_id, it.commit.0] {
                     put_varint(out, number);
                 }
+                if !it.slack.is_zero() {
+                    put_varint(out, it.slack.as_millis() as u64);
+                }
             }
             Self::Heartbeat(slots) => {
                 out.push(HEARTBEAT);
@@ -127,6 +134,10 @@ impl QuiescenceMessage {
                     term: Term(reader.varint()?),
                     stream_id: reader.varint()?,
                     commit: Index(reader.varint()?),
+                    slack: match reader.remaining() {
+                        0 => Duration::ZERO,
+                        _ => Duration::from_millis(reader.varint()?).min(limits::IDLE_SLACK),
+                    },
                 };
                 Ok(Self::Quiesce(address, quiesce))
             }
@@ -159,6 +170,7 @@ mod tests {
             term: Term(4),
             stream_id: 5,
             commit: Index(6),
+            slack: Duration::ZERO,
         };
         QuiescenceMessage::Quiesce(address, quiesce)
     }

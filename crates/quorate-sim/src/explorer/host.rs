@@ -387,7 +387,7 @@ impl Turn<'_> {
                 .into_iter()
                 .collect(),
         };
-        host.peer = Some(Peer::new(config, recovered));
+        host.peer = Some(Peer::new(config, recovered).without_link_reports());
         self.give(Input::Open(Box::new(OpenGroup {
             key: key.clone(),
             machine: MACHINE.to_owned(),

@@ -86,7 +86,9 @@ impl Group {
         if !self.peers.contains(&from) {
             return out.mark("formation.word_of_one_who_has_gone");
         }
-        self.formation.on_announcement(from, announcement);
+        if self.formation.on_announcement(from, announcement) {
+            self.link_needs.reviewed = None;
+        }
         if announcement.established && std::mem::take(&mut self.found_nobody) {
             self.ask_at = now;
         }

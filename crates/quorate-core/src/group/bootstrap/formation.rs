@@ -250,9 +250,18 @@ impl Formation {
         self.held = None;
     }
 
-    /// Records a peer's announcement, and updates that peer's answer to the held genesis.
-    pub(crate) fn on_announcement(&mut self, from: Member, announcement: GroupAnnouncement) {
-        self.announcements.insert(from.peer, (from, announcement));
+    /// Records a peer's announcement, and updates that peer's answer to the held genesis. Returns
+    /// true if the announcement is new.
+    pub(crate) fn on_announcement(
+        &mut self,
+        from: Member,
+        announcement: GroupAnnouncement,
+    ) -> bool {
+        self.update_answer(from, announcement);
+        self.announcements.insert(from.peer, (from, announcement)) != Some((from, announcement))
+    }
+
+    fn update_answer(&mut self, from: Member, announcement: GroupAnnouncement) {
         let Some(held) = &mut self.held else {
             return;
         };

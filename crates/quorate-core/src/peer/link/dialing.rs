@@ -1,20 +1,20 @@
-//! The choice of the peers to dial now.
+//! The choice of the peers to dial now, by the [`Need`] of the groups.
 //!
 //! A connection costs about 15 kB each way. If all members of a large group connect to a joiner on
 //! a thin link at once, no handshake ends before its timeout, and the retries keep the link full.
-//! Two rules therefore slow down the dials between peers that do not vote:
+//! Three rules therefore slow down every dial on which no quorum depends:
 //!
 //! - A peer has only [`PACED_DIALS`] of them in progress, so they follow the rate of its link.
-//! - A learner that follows a leader waits before each, so that a joiner can dial it first.
-//!
-//! A dial by a voter or to a voter is never delayed, because a quorum may depend on it.
+//! - A peer waits before a dial that the other side is expected to make.
+//! - The backoff for such a dial is a quarter of the absence, and all peers that have long been
+//!   absent share one backoff. A hundred dead peers then cost as much as one.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
-use super::{HANDSHAKE_TIMEOUT, Links, MAX_BACKOFF};
+use super::{FIRST_BACKOFF, HANDSHAKE_TIMEOUT, Links, MAX_BACKOFF};
 use crate::{
+    group::links::Need,
     id::PeerId,
-    peer::Peer,
     random::{Purpose, Random},
     time::Time,
 };
@@ -32,93 +32,136 @@ const DIAL_ROUND_TRIPS: u32 = 8;
 /// The least time for which a dial counts as in progress.
 const LEAST_DIAL_TIME: Duration = Duration::from_millis(250);
 
-/// A learner's shortest wait per known peer: one handshake at 256 kbit/s beside a restore.
-const WAIT_PER_PEER: Duration = Duration::from_secs(2);
+/// The shortest wait of a rare dial per known peer: the learners' turns at a new leader.
+const RARE_WAIT_PER_PEER: Duration = Duration::from_millis(20);
 
-/// A learner's longest wait is twice this time.
+/// The shortest wait of a rare dial, in which a learner learns of its new leader.
+const RARE_WAIT: Duration = Duration::from_millis(500);
+
+/// The shortest wait of a late dial per known peer: one handshake at 256 kbit/s beside a restore.
+const LATE_WAIT_PER_PEER: Duration = Duration::from_secs(2);
+
+/// The longest backoff, and half of the longest wait.
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
-/// The facts by which a peer that does not vote slows its dials down.
-#[derive(Debug, Default)]
-pub(super) struct Pacing {
-    /// The known voters of all groups.
-    pub(super) voters: BTreeSet<PeerId>,
-    /// Whether this peer is a learner with a leader and without a catch-up, in all groups.
-    pub(super) is_following: bool,
+/// The absence from which a peer shares its backoff with the other absent peers.
+const LONG_ABSENCE: Duration = Duration::from_secs(15);
+
+/// A peer that can be dialed.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct Known {
+    pub(super) need: Need,
+    /// The start of the dial in progress.
+    dialed_at: Option<Time>,
+    /// The end of the short backoff, which applies to every need.
+    pub(super) dial_at: Time,
+    pub(super) pause: Duration,
+    /// The end of the wait or of the long backoff, which apply up to [`Need::Rare`].
+    waits_until: Time,
+    /// Since when the peer has had no link, if it had one or was dialed.
+    absent_since: Option<Time>,
+    /// Whether the dial is due, and waits for others to end.
+    pub(super) is_queued: bool,
+    /// Whether the last link was closed as idle. Only a higher need dials the peer again.
+    pub(super) is_released: bool,
+    /// Whether the peer has sent a `Hello`, or a dial has failed, since its address became known.
+    pub(super) answered: bool,
 }
 
-impl Peer {
-    /// Returns the peers to dial now.
-    pub(in crate::peer) fn due_dials(&mut self, now: Time) -> Vec<PeerId> {
-        let pacing = self.pacing();
-        self.links.due(now, pacing.as_ref(), &mut self.random)
+impl Known {
+    pub(super) fn new(dial_at: Time, answered: bool) -> Self {
+        Self {
+            need: Need::None,
+            dialed_at: None,
+            dial_at,
+            pause: FIRST_BACKOFF,
+            waits_until: Time(0),
+            absent_since: None,
+            is_queued: false,
+            is_released: false,
+            answered,
+        }
     }
 
-    /// Returns `None` if this peer votes, or would bootstrap a group unless others answer in time.
-    fn pacing(&self) -> Option<Pacing> {
-        let (mut voters, mut is_following) = (BTreeSet::new(), true);
-        for group in self.groups.values() {
-            let raft = group.raft.as_ref();
-            let members = raft.map(|raft| raft.configuration().1);
-            if group.looks_around() || members.is_some_and(|it| it.is_voter(self.me)) {
-                return None;
-            }
-            let more = members.into_iter().flat_map(|it| it.all_voters());
-            voters.extend(more.map(|it| it.peer));
-            is_following &= members.is_some_and(|it| it.contains(self.me))
-                && raft.is_some_and(|raft| raft.leader().is_some())
-                && !group.awaits_data();
+    /// Returns when the peer is to be dialed if it has no link.
+    pub(super) fn due_at(&self) -> Time {
+        match self.need {
+            _ if self.dialed_at.is_some() || self.is_released => Time::NEVER,
+            Need::None => Time::NEVER,
+            Need::Late | Need::Rare => self.dial_at.max(self.waits_until),
+            Need::Soon | Need::Now => self.dial_at,
         }
-        Some(Pacing {
-            voters,
-            is_following,
-        })
+    }
+
+    /// Ends the long backoff, because the peer has a link, has new addresses or has been seen.
+    pub(super) fn end_absence(&mut self) {
+        if self.absent_since.take().is_some() {
+            self.waits_until = Time(0);
+        }
     }
 }
 
 impl Links {
-    /// Returns the peers to dial now, and postpones the others that are due.
-    pub(super) fn due(
+    /// Sets the need of each known peer. A need that rises ends the long backoff.
+    pub(crate) fn set_needs(
         &mut self,
         now: Time,
-        pacing: Option<&Pacing>,
+        need_of: impl Fn(PeerId) -> Need,
         random: &mut Random,
-    ) -> Vec<PeerId> {
-        let pacing = pacing.filter(|_| self.known.len() > FEW_PEERS);
-        let wait = (WAIT_PER_PEER * self.known.len() as u32).min(WAIT_LIMIT);
-        let (linked, dial_time) = (self.linked(), self.dial_time());
-        let is_paced = |peer: &PeerId| pacing.is_some_and(|it| !it.voters.contains(peer));
-        let dials = self.known.iter().filter(|(peer, _)| is_paced(peer));
-        let ends = dials.filter_map(|(_, it)| Some(it.dialed_at?.after(dial_time)));
-        let mut ends = Vec::from_iter(ends.filter(|end| *end > now));
-        let mut waiting = Vec::from_iter(self.known.iter_mut().filter(|(peer, it)| {
-            it.dialed_at.is_none() && it.dial_at <= now && !linked.contains(peer)
-        }));
-        if pacing.is_some() {
-            // Dead peers must not keep the turn from a peer that has waited longer.
-            waiting.sort_by_key(|(_, it)| (it.answered, it.dial_at));
+    ) {
+        let count = self.known.len();
+        for (peer, known) in &mut self.known {
+            let before = std::mem::replace(&mut known.need, need_of(*peer));
+            if known.need <= before {
+                continue;
+            }
+            let wait = match known.need {
+                _ if count <= FEW_PEERS => Duration::ZERO,
+                Need::Late => (LATE_WAIT_PER_PEER * count as u32).min(WAIT_LIMIT),
+                Need::Rare => RARE_WAIT + RARE_WAIT_PER_PEER * count as u32,
+                _ => Duration::ZERO,
+            };
+            known.waits_until = match wait.is_zero() {
+                true => Time(0),
+                false => now.after(draw(wait * 2, random)),
+            };
+            (known.absent_since, known.is_released) = (None, false);
         }
+        self.refresh();
+    }
+
+    /// Returns the peers to dial now, and postpones the others that are due.
+    pub(crate) fn due(&mut self, now: Time) -> Vec<PeerId> {
+        let (linked, dial_time) = (self.linked(), self.dial_time());
+        let has_many = self.known.len() > FEW_PEERS;
+        let is_paced = |known: &Known| has_many && known.need != Need::Now;
+        let dials = self.known.values().filter(|it| is_paced(it));
+        let ends = dials.filter_map(|it| Some(it.dialed_at?.after(dial_time)));
+        let mut ends = Vec::from_iter(ends.filter(|end| *end > now));
+        let waiting = self.known.iter_mut();
+        let waiting = waiting.filter(|(peer, it)| it.due_at() <= now && !linked.contains(peer));
+        let mut waiting = Vec::from_iter(waiting);
+        // Dead peers must not keep the turn from a peer that has waited longer.
+        waiting.sort_by_key(|(_, it)| (it.need < Need::Soon, it.answered, it.dial_at));
         let mut due = Vec::new();
         for (peer, known) in waiting {
-            known.is_queued = false;
-            if is_paced(peer) && pacing.is_some_and(|it| it.is_following) {
-                let nanos = wait.as_nanos() as u64;
-                let draw = || Time(now.0 + random.between(Purpose::Dial, nanos, 2 * nanos));
-                let until = *known.waits_until.get_or_insert_with(draw);
-                if now < until {
-                    // Either peer's role may change meanwhile.
-                    known.dial_at = until.min(now.after(MAX_BACKOFF));
-                    continue;
-                }
+            let absence = known
+                .absent_since
+                .map_or(Duration::ZERO, |it| now.since(it));
+            let is_long_absent = known.need <= Need::Rare && absence >= LONG_ABSENCE;
+            if is_long_absent && now < self.shared_backoff {
+                (known.waits_until, known.is_queued) = (self.shared_backoff, false);
+                continue;
             }
-            if is_paced(peer) {
-                known.is_queued = ends.len() >= PACED_DIALS;
-                if known.is_queued {
-                    continue;
-                }
-                ends.push(now.after(dial_time));
+            known.is_queued = is_paced(known) && ends.len() >= PACED_DIALS;
+            if known.is_queued {
+                continue;
             }
-            (known.dialed_at, known.waits_until) = (Some(now), None);
+            if is_long_absent {
+                self.shared_backoff = now.after(long_backoff(absence));
+            }
+            ends.extend(is_paced(known).then(|| now.after(dial_time)));
+            known.dialed_at = Some(now);
             due.push(*peer);
         }
         self.dequeue_at = ends.into_iter().min().unwrap_or(now);
@@ -133,6 +176,30 @@ impl Links {
         }
     }
 
+    /// Schedules another attempt after a failed dial.
+    pub(crate) fn dial_failed(&mut self, peer: PeerId, now: Time, random: &mut Random) {
+        self.end_dial(peer, now);
+        self.dial_later(peer, now, MAX_BACKOFF, random);
+        self.refresh();
+    }
+
+    /// Starts both backoffs. The short one doubles up to `most`.
+    pub(super) fn dial_later(
+        &mut self,
+        peer: PeerId,
+        now: Time,
+        most: Duration,
+        random: &mut Random,
+    ) {
+        if let Some(known) = self.known.get_mut(&peer) {
+            let absence = now.since(*known.absent_since.get_or_insert(now));
+            known.answered = true;
+            known.dial_at = now.after(draw(known.pause, random));
+            known.waits_until = now.after(long_backoff(absence));
+            known.pause = (known.pause * 2).min(most);
+        }
+    }
+
     /// Returns how long a dial counts as in progress, judging by the nearest linked peer.
     fn dial_time(&self) -> Duration {
         let routes = self.routes.values().filter_map(|id| self.links.get(id));
@@ -141,4 +208,14 @@ impl Links {
         let nearest = times.filter(|it| !it.is_zero()).min().unwrap_or_default();
         (nearest * DIAL_ROUND_TRIPS).clamp(LEAST_DIAL_TIME, HANDSHAKE_TIMEOUT)
     }
+}
+
+fn long_backoff(absence: Duration) -> Duration {
+    (absence / 4).min(WAIT_LIMIT)
+}
+
+/// Draws a time between half of `most` and `most`.
+fn draw(most: Duration, random: &mut Random) -> Duration {
+    let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
+    Duration::from_nanos(random.between(Purpose::Dial, nanos / 2, nanos))
 }

@@ -1,6 +1,6 @@
 //! Tests of the handshake, message by message.
 
-use super::{dialing::Pacing, *};
+use super::*;
 use crate::{
     canary::Planted,
     id::{GroupKey, NetworkId},
@@ -199,11 +199,12 @@ fn a_superseded_link_is_no_link_for_whoever_dials() {
     let peer = PeerId([2; 32]);
     let mut random = Random::new(1, peer);
     one.links.found(peer, Time(1));
+    one.links.set_needs(Time(1), |_| Need::Now, &mut random);
     one.meet(LinkId(1), &mut other, false, Time(2));
     one.meet(LinkId(2), &mut other, true, Time(3));
-    assert!(one.links.due(Time(1 << 40), None, &mut random).is_empty());
+    assert!(one.links.due(Time(1 << 40)).is_empty());
     assert!(one.links.down(LinkId(2), Time(4), &mut random).is_some());
-    assert_eq!(one.links.due(Time(1 << 40), None, &mut random), [peer]);
+    assert_eq!(one.links.due(Time(1 << 40)), [peer]);
     // Closing that link removes no route.
     assert!(one.links.down(LinkId(1), Time(5), &mut random).is_none());
 }
@@ -235,46 +236,38 @@ fn capabilities_are_those_that_the_other_side_has_announced() {
     }
 }
 
-/// Returns the links of a peer that knows peers 2 to 11, of which the last one votes.
-fn among_ten(is_following: bool) -> (Links, Pacing, Random) {
-    let mut links = Side::new(1, &[]).links;
+/// Returns the links of a peer that knows peers 2 to 11, and needs the last one now.
+fn among_ten(others: Need) -> (Links, Random) {
+    let (mut links, mut random) = (Side::new(1, &[]).links, Random::new(1, PeerId([1; 32])));
     (2..12).for_each(|peer| links.found(PeerId([peer; 32]), Time(0)));
-    let voters = BTreeSet::from([PeerId([11; 32])]);
-    let pacing = Pacing {
-        voters,
-        is_following,
-    };
-    (links, pacing, Random::new(1, PeerId([1; 32])))
+    let need = |peer: PeerId| if peer.0[0] == 11 { Need::Now } else { others };
+    links.set_needs(Time(0), need, &mut random);
+    (links, random)
 }
 
 #[test]
-fn a_joiner_dials_voters_at_once_and_other_peers_two_at_a_time() {
-    let (mut links, pacing, mut random) = among_ten(false);
-    let first = links.due(Time(0), Some(&pacing), &mut random);
+fn an_urgent_peer_is_dialed_at_once_and_other_peers_two_at_a_time() {
+    let (mut links, mut random) = among_ten(Need::Soon);
+    let first = links.due(Time(0));
     assert_eq!(first, [2, 3, 11].map(|it| PeerId([it; 32])));
     links.dial_failed(first[0], Time(5), &mut random);
     assert_eq!(links.deadline(), Time(5));
-    assert_eq!(
-        links.due(Time(5), Some(&pacing), &mut random),
-        [PeerId([4; 32])]
-    );
+    assert_eq!(links.due(Time(5)), [PeerId([4; 32])]);
     // A dial without an answer holds its turn only briefly, and a retry comes last.
     let later = Time(0).after(Duration::from_millis(250));
-    assert_eq!(
-        links.due(later, Some(&pacing), &mut random),
-        [PeerId([5; 32])]
-    );
+    assert_eq!(links.due(later), [PeerId([5; 32])]);
     assert!(links.deadline() > later);
-    assert_eq!(links.due(later, None, &mut random).len(), 6);
+    links.set_needs(later, |_| Need::Now, &mut random);
+    assert_eq!(links.due(later).len(), 6);
 }
 
 #[test]
-fn a_following_learner_dials_other_learners_late_but_dials_them_all() {
-    let (mut links, pacing, mut random) = among_ten(true);
+fn late_peers_are_dialed_after_a_wait_and_unneeded_ones_never() {
+    let (mut links, _) = among_ten(Need::Late);
     let mut seconds = Vec::new();
     while links.deadline() != Time::NEVER {
         let now = links.deadline();
-        let due = links.due(now, Some(&pacing), &mut random);
+        let due = links.due(now);
         seconds.extend(due.iter().map(|_| now.since(Time(0)).as_secs()));
         assert!(links.deadline() > now);
     }
@@ -283,4 +276,29 @@ fn a_following_learner_dials_other_learners_late_but_dials_them_all() {
         seconds[1..].iter().all(|it| (20..=41).contains(it)),
         "{seconds:?}"
     );
+    let (mut links, _) = among_ten(Need::None);
+    assert_eq!(links.due(Time(1 << 50)), [PeerId([11; 32])]);
+    assert_eq!(links.deadline(), Time::NEVER);
+}
+
+#[test]
+fn long_absent_peers_share_one_backoff_until_they_are_found_again() {
+    let (mut links, mut random) = among_ten(Need::Rare);
+    let at = |seconds| Time(0).after(Duration::from_secs(seconds));
+    let (mut urgent, mut rare) = (0, 0);
+    while links.deadline() < at(900) {
+        let now = links.deadline();
+        for peer in links.due(now) {
+            let count = if peer.0[0] == 11 {
+                &mut urgent
+            } else {
+                &mut rare
+            };
+            *count += u32::from(now >= at(300));
+            links.dial_failed(peer, now, &mut random);
+        }
+    }
+    assert!(urgent >= 300 && rare == 10, "{urgent} {rare}");
+    links.found(PeerId([5; 32]), at(902));
+    assert!(links.due(at(902)).contains(&PeerId([5; 32])));
 }

@@ -13,6 +13,9 @@
 //! 3. Replace a voter's old incarnation with its new one.
 //! 4. Replace a long-absent voter with a healthy learner. The voter asks to join when it returns.
 //! 5. Promote two learners at a time, up to the configured number of voters.
+//! 6. Swap a voter for a better learner ([`super::promotion`]).
+//!
+//! [`super::placement`] chooses the learners.
 //!
 //! The number of voters shrinks only on request. Learners that have been absent for very long are
 //! removed with the next change of learners. A learner with a hold is never promoted automatically.
@@ -26,11 +29,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use super::placement::growth;
 use crate::{
     canary::{Bug, Canary},
     configuration::{
         Configuration,
-        holds::{Decoded, Holds, is_reserved},
+        holds::{Decoded, is_reserved},
     },
     entry::{Body, Entry},
     id::{Member, PeerId},
@@ -44,16 +48,8 @@ use crate::{
         status::LearnerReason,
     },
     time::Time,
-    wire::Message,
+    wire::{Message, PlacementMessage},
 };
-
-/// The leader's view of the members' health.
-pub(in crate::raft) struct Health<'a> {
-    /// The learners that are caught up and responsive, longest stable first.
-    pub(in crate::raft) ready: &'a [Member],
-    /// The voters that have been silent for longer than the profile allows.
-    pub(in crate::raft) gone: &'a [Member],
-}
 
 impl Raft {
     /// Handles a request to join as a learner, from the peer itself or forwarded by a member.
@@ -65,9 +61,14 @@ impl Raft {
         if self.is_leader() {
             let vouched = first_hand || self.configurations.latest().1.contains(from);
             let stays = !self.leaves.contains_key(&member.peer);
-            let room = self.joins.len() < limits::LEARNERS
-                || has_old_incarnation(self.configurations.latest().1, member);
-            if vouched && stays && room && !is_reserved(&member) {
+            let configuration = self.configurations.latest().1;
+            let taken = configuration.learners.len() + self.configurations.holds().len();
+            let is_full = taken >= limits::LEARNERS && configuration.life_of(member.peer).is_none();
+            let room =
+                self.joins.len() < limits::LEARNERS || has_old_incarnation(configuration, member);
+            if is_full {
+                out.place(member, PlacementMessage::Full);
+            } else if vouched && stays && room && !is_reserved(&member) {
                 let before = self.joins.insert(member.peer, member);
                 if let RoleState::Leader(leader) = &mut self.role {
                     leader.asked_to_join |= before != Some(member);
@@ -109,10 +110,10 @@ impl Raft {
                 None => self.next_change(now, out),
             }
         } else if configuration.voters.contains(&self.me) {
-            Some(leave_joint(configuration, &holds))
+            Some(self.leave_joint(now))
         } else if self.has_transfer_timed_out(now) {
             out.mark("raft.leader_completes_its_removal");
-            Some(leave_joint(configuration, &holds))
+            Some(self.leave_joint(now))
         } else {
             self.transfer_before_leave(now, out);
             return;
@@ -177,16 +178,36 @@ impl Raft {
         let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
         admit(forgotten.as_ref().unwrap_or(configuration), joins, room)
             .or(forgotten)
-            .or_else(|| {
-                change_voters(
-                    configuration,
-                    self.voter_limit(),
-                    &Health {
-                        ready: &self.ready_learners(now),
-                        gone: &self.gone_voters(now),
-                    },
-                )
-            })
+            .or_else(|| self.next_voter_change(now, out))
+    }
+
+    /// Returns the configuration that the latest, joint one leads to. A voter that was demoted or
+    /// swapped is a learner in it.
+    fn leave_joint(&self, now: Time) -> Configuration {
+        let mut next = self.configurations.latest().1.clone();
+        let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
+        let is_swapped = |member: Member| match member == self.me {
+            true => !self.is_leaving() && !self.cannot_serve(),
+            false => self.reaches(now, member) && !self.leaves.contains_key(&member.peer),
+        };
+        for member in std::mem::take(&mut next.outgoing) {
+            let stays = match self.hold(member.peer) {
+                Some(hold) => hold == Hold::Demoted,
+                None => next.learners.len() < room && self.uses_placement() && is_swapped(member),
+            };
+            if stays && next.life_of(member.peer).is_none() {
+                next.learners.push(member);
+            }
+        }
+        next.learners.sort_unstable();
+        next
+    }
+
+    /// Returns when the absence of `member` makes the leader replace or remove it.
+    pub(in crate::raft) fn absence_deadline(&self, member: Member, progress: &Progress) -> Time {
+        let is_voter = self.configurations.latest().1.is_voter(member);
+        let factor = if is_voter { 1 } else { FORGET_AFTER };
+        (progress.last_contact).after(self.voter_timeout().saturating_mul(factor))
     }
 
     /// Returns the configuration without the learners that have long been silent, if there are any.
@@ -302,6 +323,8 @@ impl Raft {
         let step = growth(configuration.voters.len());
         let enough = configuration.voters.len() + step > self.voter_limit();
         let company = self.ready_learners(now).len() >= step;
+        let unreachable = self.unreachable_pairs(now);
+        let lacks_links = |peer| unreachable.iter().any(|it| it.0 == peer || it.1 == peer);
         let why = |learner: &Member| {
             leader.followers.get(learner)?;
             let why = if self.is_held(learner.peer) {
@@ -312,19 +335,21 @@ impl Raft {
                 LearnerReason::OtherVersion
             } else if enough {
                 LearnerReason::Enough
+            } else if lacks_links(learner.peer) {
+                // The released reasons have none for this case.
+                return Some((*learner, None));
             } else if company {
                 LearnerReason::Next
             } else {
                 LearnerReason::Odd
             };
-            Some((*learner, why))
+            Some((*learner, Some(why)))
         };
-        let learners: BTreeMap<Member, LearnerReason> =
+        let learners: BTreeMap<Member, Option<LearnerReason>> =
             configuration.learners.iter().filter_map(why).collect();
-        let was_next =
-            |learner: &Member| leader.learners.get(learner) == Some(&LearnerReason::Next);
+        let was_next = |it: &Member| leader.learners.get(it) == Some(&Some(LearnerReason::Next));
         for (learner, why) in &learners {
-            if was_next(learner) && *why == LearnerReason::NotCaughtUp {
+            if was_next(learner) && *why == Some(LearnerReason::NotCaughtUp) {
                 out.mark("membership.next_voter_starts_to_lag");
             }
         }
@@ -339,7 +364,7 @@ impl Raft {
         self.profile.replace_after.max(self.profile.election_max)
     }
 
-    fn gone_voters(&self, now: Time) -> Vec<Member> {
+    pub(super) fn gone_voters(&self, now: Time) -> Vec<Member> {
         let RoleState::Leader(leader) = &self.role else {
             return Vec::new();
         };
@@ -365,19 +390,6 @@ const STEADY_BEATS: u32 = 4;
 
 /// A learner is removed after this multiple of the voters' timeout. It rejoins when it returns.
 const FORGET_AFTER: u32 = 4;
-
-/// Returns the configuration that a joint one leads to, in which a demoted voter is a learner.
-fn leave_joint(configuration: &Configuration, holds: &Holds) -> Configuration {
-    let mut next = configuration.clone();
-    for member in std::mem::take(&mut next.outgoing) {
-        let demoted = holds.get(member.peer) == Some(Hold::Demoted);
-        if demoted && next.life_of(member.peer).is_none() {
-            next.learners.push(member);
-        }
-    }
-    next.learners.sort_unstable();
-    next
-}
 
 /// Returns true if another incarnation of the same peer is a voter.
 fn has_old_incarnation(configuration: &Configuration, member: Member) -> bool {
@@ -416,42 +428,6 @@ fn admit(
     }
     next.learners.sort_unstable();
     (next != *configuration).then_some(next)
-}
-
-/// Returns the joint configuration that changes the voters, if a change is due.
-pub(in crate::raft) fn change_voters(
-    configuration: &Configuration,
-    wanted: usize,
-    health: &Health<'_>,
-) -> Option<Configuration> {
-    let voters = &configuration.voters;
-    // A new incarnation replaces its old one.
-    let restarted = health.ready.iter().find_map(|new| {
-        let old = voters.iter().find(|voter| voter.peer == new.peer)?;
-        Some((*old, *new))
-    });
-    if let Some((old, new)) = restarted {
-        return Some(joint(configuration, &[old], &[new]));
-    }
-    let fresh: Vec<Member> = health
-        .ready
-        .iter()
-        .filter(|learner| voters.iter().all(|voter| voter.peer != learner.peer))
-        .copied()
-        .collect();
-    if let (Some(old), Some(new)) = (health.gone.first(), fresh.first()) {
-        return Some(joint(configuration, &[*old], &[*new]));
-    }
-    let step = growth(voters.len());
-    if voters.len() + step <= wanted && fresh.len() >= step {
-        return Some(joint(configuration, &[], &fresh[..step]));
-    }
-    None
-}
-
-/// Returns the distance from `voters` to the next odd number.
-fn growth(voters: usize) -> usize {
-    if voters.is_multiple_of(2) { 1 } else { 2 }
 }
 
 /// Returns the joint configuration that removes the voters `leave` and promotes `enter`.

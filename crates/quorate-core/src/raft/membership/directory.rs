@@ -1,13 +1,24 @@
-//! The names, leader priorities and capabilities that the peers of a group have announced.
+//! The profiles and capabilities that the peers of a group have announced.
 //!
 //! An entry outlives its link, so the name and the release of a member that is down stay known
 //! until this process ends. Nothing here is replicated or stored.
+//!
+//! Most members of a large group have no link to each other. Its leader has one to each, and passes
+//! their entries on whenever they change.
 
 use std::collections::BTreeMap;
 
-use crate::{id::PeerId, membership::MemberProfile, time::Time};
+use crate::{
+    access::Progress,
+    id::{Member, PeerId},
+    membership::MemberProfile,
+    outbox::Outbox,
+    raft::{Raft, role::RoleState},
+    time::Time,
+    wire::{Capabilities, DIRECTORY_ENTRIES, DirectoryEntry, PlacementMessage},
+};
 
-/// The announcements of this peer and of the peers that have connected to it.
+/// The announcements of this peer and of the other peers.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Directory {
     pub(crate) own: MemberProfile,
@@ -16,24 +27,85 @@ pub(crate) struct Directory {
     pub(crate) uses_access: bool,
 }
 
-/// The announcements of one peer on its latest link.
-#[derive(Clone, Hash, Debug)]
+/// The announcements of one peer, from its latest link or from the leader.
+#[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Contact {
     pub(crate) profile: MemberProfile,
-    /// Whether the peer has [`crate::wire::Capabilities::MEMBERSHIP`].
-    pub(crate) capable: bool,
-    /// Whether the peer has [`crate::wire::Capabilities::TREE_2`].
-    pub(crate) reads_tree_2: bool,
-    /// Whether the peer was refused a snapshot for lack of that capability.
+    pub(crate) capabilities: Capabilities,
+    /// The part of the group's admission that the peer has stored.
+    pub(crate) admission: Progress,
+    /// Whether the peer was refused a snapshot, because it cannot read the tree's format.
     pub(crate) was_refused: bool,
-    /// Whether the peer has [`crate::wire::Capabilities::SYNC_2`].
-    pub(crate) shares_snapshots: bool,
     pub(crate) linked_at: Time,
+    /// Whether a leader has last said that it has a link to the peer.
+    pub(crate) is_linked_to_leader: bool,
+}
+
+/// The entries that a leader passes on, each with the revision at which it last changed.
+#[derive(Clone, Hash, Debug, Default)]
+pub(in crate::raft) struct SharedDirectory {
+    entries: BTreeMap<PeerId, (DirectoryEntry, u64)>,
+    revision: u64,
 }
 
 impl Directory {
     /// Returns true if `peer` last connected with a release that knows no holds.
     pub(crate) fn is_too_old(&self, peer: PeerId) -> bool {
-        self.others.get(&peer).is_some_and(|it| !it.capable)
+        self.lacks(peer, Capabilities::MEMBERSHIP)
+    }
+
+    /// Returns true if `peer` is known to have `capability`.
+    pub(crate) fn has(&self, peer: PeerId, capability: Capabilities) -> bool {
+        let contact = self.others.get(&peer);
+        contact.is_some_and(|it| it.capabilities.contains(capability))
+    }
+
+    /// Returns true if `peer` is known to lack `capability`.
+    pub(crate) fn lacks(&self, peer: PeerId, capability: Capabilities) -> bool {
+        self.others.contains_key(&peer) && !self.has(peer, capability)
+    }
+}
+
+impl Raft {
+    /// On the leader of a large group: sends each follower the entries that it lacks.
+    pub(in crate::raft) fn share_directory(&mut self, out: &mut Outbox) {
+        let is_sparse = self.is_sparse();
+        let (RoleState::Leader(leader), true) = (&mut self.role, is_sparse) else {
+            return;
+        };
+        let shared = &mut leader.directory;
+        let mut before = std::mem::take(&mut shared.entries);
+        for &Member { peer, .. } in leader.followers.keys() {
+            let Some(contact) = self.directory.others.get(&peer) else {
+                continue;
+            };
+            let entry = DirectoryEntry {
+                peer,
+                capabilities: contact.capabilities,
+                admission: contact.admission,
+                is_linked: self
+                    .linked
+                    .binary_search_by_key(&peer, |it| it.peer)
+                    .is_ok(),
+                profile: contact.profile.clone(),
+            };
+            // Two incarnations of a peer share one entry.
+            shared.entries.entry(peer).or_insert_with(|| {
+                let known = before.remove(&peer).filter(|it| it.0 == entry);
+                shared.revision += u64::from(known.is_none());
+                known.unwrap_or((entry, shared.revision))
+            });
+        }
+        for (member, progress) in &mut leader.followers {
+            if progress.versions.is_none() || progress.known_directory == shared.revision {
+                continue;
+            }
+            let known = std::mem::replace(&mut progress.known_directory, shared.revision);
+            let entries = shared.entries.values();
+            let news = entries.filter(|(it, at)| *at > known && it.peer != member.peer);
+            for entries in Vec::from_iter(news.map(|it| it.0.clone())).chunks(DIRECTORY_ENTRIES) {
+                out.place(*member, PlacementMessage::Directory(entries.to_vec()));
+            }
+        }
     }
 }

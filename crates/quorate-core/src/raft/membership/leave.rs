@@ -99,6 +99,8 @@ pub(in crate::raft) struct Waiting {
 pub(in crate::raft) struct Leaver {
     member: Member,
     number: u64,
+    /// When the member first asked.
+    since: Time,
     /// When the member last repeated its request.
     asked: Time,
 }
@@ -203,7 +205,7 @@ impl Raft {
             }
             return;
         }
-        if !self.replacements(now).is_empty() {
+        if self.replacement(now, self.me).is_some() {
             // The next change replaces this leader with one of the learners.
             return;
         }
@@ -301,9 +303,11 @@ impl Raft {
         if configuration.contains(member) {
             if self.leaves.len() < limits::LEARNERS {
                 let asked = now;
+                let earlier = self.leaves.get(&member.peer);
                 let leaver = Leaver {
                     member,
                     number,
+                    since: earlier.map_or(now, |it| it.since),
                     asked,
                 };
                 self.leaves.insert(member.peer, leaver);
@@ -422,9 +426,18 @@ impl Raft {
         let voters = leavers.filter(|member| configuration.voters.contains(member));
         let mut voters = voters.peekable();
         if voters.peek().is_some() {
-            return voters.find_map(|leaver| self.without(now, leaver, out));
+            let waits = |leaver: &Member| {
+                let since = self.leaves.get(&leaver.peer).map_or(now, |it| it.since);
+                self.may_await_replacement(now, since)
+                    && matches!(self.best_replacement(now, *leaver), Some((_, false)))
+            };
+            let mut ready = voters.filter(|it| !waits(it));
+            return ready.find_map(|leaver| self.without(now, leaver, out));
         }
-        let has_replacement = !self.replacements(now).is_empty();
+        if !self.is_leaving() && !self.cannot_serve() {
+            return None;
+        }
+        let has_replacement = self.replacement(now, self.me).is_some();
         let alone = configuration.voters == [self.me] && has_replacement;
         let tried = self.has_transfer_timed_out(now);
         let useless = has_replacement && tried && self.cannot_serve() && !self.another_serves(now);
@@ -442,8 +455,8 @@ impl Raft {
     /// the state. A ready learner replaces `leaver`.
     fn without(&self, now: Time, leaver: Member, out: &mut Outbox) -> Option<Configuration> {
         let (_, configuration) = self.configurations.latest();
-        let enter: Vec<Member> = self.replacements(now).into_iter().take(1).collect();
-        let next = super::change::joint(configuration, &[leaver], &enter);
+        let enter = self.replacement(now, leaver);
+        let next = super::change::joint(configuration, &[leaver], enter.as_slice());
         let is_responsive = |member: &&Member| **member == self.me || self.is_heard(now, **member);
         let responsive = || next.voters.iter().filter(is_responsive);
         if !responsive().any(|member| self.has_state(*member)) {
@@ -457,12 +470,14 @@ impl Raft {
         (responsive().count() > next.voters.len() / 2).then_some(next)
     }
 
-    /// Returns the learners that may replace a voter now, longest stable first.
-    pub(super) fn replacements(&self, now: Time) -> Vec<Member> {
-        let voters = &self.configurations.latest().1.voters;
-        let mut ready = self.ready_learners(now);
-        ready.retain(|learner| voters.iter().all(|voter| voter.peer != learner.peer));
-        ready
+    /// Returns the voters whose removal has been asked for.
+    pub(super) fn leaving_voters(&self) -> Vec<Member> {
+        let mut voters = self.configurations.latest().1.voters.clone();
+        voters.retain(|it| {
+            let is_own = *it == self.me && (self.is_leaving() || self.cannot_serve());
+            is_own || self.leaves.contains_key(&it.peer) || self.is_removal_requested(it.peer)
+        });
+        voters
     }
 
     /// On a leader that must step down: starts a transfer to any eligible voter.

@@ -76,6 +76,15 @@ impl Raft {
         }
     }
 
+    /// Returns true if a request to remove `peer` is waiting.
+    pub(super) fn is_removal_requested(&self, peer: PeerId) -> bool {
+        let RoleState::Leader(leader) = &self.role else {
+            return false;
+        };
+        let mut waiting = leader.operator.waiting.iter();
+        waiting.any(|it| (it.change, it.peer) == (MemberChange::Remove, peer))
+    }
+
     /// Queues a request for the current term, or repeats its answer.
     pub(super) fn on_change(
         &mut self,
@@ -206,6 +215,9 @@ impl Raft {
             MemberChange::Promote => self.plan_promotion(now, request, &mut holds)?,
             MemberChange::Demote => self.plan_demotion(peer, &mut holds)?,
         };
+        if request.change == MemberChange::Promote && self.supports_placement() {
+            holds.pin(peer);
+        }
         let reached = |voter: Member| self.has_answered_since(now, voter, arrived);
         let living = || next.voters.iter().copied().filter(|voter| reached(*voter));
         if next.is_joint() && !next.quorum(reached) {
@@ -249,10 +261,14 @@ impl Raft {
         if leave.is_empty() {
             return Ok(current);
         }
-        let mut enter = self.replacements(now);
-        enter.retain(|learner| self.has_answered_since(now, *learner, arrived));
-        enter.truncate(usize::from(current.voters.len() <= self.voter_limit()));
-        Ok(joint(&current, &leave, &enter))
+        let best = leave.first().and_then(|it| self.best_replacement(now, *it));
+        let best = best.filter(|_| current.voters.len() <= self.voter_limit());
+        let enter = best.filter(|it| it.1 && self.has_answered_since(now, it.0, arrived));
+        if enter != best && self.may_await_replacement(now, arrived) {
+            let reason = LearnerReason::NotSteady;
+            return Err(MemberError::NotReady { reason });
+        }
+        Ok(joint(&current, &leave, enter.map(|it| it.0).as_slice()))
     }
 
     fn plan_demotion(&self, peer: PeerId, holds: &mut Holds) -> Result<Configuration, MemberError> {

@@ -50,11 +50,13 @@ impl Raft {
             let known = u64::from(Row::UNKNOWN_LAG - 1);
             let lag = matched.map(|matched| self.commit.since(matched).min(known) as u32);
             let learner = leader.learners.get(&member).copied();
+            let learner = learner.filter(|_| configuration.is_learner(member));
             Row {
                 key: Row::key_of(member),
                 reachable: member == self.me || self.reaches(now, member),
                 outdated: supported(member).is_some_and(is_outdated),
-                learner: learner.filter(|_| configuration.is_learner(member)),
+                lacks_links: learner == Some(None),
+                learner: learner.flatten(),
                 lag: lag.unwrap_or(Row::UNKNOWN_LAG),
             }
         };
@@ -80,10 +82,7 @@ impl Raft {
         let status = |member: Member| {
             let key = Row::key_of(member);
             let row = report.and_then(|it| it.rows.iter().find(|row| row.key == key));
-            let profile = match self.directory.others.get(&member.peer) {
-                _ if member.peer == self.me.peer => Some(&self.directory.own),
-                contact => contact.map(|it| &it.profile),
-            };
+            let profile = self.profile_of(member);
             let voter = configuration.is_voter(member);
             let lag = row.map(|it| it.lag).filter(|it| *it != Row::UNKNOWN_LAG);
             MemberStatus {
@@ -91,6 +90,9 @@ impl Raft {
                 voter,
                 name: profile.and_then(|it| it.name.clone()),
                 leader_priority: profile.map_or(0, |it| it.leader_priority),
+                zone: profile.and_then(|it| it.zone.clone()),
+                voter_priority: profile.map_or(0, |it| it.voter_priority),
+                lacks_links: row.is_some_and(|it| it.lacks_links) && !voter,
                 lag: lag.map(u64::from),
                 reachable: row.map(|it| it.reachable),
                 learner: row.and_then(|it| it.learner).filter(|_| !voter),
@@ -120,7 +122,7 @@ impl Raft {
             return !configuration.outgoing.contains(&self.me);
         }
         let ineligible = matches!(me.learner, Some(Leaving | OtherVersion | Stranger));
-        if me.voter || me.hold.is_some() || self.profile.reader || ineligible {
+        if me.voter || me.hold.is_some() || self.profile.reader || ineligible || me.lacks_links {
             return false;
         }
         let linked = |member: Member| self.linked.contains(&member);

@@ -14,7 +14,7 @@ use crate::{
     outbox::Outbox,
     raft::Raft,
     time::Time,
-    wire::{MemberMessage, Report},
+    wire::{MemberMessage, PlacementMessage, Report},
 };
 
 /// The pending requests of this peer.
@@ -194,6 +194,9 @@ impl Raft {
             } => self.on_changed(from, term, number, outcome, out),
             MemberMessage::Query { number } => {
                 if let Some(report) = self.member_report(now) {
+                    // The requester reads these together with the report.
+                    self.announce_tolerance(now, out);
+                    self.share_directory(out);
                     self.send_member(now, from, MemberMessage::Report { number, report }, out);
                 }
             }
@@ -205,6 +208,13 @@ impl Raft {
                 out.member_replies
                     .extend(answered.map(|it| (it.request, Ok(()))));
             }
+            MemberMessage::Placement(message) => match message {
+                PlacementMessage::Links(peers) => self.on_links(from, peers),
+                _ if self.leader != Some(from) => {}
+                PlacementMessage::Connect(requested) => self.on_connect(requested),
+                PlacementMessage::Tolerance(term, it) => self.tolerance = Some((term, it)),
+                PlacementMessage::Directory(_) | PlacementMessage::Full => {}
+            },
             _ => {}
         }
     }

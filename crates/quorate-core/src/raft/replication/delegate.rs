@@ -130,7 +130,8 @@ impl Raft {
         };
         let progress: &mut Progress = leader.followers.get_mut(&member)?;
         let (before, upto) = (progress.next.previous(), progress.to_delegate()?);
-        let able = providers.iter().filter(|(_, has)| *has > before);
+        let is_able = |it: &&(Member, Index)| it.1 > before && progress.links.may_reach(it.0.peer);
+        let able = providers.iter().filter(is_able);
         let turn = progress.provider;
         let next = able.clone().find(|(other, _)| Some(*other) > turn);
         let found = next.or(able.clone().next()).zip(self.log.term_at(before));

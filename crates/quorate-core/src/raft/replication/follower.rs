@@ -345,6 +345,7 @@ impl Raft {
                     },
                 );
             }
+            self.report_links(leader, out);
             self.proposals.forward(leader, self.hard_state.term, out);
             self.reads.ask(now, leader, self.profile.election_min, out);
         }

@@ -19,7 +19,10 @@ use crate::{
     outbox::Outbox,
     raft::{
         Raft,
-        membership::{operator::OperatorQueue, priority::PriorityTimers, transfer::LeaderTransfer},
+        membership::{
+            connectivity::Connectivity, directory::SharedDirectory, operator::OperatorQueue,
+            priority::PriorityTimers, transfer::LeaderTransfer,
+        },
         planted::PlantedProgress,
         quiescence::IdleCounter,
         role::{Cause, RoleState},
@@ -57,8 +60,11 @@ pub(crate) struct Leader {
     pub(in crate::raft) transfer_after: Time,
     /// The target of the last transfer that failed.
     pub(in crate::raft) failed_transferee: Option<Member>,
-    /// Why each learner is not a voter, as of the last membership check.
-    pub(in crate::raft) learners: BTreeMap<Member, LearnerReason>,
+    /// Why each learner is not a voter, as of the last membership check. `None` stands for missing
+    /// links.
+    pub(in crate::raft) learners: BTreeMap<Member, Option<LearnerReason>>,
+    pub(in crate::raft) connectivity: Connectivity,
+    pub(in crate::raft) directory: SharedDirectory,
     pub(in crate::raft) operator: OperatorQueue,
     pub(in crate::raft) priority: PriorityTimers,
     pub(in crate::raft) idle: IdleCounter,
@@ -83,6 +89,8 @@ impl Leader {
             transfer_after: Time(0),
             failed_transferee: None,
             learners: BTreeMap::new(),
+            connectivity: Connectivity::default(),
+            directory: SharedDirectory::default(),
             operator: OperatorQueue::default(),
             priority: PriorityTimers::default(),
             idle: IdleCounter::default(),
@@ -211,9 +219,12 @@ impl Raft {
         }
         self.check_for_loss(now, out);
         self.broadcast_heartbeat(now, out);
+        self.tick_connectivity(now, out);
         self.tick_membership(now, out);
         self.tick_upgrade(now, out);
         self.tick_priority(now, out);
+        self.announce_tolerance(now, out);
+        self.share_directory(out);
         self.count_idle_heartbeat(now);
     }
 
@@ -268,7 +279,7 @@ impl Raft {
         Some(FollowerView {
             matched: progress.matched,
             restoring: matches!(progress.mode, Mode::Behind | Mode::Stage(_)),
-            learner: leader.learners.get(&member).copied(),
+            learner: leader.learners.get(&member).copied().flatten(),
         })
     }
 

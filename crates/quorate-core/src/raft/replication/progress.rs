@@ -31,6 +31,7 @@ use crate::{
     cursor::{Cursor, Index},
     id::Member,
     limits,
+    raft::membership::connectivity::FollowerLinks,
     time::Time,
     versions::Versions,
 };
@@ -81,6 +82,11 @@ pub(crate) struct Progress {
     delegated_upto: Index,
     /// The provider of the last delegated append.
     pub(crate) provider: Option<Member>,
+    pub(crate) links: FollowerLinks,
+    /// The revision of the leader's directory that was last sent in this stream.
+    pub(crate) known_directory: u64,
+    /// Whether the group's current fault tolerance was sent in this stream.
+    pub(crate) knows_tolerance: bool,
     inflights: Inflights,
 }
 
@@ -128,6 +134,9 @@ impl Progress {
             requested: Index(0),
             delegated_upto: Index(0),
             provider: None,
+            links: FollowerLinks::default(),
+            known_directory: 0,
+            knows_tolerance: false,
             inflights: Inflights::new(now),
         }
     }
@@ -185,6 +194,8 @@ impl Progress {
         self.stream_id = stream_id;
         self.read = 0;
         self.versions = None;
+        self.links = FollowerLinks::default();
+        (self.known_directory, self.knows_tolerance) = (0, false);
         self.inflights.relink(now);
     }
 

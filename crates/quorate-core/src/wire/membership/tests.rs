@@ -42,6 +42,7 @@ fn samples() -> Vec<MemberMessage> {
         key: [7; 8],
         reachable: true,
         outdated: true,
+        lacks_links: false,
         learner: Some(LearnerReason::Next),
         lag: 9,
     };

@@ -1,0 +1,199 @@
+//! The choice of voters, as a pure function of what the leader knows.
+//!
+//! Sets of voters are compared by these criteria, in this order:
+//!
+//! 1. more voters with a data directory;
+//! 2. more voters that an operator has promoted;
+//! 3. fewer pairs of voters that cannot reach each other;
+//! 4. a more even spread over zones;
+//! 5. a higher sum of voter priorities.
+//!
+//! Among equal learners the one with the longest presence is chosen. A learner that cannot reach a
+//! voter that stays is never chosen. A swap must make the set strictly better, so a group whose
+//! members stay the same stops changing.
+//!
+//! A voter without a zone may be in any zone, so it counts for the largest one. Rejected
+//! alternative: a zone of its own. A laptop would then take the vote of a server, to even it out.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use crate::{
+    canary::{Bug, Planted},
+    id::{Member, PeerId},
+};
+
+/// Two peers, the lower one first.
+pub(super) type Pair = (PeerId, PeerId);
+
+pub(super) fn pair(one: PeerId, other: PeerId) -> Pair {
+    (one.min(other), one.max(other))
+}
+
+/// A voter or a learner, with the properties that decide whether it should vote.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Candidate<'a> {
+    pub(super) member: Member,
+    pub(super) is_durable: bool,
+    /// Whether an operator has promoted the member.
+    pub(super) is_pinned: bool,
+    pub(super) zone: Option<&'a str>,
+    pub(super) priority: u32,
+    /// The leader priority, and whether the member leads. Of equal voters, the lowest is swapped.
+    pub(super) leadership: (u32, bool),
+}
+
+/// The inputs of the choice.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Placement<'a> {
+    pub(super) voters: Vec<Candidate<'a>>,
+    /// The learners that are caught up and responsive, longest present first.
+    pub(super) ready: Vec<Candidate<'a>>,
+    /// The voters that have been silent for longer than the profile allows.
+    pub(super) gone: Vec<Member>,
+    /// The pairs of members that the leader reaches, and that cannot reach each other.
+    pub(super) unreachable: BTreeSet<Pair>,
+    /// The number of voters at which growth stops.
+    pub(super) target: usize,
+    /// Whether a healthy voter may lose its vote to a better learner.
+    pub(super) may_swap: bool,
+    pub(super) planted: Planted,
+}
+
+/// One joint change of the voters.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) enum VoterChange {
+    /// A voter's new incarnation replaces its old one.
+    Restart { old: Member, new: Member },
+    /// A learner replaces a voter that is gone or leaving.
+    Replace { old: Member, new: Member },
+    /// Learners are added, up to the next odd number of voters.
+    Grow(Vec<Member>),
+    /// A learner replaces a healthy voter.
+    Swap { old: Member, new: Member },
+}
+
+/// The quality of a set of voters; see the module header. Higher is better.
+type Score = (usize, usize, Reverse<usize>, Reverse<Vec<usize>>, u64);
+
+impl VoterChange {
+    /// Returns the voter that leaves, and the learners that enter.
+    pub(super) fn parts(&self) -> (Option<Member>, &[Member]) {
+        match self {
+            Self::Restart { old, new } | Self::Replace { old, new } | Self::Swap { old, new } => {
+                (Some(*old), std::slice::from_ref(new))
+            }
+            Self::Grow(new) => (None, new),
+        }
+    }
+}
+
+impl<'a> Placement<'a> {
+    /// Returns the next change of the voters, if one is due.
+    pub(super) fn next_change(&self) -> Option<VoterChange> {
+        let restart = self.ready.iter().find_map(|new| {
+            let (old, new) = (self.voter_of(new.member.peer)?, new.member);
+            Some(VoterChange::Restart { old, new })
+        });
+        restart
+            .or_else(|| self.replace(*self.gone.first()?))
+            .or_else(|| self.grow())
+            .or_else(|| self.swap())
+    }
+
+    /// Returns the change that gives the vote of `old` to the best learner.
+    pub(super) fn replace(&self, old: Member) -> Option<VoterChange> {
+        let new = self.ranked(&self.staying(Some(old))).first()?.1.member;
+        Some(VoterChange::Replace { old, new })
+    }
+
+    fn grow(&self) -> Option<VoterChange> {
+        let step = growth(self.voters.len());
+        if self.voters.len() + step > self.target {
+            return None;
+        }
+        let staying = self.staying(None);
+        self.ranked(&staying).into_iter().find_map(|(_, first)| {
+            let mut new = vec![first.member];
+            if step == 2 {
+                let others = self.ranked(&[&staying[..], &[first]].concat());
+                new.push(others.first()?.1.member);
+            }
+            Some(VoterChange::Grow(new))
+        })
+    }
+
+    fn swap(&self) -> Option<VoterChange> {
+        let present = self.may_swap.then(|| self.score(&self.voters))?;
+        let swaps = self.voters.iter().filter_map(|old| {
+            let ranked = self.ranked(&self.staying(Some(old.member)));
+            let (score, new) = ranked.into_iter().next()?;
+            let is_equal = score == present && self.planted.has_bug(Bug::SwapWithoutGain);
+            let is_better = !old.is_pinned && (score > present || is_equal);
+            is_better.then_some((score, Reverse(old.leadership), old.member, new.member))
+        });
+        let (.., old, new) = swaps.max()?;
+        Some(VoterChange::Swap { old, new })
+    }
+
+    fn voter_of(&self, peer: PeerId) -> Option<Member> {
+        let mut voters = self.voters.iter().map(|it| it.member);
+        voters.find(|it| it.peer == peer)
+    }
+
+    /// Returns the voters that are neither `old` nor gone.
+    fn staying(&self, old: Option<Member>) -> Vec<Candidate<'a>> {
+        let stays = |it: &&Candidate<'a>| Some(it.member) != old && !self.gone.contains(&it.member);
+        self.voters.iter().filter(stays).copied().collect()
+    }
+
+    /// Returns the learners that may join `staying`, best first, each with the resulting score.
+    fn ranked(&self, staying: &[Candidate<'a>]) -> Vec<(Score, Candidate<'a>)> {
+        let may_join = |new: &&Candidate<'a>| {
+            let fits = |it: &Candidate<'a>| it.member != new.member && self.reach(it, new);
+            self.voter_of(new.member.peer).is_none() && staying.iter().all(fits)
+        };
+        let scored = |new: &Candidate<'a>| (self.score(&[staying, &[*new]].concat()), *new);
+        let mut ranked = Vec::from_iter(self.ready.iter().filter(may_join).map(scored));
+        // The sort is stable, so presence decides among equal learners.
+        ranked.sort_by(|one, other| other.0.cmp(&one.0));
+        ranked
+    }
+
+    fn reach(&self, one: &Candidate<'_>, other: &Candidate<'_>) -> bool {
+        let pair = pair(one.member.peer, other.member.peer);
+        !self.unreachable.contains(&pair)
+    }
+
+    fn score(&self, voters: &[Candidate<'_>]) -> Score {
+        let count =
+            |holds: fn(&Candidate<'_>) -> bool| voters.iter().filter(|it| holds(it)).count();
+        let unreached = |(at, one): (usize, &Candidate<'_>)| {
+            let earlier = voters[..at].iter();
+            earlier.filter(|other| !self.reach(one, other)).count()
+        };
+        let mut zones = Vec::from_iter(voters.iter().filter_map(|it| it.zone));
+        if self.planted.has_bug(Bug::ZonesIgnored) {
+            zones.clear();
+        }
+        zones.sort_unstable();
+        let mut sizes = Vec::from_iter(zones.chunk_by(|a, b| a == b).map(<[_]>::len));
+        sizes.sort_unstable_by_key(|size| Reverse(*size));
+        sizes.resize(sizes.len().max(1), 0);
+        sizes[0] += voters.len() - zones.len();
+        (
+            count(|it| it.is_durable),
+            count(|it| it.is_pinned),
+            Reverse(voters.iter().enumerate().map(unreached).sum()),
+            Reverse(sizes),
+            voters.iter().map(|it| u64::from(it.priority)).sum(),
+        )
+    }
+}
+
+/// Returns the distance from `voters` to the next odd number.
+pub(super) fn growth(voters: usize) -> usize {
+    if voters.is_multiple_of(2) { 1 } else { 2 }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,143 @@
+//! Tests of the choice of voters.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::id::Incarnation;
+
+const ZONES: [Option<&str>; 4] = [Some("a"), Some("b"), Some("c"), None];
+
+fn candidate(number: u8, zone: Option<&str>) -> Candidate<'_> {
+    Candidate {
+        member: Member {
+            peer: PeerId([number; 32]),
+            incarnation: Incarnation(1),
+        },
+        is_durable: true,
+        is_pinned: false,
+        zone,
+        priority: 0,
+        leadership: (0, false),
+    }
+}
+
+/// Returns a group whose first `voters` members vote.
+fn group<'a>(members: &[Candidate<'a>], voters: usize, target: usize) -> Placement<'a> {
+    Placement {
+        voters: members[..voters].to_vec(),
+        ready: members[voters..].to_vec(),
+        target,
+        may_swap: true,
+        ..Placement::default()
+    }
+}
+
+/// Applies changes until there is none, and returns the voters' numbers.
+fn settle(group: &mut Placement<'_>) -> Vec<u8> {
+    for _ in 0..100 {
+        let Some(change) = group.next_change() else {
+            let mut voters = Vec::from_iter(group.voters.iter().map(|it| it.member.peer.0[0]));
+            voters.sort_unstable();
+            return voters;
+        };
+        let (old, new) = change.parts();
+        let leaving = Vec::from_iter(group.voters.extract_if(.., |it| Some(it.member) == old));
+        let entering = Vec::from_iter(group.ready.extract_if(.., |it| new.contains(&it.member)));
+        for old in leaving.iter().filter(|it| !group.gone.contains(&it.member)) {
+            assert!(!old.is_pinned && (!old.is_durable || entering[0].is_durable));
+            group.ready.push(*old);
+        }
+        group.gone.retain(|it| Some(*it) != old);
+        group.voters.extend(&entering);
+        for new in &entering {
+            assert!(group.voters.iter().all(|it| group.reach(it, new)));
+        }
+    }
+    panic!("the voters keep changing");
+}
+
+fn cut(group: &mut Placement<'_>, pairs: &[(u8, u8)]) {
+    let of = |(one, other): &(u8, u8)| pair(PeerId([*one; 32]), PeerId([*other; 32]));
+    group.unreachable = pairs.iter().filter(|it| it.0 != it.1).map(of).collect();
+}
+
+#[test]
+fn each_criterion_outweighs_the_later_ones() {
+    let mut members = Vec::from_iter((0..7).map(|number| candidate(number, ZONES[0])));
+    let third = |members: &[Candidate<'_>], pairs: &[(u8, u8)]| {
+        let mut group = group(members, 2, 3);
+        group.may_swap = false;
+        cut(&mut group, pairs);
+        settle(&mut group)[2]
+    };
+    assert_eq!(third(&members, &[]), 2);
+    members[3].priority = 1;
+    assert_eq!(third(&members, &[]), 3);
+    members[4].zone = ZONES[1];
+    assert_eq!(third(&members, &[]), 4);
+    assert_eq!(third(&members, &[(0, 4)]), 3);
+    members[5].is_pinned = true;
+    assert_eq!(third(&members, &[]), 5);
+    members[2..6]
+        .iter_mut()
+        .for_each(|it| it.is_durable = false);
+    assert_eq!(third(&members, &[]), 6);
+}
+
+#[test]
+fn two_learners_are_promoted_together_only_if_they_reach_each_other() {
+    let members = Vec::from_iter((0..5).map(|number| candidate(number, None)));
+    let mut group = group(&members, 1, 5);
+    cut(&mut group, &[(1, 2), (1, 3), (1, 4), (2, 3)]);
+    assert_eq!(settle(&mut group), [0, 2, 4]);
+}
+
+#[test]
+fn a_member_without_a_zone_takes_no_vote_from_a_server() {
+    let zones = [0, 0, 1, 1, 2, 3, 3].map(|it| ZONES[it]);
+    let members = Vec::from_iter((0..).zip(zones).map(|(it, zone)| candidate(it, zone)));
+    assert_eq!(group(&members, 5, 5).next_change(), None);
+}
+
+#[test]
+fn of_equal_voters_the_preferred_leader_keeps_its_vote() {
+    let zones = [0, 0, 1, 2].map(|it| ZONES[it]);
+    for preferred in [0, 1] {
+        let mut members = Vec::from_iter((0..).zip(zones).map(|(it, zone)| candidate(it, zone)));
+        members[usize::from(preferred)].leadership.0 = 1;
+        assert_eq!(settle(&mut group(&members, 3, 3)), [preferred, 2, 3]);
+    }
+}
+
+proptest! {
+    #[test]
+    fn nine_peers_in_three_zones_survive_the_loss_of_any_zone(
+        order in Just(Vec::from_iter(0..9_u8)).prop_shuffle(),
+        target in prop::sample::select(vec![3_usize, 5]),
+    ) {
+        let of = |number: &u8| candidate(*number, ZONES[usize::from(*number) % 3]);
+        let members = Vec::from_iter(order.iter().map(of));
+        let voters = settle(&mut group(&members, target, target));
+        for zone in 0..3 {
+            prop_assert!(voters.iter().filter(|it| *it % 3 == zone).count() <= target / 2);
+        }
+    }
+
+    #[test]
+    fn any_group_stops_changing_and_keeps_its_durable_and_pinned_voters(
+        traits in prop::collection::vec((any::<bool>(), 0..6_u8, 0..4_usize, 0..3_u32), 5..12),
+        pairs in prop::collection::vec((0..12_u8, 0..12_u8), 0..12),
+        (voters, target) in (1..6_usize, 1..8_usize),
+    ) {
+        let of = |(number, (is_durable, pin, zone, priority))| Candidate {
+            is_durable,
+            is_pinned: pin == 0,
+            priority,
+            ..candidate(number, ZONES[zone])
+        };
+        let members = Vec::from_iter((0..).zip(traits).map(of));
+        let mut group = group(&members, voters, target);
+        cut(&mut group, &pairs);
+        prop_assert!((voters..=target.max(voters)).contains(&settle(&mut group).len()));
+    }
+}

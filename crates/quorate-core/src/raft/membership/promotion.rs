@@ -1,0 +1,138 @@
+//! The leader's inputs to [`super::placement`], and the conditions for proposing its result.
+//!
+//! A change is proposed once its learners have links to the voters that stay, which
+//! [`super::connectivity`] arranges. A swap takes the vote of a healthy voter, and so has more
+//! conditions:
+//!
+//! - Some member has a zone or a voter priority. Earlier releases promised never to demote.
+//! - Every member is known to have this release's rules, and none holds the upgrade.
+//! - All voters and the learner have just answered.
+//! - The same swap has been the best change for [`SWAP_TIMEOUTS`] election timeouts, so a peer
+//!   that restarts or a link that flaps moves no vote.
+
+use std::time::Duration;
+
+use super::{
+    change::joint,
+    placement::{Candidate, Placement, VoterChange},
+};
+use crate::{
+    configuration::Configuration,
+    id::Member,
+    membership::MemberProfile,
+    outbox::Outbox,
+    raft::{Raft, role::RoleState},
+    time::Time,
+    wire::Capabilities,
+};
+
+/// 2 s with the default profile.
+const SWAP_TIMEOUTS: u32 = 4;
+
+/// The longest wait of a removal for its replacement's links. A stopping peer waits for 2 s.
+const REPLACEMENT_WAIT: Duration = Duration::from_secs(1);
+
+impl Raft {
+    /// Returns what this leader knows about the members that vote or could.
+    pub(super) fn placement(&self, now: Time) -> Placement<'_> {
+        let candidates =
+            |members: &[Member]| members.iter().map(|it| self.candidate(*it)).collect();
+        let voters = &self.configurations.latest().1.voters;
+        Placement {
+            voters: candidates(voters),
+            ready: candidates(&self.ready_learners(now)),
+            gone: self.gone_voters(now),
+            unreachable: self.unreachable_pairs(now),
+            target: self.voter_limit(),
+            may_swap: self.uses_placement()
+                && self.supports_placement()
+                && voters.iter().all(|it| self.is_healthy_voter(now, *it)),
+            planted: self.planted,
+        }
+    }
+
+    /// Returns the joint configuration of the next automatic change of voters, if it is ready.
+    pub(super) fn next_voter_change(&self, now: Time, out: &mut Outbox) -> Option<Configuration> {
+        let RoleState::Leader(leader) = &self.role else {
+            return None;
+        };
+        let (change, since) = leader.connectivity.change.as_ref()?;
+        // A member may have failed since the last heartbeat.
+        if self.placement(now).next_change().as_ref() != Some(change) || !self.has_links(change) {
+            return None;
+        }
+        if matches!(change, VoterChange::Swap { .. }) {
+            if now.since(*since) < self.profile.election_max.saturating_mul(SWAP_TIMEOUTS) {
+                return None;
+            }
+            out.mark("placement.swap");
+        }
+        let (old, new) = change.parts();
+        Some(joint(self.configurations.latest().1, old.as_slice(), new))
+    }
+
+    /// Returns the best learner for the vote of `old`, and whether it has the links that it needs.
+    pub(super) fn best_replacement(&self, now: Time, old: Member) -> Option<(Member, bool)> {
+        let change = self.placement(now).replace(old)?;
+        Some((*change.parts().1.first()?, self.has_links(&change)))
+    }
+
+    /// Returns the learner that may take the vote of `old` now.
+    pub(super) fn replacement(&self, now: Time, old: Member) -> Option<Member> {
+        let (new, has_links) = self.best_replacement(now, old)?;
+        has_links.then_some(new)
+    }
+
+    /// Returns true if a removal that was requested at `since` may still wait for a replacement.
+    pub(super) fn may_await_replacement(&self, now: Time, since: Time) -> bool {
+        now.since(since) < self.profile.election_max.min(REPLACEMENT_WAIT)
+    }
+
+    /// Returns true if some member has a zone or a voter priority.
+    pub(super) fn uses_placement(&self) -> bool {
+        let uses = |it: &MemberProfile| it.zone.is_some() || it.voter_priority > 0;
+        let members = self.configurations.latest().1.members();
+        (members.iter()).any(|it| self.profile_of(*it).is_some_and(uses))
+    }
+
+    /// Returns true if every member is known to have this release's rules and no upgrade hold.
+    pub(super) fn supports_placement(&self) -> bool {
+        let supports = |member: &Member| {
+            (*member == self.me || self.directory.has(member.peer, Capabilities::PLACEMENT))
+                && (self.profile_of(*member)).is_some_and(|it| it.held_version.is_none())
+        };
+        let members = self.configurations.latest().1.members();
+        members.iter().all(supports)
+    }
+
+    /// Returns the profile that `member` has last announced.
+    pub(super) fn profile_of(&self, member: Member) -> Option<&MemberProfile> {
+        match self.directory.others.get(&member.peer) {
+            _ if member.peer == self.me.peer => Some(&self.directory.own),
+            contact => contact.map(|it| &it.profile),
+        }
+    }
+
+    fn candidate(&self, member: Member) -> Candidate<'_> {
+        let profile = self.profile_of(member);
+        Candidate {
+            member,
+            is_durable: profile.is_none_or(|it| !it.is_in_memory),
+            is_pinned: self.configurations.holds().is_pinned(member.peer),
+            zone: profile.and_then(|it| it.zone.as_deref()),
+            priority: profile.map_or(0, |it| it.voter_priority),
+            leadership: (
+                profile.map_or(0, |it| it.leader_priority),
+                member == self.me,
+            ),
+        }
+    }
+
+    fn is_healthy_voter(&self, now: Time, voter: Member) -> bool {
+        let RoleState::Leader(leader) = &self.role else {
+            return false;
+        };
+        let is_steady = |progress| self.is_steady(now, voter, progress);
+        self.has_state(voter) && leader.followers.get(&voter).is_none_or(is_steady)
+    }
+}

@@ -1,0 +1,138 @@
+//! Fault tolerance: how many further failures a group survives, and the loss of which zones.
+//!
+//! A group survives a loss if one of the remaining healthy voters has links to a majority,
+//! including itself. The leader computes this at each heartbeat and announces every change, so any
+//! member's status has it without a request. No decision depends on it.
+
+use crate::{
+    outbox::Outbox,
+    raft::{Raft, role::RoleState},
+    time::Time,
+    wire::{PlacementMessage, Tolerance},
+};
+
+/// One voter. A set of voters is a bitmap of their positions.
+#[derive(Clone, Copy, Debug)]
+struct Voter<'a> {
+    is_healthy: bool,
+    zone: Option<&'a str>,
+    /// This voter, and the voters that it has links to.
+    links: u32,
+}
+
+impl Raft {
+    /// Returns what the group survives, if the current leader has said so.
+    pub(crate) fn tolerance(&self) -> Option<&Tolerance> {
+        let (term, tolerance) = self.tolerance.as_ref()?;
+        (*term == self.hard_state.term && self.leader.is_some()).then_some(tolerance)
+    }
+
+    /// On the leader: updates the tolerance, and sends it to the followers that lack it.
+    pub(in crate::raft) fn announce_tolerance(&mut self, now: Time, out: &mut Outbox) {
+        let members = &self.configurations.latest().1.voters;
+        let voters = Vec::from_iter(members.iter().map(|one| Voter {
+            is_healthy: *one == self.me || self.reaches(now, *one),
+            zone: self.profile_of(*one).and_then(|it| it.zone.as_deref()),
+            links: bitmap(members, |other| {
+                other == one || self.are_linked(*one, *other)
+            }),
+        }));
+        let (term, tolerance) = (self.hard_state.term, tolerance(&voters));
+        let is_new = self.tolerance() != Some(&tolerance);
+        let RoleState::Leader(leader) = &mut self.role else {
+            return;
+        };
+        for (member, progress) in &mut leader.followers {
+            progress.knows_tolerance &= !is_new;
+            // A follower that has not answered in this stream may not know its leader yet.
+            if !progress.knows_tolerance && progress.versions.is_some() {
+                progress.knows_tolerance = true;
+                out.place(
+                    *member,
+                    PlacementMessage::Tolerance(term, tolerance.clone()),
+                );
+            }
+        }
+        self.tolerance = Some((term, tolerance));
+    }
+}
+
+fn bitmap<T>(items: &[T], holds: impl Fn(&T) -> bool) -> u32 {
+    let bits = items.iter().zip(0..u32::BITS).filter(|(it, _)| holds(it));
+    bits.map(|(_, at)| 1 << at).sum()
+}
+
+fn tolerance(voters: &[Voter<'_>]) -> Tolerance {
+    let (healthy, majority) = (bitmap(voters, |it| it.is_healthy), voters.len() / 2 + 1);
+    let survives = |lost: u32| {
+        let alive = healthy & !lost;
+        bitmap(voters, |it| {
+            (it.links & alive).count_ones() as usize >= majority
+        }) & alive
+            != 0
+    };
+    let is_full_mesh = bitmap(voters, |it| it.links & healthy == healthy) & healthy == healthy;
+    let fatal = match is_full_mesh {
+        true => (healthy.count_ones() as usize + 1).saturating_sub(majority),
+        false => {
+            let fatal = (0..=healthy).filter(|lost| !survives(*lost));
+            fatal.map(u32::count_ones).min().unwrap_or(0) as usize
+        }
+    };
+    let mut zones = Vec::from_iter(voters.iter().filter_map(|it| it.zone));
+    zones.sort_unstable();
+    zones.dedup();
+    let judge = |zone: &str| {
+        let lost = bitmap(voters, |it| it.zone == Some(zone));
+        (zone.to_owned(), survives(lost))
+    };
+    Tolerance {
+        failures: fatal.saturating_sub(1),
+        zones: zones.into_iter().map(judge).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a healthy, fully connected voter for each letter, which names its zone.
+    fn voters(zones: &str) -> Vec<Voter<'_>> {
+        let voter = |at: usize| Voter {
+            is_healthy: true,
+            zone: Some(&zones[at..=at]),
+            links: u32::MAX,
+        };
+        (0..zones.len()).map(voter).collect()
+    }
+
+    fn survived(voters: &[Voter<'_>]) -> (usize, String) {
+        let Tolerance { failures, zones } = tolerance(voters);
+        let zones = zones.into_iter().filter(|it| it.1);
+        (failures, zones.map(|it| it.0).collect())
+    }
+
+    #[test]
+    fn a_zone_with_half_of_the_voters_is_not_survived() {
+        assert_eq!(survived(&voters("aabbc")), (2, "abc".to_owned()));
+        assert_eq!(survived(&voters("aaabc")), (2, "bc".to_owned()));
+        assert_eq!(survived(&voters("aabb")), (1, String::new()));
+        assert_eq!(survived(&voters("a")), (0, String::new()));
+    }
+
+    #[test]
+    fn a_voter_that_is_down_has_used_up_one_failure() {
+        let mut voters = voters("aabbc");
+        voters[0].is_healthy = false;
+        assert_eq!(survived(&voters), (1, "ac".to_owned()));
+    }
+
+    #[test]
+    fn voters_that_reach_only_the_leader_survive_no_failure() {
+        let mut voters = voters("abbcc");
+        for (at, voter) in voters.iter_mut().enumerate().skip(1) {
+            voter.links = 1 | 1 << at;
+        }
+        assert_eq!(survived(&voters), (0, "bc".to_owned()));
+    }
+}
