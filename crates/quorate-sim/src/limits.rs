@@ -5,8 +5,8 @@ use std::time::Duration;
 /// The size of a scenario file. An hour at 100 operations per second takes about 50 MB.
 pub const FILE_BYTES: usize = 64 << 20;
 
-/// Peers in a cluster. All may be initial voters, so this is the limit on voters.
-pub const PEERS: usize = quorate_core::limits::VOTERS;
+/// Peers in a cluster. The simulated network keeps state for each pair of them.
+pub const PEERS: usize = 128;
 
 /// Faults in a scenario: about 40 kinds, each twice per second, for 20 minutes.
 pub const FAULTS: usize = 100_000;

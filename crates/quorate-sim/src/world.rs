@@ -15,6 +15,7 @@ pub(crate) mod host;
 pub(crate) mod liveness;
 pub(crate) mod lock;
 pub(crate) mod node;
+pub(crate) mod placement;
 pub(crate) mod queue;
 pub(crate) mod staging;
 pub(crate) mod start;
@@ -106,6 +107,7 @@ pub struct World {
     pub(crate) next_admin_op: u64,
     pub(crate) granted: BTreeMap<u64, Reply>,
     pub(crate) member_ops: clients::members::MemberOps,
+    pub(crate) placement: placement::Placement,
     /// The requests about admission, in a scenario that has any.
     pub(crate) access: Option<clients::access::AccessOps>,
     /// The copied data directories.
@@ -259,6 +261,7 @@ impl World {
             next_admin_op: 0,
             granted: BTreeMap::new(),
             member_ops: clients::members::MemberOps::default(),
+            placement: placement::Placement::default(),
             access: None,
             images: BTreeMap::new(),
             live_clone: None,
@@ -627,6 +630,8 @@ impl World {
         process.next_link += 1;
         process.links.insert(id, (link, side));
         if let Some(other) = self.network.up(link, side, id) {
+            let pairs = [(end.node, other), (other, end.node)];
+            self.placement.linked.extend(pairs);
             let mut exporter = [0; 32];
             exporter[..8].copy_from_slice(&self.scenario.seed.to_le_bytes());
             exporter[8..16].copy_from_slice(&link.to_le_bytes());

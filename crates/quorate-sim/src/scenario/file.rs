@@ -485,7 +485,7 @@ fn check_profile(scenario: &Scenario) -> Result<(), ScenarioError> {
     if let Some(flaw) = profile.flaw() {
         return unfit(flaw);
     }
-    if !(1..=limits::PEERS).contains(&profile.voters) {
+    if !(1..=quorate_core::limits::VOTERS).contains(&profile.voters) {
         return unfit("\"voters\" must be from 1 to 15");
     }
     Ok(())

@@ -4,6 +4,7 @@ mod access;
 mod bandwidth;
 pub(crate) mod families;
 mod members;
+mod placement;
 pub(crate) mod planted;
 pub(crate) mod split_bootstrap;
 pub(crate) mod swarm;

@@ -45,6 +45,8 @@ pub(crate) enum OperatorRequest {
     Volume(u64),
     /// Limits the peer's uplink and downlink to these bytes per second. 0 is no limit.
     Bandwidth(u64, u64),
+    /// Sets the number of the peer's zone, where 0 is none, and its voter priority.
+    Place(u32, u32),
     Access(AccessRequest),
 }
 
@@ -67,6 +69,10 @@ impl OperatorRequest {
             ("bandwidth", rates) => {
                 let (up, down) = rates.split_once(' ')?;
                 Self::Bandwidth(up.parse().ok()?, down.parse().ok()?)
+            }
+            ("place", place) => {
+                let (zone, priority) = place.split_once(' ')?;
+                Self::Place(zone.parse().ok()?, priority.parse().ok()?)
             }
             ("access", request) => Self::Access(AccessRequest::decode(request)?),
             (verb, machine) => {
@@ -94,6 +100,7 @@ impl fmt::Display for OperatorRequest {
             Self::HoldLog(bytes) => write!(f, "hold-log {bytes}"),
             Self::Volume(bytes) => write!(f, "volume {bytes}"),
             Self::Bandwidth(up, down) => write!(f, "bandwidth {up} {down}"),
+            Self::Place(zone, priority) => write!(f, "place {zone} {priority}"),
             Self::Access(request) => write!(f, "access {request}"),
         }
     }

@@ -91,6 +91,7 @@ impl World {
         if !self.converges(limit) {
             return self.missing("convergence", limit);
         }
+        self.await_steady_voters();
         self.serve(timeout * LEADER_TIMEOUTS + PATIENCE);
         self.serve_clients(timeout * LEADER_TIMEOUTS + PATIENCE * 2);
         self.demand_expiry(limit);

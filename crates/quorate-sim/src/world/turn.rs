@@ -51,6 +51,7 @@ impl World {
         let mut idle = true;
         let mut output = std::mem::take(&mut self.output);
         self.pass_admission(number, process, &mut output);
+        self.pass_placement(number, process, &mut output);
         self.report_links(number, process, &mut output);
         self.tell_free_space(number, process, &mut output);
         for _ in 0..most {
@@ -66,6 +67,7 @@ impl World {
         idle &= self.let_settle(number, process, &mut output) == 0;
         self.output = output;
         self.take_member_replies(number);
+        self.judge_promotions(number);
         self.end_host_turns(number, process);
         self.poll_expiry(number, process);
         let Some(living) = self.nodes[number].living(process) else {

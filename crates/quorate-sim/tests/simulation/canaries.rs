@@ -48,6 +48,9 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
         (Bug::RevokedTokenWrites, "nothing-after-revocation"),
         (Bug::NoReserveForOtherTokens, "client-table-with-tokens"),
         (Bug::LostInsertApplied, "queued-write-real-result"),
+        (Bug::PromotedWithoutLinks, "promoted-reaches-voters"),
+        (Bug::ZonesIgnored, "zone-loss-survived"),
+        (Bug::SwapWithoutGain, "voters-stop-changing"),
     ] {
         let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).unwrap();
         assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());

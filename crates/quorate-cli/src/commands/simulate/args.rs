@@ -160,7 +160,7 @@ fn nodes(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(0) => Err("a cluster needs at least one peer; use --nodes 1 or more".to_owned()),
         Ok(n) if n > most => Err(format!(
-            "a group has at most {most} voters; use --nodes {most} or less"
+            "a cluster has at most {most} peers; use --nodes {most} or less"
         )),
         Ok(n) => Ok(n),
         Err(_) => Err(format!("expected a number of peers from 1 to {most}")),

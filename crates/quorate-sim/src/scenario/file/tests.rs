@@ -197,7 +197,7 @@ fn what_names_no_peer_or_is_out_of_bounds_is_refused() {
     });
     refused_with("too many", |file| {
         let peer = file["scenario"]["peers"][0].clone();
-        file["scenario"]["peers"] = vec![peer; 16].into();
+        file["scenario"]["peers"] = vec![peer; limits::PEERS + 1].into();
     });
     refused_with("shorten it", |file| {
         file["story"] = "x".repeat(5_000).into()

@@ -5,11 +5,10 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, CheckpointPolicy, GroupProfile};
+use quorate_core::{Bootstrap, CheckpointPolicy, GroupProfile, limits::VOTERS};
 
 use super::families::{add_named, bootstrap_together, brisk, millis};
 use crate::{
-    limits,
     scenario::{
         Scenario, Storage,
         member_op::OperatorRequest,
@@ -38,7 +37,7 @@ const FAULTS: [&str; 6] = [
 
 /// Draws a scenario in which one more peer joins over a thin downlink. The rate may drop tenfold.
 pub(super) fn thin_joiner(seed: u64, (nodes, seconds): (usize, u64), rng: &mut Rng) -> Scenario {
-    let members = nodes.min(limits::PEERS - 1);
+    let members = nodes.min(VOTERS - 1);
     let rate = rng.scaled(RATES.0, RATES.1);
     let mut scenario = members_with_state(seed, (members, 1, seconds), rate * 8, rng);
     scenario.peers[members].start = JOINED;
@@ -53,7 +52,7 @@ pub(super) fn thin_joiner(seed: u64, (nodes, seconds): (usize, u64), rng: &mut R
 /// Draws a scenario in which up to twelve more peers join one after another. All uplinks are equal.
 pub(super) fn crowd(seed: u64, (nodes, seconds): (usize, u64), rng: &mut Rng) -> Scenario {
     let members = nodes.min(3);
-    let joiners = rng.between(3, (limits::PEERS - members) as u64) as usize;
+    let joiners = rng.between(3, (VOTERS - members) as u64) as usize;
     let rate = rng.scaled(250_000, 5_000_000);
     let mut scenario = members_with_state(seed, (members, joiners, seconds), rate * 4, rng);
     let gap = millis(rng, 1, 1_000);

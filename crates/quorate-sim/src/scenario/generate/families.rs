@@ -15,7 +15,7 @@ use quorate_core::{
 };
 
 use super::{
-    access, bandwidth, members,
+    access, bandwidth, members, placement,
     split_bootstrap::Apart,
     swarm::{Features, GenOptions},
     tasks,
@@ -139,6 +139,11 @@ pub enum AnyFamily {
     /// Clients reuse idempotency keys and fill a small client table, under tokens that operators
     /// revoke during faults.
     Tokens,
+    /// Peers start in any order in three or four zones, which fail as a whole. The scenario has two
+    /// to four more peers than were asked for, and at least six.
+    ZoneOutages,
+    /// As many peers, some of which never reach each other, as behind NAT.
+    PartialConnectivity,
 }
 
 impl AnyFamily {
@@ -156,6 +161,8 @@ impl AnyFamily {
             Self::ThinJoiner,
             Self::Crowd,
             Self::Tokens,
+            Self::ZoneOutages,
+            Self::PartialConnectivity,
         ])
     }
 
@@ -173,6 +180,8 @@ impl AnyFamily {
             Self::ThinJoiner => "thin-joiner",
             Self::Crowd => "crowd",
             Self::Tokens => "tokens",
+            Self::ZoneOutages => "zone-outages",
+            Self::PartialConnectivity => "partial-connectivity",
         }
     }
 
@@ -204,6 +213,10 @@ impl AnyFamily {
             Self::Access => finish(access::draw(seed, (nodes, seconds), rng)),
             Self::ThinJoiner => finish(bandwidth::thin_joiner(seed, (nodes, seconds), rng)),
             Self::Tokens => finish(super::tokens::draw(seed, (nodes, seconds), rng)),
+            Self::ZoneOutages => finish(placement::zone_outages(seed, (nodes, seconds), rng)),
+            Self::PartialConnectivity => {
+                finish(placement::partial_connectivity(seed, (nodes, seconds), rng))
+            }
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }
     }

@@ -20,6 +20,8 @@ impl AnyFamily {
             | Bug::RevokedTokenWrites
             | Bug::NoReserveForOtherTokens
             | Bug::LostInsertApplied => Self::Tokens,
+            Bug::PromotedWithoutLinks => Self::PartialConnectivity,
+            Bug::ZonesIgnored | Bug::SwapWithoutGain => Self::ZoneOutages,
             _ => Self::Family(Family::General),
         }
     }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_core::Bootstrap;
+use quorate_core::{Bootstrap, limits::VOTERS};
 
 use crate::{
     scenario::{
@@ -113,7 +113,7 @@ impl Apart {
 fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], rng: &mut Rng) -> Vec<Bootstrap> {
     let how = rng.below(4);
     // Both sides can bootstrap if they expect only as many peers as the smaller side has.
-    let smaller = side.len().min(rest.len());
+    let smaller = side.len().min(rest.len()).min(VOTERS);
     let mut forms = vec![Bootstrap::Join; nodes];
     match how {
         0 => forms.fill(Bootstrap::Auto { locked: false }),
@@ -121,7 +121,7 @@ fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], rng: &mut Rng) -> Ve
         // Each side expects at most its own size, so the two numbers may differ.
         2 => {
             for part in [side, rest] {
-                let count = 1 + rng.index(part.len());
+                let count = 1 + rng.index(part.len().min(VOTERS));
                 for peer in part.iter().take(count) {
                     forms[*peer] = Bootstrap::Expect(count);
                 }

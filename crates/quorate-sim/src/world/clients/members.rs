@@ -65,6 +65,10 @@ impl World {
                 let limit = |rate| (rate > 0).then_some(rate);
                 self.set_bandwidth(peer, limit(up), limit(down));
             }
+            OperatorRequest::Place(zone, priority) => {
+                let zone = (zone > 0).then(|| format!("zone-{zone}"));
+                self.place(peer, zone.as_deref(), priority);
+            }
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }
@@ -113,6 +117,7 @@ impl World {
         })?;
         let what = || format!("p{peer} is asked to {} p{target}", verb(change));
         self.trace.fault(self.at, what);
+        self.placement.note_change(change, target);
         let ops = &mut self.member_ops;
         ops.waiting.insert(number, peer);
         ops.checker.requested(number, (change, id), term, since);

@@ -20,6 +20,7 @@ const MBIT: u64 = 125_000;
 
 /// A group that holds a state, and peers that have not started yet.
 struct Setup {
+    seed: u64,
     members: usize,
     joiners: usize,
     round_trip_ms: u64,
@@ -37,6 +38,7 @@ struct Join {
 impl Setup {
     fn new(members: usize, round_trip_ms: u64, (keys, value_bytes): (u32, u32)) -> Self {
         Self {
+            seed: 1,
             members,
             joiners: 1,
             round_trip_ms,
@@ -56,7 +58,7 @@ impl Setup {
 
     fn build_with(&self, change: impl FnOnce(&mut Scenario)) -> World {
         let modes = vec![Bootstrap::Expect(self.members); self.members];
-        let mut world = world(1, &modes, |scenario| {
+        let mut world = world(self.seed, &modes, |scenario| {
             scenario.profile = GroupProfile::lan();
             let one_way = (self.round_trip_ms * 500).max(50);
             scenario.network.delay = DurationRange::micros(one_way, one_way + 50);
@@ -365,9 +367,9 @@ fn a_crowd_beyond_the_limit_of_a_swarm_evicts_no_snapshot() {
 
 #[test]
 fn joiners_that_die_stall_or_lie_delay_a_thin_crowd_only_briefly() {
-    let seconds = [false, true].map(|faulty| {
+    let seconds = |seed, faulty| {
         let mut setup = Setup::new(3, 20, (6_000, 1_000));
-        setup.joiners = 8;
+        (setup.seed, setup.joiners) = (seed, 8);
         let mut world = setup.build();
         limit_uplinks(&mut world, 6 * MBIT);
         let began = world.now();
@@ -388,9 +390,11 @@ fn joiners_that_die_stall_or_lie_delay_a_thin_crowd_only_briefly() {
             (3..9).all(|joiner| is_current(world, joiner))
         });
         (world.now() - began).as_secs_f64()
-    });
-    eprintln!("{seconds:.1?}");
-    assert!(seconds[1] < seconds[0] + 2.0, "{seconds:?}");
+    };
+    // A crowd that starts at once splits over two snapshots in some seeds, so the median counts.
+    let mut delays = [1, 2, 3].map(|seed| seconds(seed, true) - seconds(seed, false));
+    delays.sort_by(f64::total_cmp);
+    assert!(delays[1] < 1.0, "{delays:?}");
 }
 
 #[test]

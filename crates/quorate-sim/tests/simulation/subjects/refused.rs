@@ -12,7 +12,7 @@ fn invalid_settings_are_refused_with_the_reason() {
     let bank = || of(subject(true));
     let refused = |simulation: Simulation| simulation.run(0..1).unwrap_err();
     assert_eq!(refused(bank().peers(0)), SimulationError::Peers(0));
-    assert_eq!(refused(bank().peers(16)), SimulationError::Peers(16));
+    assert_eq!(refused(bank().peers(129)), SimulationError::Peers(129));
     assert_eq!(refused(bank().seconds(0)), SimulationError::Length);
     assert_eq!(
         refused(bank().operations(1_000_000)),
