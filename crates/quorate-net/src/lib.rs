@@ -54,6 +54,7 @@ mod reader;
 pub mod received;
 pub mod rendezvous;
 mod transport;
+mod unanswered;
 mod writer;
 
 pub use address::{Address, AddressError};
@@ -67,6 +68,8 @@ pub use lan::{LanDiscovery, LanError, LanEvent, LanEvents, LanStatus};
 pub use link::{LinkPath, LinkStats, SendError};
 pub use memory::{AlreadyAttached, MemoryNetwork, MemoryTransport};
 pub use presets::{BindError, Tuning, bind, bind_exclusive};
+#[doc(hidden)]
+pub use probe::probe_once;
 pub use probe::{ProbeError, probe};
 pub use quorate_core::{CloseCode, GroupId, Lane, LinkId, NetworkId, PeerId};
 pub use reachability::RelayStatus;

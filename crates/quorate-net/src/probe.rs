@@ -10,6 +10,7 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{Arc, LazyLock},
+    time::Duration,
 };
 
 use noq::crypto::rustls::QuicClientConfig;
@@ -62,7 +63,26 @@ pub enum ProbeError {
 ///
 /// # Errors
 /// See [`ProbeError`].
-pub async fn probe(mut address: SocketAddr) -> Result<PeerId, ProbeError> {
+pub async fn probe(address: SocketAddr) -> Result<PeerId, ProbeError> {
+    // The default of 333 ms would leave time for only one retransmission.
+    probe_with(address, PROBE_TIME / 32).await
+}
+
+/// Like [`probe`], but repeats no packet until a peer answers. The function has no stable API.
+///
+/// # Errors
+/// See [`ProbeError`].
+pub async fn probe_once(address: SocketAddr) -> Result<PeerId, ProbeError> {
+    probe_with(address, PROBE_TIME).await
+}
+
+async fn probe_with(mut address: SocketAddr, initial_rtt: Duration) -> Result<PeerId, ProbeError> {
+    let (mut config, mut transport) = (CLIENT.clone(), noq::TransportConfig::default());
+    transport.initial_rtt(initial_rtt);
+    // The probe uses neither extension, but an iroh endpoint warns of a connection without them.
+    transport.max_concurrent_multipath_paths(8);
+    transport.max_remote_nat_traversal_addresses(32);
+    config.transport_config(Arc::new(transport));
     let deadline = Instant::now() + PROBE_TIME;
     address.set_ip(address.ip().to_canonical());
     let local: IpAddr = match address.ip() {
@@ -73,7 +93,7 @@ pub async fn probe(mut address: SocketAddr) -> Result<PeerId, ProbeError> {
     };
     let endpoint = noq::Endpoint::client((local, 0).into()).map_err(ProbeError::Socket)?;
     let connecting = endpoint
-        .connect_with(CLIENT.clone(), address, "quorate.invalid")
+        .connect_with(config, address, "quorate.invalid")
         .map_err(|error| ProbeError::NotAPeer(with_causes(error)))?;
     let connection = timeout_at(deadline, connecting)
         .await
@@ -120,16 +140,8 @@ fn client_config() -> Option<noq::ClientConfig> {
     tls.enable_sni = false;
     // A resumed session would report the key of the peer that was probed before.
     tls.resumption = rustls::client::Resumption::disabled();
-
-    // The default of 333 ms would leave time for only one retransmission.
-    let mut transport = noq::TransportConfig::default();
-    transport.initial_rtt(PROBE_TIME / 32);
-    // The probe uses neither extension, but an iroh endpoint warns of a connection without them.
-    transport.max_concurrent_multipath_paths(8);
-    transport.max_remote_nat_traversal_addresses(32);
-    let mut config = noq::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).ok()?));
-    config.transport_config(Arc::new(transport));
-    Some(config)
+    let tls = QuicClientConfig::try_from(tls).ok()?;
+    Some(noq::ClientConfig::new(Arc::new(tls)))
 }
 
 /// Accepts any raw public key, provided that its owner has signed the handshake.

@@ -44,6 +44,7 @@ use crate::{
     limits::{DIAL_TIME, DIALS, FLUSH_TIME, HANDSHAKE_TIMEOUT, LINKS, UNAUTHENTICATED_LINKS},
     link::{self, CONTROL_TAG, Link, LinkPath, LinkStats, SendError, Startup},
     presets::{CongestionControl, Tuning},
+    unanswered::{SINGLE_PACKET_RTT, Unanswered},
     writer::StreamLane,
 };
 
@@ -68,6 +69,9 @@ struct Inner {
     endpoint: Endpoint,
     tuning: Tuning,
     quic: QuicTransportConfig,
+    /// The parameters of a dial to an absent peer.
+    single_packet: QuicTransportConfig,
+    unanswered: Unanswered,
     runtime: Handle,
     inbox: Inbox,
     /// The links by id. No decision depends on the iteration order.
@@ -114,9 +118,15 @@ impl Transport {
         controller: CongestionControl,
     ) -> (Self, Events) {
         let (inbox, events) = Inbox::new();
+        let single_packet = Tuning {
+            initial_rtt: SINGLE_PACKET_RTT,
+            ..tuning
+        };
         let inner = Inner {
             endpoint,
             quic: tuning.exclusive_quic(controller),
+            single_packet: single_packet.exclusive_quic(controller),
+            unanswered: Unanswered::default(),
             tuning,
             runtime: Handle::current(),
             inbox,
@@ -378,13 +388,19 @@ impl Transport {
         let id = EndpointId::from_bytes(&peer.0)
             .map_err(|_| "the peer id is not a valid public key".to_owned())?;
         let addr = EndpointAddr::from_parts(id, addresses.into_iter().map(Into::into));
-        let options = ConnectOptions::new().with_transport_config(self.inner.quic.clone());
+        let quic = match self.inner.unanswered.dial(peer) {
+            true => &self.inner.single_packet,
+            false => &self.inner.quic,
+        };
+        let options = ConnectOptions::new().with_transport_config(quic.clone());
         let connecting = self
             .inner
             .endpoint
             .connect_with_opts(addr, alpn, options)
             .await;
-        connecting.map_err(with_causes)?.await.map_err(with_causes)
+        let connected = connecting.map_err(with_causes)?.await;
+        let connected = connected.inspect(|_| self.inner.unanswered.connected(peer));
+        connected.map_err(with_causes)
     }
 
     /// Connects and opens the control stream.
@@ -402,6 +418,8 @@ impl Transport {
 
     /// Admits or refuses an incoming connection.
     async fn admit(&self, connection: Connection) {
+        let peer = PeerId(*connection.remote_id().as_bytes());
+        self.inner.unanswered.connected(peer);
         if connection.alpn() == clients::ALPN {
             return self.inner.clients.admit(connection);
         }
@@ -409,11 +427,7 @@ impl Transport {
         if let Some(protocol) = mesh::Protocol::from_alpn(connection.alpn()) {
             return mesh::accept(self, connection, protocol).await;
         }
-        if self
-            .inner
-            .blocked
-            .holds(PeerId(*connection.remote_id().as_bytes()))
-        {
+        if self.inner.blocked.holds(peer) {
             return connection.close(Closing::Aborted.number(), ABORTED.as_bytes());
         }
         if self.inner.links.len() >= LINKS {
