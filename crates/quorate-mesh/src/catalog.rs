@@ -28,7 +28,7 @@ mod task;
 mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{Arc, Mutex},
 };
@@ -71,6 +71,9 @@ struct Inner {
     offers: Mutex<BTreeMap<(OfferKind, String), usize>>,
     /// The peers that discovery has found. They may be in no mesh, or in another one.
     seeds: Mutex<BTreeMap<PeerId, Vec<Address>>>,
+    /// The seeds that are new, or have a new address, since the task last looked for peers to join
+    /// through.
+    fresh_seeds: Mutex<BTreeSet<PeerId>>,
     /// Wakes the task after a change of this peer's entry or of the seeds.
     changed: Notify,
     /// Wakes the RTT task after the application has read an RTT.
@@ -95,6 +98,7 @@ impl Catalog {
             is_synced: watch::Sender::new(false),
             offers: Mutex::default(),
             seeds: Mutex::default(),
+            fresh_seeds: Mutex::default(),
             changed: Notify::new(),
             rtt_wanted,
         }))
@@ -196,8 +200,11 @@ impl Catalog {
 
     pub(crate) fn set_seed(&self, peer: PeerId, addresses: Option<Vec<Address>>) {
         let mut seeds = lock(&self.0.seeds);
-        seeds.remove(&peer);
+        let before = seeds.remove(&peer);
         if let Some(addresses) = addresses.filter(|_| seeds.len() < CATALOG_PEERS) {
+            if before.is_none_or(|before| addresses.iter().any(|it| !before.contains(it))) {
+                lock(&self.0.fresh_seeds).insert(peer);
+            }
             seeds.insert(peer, addresses);
             self.0.changed.notify_one();
         }

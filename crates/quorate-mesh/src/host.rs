@@ -66,7 +66,8 @@ pub fn start(
 }
 
 /// Sets the addresses at which discovery has found `peer`, or forgets the peer with `None`. The
-/// mesh joins through such seeds while they are missing from the catalog.
+/// mesh joins through such seeds while they are missing from the catalog. A new seed, or a
+/// new address of one, ends its backoff.
 pub fn set_seed(mesh: &Mesh, peer: PeerId, addresses: Option<Vec<Address>>) {
     mesh.catalog().set_seed(peer, addresses);
 }

@@ -42,12 +42,18 @@ pub const TAG_VALUE_BYTES: usize = 256;
 /// The shortest time between two versions of a peer's record. Changes within it share a version.
 pub const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The shortest lifetime of a record. Its peer renews it after a third of the lifetime.
+/// The least time in which the peers of a catalog renew their records after one of them has
+/// expired. A peer that does not is suspected.
 pub const RECORD_LIFETIME: Duration = Duration::from_secs(60);
 
-/// The lifetime of a record per peer in the catalog, if that exceeds [`RECORD_LIFETIME`]. A peer
-/// thus receives at most one renewal per second, whatever the size of the network.
+/// That time per peer in the catalog, if the product exceeds [`RECORD_LIFETIME`]. A peer thus
+/// receives about one renewal per second at most, whatever the size of the network.
 pub const RECORD_LIFETIME_PER_PEER: Duration = Duration::from_secs(3);
+
+/// The lifetime that a record states, which is the longest that any release accepts. Its peer
+/// renews it after a third of the lifetime.
+pub(crate) const STATED_LIFETIME: Duration =
+    RECORD_LIFETIME_PER_PEER.saturating_mul(CATALOG_PEERS as u32);
 
 /// How long a suspected peer has to publish a new record before it expires.
 pub const SUSPICION_TIME: Duration = Duration::from_secs(5);
@@ -55,8 +61,11 @@ pub const SUSPICION_TIME: Duration = Duration::from_secs(5);
 /// How long a peer that is gone is remembered, to reject its old records and to redial it.
 pub const TOMBSTONE_TIME: Duration = Duration::from_secs(3_600);
 
-/// The time between digests to the neighbors, which repair what gossip has lost.
+/// The time from a change to the next digest to the neighbors, which repairs what gossip has lost.
 pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The time between digests while nothing changes.
+pub(crate) const IDLE_DIGEST_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The delay of the digest that passes repaired records on, so that one digest covers many.
 pub const DIGEST_DELAY: Duration = Duration::from_millis(100);

@@ -5,6 +5,10 @@
 //! elsewhere, so joins are rate-limited, and the backoff grows with the time that a candidate has
 //! been missing. A partition therefore heals within a quarter of its duration.
 //!
+//! Candidates that the catalog has lost, or that have long been missing, share one backoff, so a
+//! hundred dead peers cost as much as one. It grows from the last loss of a neighbor, because that
+//! is how a partition begins. News of a peer from discovery, or a new own address, ends it.
+//!
 //! The peers of an overlay share one rate of joins. Under overload, all of them miss the same
 //! records, and a rate per peer would let their handshakes sustain that overload.
 
@@ -24,11 +28,20 @@ const SMALL_OVERLAY: usize = 4;
 /// The mean time between two joins of a larger overlay, by any of its peers.
 const OVERLAY_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The time after which a missing candidate shares its backoff.
+const LONG_ABSENCE: Duration = Duration::from_secs(15);
+
 #[derive(Debug)]
 pub(super) struct Contacts {
     attempts: BTreeMap<PeerId, Attempt>,
     /// The start of the current rate-limit window, and the joins in it.
     window: (Instant, usize),
+    /// The candidates whose records are overdue or have expired.
+    pub(super) lost: BTreeSet<PeerId>,
+    /// The candidates of which there has been news since the last selection.
+    fresh: BTreeSet<PeerId>,
+    neighbor_lost_at: Instant,
+    shared_backoff: Instant,
 }
 
 #[derive(Debug)]
@@ -36,6 +49,8 @@ struct Attempt {
     since: Instant,
     due: Instant,
     count: u32,
+    /// Whether news of the peer has begun these attempts.
+    is_fresh: bool,
 }
 
 impl Contacts {
@@ -43,7 +58,36 @@ impl Contacts {
         Self {
             attempts: BTreeMap::new(),
             window: (now, 0),
+            lost: BTreeSet::new(),
+            fresh: BTreeSet::new(),
+            neighbor_lost_at: now,
+            shared_backoff: now,
         }
+    }
+
+    /// Ends the backoff of `peers`, of which discovery has news.
+    pub(super) fn reset(&mut self, peers: BTreeSet<PeerId>) {
+        self.attempts.retain(|peer, _| !peers.contains(peer));
+        self.fresh = peers;
+    }
+
+    /// Returns true if `peer` has long been a candidate.
+    pub(super) fn is_long_missing(&self, peer: PeerId, now: Instant) -> bool {
+        (self.attempts.get(&peer)).is_some_and(|it| now >= it.since + LONG_ABSENCE)
+    }
+
+    /// Starts the shared backoff anew.
+    pub(super) fn restart_shared_backoff(&mut self, now: Instant) {
+        (self.neighbor_lost_at, self.shared_backoff) = (now, now);
+    }
+
+    /// Returns true if the shared backoff has ended, and then starts the next one.
+    pub(super) fn take_shared_turn(&mut self, now: Instant) -> bool {
+        let is_due = self.shared_backoff <= now;
+        if is_due {
+            self.shared_backoff = now + backoff(now - self.neighbor_lost_at);
+        }
+        is_due
     }
 
     /// Returns the candidates to join through now. `reached` is the number of other peers in this
@@ -71,27 +115,48 @@ impl Contacts {
                     since: now,
                     due: now + delay,
                     count: 0,
+                    is_fresh: self.fresh.contains(peer),
                 }
             });
         }
+        self.fresh.clear();
         if self.window.1 == 0 || now >= self.window.0 + interval {
             self.window = (now, 0);
         }
         let due = self.attempts.iter_mut().filter(|(_, it)| it.due <= now);
-        let mut due: Vec<_> = due.collect();
+        let shares_backoff = |peer: &PeerId, it: &Attempt| {
+            let is_lost = self.lost.contains(peer) && !it.is_fresh;
+            reached > 0 && (is_lost || now >= it.since + LONG_ABSENCE)
+        };
+        let (sharing, mut due): (Vec<_>, Vec<_>) = due.partition(|it| shares_backoff(it.0, it.1));
         // New candidates go first, so that many dead ones do not delay a live one.
         due.sort_by_cached_key(|(_, attempt)| (attempt.count, random()));
+        // A candidate's share of the turns falls with its absence.
+        let absence = |it: &Attempt| (now - it.since).as_millis().max(1);
+        let overdue = |it: &Attempt| (now - it.due).as_millis() * 1_000 / absence(it);
+        let next = sharing.into_iter().max_by_key(|(_, it)| overdue(it));
+        let next = next.filter(|_| self.shared_backoff <= now);
+        let shared_turn = next.as_ref().map(|it| *it.0);
+        due.extend(next);
         let most = if others == 0 { JOINS_PER_TICK } else { 1 };
         due.truncate(most.saturating_sub(self.window.1));
         due.truncate(JOINS_PER_TICK.saturating_sub(pending));
         self.window.1 += due.len();
         let start = |(peer, attempt): (&PeerId, &mut Attempt)| {
+            attempt.due = now + backoff(now - attempt.since);
             attempt.count = attempt.count.saturating_add(1);
-            attempt.due = now + ((now - attempt.since) / 4).clamp(CATALOG_TICK, JOIN_BACKOFF);
             *peer
         };
-        due.into_iter().map(start).collect()
+        let selected = Vec::from_iter(due.into_iter().map(start));
+        if shared_turn.is_some_and(|peer| selected.contains(&peer)) {
+            self.take_shared_turn(now);
+        }
+        selected
     }
+}
+
+fn backoff(absence: Duration) -> Duration {
+    (absence / 4).clamp(CATALOG_TICK, JOIN_BACKOFF)
 }
 
 #[cfg(test)]
@@ -129,11 +194,31 @@ mod tests {
         for size in [12, 25, 50] {
             let start = Instant::now();
             let mut contacts = Contacts::new(start);
-            let ticks = (0..400).map(|tick| start + CATALOG_TICK * tick);
-            let joins = ticks.map(|now| contacts.select(&peers(0..20), size, 0, now, || 0).len());
+            // Under overload the candidates change, so none is missing for long.
+            let joins = (0..400).map(|tick| {
+                let (now, first) = (start + CATALOG_TICK * tick, (tick / 2) as u8);
+                contacts
+                    .select(&peers(first..first + 20), size, 0, now, || 0)
+                    .len()
+            });
             let in_100_seconds = joins.sum::<usize>() * size;
             assert!((100..=300).contains(&in_100_seconds), "{in_100_seconds}");
         }
+    }
+
+    #[test]
+    fn many_dead_candidates_cost_as_much_as_one_until_their_backoff_ends() {
+        let start = Instant::now();
+        let mut contacts = Contacts::new(start);
+        let mut select =
+            |tick| contacts.select(&peers(0..100), 4, 0, start + CATALOG_TICK * tick, || 0);
+        (0..480).for_each(|tick| drop(select(tick)));
+        assert_eq!((480..960).flat_map(select).count(), 4);
+        contacts.lost = peers(0..100);
+        contacts.reset(peers([7]));
+        let ticks = (960..964).map(|tick| start + CATALOG_TICK * tick);
+        let mut joins = ticks.flat_map(|now| contacts.select(&peers(0..100), 4, 0, now, || 0));
+        assert!(joins.any(|peer| peer.0[0] == 7));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use quorate_net::mesh::{MeshTransport, verify};
 use serde::{Deserialize, Serialize};
 
 use super::Content;
-use crate::limits::{CATALOG_PEERS, RECORD_BYTES, RECORD_LIFETIME_PER_PEER};
+use crate::limits::{RECORD_BYTES, STATED_LIFETIME};
 
 const SIGNATURE: usize = 64;
 
@@ -82,10 +82,9 @@ impl Header {
         postcard::from_bytes(bytes.get(SIGNATURE..)?).ok()
     }
 
-    /// Returns the stated lifetime, but at most that of a record in a full catalog.
+    /// Returns the stated lifetime, but at most [`STATED_LIFETIME`].
     pub(super) fn lifetime(&self) -> Duration {
-        let longest = RECORD_LIFETIME_PER_PEER * CATALOG_PEERS as u32;
-        Duration::from_secs(self.lifetime_s.into()).min(longest)
+        Duration::from_secs(self.lifetime_s.into()).min(STATED_LIFETIME)
     }
 
     pub(super) fn is_departure(&self) -> bool {

@@ -6,6 +6,9 @@
 //!   its monotonic clock. Its peer publishes a new version after a third of the lifetime.
 //! - **Suspicion.** A peer that loses a neighbor broadcasts a suspicion, which cuts the record's
 //!   lifetime to [`SUSPICION_TIME`]. A live peer refutes it with a new version, as in SWIM.
+//! - **Renewal after a loss.** Only neighbors suspect a peer, and a partition may take a peer
+//!   together with all its neighbors. So after any record has expired, all others renew their
+//!   records early, and one that does not is suspected.
 //! - **Tombstones.** An expired record or a departure is kept for [`TOMBSTONE_TIME`], so that a
 //!   replay does not revive the peer.
 //! - **Anti-entropy.** Neighbors exchange digests, and a peer that sees another digest sends its
@@ -13,7 +16,7 @@
 //!   suspicion and not with a removal, because after a partition that peer is usually alive.
 //!
 //! Gossip is best effort, which is why digests repair it. Suspicion finds a crash in seconds, so
-//! record lifetimes can grow with the network and renewals stay rare.
+//! records live for most of an hour, and an idle catalog is almost silent.
 
 #[cfg(test)]
 mod tests;
@@ -35,8 +38,9 @@ use super::{
     record::{Header, Keys, Record, Stamp},
 };
 use crate::limits::{
-    CATALOG_BYTES, CATALOG_PEERS, DIGEST_DELAY, DIGEST_INTERVAL, PUBLISH_INTERVAL, RECORD_BYTES,
-    RECORD_LIFETIME, RECORD_LIFETIME_PER_PEER, SUSPICION_TIME, TOMBSTONE_TIME,
+    CATALOG_BYTES, CATALOG_PEERS, DIGEST_DELAY, DIGEST_INTERVAL, IDLE_DIGEST_INTERVAL,
+    PUBLISH_INTERVAL, RECORD_BYTES, RECORD_LIFETIME, RECORD_LIFETIME_PER_PEER, STATED_LIFETIME,
+    SUSPICION_TIME, TOMBSTONE_TIME,
 };
 
 /// The delay before a peer overrides a newer record of its own. Two processes that share a key
@@ -51,6 +55,9 @@ pub(super) struct Replica<K> {
     published_at: Instant,
     publish_at: Instant,
     digest_at: Instant,
+    /// Whether a record has expired since the last early renewal began, and when the next one may
+    /// begin.
+    renewal: (bool, Instant),
     /// The other peers.
     entries: BTreeMap<PeerId, Entry>,
     bytes: usize,
@@ -64,6 +71,8 @@ pub(super) struct Entry {
     pub(super) state: State,
     /// When a live record expires, or a tombstone is forgotten.
     until: Instant,
+    /// After a loss: when the peer counts as missing, and when it is suspected.
+    renewal: Option<(Instant, Instant)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,7 +99,10 @@ impl Entry {
     /// Returns true if the peer has not departed, but seems to be out of reach of gossip.
     pub(super) fn is_missing(&self, now: Instant) -> bool {
         let header = &self.record.header;
-        let is_overdue = self.ttl(now) < header.lifetime() / 2;
+        let is_overdue = self.ttl(now) < header.lifetime() / 2
+            || self
+                .renewal
+                .is_some_and(|(missing_at, _)| missing_at <= now);
         !header.is_departure() && (self.state != State::Alive || is_overdue)
     }
 
@@ -107,14 +119,15 @@ impl<K: Keys> Replica<K> {
         let header = Header {
             peer: me,
             stamp,
-            lifetime_s: RECORD_LIFETIME.as_secs() as u32,
+            lifetime_s: STATED_LIFETIME.as_secs() as u32,
         };
         Self {
             own: Record::sign(&keys, header, Arc::clone(&own)),
             keys,
             next: (own, stamp.version.saturating_add(1)),
             published_at: now,
-            publish_at: now + RECORD_LIFETIME / 3,
+            publish_at: now + STATED_LIFETIME / 3,
+            renewal: (false, now),
             digest_at: now + DIGEST_INTERVAL,
             entries: BTreeMap::new(),
             bytes: 0,
@@ -146,7 +159,7 @@ impl<K: Keys> Replica<K> {
             self.publish(now);
         }
         if self.digest_at <= now {
-            self.digest_at = now + DIGEST_INTERVAL;
+            self.digest_at = now + IDLE_DIGEST_INTERVAL;
             let digest = Message::Digest(self.digest()).encode();
             self.effects.push(Effect::SendToNeighbors(digest));
         }
@@ -160,6 +173,31 @@ impl<K: Keys> Replica<K> {
                 self.insert(entry.record, Duration::ZERO, now);
             }
         }
+        let is_late = |it: &Entry| it.renewal.is_some_and(|(_, suspect_at)| suspect_at <= now);
+        let late = self
+            .entries
+            .iter()
+            .filter(|(_, it)| it.state == State::Alive && is_late(it));
+        for peer in Vec::from_iter(late.map(|(peer, _)| *peer)) {
+            self.suspect(peer, now);
+        }
+        if self.renewal.0 && self.renewal.1 <= now {
+            self.begin_renewal(now);
+        }
+    }
+
+    /// Renews this peer's record soon, and expects the same of the others.
+    fn begin_renewal(&mut self, now: Instant) {
+        let peers = self.entries.values().filter(|it| it.is_live()).count() as u32;
+        let time = RECORD_LIFETIME.max(RECORD_LIFETIME_PER_PEER * (peers + 1));
+        self.renewal = (false, now + time / 2);
+        // The peers take turns. The first turn is late enough for all to have seen the loss.
+        let turn = time / 4 * u32::from(self.own.header.peer.0[0]) / 256;
+        self.publish_at = self.publish_at.min(now + SUSPICION_TIME + turn);
+        let due = (now + time / 2, now + time * 3 / 4 + turn);
+        for entry in self.entries.values_mut().filter(|it| it.is_live()) {
+            entry.renewal.get_or_insert(due);
+        }
     }
 
     pub(super) fn set_content(&mut self, content: &Arc<Content>) {
@@ -171,10 +209,9 @@ impl<K: Keys> Replica<K> {
 
     /// Signs and broadcasts a new version of this peer's record.
     pub(super) fn publish(&mut self, now: Instant) {
-        let peers = self.entries.values().filter(|it| it.is_live()).count() as u32;
-        let lifetime = RECORD_LIFETIME.max(RECORD_LIFETIME_PER_PEER * (peers + 1));
-        let message = self.sign_next(lifetime);
-        (self.published_at, self.publish_at) = (now, now + lifetime / 3);
+        let message = self.sign_next(STATED_LIFETIME);
+        (self.published_at, self.publish_at) = (now, now + STATED_LIFETIME / 3);
+        self.digest_at = self.digest_at.min(now + DIGEST_INTERVAL);
         self.effects.push(Effect::Broadcast(message));
     }
 
@@ -335,10 +372,13 @@ impl<K: Keys> Replica<K> {
             ttl => (State::Alive, now + ttl),
         };
         self.bytes += record.bytes.len();
+        self.renewal.0 |= state == State::Gone && !record.header.is_departure();
+        self.digest_at = self.digest_at.min(now + DIGEST_INTERVAL);
         let entry = Entry {
             record,
             state,
             until,
+            renewal: None,
         };
         self.entries.insert(peer, entry);
     }

@@ -39,6 +39,9 @@ use crate::{
 /// With fewer neighbors than this, a peer also joins through peers that it hears from.
 const MIN_NEIGHBORS: usize = 2;
 
+/// The failed sessions after which gossip's dials wait for the shared backoff of [`Contacts`].
+const FAILURES: u32 = 3;
+
 struct Task {
     catalog: Catalog,
     replica: Replica<PeerKeys>,
@@ -50,6 +53,8 @@ struct Task {
     neighbors: BTreeSet<PeerId>,
     sessions: Sessions,
     contacts: Contacts,
+    /// The sessions that have failed since this peer last lost a neighbor.
+    failures: u32,
     tick_at: Instant,
 }
 
@@ -71,6 +76,7 @@ pub(crate) async fn run(
             () = sleep_until(task.deadline()) => {}
             Some(incoming) = incoming.recv() => task.on_session(incoming),
             Some(addresses) = addresses.next() => {
+                task.contacts = Contacts::new(Instant::now());
                 drop(catalog.edit(|own| own.set_addresses(&addresses)));
             }
             _ = reports.recv_many(&mut batch, SESSION_INBOX) => {
@@ -106,6 +112,7 @@ impl Task {
             neighbors: BTreeSet::new(),
             sessions: Sessions::new(catalog.clone(), reports),
             contacts: Contacts::new(now),
+            failures: 0,
             tick_at: now,
             catalog,
         }
@@ -176,6 +183,10 @@ impl Task {
                     self.inputs.push_back(Input::Disconnected(peer));
                     if has_failed && !self.sessions.has(peer) {
                         self.replica.suspect(peer, now);
+                        self.failures = self.failures.saturating_add(1);
+                        if self.neighbors.contains(&peer) {
+                            self.contacts.restart_shared_backoff(now);
+                        }
                     }
                 }
             }
@@ -190,6 +201,12 @@ impl Task {
         let seeds = lock(&self.catalog.0.seeds);
         let mut candidates: BTreeSet<_> = seeds.keys().copied().filter(|it| !is_live(it)).collect();
         drop(seeds);
+        let fresh = std::mem::take(&mut *lock(&self.catalog.0.fresh_seeds));
+        self.contacts.reset(fresh);
+        let lost = entries
+            .iter()
+            .filter(|(_, it)| it.is_missing(now) || !it.is_live());
+        self.contacts.lost = lost.map(|(peer, _)| *peer).collect();
         let has_few = self.neighbors.len() < MIN_NEIGHBORS;
         let known = entries.iter();
         let known = known.filter(|(_, it)| it.is_missing(now) || (has_few && it.is_live()));
@@ -204,8 +221,22 @@ impl Task {
         let selected = self
             .contacts
             .select(&candidates, reached, pending, now, random);
-        let selected = selected.into_iter().filter(|it| !self.sessions.has(*it));
-        self.inputs.extend(selected.map(Input::Join));
+        for peer in selected {
+            if !self.sessions.has(peer) {
+                self.ensure_session(peer);
+                self.inputs.push_back(Input::Join(peer));
+            }
+        }
+    }
+
+    /// Returns false if gossip must do without a new session with `peer`. After a crowd has died,
+    /// HyParView would dial one of them after the other for minutes.
+    fn may_dial(&mut self, peer: PeerId, now: Instant) -> bool {
+        let is_new = !self.replica.entries().contains_key(&peer);
+        self.failures < FAILURES
+            || self.neighbors.len() < MIN_NEIGHBORS
+            || (is_new && !self.contacts.is_long_missing(peer, now))
+            || self.contacts.take_shared_turn(now)
     }
 
     /// Carries out the effects of the replica and of gossip, which may cause further ones.
@@ -244,6 +275,9 @@ impl Task {
 
     fn on_output(&mut self, output: Output, now: Instant) {
         match output {
+            Output::Send(peer, _) if !self.sessions.has(peer) && !self.may_dial(peer, now) => {
+                self.inputs.push_back(Input::Disconnected(peer));
+            }
             Output::Send(peer, bytes) => self.send(peer, Message::Gossip(&bytes).encode()),
             Output::Schedule(after, timer) => {
                 self.next_timer += 1;
@@ -257,7 +291,10 @@ impl Task {
                 self.ensure_session(peer);
                 self.replica.send_digest(peer);
             }
-            Output::NeighborDown(peer) => drop(self.neighbors.remove(&peer)),
+            Output::NeighborDown(peer) => {
+                self.neighbors.remove(&peer);
+                self.failures = 0;
+            }
             Output::Received(payload) => self.replica.on_broadcast(&payload, now),
             Output::Invalid(peer) => debug!(?peer, "ignored an invalid gossip message"),
             // The session lingers instead, because a reply is often still on its way.

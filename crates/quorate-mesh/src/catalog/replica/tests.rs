@@ -184,7 +184,12 @@ proptest! {
     ) {
         let mut model = Model::new();
         steps.iter().for_each(|step| model.apply(step));
-        model.run(RECORD_LIFETIME + DIGEST_INTERVAL * 3, loses_broadcasts);
+        // A crash that no neighbor reports shows only when the record expires.
+        for _ in 0..STATED_LIFETIME.as_secs() / RECORD_LIFETIME.as_secs() {
+            model.run(SECOND * 2, loses_broadcasts);
+            model.now += RECORD_LIFETIME;
+        }
+        model.run((RECORD_LIFETIME + IDLE_DIGEST_INTERVAL) * 2, loses_broadcasts);
         let own = |i| (id(i), model.listing(i)[&id(i)].clone());
         let expected: BTreeMap<_, _> = model.running().into_iter().map(own).collect();
         for i in model.running() {
@@ -239,6 +244,28 @@ fn a_live_peer_refutes_a_suspicion_and_a_dead_one_expires() {
     for i in 0..3 {
         assert!(model.listing(i).into_keys().eq((0..3).map(id)));
     }
+}
+
+#[test]
+fn a_loss_reveals_the_peers_that_no_neighbor_suspects() {
+    let mut model = Model::new();
+    model.run(DIGEST_INTERVAL * 2, false);
+    [Step::Crash(2), Step::Crash(3), Step::Suspect(0, 3)]
+        .iter()
+        .for_each(|it| model.apply(it));
+    model.run(RECORD_LIFETIME + SUSPICION_TIME * 3, false);
+    for i in 0..2 {
+        assert!(model.listing(i).into_keys().eq((0..2).map(id)));
+    }
+}
+
+#[test]
+fn an_idle_catalog_sends_only_a_digest_per_minute() {
+    let mut model = Model::new();
+    model.run(RECORD_LIFETIME, false);
+    let before = model.sent.len();
+    model.run(IDLE_DIGEST_INTERVAL * 10, false);
+    assert_eq!(model.sent.len() - before, 10 * 2 * PEERS);
 }
 
 #[test]
