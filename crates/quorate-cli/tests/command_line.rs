@@ -47,3 +47,4 @@ mod streams;
 mod subprocesses;
 mod token_commands;
 mod usage;
+mod zones;

@@ -24,6 +24,7 @@ mod link_reports;
 pub(crate) mod log;
 mod log_fetch;
 mod members;
+mod pause_filter;
 mod quota;
 mod redemption;
 mod silence;

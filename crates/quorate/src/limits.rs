@@ -198,9 +198,11 @@ pub const KNOWN_ADDRESSES: usize = 32;
 pub const BOOK_LINE: usize = 4 << 10;
 
 /// Consecutive failed dials after which a peer is forgotten, if it is known only through peer
-/// exchange and is not a member. That takes 30 s if the dials are refused, and 90 s if they time
-/// out.
+/// exchange and is not a member. One failed dial is enough after 90 s without news of the peer.
 pub const FORGET_DIALS: u32 = 16;
+
+/// The time without a link or news after which one failed dial makes such a peer forgotten.
+pub(crate) const FORGET_TIME: Duration = Duration::from_secs(90);
 
 /// Peers given as `HOST:PORT`. Each has a task that resolves and probes it.
 pub const HOSTS: usize = 64;
@@ -225,8 +227,11 @@ pub const HOST_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause before advertised names are resolved again, about the TTL of a dynamic DNS record.
 pub const ADVERTISE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The time between two rounds of probes of addresses that do not answer.
+/// The shortest time between two rounds of probes of addresses that do not answer.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The longest time between two rounds of probes for lost members.
+pub(crate) const PROBE_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Addresses of lost members that are probed in one round. Each probe has its own socket.
 pub const PROBES: usize = 32;

@@ -155,6 +155,7 @@ impl Room {
         for item in self.people.iter(Read::Local).await? {
             let (peer, person) = item?;
             let known = status.peers.iter().find(|it| it.peer.to_string() == peer);
+            let known = known.filter(|it| !status.idle_members.contains(&it.peer));
             let lost = known.filter(|it| it.link != LinkState::Up && it.since < now - MOMENT);
             here.push((person, lost.map(|it| it.since.timestamp())));
         }

@@ -1,6 +1,7 @@
 //! Access control in the library. This file starts the peers, and the submodules hold the tests.
 
 mod joiners;
+mod large_group;
 mod revocation;
 mod rotation;
 mod tokens;

@@ -427,6 +427,10 @@ fn corrupt_chunk(frame: &Bytes, first: &Bytes, lie: Lie) -> Bytes {
 /// Returns `frame` with a wrong digest in each snapshot offer.
 fn with_other_digests(frame: &Bytes) -> Bytes {
     let mut messages = decode_control(frame).unwrap();
+    // An extension frame has no messages.
+    if messages.is_empty() {
+        return frame.clone();
+    }
     for message in &mut messages {
         if let Control::Group(envelope) = message
             && let Message::Offer { digest, .. } = &mut envelope.message

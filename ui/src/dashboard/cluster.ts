@@ -59,7 +59,7 @@ function withCatchUp(cluster: Cluster): Cluster {
 export function fromPeer(status: Status, members: Member[], progress: CatchUp | null): Cluster {
   const leaderLast = status.last + (members.find((it) => it.asked)?.lag ?? 0);
   const toPeer = (member: Member): Peer => {
-    const reachable = member.asked || member.link === "up";
+    const reachable = member.asked || member.link === "up" || member.idle;
     const follows = member.counts === "voter" ? "follower" : "learner";
     const role = member.peer === status.leader ? "leader" : follows;
     const known = member.lag == null ? null : Math.max(leaderLast - member.lag, 0);
@@ -81,7 +81,8 @@ export function fromPeer(status: Status, members: Member[], progress: CatchUp | 
   }
   peers.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
   const others = peers.filter((peer) => peer.id !== status.peer);
-  const own = others.map(
+  const needed = others.filter(({ member }) => !member?.idle);
+  const own = needed.map(
     ({ id, member }): Link => ({
       from: status.peer,
       to: id,
@@ -90,17 +91,35 @@ export function fromPeer(status: Status, members: Member[], progress: CatchUp | 
     }),
   );
   // Without these lines, a healthy group would seem to lack links. Pairs of learners are left out,
-  // because their lines would hide the others.
+  // because their lines would hide the others. In a group of over five, learners have few links.
   const reachable = others.filter(({ role }) => role !== "unreachable");
   const between = reachable.flatMap((one, at) =>
     reachable
       .slice(at + 1)
-      .filter((other) => one.role !== "learner" || other.role !== "learner")
+      .filter((other) => {
+        const roles = [one.role, other.role];
+        if (peers.length > 5) return !roles.includes("learner") || roles.includes("leader");
+        return roles.some((role) => role !== "learner");
+      })
       .map((other): Link => ({ from: one.id, to: other.id, kind: "unobserved" })),
   );
   const links = [...between, ...own];
   const catchUp = progress ? { peer: status.peer, progress } : undefined;
   return withCatchUp({ peers, links, catchUp });
+}
+
+/** Says how many failures the group survives, and the loss of which zones. */
+export function survival(status: Status): string | undefined {
+  const { tolerated_failures: failures, survivable_zones = [], critical_zones = [] } = status;
+  if (failures == null) return undefined;
+  const zones = (how: string, names: string[]) =>
+    names.length > 0 ? [`${how} of zone ${names.map(visible).join(" or ")}`] : [];
+  const voters = `the failure of ${failures} voter${failures === 1 ? "" : "s"}`;
+  return [
+    `Survives ${failures === 0 ? "no failure of a voter" : voters}`,
+    ...zones("the loss", survivable_zones),
+    ...zones("NOT the loss", critical_zones),
+  ].join("; ");
 }
 
 /** Returns the running leader with the highest term. A partition may leave an older one. */
@@ -131,7 +150,9 @@ export function fromPlayground(playground: Playground, members: Member[]): Clust
   const links = playground.peers.flatMap((one, at) =>
     playground.peers.slice(at + 1).flatMap((other): Link[] => {
       if (!one.status || !other.status) return [];
-      const up = one.status.peers.some(({ peer, link }) => peer === other.peer && link === "up");
+      const seen = one.status.peers.find(({ peer }) => peer === other.peer);
+      if (seen?.idle) return [];
+      const up = seen?.link === "up";
       const far = { [one.peer]: other.peer, [other.peer]: one.peer }[asked ?? ""];
       const label = up ? rtt(members.find(({ peer }) => peer === far)) : undefined;
       return [{ from: one.peer, to: other.peer, kind: up ? "direct" : "down", label }];

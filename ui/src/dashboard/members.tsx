@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { count, duration, NONE } from "../common/format";
+import { count, duration, NONE, visible } from "../common/format";
 import { Card, RoleTag, Table } from "../common/layout";
 import type { Api } from "./api";
 import type { Peer } from "./cluster";
@@ -12,6 +12,8 @@ import { useCaller } from "./rights";
 interface MembersProps {
   api: Api;
   peers: Peer[];
+  /** The failures that the group survives. */
+  survival?: string;
   /** Returns further buttons for a peer's row. */
   actions(peer: Peer): JSX.Element | undefined;
 }
@@ -22,6 +24,7 @@ function link({ member, playground }: Peer): string {
   if (playground?.isolated) return "isolated";
   if (!member) return "not a member";
   if (member.asked) return "this peer";
+  if (member.idle) return "not needed";
   if (member.link !== "up") return member.link ?? NONE;
   const rtt = member.rtt_us == null ? "" : `, ${duration(member.rtt_us / 1_000)}`;
   return (member.path ?? "up") + rtt;
@@ -48,10 +51,12 @@ function Confirmation(props: Asked & { api: Api; onClose(): void }): JSX.Element
   );
 }
 
-export function Members({ api, peers, actions }: MembersProps): JSX.Element {
+export function Members({ api, peers, survival, actions }: MembersProps): JSX.Element {
   const [asked, setAsked] = useState<Asked>();
   const columns = ["Name", "Role", ">Term", ">Log position", ">Lag", "Link", "Address"];
   const { admin } = useCaller();
+  const hasZones = peers.some((peer) => peer.member?.zone);
+  if (hasZones) columns.push("Zone");
   if (admin) columns.push(">Actions");
   const row = (peer: Peer) => (
     <tr key={peer.id} data-testid="member" data-name={peer.name} data-role={peer.role}>
@@ -66,6 +71,7 @@ export function Members({ api, peers, actions }: MembersProps): JSX.Element {
       <td class="number">{count(peer.lag)}</td>
       <td class="link-state">{link(peer)}</td>
       <td class="mono muted address">{peer.member?.address ?? NONE}</td>
+      {hasZones && <td>{visible(peer.member?.zone ?? NONE)}</td>}
       {admin && (
         <td class="number">
           {actions(peer)}
@@ -90,7 +96,7 @@ export function Members({ api, peers, actions }: MembersProps): JSX.Element {
     </tr>
   );
   return (
-    <Card title="Members">
+    <Card title="Members" aside={survival}>
       <Table columns={columns} empty="No members yet.">
         {peers.map(row)}
       </Table>

@@ -7,7 +7,7 @@ import { Topology } from "../common/topology";
 import type { Api } from "./api";
 import { Catalog } from "./catalog";
 import { CatchUpCard } from "./catch-up";
-import { fromPeer, fromPlayground, type Peer } from "./cluster";
+import { fromPeer, fromPlayground, type Peer, survival } from "./cluster";
 import type { Mark } from "./marks";
 import { Members } from "./members";
 import { type Act, PeerButtons } from "./playground";
@@ -60,7 +60,12 @@ export function Overview(props: OverviewProps): JSX.Element | null {
         {admin && <Plots samples={samples} marks={named} />}
       </div>
       <CatchUpCard cluster={cluster} />
-      <Members api={api} peers={cluster.peers} actions={actions} />
+      <Members
+        api={api}
+        peers={cluster.peers}
+        survival={status && survival(status)}
+        actions={actions}
+      />
       {admin && !playground && <Catalog api={api} members={cluster.peers} />}
     </>
   );

@@ -19,7 +19,10 @@ export interface Status {
   durability: string;
   voters: string[];
   learners: string[];
-  peers: { peer: string; link: string }[];
+  tolerated_failures: number | null;
+  survivable_zones?: string[];
+  critical_zones?: string[];
+  peers: { peer: string; link: string; idle?: boolean }[];
   problems: string[];
   standstill: string | null;
   conflict: string | null;
@@ -52,6 +55,8 @@ export interface Member {
   leads: boolean;
   asked: boolean;
   link: string | null;
+  idle?: boolean;
+  zone?: string;
   why: string | null;
   address: string | null;
   path: "direct" | "relayed" | null;

@@ -24,7 +24,15 @@ pub struct MemberBody {
     /// Whether this is the peer that was asked.
     pub asked: bool,
     pub link: Option<String>,
+    /// Whether the member has no link to the peer that was asked only because neither needs one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub idle: bool,
     pub since: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// Absent if it is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voter_priority: Option<u32>,
     /// The reason why a learner does not vote.
     pub why: Option<String>,
     pub address: Option<String>,
@@ -49,6 +57,7 @@ impl MembersBody {
                 leads: status.leader.as_ref() == Some(peer),
                 asked: *peer == status.peer,
                 link: seen.map(|seen| seen.link.clone()),
+                idle: seen.is_some_and(|seen| seen.idle),
                 since: seen.map(|seen| seen.since.clone()),
                 why: waiting.map(|it| it.why.clone()),
                 address: match seen {

@@ -97,6 +97,15 @@ pub struct StatusBody {
     pub voters: Vec<String>,
     /// The learners' ids.
     pub learners: Vec<String>,
+    /// The number of further voters that may fail. Null without a leader that reports it.
+    #[serde(default)]
+    pub tolerated_failures: Option<u64>,
+    /// The voters' zones whose loss the group would survive now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub survivable_zones: Vec<String>,
+    /// The voters' zones whose loss would stop the group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub critical_zones: Vec<String>,
     /// On the leader, why each learner does not vote.
     pub waiting: Vec<WaitingBody>,
     /// The other peers that this one knows of.
@@ -155,6 +164,9 @@ pub struct PeerBody {
     pub peer: String,
     /// The state of the link, as text.
     pub link: String,
+    /// Whether this member has no link to the peer that was asked only because neither needs one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub idle: bool,
     /// The time at which the link entered that state, in RFC 3339.
     pub since: String,
     /// The address that the link uses, or else the last known one.

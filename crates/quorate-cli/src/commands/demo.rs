@@ -157,12 +157,12 @@ impl Demo {
             reserve_entries: LOG_RETENTION,
             ..GroupProfile::lan()
         };
-        let cluster = Cluster::builder(n)
+        let cluster = Cluster::builder(n.min(quorate::limits::VOTERS))
             .network("demo")
             .seed(self.args.seed)
             .profile(profile)
             .start();
-        let cluster = tokio::time::timeout(BOOTSTRAP_TIME, cluster)
+        let mut cluster = tokio::time::timeout(BOOTSTRAP_TIME, cluster)
             .await
             .with_context(|| format!("no leader was elected within {}", span(BOOTSTRAP_TIME)))??;
         let (leader, term) = cluster.leader().await?;
@@ -181,6 +181,7 @@ impl Demo {
             self.console
                 .detail(format!("peer {} at {at}, {role}", name(peer)));
         }
+        self.add_learners(&mut cluster).await?;
         let first = cluster.peer(0).group.map::<u64, Line>(ENTRIES);
         let cursor = load::write(&first, &self.entries, 1, self.entries.entry(1)).await?;
         self.report.formation_ms = millis(self.started.elapsed());
@@ -197,6 +198,24 @@ impl Demo {
             self.report.formation_ms
         ));
         Ok(cluster)
+    }
+
+    /// Starts the peers that have not bootstrapped the group, and waits until they have joined.
+    async fn add_learners(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        let learners = cluster.len()..self.args.peers;
+        // A peer at a time, because all of them share this process's cores.
+        for _ in learners.clone() {
+            let i = cluster.add().await?;
+            tokio::time::timeout(SETTLING, cluster.caught_up(i))
+                .await
+                .with_context(|| format!("a peer did not join within {}", span(SETTLING)))??;
+        }
+        if !learners.is_empty() {
+            let joined = words::count(learners.len() as u64, "more peer");
+            self.console
+                .step(format!("{joined} joined the group without a vote"));
+        }
+        Ok(())
     }
 
     /// Loads the entries through all initial peers at once.

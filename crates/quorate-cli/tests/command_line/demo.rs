@@ -141,6 +141,12 @@ fn a_utf16_file_has_the_same_lines() {
 }
 
 #[test]
+fn peers_beyond_the_limit_of_voters_join_as_learners() {
+    let report = demo(&["--peers", "17", "--entries", "100"]);
+    assert_eq!(report["digests"].as_object().unwrap().len(), 18);
+}
+
+#[test]
 fn a_single_entry_is_restored_too() {
     let report = demo(&["--peers", "3", "--entries", "1"]);
     assert_eq!(number(&report, "entries"), 1);
@@ -183,7 +189,7 @@ fn bad_arguments_are_refused_with_a_hint() {
     let directory = directory.path().to_str().unwrap();
     let wrong: &[(&[&str], &str)] = &[
         (&["demo", "--peers", "0"], "use --peers 1 or more"),
-        (&["demo", "--peers", "99"], "use fewer"),
+        (&["demo", "--peers", "999"], "use fewer"),
         (&["demo", "--peers", "some"], "expected a number"),
         (&["demo", "--entries", "0"], "use --entries 1 or more"),
         (&["demo", "--entries", "-4"], "expected a number of entries"),

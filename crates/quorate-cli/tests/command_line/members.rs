@@ -84,6 +84,8 @@ fn invalid_membership_options_are_usage_errors() {
         ("--reader", "--bootstrap=alone", "conflicts with"),
         ("--voters", "16", "from 1 to 15"),
         ("--leader-priority", "-1", "from 0 to"),
+        ("--voter-priority", "high", "from 0 to"),
+        ("--zone", " ", "use 1 to 63"),
         ("--name", "a\u{1b}b", "control character"),
         ("--name", &"x".repeat(64), "use 1 to 63"),
     ] {

@@ -17,6 +17,8 @@ use crate::{
 /// |---|---|---|
 /// | `quorate_group_role` | group, role | 1 for this peer's Raft role, else 0 |
 /// | `quorate_group_voter` | group | 1 if this peer is a voter |
+/// | `quorate_group_tolerated_failures` | group | Further voters that may fail, or -1 if unknown |
+/// | `quorate_group_survives_zone_loss` | group, zone | 1 if the group survives the zone's loss |
 /// | `quorate_group_term` | group | Current term |
 /// | `quorate_group_commit_index`, `_applied_index` | group | Commit index, applied index |
 /// | `quorate_group_last_index`, `_base_index` | group | Last index, last compacted index |

@@ -7,8 +7,8 @@ use std::{
 };
 
 use quorate_core::{
-    Bootstrap, CheckpointPolicy, GroupId, GroupKey, GroupProfile, MemberName, MemberProfile,
-    OpenGroup, Versions,
+    Bootstrap, CheckpointPolicy, GroupId, GroupKey, GroupProfile, MemberName, MemberNameError,
+    MemberProfile, OpenGroup, Versions, membership::zone_name,
 };
 use quorate_state::{Collections, Machine, StateMachine, Typed};
 
@@ -97,6 +97,9 @@ pub enum OpenError {
         /// The end of the range.
         last: u32,
     },
+    /// The name of the [zone](GroupBuilder::zone) is not valid as a [`MemberName`].
+    #[error("invalid zone: {0}")]
+    Zone(MemberNameError),
 }
 
 /// The default checkpoint policy.
@@ -219,6 +222,26 @@ impl<M> GroupBuilder<M> {
         self
     }
 
+    /// Sets this peer's zone: a name for the peers that may fail together, such as a rack or a
+    /// site. The name is written like a [`MemberName`], and its case does not matter.
+    ///
+    /// The leader spreads the voters over the zones. Once any member has a zone or a
+    /// [voter priority](Self::voter_priority), it also gives the vote of a healthy voter to a
+    /// better learner. [`crate::GroupStatus::critical_zones`] shows the result.
+    pub fn zone(mut self, name: impl Into<String>) -> Self {
+        self.member.zone = Some(name.into());
+        self
+    }
+
+    /// Sets this peer's voter priority. The default is 0.
+    ///
+    /// Members with a higher priority vote, unless that leaves fewer voters with a data directory,
+    /// voters that cannot reach each other, or a less even spread over [zones](Self::zone).
+    pub fn voter_priority(mut self, priority: u32) -> Self {
+        self.member.voter_priority = priority;
+        self
+    }
+
     /// Limits the state to `bytes` of keys and values, as [`crate::GroupStatus::data_bytes`]
     /// counts them. By default there is no limit, and a peer aborts if it runs out of memory.
     ///
@@ -330,7 +353,7 @@ impl<M> GroupBuilder<M> {
     /// Opens the group and returns its handle. Does not wait for peers; see [`Group::when`].
     ///
     /// If the group is already open, it keeps the settings of the first call, unless this call
-    /// sets a name, a leader priority, a size limit or a hold, which replaces all of those.
+    /// sets a name, a zone, a priority, a size limit or a hold, which replaces all of those.
     /// Cancel-safe: the group may be open even though the future was dropped.
     ///
     /// # Errors
@@ -339,7 +362,7 @@ impl<M> GroupBuilder<M> {
         self.check()?;
         let opaque = self.runs.opaque();
         let (member, is_default_member) = (
-            self.member_profile(),
+            self.member_profile()?,
             self.member == MemberProfile::default(),
         );
         let open = OpenGroup {
@@ -386,16 +409,19 @@ impl<M> GroupBuilder<M> {
         ))
     }
 
-    fn member_profile(&self) -> MemberProfile {
+    fn member_profile(&self) -> Result<MemberProfile, OpenError> {
         let default = self.runs.opaque().is_none().then_some(DIGEST_INTERVAL);
         let interval = self.digest_interval.unwrap_or(default);
         let mut member = self.member.clone();
+        let zone = member.zone.as_deref().map(zone_name).transpose();
+        member.zone = zone.map_err(OpenError::Zone)?;
+        member.is_in_memory = self.shared.disk.is_none();
         member.tree_2_version = tree_2_version(self.runs.name());
         let is_early = |version| may_precede_0_1_2(self.runs.name(), version);
         member.digest_interval = interval
             .filter(|_| !member.held_version.is_some_and(is_early))
             .map(|it| it.max(MIN_DIGEST_INTERVAL));
-        member
+        Ok(member)
     }
 
     /// Returns the versions that the machine runs.

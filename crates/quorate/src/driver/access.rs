@@ -115,7 +115,7 @@ impl Driver {
                 }
             }
             AccessRequest::Support(needed, peers, reply) => {
-                let supports = |it| Some(self.peer.capabilities(it)?.contains(needed));
+                let supports = |it| Some(self.peer.member_capabilities(it)?.contains(needed));
                 drop(reply.send(peers.into_iter().map(supports).collect()));
             }
             request => self.take_redemption_request(request),

@@ -24,6 +24,7 @@ use chrono::{DateTime, Utc};
 use quorate_core::{Event, GenesisId, GroupId, Input, LinkId, PeerId};
 use quorate_net::{
     Address, AnyTransport, Transport,
+    limits::DIAL_TIME,
     rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
 };
 
@@ -148,7 +149,10 @@ impl Discovery {
     pub(super) fn on_event(&mut self, event: &Event) -> bool {
         self.sources.observe(event);
         match *event {
-            Event::PeerUp { peer } => self.peer_table.up(peer, self.date),
+            Event::PeerUp { peer } => {
+                self.peer_table.up(peer, self.date);
+                self.renew_seed(peer);
+            }
             Event::PeerDown { peer, code } => self.peer_table.down(peer, code, self.date),
             Event::PeerRefused { peer, code } => {
                 return self.peer_table.refused(peer, code, self.date);
@@ -158,7 +162,14 @@ impl Discovery {
         true
     }
 
+    /// Returns the addresses for a dial that starts now.
+    pub(super) fn start_dial(&mut self, peer: PeerId) -> Vec<Address> {
+        self.sources.dials.insert(peer, tokio::time::Instant::now());
+        self.addresses.to_dial(peer)
+    }
+
     pub(super) fn on_link_up(&mut self, link: LinkId, peer: PeerId) {
+        self.sources.dials.remove(&peer);
         self.peer_exchange.up(link, peer);
     }
 
@@ -204,6 +215,12 @@ impl Discovery {
         if self.addresses.get(peer, Source::Static).is_some() {
             self.sources.unreachable.insert(peer);
         }
+        let began = self.sources.dials.remove(&peer);
+        let is_answered = began.is_some_and(|it| it.elapsed() < DIAL_TIME * 9 / 10);
+        if is_member && self.sources.lost.insert(peer, is_answered) != Some(is_answered) {
+            self.sources.is_stale = true;
+            self.update_seed(peer);
+        }
         if self.peer_exchange.failed(peer, is_member) {
             self.remove_addresses(peer, &EXCHANGED);
         }
@@ -247,7 +264,8 @@ impl Discovery {
     }
 
     /// Stores the addresses that a linked peer sent, and forwards that peer's own.
-    pub(super) fn on_introduction(&mut self, link: LinkId, peers: Vec<PeerAddrs>) {
+    pub(super) fn on_introduction(&mut self, link: LinkId, mut peers: Vec<PeerAddrs>) {
+        self.add_observed_address(link, &mut peers);
         let news = self.peer_exchange.hear(link, self.transport.peer(), peers);
         if let Some((peer, links)) = news.pass_on {
             let list = [peer];
@@ -263,6 +281,22 @@ impl Discovery {
         for (peer, addresses) in news.told {
             // Earlier addresses are still tried, because the forwarding peer may be wrong.
             self.add_addresses(peer, Source::Exchange, addresses);
+        }
+    }
+
+    /// Adds the address at which this peer sees a link's peer to that peer's own announcement.
+    fn add_observed_address(&self, link: LinkId, peers: &mut [PeerAddrs]) {
+        let mut paths = self.transport.link_paths().into_iter();
+        let Some(path) = paths.find(|it| it.link == link) else {
+            return;
+        };
+        let is_remote =
+            matches!(path.remote, Address::Ip(at) if !at.ip().to_canonical().is_loopback());
+        if let Some((_, own)) = peers.iter_mut().find(|it| it.0 == path.peer)
+            && is_remote
+            && !own.contains(&path.remote)
+        {
+            own.insert(0, path.remote);
         }
     }
 

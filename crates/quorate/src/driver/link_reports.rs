@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_core::{LinkId, Now, PeerInput, Time};
+use quorate_net::Transport;
 
-use crate::driver::Driver;
+use crate::driver::{Driver, pause_filter::PauseFilter};
 
 /// The shortest time between two reports.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -21,7 +22,7 @@ const BULK_BYTES: u64 = 2_400;
 pub(super) struct LinkReports {
     at: Time,
     /// The bytes that each link had received: in all, of entries, and of bulk messages.
-    received: BTreeMap<LinkId, [u64; 3]>,
+    received: BTreeMap<LinkId, ([u64; 3], PauseFilter)>,
     /// Whether any link had received bytes since the report before.
     active: bool,
 }
@@ -42,13 +43,18 @@ impl Driver {
         }
         let before = std::mem::take(&mut self.link_reports);
         self.link_reports.at = now.time;
+        let keep_alive = self.transport.transport().map(Transport::keep_alive);
         for stats in self.transport.link_stats() {
             let link = stats.link;
             let counts = [stats.received, stats.received_entries, stats.received_bulk];
-            let earlier = before.received.get(&link).copied().unwrap_or_default();
+            let (earlier, mut pauses) = before.received.get(&link).copied().unwrap_or_default();
             let [arrived, entries, bulk] =
                 [0, 1, 2].map(|it| counts[it].saturating_sub(earlier[it]));
-            let round_trip = (stats.round_trip).map(|sample| PeerInput::RoundTrip { link, sample });
+            let round_trip = stats.round_trip.map(|sample| {
+                let filter = |limit| pauses.filter(now.time, (sample, arrived > 0), limit);
+                let sample = keep_alive.map_or(sample, filter);
+                PeerInput::RoundTrip { link, sample }
+            });
             // The bytes may have arrived right after the last report. Assuming so keeps the
             // failover after a crash as fast as on an idle link.
             let at = before.at;
@@ -66,7 +72,7 @@ impl Driver {
                 self.log_fetches.on_arriving(link);
             }
             self.link_reports.active |= arrived > 0;
-            self.link_reports.received.insert(link, counts);
+            self.link_reports.received.insert(link, (counts, pauses));
         }
     }
 }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{
-    CloseCode, LinkId, Time,
+    CloseCode, LinkId, PeerInput, Time,
     peer::LogFetchLimiter,
     wire::{Capabilities, LogFetch, LogReply},
 };
@@ -57,6 +57,10 @@ impl Driver {
             let announced = self.peer.capabilities(peer);
             if announced.is_some_and(|all| !all.contains(Capabilities::LOG_FETCH)) {
                 drop(reply.send(Fetched::Unsupported));
+            } else if (self.peer.view(request.group)).is_some_and(|it| it.is_idle_member(peer)) {
+                let group = request.group;
+                self.step(self.now, PeerInput::Connect { group, peer });
+                drop(reply.send(Fetched::Reply(LogReply::Busy)));
             }
             return;
         };

@@ -211,7 +211,7 @@ impl Driver {
             Effect::Reply { request, reply } => self.reply(request, reply),
             Effect::Event(event) => self.tell(&event),
             Effect::Dial(peer) => {
-                let addresses = self.discovery.addresses.to_dial(peer);
+                let addresses = self.discovery.start_dial(peer);
                 if self.transport.dial(peer, addresses).is_err() {
                     self.done.push_back(Input::DialFailed(peer));
                 }

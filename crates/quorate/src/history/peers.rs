@@ -131,8 +131,9 @@ impl Peers {
         request.last = Index(request.after.0 + batch.entries.len() as u64);
         request.hash_only = true;
         let mut busy = None;
+        let idle = self.group.status().idle_members;
         for peer in self.members(request.after) {
-            if peer == batch.peer || self.is_silent(peer) {
+            if peer == batch.peer || self.is_silent(peer) || idle.contains(&peer) {
                 continue;
             }
             match self.ask(peer, request, limit).await? {
@@ -165,8 +166,8 @@ impl Peers {
         }
     }
 
-    /// Returns the members in the order of asking: this peer, followers, the leader, silent peers.
-    /// The followers take turns, by a hash of the index.
+    /// Returns the members in the order of asking: this peer, followers, the leader, members that
+    /// must be dialed first, silent peers. The followers take turns, by a hash of the index.
     fn members(&self, after: Index) -> Vec<PeerId> {
         let status = self.group.status();
         let members = status.configuration.members().into_iter();
@@ -176,7 +177,8 @@ impl Peers {
         let turn = usize::from(turn).checked_rem(others.len()).unwrap_or(0);
         others.rotate_left(turn);
         let leader = status.leader.map(|leader| leader.peer);
-        others.sort_by_cached_key(|peer| (self.is_silent(*peer), Some(*peer) == leader));
+        let is_idle = |peer: &PeerId| status.idle_members.contains(peer);
+        others.sort_by_cached_key(|it| (self.is_silent(*it), is_idle(it), Some(*it) == leader));
         others.insert(0, status.peer);
         others
     }

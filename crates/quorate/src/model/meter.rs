@@ -11,7 +11,7 @@ use quorate_core::{GroupEvent, GroupView, MemberView, PeerId, Role};
 
 use super::{
     checkpoints::ListedCheckpoint,
-    metrics::{Meters, OfGroup, OfPeer, OfProvider, OfRole, number},
+    metrics::{Meters, OfGroup, OfPeer, OfProvider, OfRole, OfZone, number},
 };
 use crate::limits::METERED_PROVIDERS;
 
@@ -61,6 +61,8 @@ pub(crate) struct Meter {
     roles: [Arc<Gauge>; 4],
     /// The replication lag of each member, on the leader.
     lags: BTreeMap<PeerId, Arc<Gauge>>,
+    /// The zones that have a gauge, with its value.
+    zones: Vec<(String, bool)>,
     /// The data fetched from each provider. The key `None` sums up the providers beyond the limit.
     providers: BTreeMap<Option<PeerId>, Fetched>,
     commit: Latency,
@@ -73,6 +75,7 @@ struct Gauges {
     has_leader: Arc<Gauge>,
     voters: Arc<Gauge>,
     connected_voters: Arc<Gauge>,
+    tolerated_failures: Arc<Gauge>,
     disk_full: Arc<Gauge>,
     conflicts: Arc<Gauge>,
     term: Arc<Gauge>,
@@ -131,6 +134,7 @@ impl Meter {
                 has_leader: group.has_leader.get_or_create(&of),
                 voters: group.voters.get_or_create(&of),
                 connected_voters: group.connected_voters.get_or_create(&of),
+                tolerated_failures: group.tolerated_failures.get_or_create(&of),
                 disk_full: group.disk_full.get_or_create(&of),
                 conflicts: group.conflicts.get_or_create(&of),
                 term: group.term.get_or_create(&of),
@@ -155,6 +159,7 @@ impl Meter {
             },
             roles: ROLES.map(role),
             lags: BTreeMap::new(),
+            zones: Vec::new(),
             providers: BTreeMap::new(),
             commit: Latency::new(group.commit_seconds.get_or_create(&of)),
             apply: Latency::new(group.apply_seconds.get_or_create(&of)),
@@ -219,7 +224,8 @@ impl Meter {
         let voters = &view.configuration.voters;
         let connected = members
             .iter()
-            .filter(|it| it.linked && voters.contains(&it.member));
+            .filter(|it| voters.contains(&it.member))
+            .filter(|it| it.linked || view.is_idle_member(it.member.peer));
         let connected = connected.count() + usize::from(voters.contains(&view.me));
         gauges.has_leader.set(i64::from(view.leader.is_some()));
         gauges.voters.set(number(voters.len()));
@@ -243,8 +249,31 @@ impl Meter {
             gauge.set(i64::from(*role == view.role));
         }
         self.show_lags(view, members);
+        self.show_tolerance(view);
         self.commit.flush();
         self.apply.flush();
+    }
+
+    fn show_tolerance(&mut self, view: &GroupView<'_>) {
+        let (failures, zones) = view.fault_tolerance().unzip();
+        (self.gauges.tolerated_failures).set(failures.map_or(-1, number));
+        let (zones, family) = (
+            zones.unwrap_or_default(),
+            &self.meters.group.survives_zone_loss,
+        );
+        if self.zones == zones {
+            return;
+        }
+        let of = |zone: &str| OfZone {
+            group: self.group.clone(),
+            zone: zone.to_owned(),
+        };
+        for (zone, _) in std::mem::replace(&mut self.zones, zones.to_vec()) {
+            drop(family.remove(&of(&zone)));
+        }
+        for (zone, is_survived) in zones {
+            family.get_or_create(&of(zone)).set(i64::from(*is_survived));
+        }
     }
 
     fn show_lags(&mut self, view: &GroupView<'_>, members: &[MemberView]) {

@@ -44,6 +44,13 @@ pub(crate) struct OfPeer {
     pub(crate) peer: String,
 }
 
+/// The labels of a metric per group and zone.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfZone {
+    pub(crate) group: String,
+    pub(crate) zone: String,
+}
+
 /// The labels of a metric per group and snapshot provider.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfProvider {
@@ -69,8 +76,12 @@ pub(crate) struct GroupMetrics {
     pub(crate) has_leader: Family<OfGroup, Gauge>,
     /// Voters in the latest configuration
     pub(crate) voters: Family<OfGroup, Gauge>,
-    /// Voters to which this peer has a link, including itself
+    /// Voters to which this peer has a link or needs none, including itself
     pub(crate) connected_voters: Family<OfGroup, Gauge>,
+    /// Further voters that may fail before the quorum is lost, or -1 if that is unknown
+    pub(crate) tolerated_failures: Family<OfGroup, Gauge>,
+    /// 1 if the group survives the loss of this zone
+    pub(crate) survives_zone_loss: Family<OfZone, Gauge>,
     /// 1 if the volume of the log is full
     pub(crate) disk_full: Family<OfGroup, Gauge>,
     /// Other histories of the group that this one conflicts with (split brain)

@@ -8,6 +8,7 @@ use std::{fmt, path::PathBuf};
 use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
     Bootstrap, CloseCode, Cursor, DivergenceState, GenesisId, PeerId, Role, Versions,
+    limits::LEARNERS,
 };
 
 use quorate_net::Address;
@@ -138,11 +139,17 @@ pub enum StallReason {
         /// Items in the snapshot.
         total: u64,
     },
+    /// The group has reached its limit of members, so the leader does not add this peer.
+    GroupFull,
 }
 
 /// The message for [`StallReason::EarlierLifeOver`].
 const INCARNATION_ENDED: &str =
     "this peer's previous incarnation has ended, and no peer to join has been discovered";
+
+/// The next step for [`StallReason::GroupFull`].
+const MAKE_ROOM: &str = "stop a learner, and remove it with `quorate member remove` or wait until \
+                         the leader has; this peer then joins";
 
 impl StallReason {
     /// Diagnoses `status`. Returns `None` if the group is not stalled.
@@ -152,6 +159,9 @@ impl StallReason {
         }
         if let Some(reason) = status.poisoned {
             return Some(Self::Poisoned(reason));
+        }
+        if status.is_group_full {
+            return Some(Self::GroupFull);
         }
         if status.genesis.is_none() {
             return Some(Self::without_history(status));
@@ -293,6 +303,7 @@ impl Stall {
                 "this peer has stepped aside: start a peer of the other history, or give this peer \
                  the address of one"
             }
+            StallReason::GroupFull => MAKE_ROOM,
             StallReason::Closed => "open the network again",
             StallReason::Left => "restart this peer to rejoin as a new member",
             StallReason::Poisoned(_) => {
@@ -386,6 +397,7 @@ impl Stall {
                     "this peer is a learner and has reached none of {voters} for {ago}"
                 )
             }
+            StallReason::GroupFull => write!(f, "the group has its limit of {LEARNERS} learners"),
             StallReason::NoLeader => write!(f, "no leader for {ago}"),
             StallReason::LogCutShort => {
                 write!(

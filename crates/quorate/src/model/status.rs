@@ -85,6 +85,16 @@ pub struct GroupStatus {
     /// The other known peers, sorted by id: the members of this peer's groups, whether reachable or
     /// not, and discovered peers.
     pub peers: Arc<[PeerStatus]>,
+    /// The members to which this peer has no link only because it needs none. The leader has a link
+    /// to each. Always empty in a group of up to five members.
+    pub idle_members: Vec<PeerId>,
+    /// The number of further voters that may fail, whichever they are, before the group loses its
+    /// quorum. `None` without a leader, or under a leader of release 0.1.2 or earlier.
+    pub tolerated_failures: Option<usize>,
+    /// The voters' [zones](crate::GroupBuilder::zone) whose loss the group would survive now.
+    pub survivable_zones: Vec<String>,
+    /// The voters' zones whose loss would stop the group.
+    pub critical_zones: Vec<String>,
     /// On the leader: each learner, with the reason why it is not a voter.
     pub learners: Vec<(PeerId, LearnerReason)>,
     /// The cursors of the snapshots that this peer holds for other peers.
@@ -130,6 +140,8 @@ pub struct GroupStatus {
     /// Whether the network is closed on this peer.
     pub closed: bool,
     last_catch_up: Option<Arc<SessionProgress>>,
+    /// Whether the leader has no room for this peer.
+    pub(super) is_group_full: bool,
     /// Whether the log is known to match the leader's.
     log_caught_up: bool,
     /// The voters that take no part although a link to their peers is up.
@@ -210,6 +222,11 @@ impl GroupStatus {
             session: None,
             progress: None,
             peers: Arc::default(),
+            idle_members: Vec::new(),
+            tolerated_failures: None,
+            survivable_zones: Vec::new(),
+            critical_zones: Vec::new(),
+            is_group_full: false,
             learners: Vec::new(),
             snapshots: Vec::new(),
             pinned_bytes: 0,
@@ -316,8 +333,16 @@ impl GroupStatus {
         self.peers.get(at.ok()?)
     }
 
-    /// Returns true if `peer` is this one, or is linked to it and takes part in the group.
+    /// Returns true if `peer` takes part in the group, and this peer has a link to it or needs
+    /// none.
     pub(crate) fn reaches(&self, peer: PeerId) -> bool {
+        // A peer that has lost all its links knows nothing of the idle members.
+        let mut voters = self.configuration.voters.iter();
+        self.is_linked(peer)
+            || (self.idle_members.contains(&peer) && voters.any(|it| self.is_linked(it.peer)))
+    }
+
+    fn is_linked(&self, peer: PeerId) -> bool {
         let linked = |it: &PeerStatus| it.link == LinkState::Up;
         let absent = self.absent.iter().any(|(it, _)| *it == peer);
         peer == self.peer || (self.peer(peer).is_some_and(linked) && !absent)
@@ -334,12 +359,29 @@ impl GroupStatus {
 
     /// Updates the status from the core and the driver. Returns true if anything changed.
     pub(crate) fn refresh(&mut self, view: &GroupView<'_>, shown: &Shown<'_>) -> bool {
+        let mut next = self.updated(view, shown);
+        if *self.configuration != *view.configuration {
+            next.configuration = Arc::new(view.configuration.clone());
+        }
+        next.look(shown.now);
+        let changed = *self != next;
+        if changed {
+            *self = next;
+        }
+        changed
+    }
+
+    fn updated(&self, view: &GroupView<'_>, shown: &Shown<'_>) -> Self {
         let why = |member: &MemberView| {
             let why = member.followed.as_ref()?.learner?;
             Some((member.member.peer, why))
         };
         let (conflict, quota) = (view.reported_conflicts().next(), view.max_state_bytes());
-        let mut next = Self {
+        let (others, tolerance) = (shown.members.iter(), view.fault_tolerance());
+        let idle = others
+            .map(|it| it.member.peer)
+            .filter(|it| view.is_idle_member(*it));
+        Self {
             genesis: view.genesis,
             me: Some(view.me),
             role: view.role,
@@ -365,6 +407,11 @@ impl GroupStatus {
             session: view.session(),
             progress: shown.progress.cloned(),
             peers: Arc::clone(shown.peers),
+            idle_members: idle.collect(),
+            tolerated_failures: tolerance.map(|it| it.0),
+            survivable_zones: zones(view, true),
+            critical_zones: zones(view, false),
+            is_group_full: view.is_group_full(),
             learners: shown.members.iter().filter_map(why).collect(),
             snapshots: view.snapshots().collect(),
             pinned_bytes: view.pinned_bytes(),
@@ -390,16 +437,7 @@ impl GroupStatus {
             group: self.group,
             form: self.form,
             closed: false,
-        };
-        if *self.configuration != *view.configuration {
-            next.configuration = Arc::new(view.configuration.clone());
         }
-        next.look(shown.now);
-        let changed = *self != next;
-        if changed {
-            *self = next;
-        }
-        changed
     }
 
     /// Records that the network is closed on this peer.
@@ -417,4 +455,11 @@ impl GroupStatus {
             (cause, since)
         });
     }
+}
+
+/// Returns the voters' zones whose loss the group survives, or those whose loss it does not.
+fn zones(view: &GroupView<'_>, is_survived: bool) -> Vec<String> {
+    let zones = view.fault_tolerance().into_iter().flat_map(|it| it.1);
+    let zones = zones.filter(|it| it.1 == is_survived);
+    zones.map(|it| it.0.clone()).collect()
 }

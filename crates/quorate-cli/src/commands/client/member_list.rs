@@ -63,12 +63,13 @@ fn table(members: &[MemberBody], full: bool) -> String {
         "PEER", "NAME", "ROLE", "LEADER", "ADDRESS", "PATH", "RTT", "LAG", "LINK", "SINCE",
     ];
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let has_zones = members.iter().any(|it| it.zone.is_some());
     let rows = members.iter().map(|member| {
         let link = match member.asked {
             true => Some("(this peer)".to_owned()),
-            false => member.link.as_deref().map(link_text),
+            false => (member.link.as_deref()).map(|link| link_text(link, member.idle)),
         };
-        vec![
+        let mut row = vec![
             words::id(&member.peer, full).to_owned(),
             cell(member.name.clone()),
             match &member.why {
@@ -82,8 +83,11 @@ fn table(members: &[MemberBody], full: bool) -> String {
             cell(member.lag.map(|lag| lag.to_string())),
             cell(link),
             cell(member.since.as_deref().map(words::time)),
-        ]
+        ];
+        row.extend(has_zones.then(|| cell(member.zone.clone())));
+        row
     });
-    let head = head.map(str::to_owned).to_vec();
+    let head = head.into_iter().chain(has_zones.then_some("ZONE"));
+    let head = head.map(str::to_owned).collect();
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }

@@ -133,6 +133,7 @@ fn table(status: &StatusBody, full: bool) -> String {
         ("group", group),
         ("available", availability(status, full)),
         ("voters", ids(&status.voters)),
+        ("survives", survival(status)),
     ];
     if !status.learners.is_empty() {
         rows.push(("learners", ids(&status.learners)));
@@ -173,6 +174,24 @@ fn table(status: &StatusBody, full: bool) -> String {
     if !status.peers.is_empty() {
         text.push('\n');
         text.push_str(&peer_table(&status.peers, full));
+    }
+    text
+}
+
+/// Says how many failures the group survives, and the loss of which zones.
+fn survival(status: &StatusBody) -> String {
+    let mut text = match status.tolerated_failures {
+        None => "unknown: no leader has reported it".to_owned(),
+        Some(0) => "no failure of a voter".to_owned(),
+        Some(failures) => format!("the failure of {}", words::count(failures, "voter")),
+    };
+    for (zones, how) in [
+        (&status.survivable_zones, "the loss"),
+        (&status.critical_zones, "NOT the loss"),
+    ] {
+        if !zones.is_empty() {
+            text += &format!("; {how} of zone {}", zones.join(" or "));
+        }
     }
     text
 }
@@ -286,8 +305,11 @@ fn availability(status: &StatusBody, full: bool) -> String {
 }
 
 /// Translates a link state for display. The JSON value is fixed, because programs compare it.
-pub(super) fn link_text(link: &str) -> String {
-    link.replacen(words::UNDISCOVERED, "unreachable", 1)
+pub(super) fn link_text(link: &str, is_idle: bool) -> String {
+    match is_idle {
+        true => "not needed".to_owned(),
+        false => link.replacen(words::UNDISCOVERED, "unreachable", 1),
+    }
 }
 
 fn peer_table(peers: &[PeerBody], full: bool) -> String {
@@ -297,7 +319,7 @@ fn peer_table(peers: &[PeerBody], full: bool) -> String {
     let rows = peers.iter().map(|peer| {
         vec![
             words::id(&peer.peer, full).to_owned(),
-            link_text(&peer.link),
+            link_text(&peer.link, peer.idle),
             words::time(&peer.since),
             match (&peer.address, peer.path.as_deref()) {
                 (Some(relay), Some("relayed")) => format!("relayed by {relay}"),

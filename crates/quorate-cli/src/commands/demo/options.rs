@@ -10,7 +10,7 @@ use crate::base::limits::PLAYGROUND_PEERS;
 /// Options of `quorate demo`.
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
-    /// The number of peers that bootstrap the group.
+    /// The number of peers. Up to 15 bootstrap the group, and the others join as learners.
     #[arg(
         long,
         value_name = "N",
@@ -87,12 +87,10 @@ impl DemoArgs {
 }
 
 fn peers(text: &str) -> Result<usize, String> {
-    let most = quorate::limits::VOTERS;
+    let most = MOST_PEERS;
     match text.parse() {
         Ok(0) => Err("the demo needs a peer: use --peers 1 or more".to_owned()),
-        Ok(n) if n > most => Err(format!(
-            "at most {most} peers can bootstrap a group: use fewer"
-        )),
+        Ok(n) if n > most => Err(format!("the demo runs at most {most} peers: use fewer")),
         Ok(n) => Ok(n),
         Err(_) => Err(format!("expected a number of peers from 1 to {most}")),
     }
@@ -108,6 +106,9 @@ fn entries(text: &str) -> Result<u64, String> {
         Err(_) => Err("expected a number of entries, such as 100000".to_owned()),
     }
 }
+
+/// The most peers: a group of this size has room for the late peer.
+const MOST_PEERS: usize = 256;
 
 /// The most entries that may be generated. By default, six peers each keep a copy in memory.
 const MOST_ENTRIES: u64 = 100_000_000;

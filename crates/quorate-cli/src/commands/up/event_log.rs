@@ -191,9 +191,9 @@ impl EventLog {
 
     fn event(&mut self, event: Event) {
         match event {
-            // The refusal has its own event, and repeats at every dial.
+            // A refusal has its own event, and repeats at every dial.
             Event::PeerDown {
-                code: Some(CloseCode::NotAdmitted),
+                code: Some(CloseCode::NotAdmitted | CloseCode::Idle),
                 ..
             } => {}
             Event::PeerDown { peer, code } if self.is_member(peer) => {

@@ -29,6 +29,17 @@ pub(crate) struct RoleArgs {
     /// [default: 0]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = priority)]
     pub(crate) leader_priority: Option<u32>,
+    /// The peers that may fail together, such as a rack or a site. Voters are spread over zones.
+    ///
+    /// Once any member has a zone or a voter priority, the leader gives the vote of a healthy voter
+    /// to a better learner.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) zone: Option<MemberName>,
+    /// Members with a higher priority vote, as far as the spread over zones allows.
+    ///
+    /// [default: 0]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = priority)]
+    pub(crate) voter_priority: Option<u32>,
 }
 
 impl RoleArgs {
@@ -54,7 +65,12 @@ impl RoleArgs {
         if self.reader {
             builder = builder.reader();
         }
-        builder.leader_priority(self.leader_priority.unwrap_or(0))
+        if let Some(zone) = &self.zone {
+            builder = builder.zone(zone.as_str());
+        }
+        builder
+            .voter_priority(self.voter_priority.unwrap_or(0))
+            .leader_priority(self.leader_priority.unwrap_or(0))
     }
 }
 

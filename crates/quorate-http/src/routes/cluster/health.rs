@@ -93,6 +93,11 @@ pub(crate) async fn readyz(
             "the group would lose its quorum with one more voter",
         ));
     }
+    if status.tolerated_failures == Some(0) {
+        return Err(not_ready(
+            "some voters cannot reach each other, so the group would not survive every failure",
+        ));
+    }
     Ok(response)
 }
 

@@ -43,6 +43,8 @@ pub(crate) async fn list(
         };
         line.name = member.name.as_ref().map(|name| name.as_str().to_owned());
         line.lag = member.lag;
+        line.zone.clone_from(&member.zone);
+        line.voter_priority = Some(member.voter_priority).filter(|it| *it > 0);
         line.why = learner_reason(member).map(str::to_owned);
         let peer = discovery
             .as_ref()
@@ -57,6 +59,7 @@ fn learner_reason(member: &MemberStatus) -> Option<&'static str> {
     match member.hold {
         Some(Hold::Removed) => Some("removed by an operator"),
         Some(_) => Some("demoted by an operator"),
+        None if member.lacks_links => Some("cannot reach all who would vote with it"),
         None => member.learner.map(status_text::learner_reason),
     }
 }

@@ -9,7 +9,8 @@ use axum::{
 };
 use chrono::SecondsFormat;
 use quorate::{
-    Cursor, Member, PeerStatus, SessionPhase, SessionProgress, discovery::DiscoveryStatus,
+    Cursor, GroupStatus, LearnerReason, Member, PeerId, PeerStatus, SessionPhase, SessionProgress,
+    discovery::DiscoveryStatus,
 };
 use quorate_api::wire::{CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, WaitingBody};
 
@@ -102,18 +103,14 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
         digest_mismatch: warnings::digest_mismatch(&status),
         voters: ids(&status.configuration.voters),
         learners: ids(&status.configuration.learners),
-        waiting: status
-            .learners
-            .iter()
-            .map(|(peer, why)| WaitingBody {
-                peer: peer.to_string(),
-                why: status_text::learner_reason(*why).to_owned(),
-            })
-            .collect(),
+        tolerated_failures: status.tolerated_failures.map(|it| it as u64),
+        survivable_zones: status.survivable_zones.clone(),
+        critical_zones: status.critical_zones.clone(),
+        waiting: status.learners.iter().map(waiting_body).collect(),
         peers: status
             .peers
             .iter()
-            .map(|peer| peer_body(peer, discovery))
+            .map(|peer| peer_body(peer, &status, discovery))
             .collect(),
         addresses: discovery.map(|it| texts(&it.addresses)).unwrap_or_default(),
         problems: discovery.map(|it| texts(&it.problems)).unwrap_or_default(),
@@ -130,7 +127,18 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
     }
 }
 
-fn peer_body(peer: &PeerStatus, discovery: Option<&DiscoveryStatus>) -> PeerBody {
+fn waiting_body((peer, why): &(PeerId, LearnerReason)) -> WaitingBody {
+    WaitingBody {
+        peer: peer.to_string(),
+        why: status_text::learner_reason(*why).to_owned(),
+    }
+}
+
+fn peer_body(
+    peer: &PeerStatus,
+    status: &GroupStatus,
+    discovery: Option<&DiscoveryStatus>,
+) -> PeerBody {
     let known = discovery.and_then(|it| it.peer(peer.peer));
     let path = known.and_then(|it| it.path.as_ref());
     PeerBody {
@@ -138,6 +146,7 @@ fn peer_body(peer: &PeerStatus, discovery: Option<&DiscoveryStatus>) -> PeerBody
         path: path.map(|it| if it.is_relayed() { "relayed" } else { "direct" }.to_owned()),
         peer: peer.peer.to_string(),
         link: status_text::link(peer),
+        idle: status.idle_members.contains(&peer.peer),
         since: peer.since.to_rfc3339_opts(SecondsFormat::Millis, true),
     }
 }

@@ -48,15 +48,23 @@ impl Discovery {
         self.update_seed(peer);
     }
 
+    /// Gives the mesh `peer` as a new seed, which ends the backoff for it.
+    pub(super) fn renew_seed(&self, peer: PeerId) {
+        #[cfg(feature = "mesh")]
+        if let Some(mesh) = &self.sources.catalog.mesh {
+            host::set_seed(mesh, peer, None);
+        }
+        self.update_seed(peer);
+    }
+
     /// Tells the mesh what discovery now knows of `peer`.
     #[cfg_attr(not(feature = "mesh"), expect(unused_variables))]
     pub(super) fn update_seed(&self, peer: PeerId) {
         #[cfg(feature = "mesh")]
         if let Some(mesh) = &self.sources.catalog.mesh {
-            let in_book = self
-                .addresses
-                .has(peer)
-                .then(|| self.addresses.to_dial(peer));
+            // A group dials a lost member already, and reports its return.
+            let in_book = self.addresses.has(peer) && !self.sources.lost.contains_key(&peer);
+            let in_book = in_book.then(|| self.addresses.to_dial(peer));
             let mesh_only = self.sources.catalog.mesh_only.get(&peer).cloned();
             let addresses = mesh_only.into_iter().chain(in_book);
             host::set_seed(mesh, peer, addresses.reduce(|a, b| [a, b].concat()));

@@ -10,24 +10,31 @@
 //! | This peer's addresses have changed | All peers | The new addresses |
 //! | A peer announces its own addresses | All other peers | Those addresses |
 //!
+//! The address from which an announcement came counts as part of it. Two peers behind NAT can then
+//! dial each other.
+//!
 //! Forwarded addresses are not forwarded again, so there are no loops. Peers of the same rendezvous
 //! directory are not told about each other. A peer's own announcement replaces its known addresses.
 //! Forwarded addresses are added unless the peer is connected, so a peer that restarts elsewhere is
 //! found through the peers that it dials.
 //!
-//! A peer that is known only through peer exchange is forgotten after many failed dials, because
-//! in-memory peers return with new keys. Members are never forgotten: two members that were long
-//! separated may form the majority when they reconnect.
+//! A peer that is known only through peer exchange is forgotten once its dials keep failing,
+//! because in-memory peers return with new keys. Members are never forgotten: two members that were
+//! long separated may form the majority when they reconnect.
 //!
-//! Direct announcements are saved in the address book, whose peers count as introduced at the next
-//! start.
+//! Announcements are saved in the address book, whose peers count as introduced at the next start.
+//! That includes forwarded ones, because a learner of a large group hears few directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{LinkId, PeerId, limits::PEERS};
 use quorate_net::Address;
+use tokio::time::Instant;
 
-use crate::{data_dir::AddressBook, limits::FORGET_DIALS};
+use crate::{
+    data_dir::AddressBook,
+    limits::{FORGET_DIALS, FORGET_TIME},
+};
 
 /// A peer and its addresses.
 pub(in crate::driver) type PeerAddrs = (PeerId, Vec<Address>);
@@ -43,8 +50,9 @@ pub(in crate::driver) struct PeerExchange {
     discovered: BTreeSet<PeerId>,
     /// Linked peers whose rendezvous record has disappeared.
     missing: BTreeSet<PeerId>,
-    /// The peers known through peer exchange, each with its number of consecutive failed dials.
-    told: BTreeMap<PeerId, u32>,
+    /// The peers known through peer exchange, each with its number of consecutive failed dials and
+    /// the time of its last link or announcement.
+    told: BTreeMap<PeerId, (u32, Instant)>,
     book: AddressBook,
 }
 
@@ -64,7 +72,7 @@ impl PeerExchange {
     pub(in crate::driver) fn new(book: AddressBook) -> Self {
         let told = book.contacts().keys();
         Self {
-            told: told.map(|peer| (*peer, 0)).collect(),
+            told: told.map(|peer| (*peer, (0, Instant::now()))).collect(),
             book,
             ..Self::default()
         }
@@ -83,14 +91,21 @@ impl PeerExchange {
     /// Records a new link.
     pub(in crate::driver) fn up(&mut self, link: LinkId, peer: PeerId) {
         self.links.insert(link, (peer, false));
-        if let Some(failed) = self.told.get_mut(&peer) {
-            *failed = 0;
+        self.note_seen(peer);
+    }
+
+    fn note_seen(&mut self, peer: PeerId) {
+        if let Some(told) = self.told.get_mut(&peer) {
+            *told = (0, Instant::now());
         }
     }
 
     /// Records the loss of a link. Returns its peer if that peer must now be forgotten.
     pub(in crate::driver) fn down(&mut self, link: LinkId) -> Option<PeerId> {
-        let (peer, _) = self.links.remove(&link)?;
+        let (peer, is_proven) = self.links.remove(&link)?;
+        if is_proven {
+            self.note_seen(peer);
+        }
         if self.is_linked(peer) {
             return None;
         }
@@ -162,9 +177,9 @@ impl PeerExchange {
             if peer == me || needless || addresses.is_empty() || !room {
                 continue;
             }
-            self.told.insert(peer, 0);
+            self.told.insert(peer, (0, Instant::now()));
+            self.book.note(peer, &addresses);
             if first_hand {
-                self.book.note(peer, &addresses);
                 news.found = Some((peer, addresses));
             } else {
                 news.told.push((peer, addresses));
@@ -176,11 +191,11 @@ impl PeerExchange {
     /// Records a failed dial. Returns true if the peer must be forgotten. `is_member` says whether
     /// the peer is a member of a local group, which is never forgotten.
     pub(in crate::driver) fn failed(&mut self, peer: PeerId, is_member: bool) -> bool {
-        let Some(failed) = self.told.get_mut(&peer).filter(|_| !is_member) else {
+        let Some((failed, seen)) = self.told.get_mut(&peer).filter(|_| !is_member) else {
             return false;
         };
         *failed += 1;
-        let forget = *failed >= FORGET_DIALS;
+        let forget = *failed >= FORGET_DIALS || seen.elapsed() >= FORGET_TIME;
         if forget {
             self.told.remove(&peer);
             self.book.forget(peer);
@@ -346,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_book_has_what_peers_elsewhere_say_of_themselves_until_they_are_forgotten() {
+    fn the_address_book_has_the_peers_elsewhere_until_they_are_forgotten() {
         let mut book = AddressBook::default();
         for n in [1, 2] {
             book.note(peer(n), &at(n).1);
@@ -364,13 +379,24 @@ mod tests {
         let known = |met: &PeerExchange| -> Vec<_> {
             met.book.contacts().keys().map(|peer| peer.0[0]).collect()
         };
-        assert_eq!(known(&met), [1, 2, 3], "the others are in the directory");
-        for n in 1..=3 {
+        assert_eq!(known(&met), [1, 2, 3, 8], "the others are in the directory");
+        for n in [1, 2, 3, 8] {
             for _ in 0..FORGET_DIALS {
                 met.failed(peer(n), n == 1);
             }
         }
         assert_eq!(known(&met), [1], "a member is never forgotten");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_peer_that_has_long_been_gone_is_forgotten_at_its_first_failed_dial() {
+        let mut met = met(2);
+        hear(&mut met, 2, vec![at(2), at(3)]);
+        tokio::time::advance(FORGET_TIME).await;
+        met.down(LinkId(2));
+        assert!(!met.failed(peer(2), false), "it had a link until now");
+        assert!(!met.failed(peer(3), true), "it is a member");
+        assert!(met.failed(peer(3), false));
     }
 
     #[test]

@@ -4,19 +4,21 @@
 //! before it learns anything or is believed.
 //!
 //! A machine that lost its data directory returns with a new key, so dialing its old key never
-//! reaches it. Members therefore probe the addresses of lost members for whichever peer is there.
-//! That peer then joins the group, or both sides see that there are two histories.
+//! reaches it. If something refuses the dial to a lost member, members therefore probe its
+//! addresses for whichever peer is there. That peer then joins the group, or both sides see that
+//! there are two histories.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use quorate_core::{Event, GroupEvent, GroupId, GroupKey, NetworkId, PeerId};
+use quorate_core::{Event, GroupEvent, GroupId, GroupKey, Input, NetworkId, PeerId};
 use quorate_net::{Address, AnyTransport, LanDiscovery, LanError, LanEvent, Lookup};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
+    time::Instant,
 };
 
 use super::{
@@ -50,6 +52,11 @@ pub(crate) struct Sources {
     pub(super) unresolved_nodes: Vec<(HostPort, String)>,
     /// The peers from tickets and `add_peer` whose last dial failed.
     pub(super) unreachable: BTreeSet<PeerId>,
+    /// The members whose last dial failed, each with whether something answered it. Any other
+    /// member without a link is merely not needed.
+    pub(super) lost: BTreeMap<PeerId, bool>,
+    /// The start of each dial in progress.
+    pub(super) dials: BTreeMap<PeerId, Instant>,
     pub(super) has_relay: bool,
     has_lookup: bool,
 }
@@ -79,6 +86,8 @@ impl Sources {
             unadvertised: Vec::new(),
             unresolved_nodes: Vec::new(),
             unreachable: BTreeSet::new(),
+            lost: BTreeMap::new(),
+            dials: BTreeMap::new(),
             has_relay: !options.relays.is_empty(),
             has_lookup: !options.lookups.is_empty(),
         };
@@ -154,6 +163,7 @@ impl Sources {
         match event {
             Event::PeerUp { peer } => {
                 self.unreachable.remove(peer);
+                self.lost.remove(peer);
                 self.is_stale = true;
             }
             Event::PeerDown { .. }
@@ -196,6 +206,8 @@ impl Discovery {
         match update {
             Update::OwnAddresses(addresses) => {
                 self.refresh_record();
+                // Peers that were unreachable from the last network may be reachable now.
+                self.inputs.extend(self.addresses.peers().map(Input::Found));
                 let me = [(self.transport.peer(), addresses)];
                 for link in self.peer_exchange.remote_links() {
                     self.transport.introduce(link, &me);
@@ -273,16 +285,28 @@ impl Discovery {
                 self.set_addresses(*peer, Source::Lookup, Vec::new());
             }
         }
+        let left = self
+            .sources
+            .lost
+            .extract_if(.., |peer, _| !members.contains(peer));
+        for peer in Vec::from_iter(left.map(|it| it.0)) {
+            self.update_seed(peer);
+        }
         let sockets = |peer: PeerId| {
             let addresses = self.addresses.of(peer);
             addresses.filter_map(|(address, _)| probe_target(address))
         };
-        let is_connected = |peer: &PeerId| self.peer_table.is_up(*peer);
-        let lost = members.iter().copied().filter(|peer| !is_connected(peer));
-        let lost: BTreeSet<_> = lost.flat_map(sockets).collect();
+        let lost = self.sources.lost.iter();
+        let lost = lost.filter(|(peer, _)| !self.peer_table.is_up(**peer));
+        let answered = lost
+            .clone()
+            .filter(|it| *it.1)
+            .flat_map(|it| sockets(*it.0));
         let paths = self.transport.link_paths();
         let in_use = |address: &SocketAddr| paths.iter().any(|it| it.remote == (*address).into());
-        let targets = lost.iter().copied().filter(|it| !in_use(it)).collect();
+        let targets = BTreeSet::from_iter(answered.filter(|it| !in_use(it)));
+        let (targets, lost) = (Vec::from_iter(targets), lost.flat_map(|it| sockets(*it.0)));
+        let lost = BTreeSet::from_iter(lost);
         self.sources.targets.send_replace(targets);
         for peer in self.addresses.listed_by(Source::Probe) {
             let mut found_at = self

@@ -6,17 +6,17 @@ use std::{collections::BTreeMap, net::SocketAddr, pin::pin, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_core::PeerId;
-use quorate_net::{Address, LanEvent, LanEvents, Transport, probe};
+use quorate_net::{Address, LanEvent, LanEvents, Transport, probe, probe_once};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 
 use crate::{
     base::host_port::HostPort,
     limits::{
-        ADVERTISE_INTERVAL, HOST_FIRST_RETRY, HOST_INTERVAL, PROBE_INTERVAL, PROBES, RESOLVE_LIMIT,
-        RESOLVE_TIME,
+        ADVERTISE_INTERVAL, HOST_FIRST_RETRY, HOST_INTERVAL, PROBE_BACKOFF, PROBE_INTERVAL, PROBES,
+        RESOLVE_LIMIT, RESOLVE_TIME,
     },
     model::discovery::HostStatus,
 };
@@ -81,7 +81,14 @@ pub(super) async fn watch_host(host: HostPort, updates: Updates) -> Option<()> {
             Err(reason) => (records.keys().copied().collect(), Some(reason)),
         };
         records.retain(|address, _| resolved.contains(address));
-        let probe = |address| async move { (address, probe(address).await.ok()) };
+        let has_waited = pause >= PROBE_INTERVAL;
+        let is_silent = |address| has_waited && before.get(&address) == Some(&None);
+        let probe = |address| async move {
+            match is_silent(address) {
+                true => (address, probe_once(address).await.ok()),
+                false => (address, probe(address).await.ok()),
+            }
+        };
         let mut probes: FuturesUnordered<_> = resolved.into_iter().map(probe).collect();
         let report = |records: &_| Update::Host(host_status(&host, records, unresolved.clone()));
         while let Some((address, peer)) = probes.next().await {
@@ -123,18 +130,22 @@ fn host_status(
     }
 }
 
-/// Probes the addresses of lost members in turn, at most [`PROBES`] per [`PROBE_INTERVAL`].
+/// Probes the addresses of lost members in turn, at most [`PROBES`] per round. The pause between
+/// two rounds is a quarter of the time since the last new address.
 pub(super) async fn probe_lost_members(
     mut targets: watch::Receiver<Vec<SocketAddr>>,
     updates: Updates,
 ) -> Option<()> {
-    let mut next = 0;
+    let (mut next, mut since) = (0, Instant::now());
     loop {
-        let all = targets.wait_for(|it| !it.is_empty()).await.ok()?.clone();
-        let began = Instant::now();
+        if targets.borrow().is_empty() {
+            targets.wait_for(|it| !it.is_empty()).await.ok()?;
+            since = Instant::now();
+        }
+        let (all, began) = (targets.borrow().clone(), Instant::now());
         let count = all.len().min(PROBES);
         let batch = all.iter().copied().cycle().skip(next).take(count);
-        next = (next + count) % all.len();
+        next = (next + count) % all.len().max(1);
         let probe = |address| async move { (address, probe(address).await) };
         let mut probes: FuturesUnordered<_> = batch.map(probe).collect();
         while let Some((address, answer)) = probes.next().await {
@@ -143,6 +154,12 @@ pub(super) async fn probe_lost_members(
             }
         }
         sleep_until(began + PROBE_INTERVAL).await;
+        let until = began + (since.elapsed() / 4).min(PROBE_BACKOFF);
+        let has_new = targets.wait_for(|it| it.iter().any(|address| !all.contains(address)));
+        if let Ok(changed) = timeout_at(until, has_new).await {
+            changed.ok()?;
+            since = Instant::now();
+        }
     }
 }
 
