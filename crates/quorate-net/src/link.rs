@@ -455,7 +455,11 @@ async fn serve(link: &Arc<Link>, startup: Startup) -> Result<(), Fault> {
     let control = inbox.control_inlet(link.id, CONTROL_INBOX);
     let mut handshake = Handshake::new(recv);
     let proof = async {
-        let hello = handshake.first_frame().await?;
+        let Some(hello) = handshake.first_frame().await? else {
+            // The peer's close carries the reason.
+            link.connection.closed().await;
+            return Err(Fault::Lost);
+        };
         control.deliver(Lane::Control, vec![hello]).await?;
         loop {
             // The driver may never answer, and the peer may go meanwhile.

@@ -75,14 +75,18 @@ impl Handshake {
         }
     }
 
-    /// Reads exactly the first frame.
-    pub(crate) async fn first_frame(&mut self) -> Result<Bytes, Fault> {
+    /// Reads exactly the first frame. Returns `None` if the stream ends before it, as that of a
+    /// stopping peer does.
+    pub(crate) async fn first_frame(&mut self) -> Result<Option<Bytes>, Fault> {
         let mut head = [0; HEAD];
-        self.recv.read_exact(&mut head).await?;
+        match self.recv.read_exact(&mut head).await {
+            Err(ReadExactError::FinishedEarly(0)) => return Ok(None),
+            read => read?,
+        }
         let mut frame = vec![0; checked_len(head, HELLO_FRAME)?];
         self.recv.read_exact(&mut frame).await?;
         self.left -= head.len() + frame.len();
-        Ok(frame.into())
+        Ok(Some(frame.into()))
     }
 
     /// Reads the next frames, which hold proofs for further groups. Never completes once the stream

@@ -112,6 +112,15 @@ async fn shutdown_delivers(wires: &Wires) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dial_to_a_stopping_peer_learns_that_it_stops() {
+    let (mut a, b) = (Peer::start(1).await, Peer::start(2).await);
+    b.transport.shutdown().await;
+    a.dial(&b);
+    let (link, ..) = a.link_up().await;
+    assert_eq!(a.link_down(link).await.code, Some(CloseCode::Shutdown));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_close_tells_both_sides_its_code_and_words() {
     for wires in both() {
         close_tells(&wires).await;
