@@ -85,7 +85,8 @@ impl Contacts {
     pub(super) fn take_shared_turn(&mut self, now: Instant) -> bool {
         let is_due = self.shared_backoff <= now;
         if is_due {
-            self.shared_backoff = now + backoff(now - self.neighbor_lost_at);
+            // This peer has a neighbor, which dials too.
+            self.shared_backoff = now + backoff(now - self.neighbor_lost_at) * 2;
         }
         is_due
     }
@@ -213,7 +214,7 @@ mod tests {
         let mut select =
             |tick| contacts.select(&peers(0..100), 4, 0, start + CATALOG_TICK * tick, || 0);
         (0..480).for_each(|tick| drop(select(tick)));
-        assert_eq!((480..960).flat_map(select).count(), 4);
+        assert_eq!((480..960).flat_map(select).count(), 2);
         contacts.lost = peers(0..100);
         contacts.reset(peers([7]));
         let ticks = (960..964).map(|tick| start + CATALOG_TICK * tick);
