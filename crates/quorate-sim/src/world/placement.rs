@@ -136,7 +136,9 @@ impl World {
             && self.placement.promoted.is_empty()
             && zones.values().map(|it| it.1.min(spare)).sum::<usize>() >= voters.len();
         let with_voters = zones.iter().filter(|(_, it)| it.0 > 0);
-        let survived = with_voters.filter_map(|(zone, it)| Some(((*zone)?.into(), it.0 <= spare)));
+        let unplaced = zones.get(&None).map_or(0, |it| it.0);
+        let survived =
+            with_voters.filter_map(|(zone, it)| Some(((*zone)?.into(), it.0 + unplaced <= spare)));
         let survived: Vec<(String, bool)> = survived.collect();
         let is_wrong = |peer: &usize| {
             let reported = self.view(*peer).and_then(|it| it.fault_tolerance());

@@ -196,6 +196,9 @@ impl EventLog {
                 code: Some(CloseCode::NotAdmitted | CloseCode::Idle),
                 ..
             } => {}
+            // The leader has a newer link to the member, which has restarted.
+            Event::PeerDown { peer, code: None }
+                if self.group.status().idle_members.contains(&peer) => {}
             Event::PeerDown { peer, code } if self.is_member(peer) => {
                 let what = match code {
                     Some(CloseCode::Shutdown) => "has stopped",

@@ -333,11 +333,11 @@ impl Raft {
                 obstacle
             } else if self.would_ignore_holds(learner.peer) {
                 LearnerReason::OtherVersion
-            } else if enough {
-                LearnerReason::Enough
             } else if lacks_links(learner.peer) {
                 // The released reasons have none for this case.
                 return Some((*learner, None));
+            } else if enough {
+                LearnerReason::Enough
             } else if company {
                 LearnerReason::Next
             } else {

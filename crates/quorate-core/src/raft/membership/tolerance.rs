@@ -83,7 +83,8 @@ fn tolerance(voters: &[Voter<'_>]) -> Tolerance {
     zones.sort_unstable();
     zones.dedup();
     let judge = |zone: &str| {
-        let lost = bitmap(voters, |it| it.zone == Some(zone));
+        // A voter without a zone may be in this one.
+        let lost = bitmap(voters, |it| it.zone.is_none_or(|own| own == zone));
         (zone.to_owned(), survives(lost))
     };
     Tolerance {
@@ -118,6 +119,13 @@ mod tests {
         assert_eq!(survived(&voters("aaabc")), (2, "bc".to_owned()));
         assert_eq!(survived(&voters("aabb")), (1, String::new()));
         assert_eq!(survived(&voters("a")), (0, String::new()));
+    }
+
+    #[test]
+    fn a_voter_without_a_zone_may_fail_with_any_zone() {
+        let mut voters = voters("aabcd");
+        voters[4].zone = None;
+        assert_eq!(survived(&voters), (2, "bc".to_owned()));
     }
 
     #[test]

@@ -102,6 +102,28 @@ fn votes_go_to_members_that_reach_each_other() {
 }
 
 #[test]
+fn a_preferred_learner_that_reaches_only_the_leader_is_reported_until_it_reaches_all() {
+    let mut world = one_by_one(5, 4, 3);
+    world.place(3, None, 10);
+    let ways = [(3, 1), (1, 3), (3, 2), (2, 3)];
+    world.cut(&ways);
+    let reason = |world: &World| {
+        let members = world.view(0)?.members();
+        let learner = members
+            .iter()
+            .find(|it| Some(it.member) == world.member(3))?;
+        Some(learner.followed.as_ref()?.learner)
+    };
+    world.run_for(Duration::from_secs(30));
+    assert_eq!(
+        (voters(&world), reason(&world)),
+        (vec![0, 1, 2], Some(None))
+    );
+    world.mend(&ways);
+    wait(&mut world, 10, "swap", |it| voters(it).contains(&3));
+}
+
+#[test]
 fn the_families_of_placement_have_no_violation() {
     for family in [AnyFamily::ZoneOutages, AnyFamily::PartialConnectivity] {
         for seed in 0..scaled(4, 40) {
