@@ -20,7 +20,7 @@ pub use http::{Request, Response, Stream};
 #[cfg(unix)]
 pub use process::{Ran, Up, World, finish, mode, signal};
 pub use selection::{rounds, skip};
-pub use wait::{PATIENCE, eventually, pause, settles};
+pub use wait::{PATIENCE, eventually, pause, settles, uninterrupted};
 // A dev-dependency cannot be optional, so the tests in network namespaces get it from here.
 #[cfg(feature = "networks")]
 pub use iroh_relay;

@@ -1,6 +1,9 @@
 //! Waits for a condition, or for a time.
 
-use std::time::{Duration, Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 /// The deadline of every wait. It is long, because the machine may be busy.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -34,4 +37,18 @@ pub fn settles<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) ->
 )]
 pub fn pause(time: Duration) {
     std::thread::sleep(time);
+}
+
+/// Repeats a read that a signal interrupts.
+///
+/// Linux never restarts a read from a socket with a timeout, and a test gets `SIGCHLD` for the
+/// processes of all other tests.
+#[track_caller]
+pub fn uninterrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> T {
+    loop {
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result.unwrap(),
+        }
+    }
 }

@@ -203,7 +203,7 @@ fn ask_until(
     stream.write_all(request.as_bytes()).unwrap();
     let (mut read, mut part) = (Vec::new(), [0; 4096]);
     loop {
-        let taken = stream.read(&mut part).unwrap();
+        let taken = quorate_tests::uninterrupted(|| stream.read(&mut part));
         read.extend_from_slice(&part[..taken]);
         let text = String::from_utf8_lossy(&read);
         if let Some((head, body)) = text.split_once("\r\n\r\n") {

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_tests::{PATIENCE, Up, eventually};
+use quorate_tests::{PATIENCE, Up, eventually, uninterrupted};
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, ResourceRecord,
     rdata::{RData, TXT},
@@ -67,7 +67,7 @@ fn an_announcement_has_neither_the_secret_nor_the_names() {
     let socket = listen(&lan);
     let _peer = lan.hosts[0].up(&format!("{RECIPE} --network payroll --group salaries"));
     let mut packet = [0; 1_500];
-    let len = socket.recv(&mut packet).unwrap();
+    let len = uninterrupted(|| socket.recv(&mut packet));
     let text = String::from_utf8_lossy(&packet[..len]);
     assert!(text.contains("a0=10.77.0.1:"), "{text}");
     for hidden in ["payroll", "salaries", "5a5a5a5a", "ZZZZZZZZ"] {
@@ -150,7 +150,7 @@ fn a_peer_alone_stops_announcing_itself() {
     let mut queries = 0;
     eventually("four queries pass without an announcement", || {
         let mut packet = [0; 1_500];
-        let len = socket.recv(&mut packet).unwrap();
+        let len = uninterrupted(|| socket.recv(&mut packet));
         let is_response = Packet::parse(&packet[..len])
             .unwrap()
             .has_flags(PacketFlag::RESPONSE);
@@ -202,7 +202,7 @@ fn listen(lan: &Lan) -> UdpSocket {
 fn next_response(socket: &UdpSocket) -> Vec<u8> {
     eventually("a response arrives", || {
         let mut packet = [0; 1_500];
-        let len = socket.recv(&mut packet).unwrap();
+        let len = uninterrupted(|| socket.recv(&mut packet));
         let is_response = Packet::parse(&packet[..len])
             .unwrap()
             .has_flags(PacketFlag::RESPONSE);
