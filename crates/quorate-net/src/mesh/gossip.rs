@@ -68,6 +68,9 @@ impl Gossip {
         };
         // The default of 500 ms is too short for a dial across the world or through a relay.
         config.membership.neighbor_request_timeout = Duration::from_secs(3);
+        // The reply to a shuffle opens a connection, which costs as much as a minute of an idle
+        // member's other traffic. Joins and disconnects refresh the passive view too.
+        config.membership.shuffle_interval = Duration::from_secs(900);
         let rng = StdRng::seed_from_u64(seed);
         Self(State::with_rng(me, None, config, rng))
     }
