@@ -470,8 +470,13 @@ impl Group {
         self.announce(out);
     }
 
-    /// Returns when [`Group::tick`] is due.
+    /// Returns when [`Group::tick`] or [`Group::review_needs`] is due.
     pub(crate) fn deadline(&self) -> Time {
+        self.tick_deadline().min(self.link_needs.due)
+    }
+
+    /// Returns when [`Group::tick`] is due.
+    pub(crate) fn tick_deadline(&self) -> Time {
         let raft = self.raft.as_ref().map_or(Time::NEVER, Raft::deadline);
         let leads = self.raft.as_ref().is_some_and(Raft::is_leader);
         let ask = if self.wants_in() || self.wants_out() {
@@ -486,7 +491,6 @@ impl Group {
             .min(self.pending_requests.deadline())
             .min(self.checkpoint_deadline())
             .min(self.split_brain.deadline())
-            .min(self.link_needs.due)
     }
 
     /// Acts on the consequences of an input: queued requests, bootstrap, divergence, catch-up and

@@ -497,7 +497,14 @@ impl Peer {
 
     fn wake(&mut self, now: Now, effects: &mut Effects) {
         for id in self.due.at(now.time) {
-            self.with_group(now, id, effects, |group, out| group.tick(now, out));
+            let group = self.groups.get(&id);
+            if group.is_some_and(|it| it.is_quiescent() && now.time < it.tick_deadline()) {
+                // Only the review of its links is due, which the next `Settle` does. A leader that
+                // woke for it would send fast heartbeats to all learners.
+                self.call_group(now, id, effects, |_, _, _| {});
+            } else {
+                self.with_group(now, id, effects, |group, out| group.tick(now, out));
+            }
         }
         self.tick_quiescent(now, effects);
         for (link, code) in self.links.overdue(now.time) {

@@ -93,6 +93,18 @@ fn a_learner_takes_the_other_members_for_idle_until_one_is_gone() {
 }
 
 #[test]
+fn the_leader_stays_quiescent_when_the_links_that_it_demanded_for_joiners_expire() {
+    let mut world = crowd(2, 30, |_| {});
+    await_two_links_each(&mut world);
+    let leader = world.leader().unwrap();
+    world.run_for(Duration::from_secs(10));
+    assert!(world.view(leader).unwrap().is_quiescent());
+    let before = world.marks()["quiescence.leader"];
+    world.run_for(Duration::from_secs(40));
+    assert_eq!(world.marks()["quiescence.leader"], before);
+}
+
+#[test]
 fn a_peer_past_the_member_limit_is_told_so() {
     let count = 3 + LEARNERS + 1;
     let mut world = crowd(6, count, |profile| {
