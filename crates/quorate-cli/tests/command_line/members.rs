@@ -59,6 +59,11 @@ fn members_are_changed_by_name_and_the_preferred_voter_leads() {
         (&answer["name"], &answer["voters"]),
         (&json!("b"), &json!(3))
     );
+    let gained = format!("peer {} is now a voter", &id(&b)[..10]);
+    eventually("a leader's line about the promotion", || {
+        let has_said = |peer: &&Up| peer.lines().iter().any(|it| it.contains(&gained));
+        [&a, &b, &c].into_iter().find(has_said)
+    });
     member(&world, &a, "promote", "nobody").fails(3, "no member has", "quorate members");
     member(&world, &a, "remove", " ").fails(2, "empty", "quorate members");
     let says = |verb, whom, text| {

@@ -12,8 +12,8 @@ use std::{
 use futures::{StreamExt as _, stream};
 use indicatif::{HumanCount, HumanDuration, ProgressBar};
 use quorate::{
-    Bootstrap, Checkpoints, CloseCode, Event, Group, GroupEvent, GroupStatus, LinkState, PeerId,
-    StallReason, checkpoints::StartedFrom,
+    Bootstrap, Checkpoints, CloseCode, Configuration, Event, Group, GroupEvent, GroupStatus,
+    LinkState, PeerId, Role, StallReason, checkpoints::StartedFrom,
 };
 use tokio::time::{sleep, timeout};
 
@@ -39,6 +39,8 @@ pub(super) struct EventLog {
     next_draw: Instant,
     /// The state that was logged last.
     told: State,
+    /// The voters of the last committed configuration.
+    voters: BTreeSet<PeerId>,
     /// The refused peers that have been logged, each with its reason.
     refused: BTreeSet<(PeerId, CloseCode)>,
     /// Whether the log has said that the group does not admit this peer.
@@ -98,6 +100,7 @@ impl EventLog {
             bar: None,
             next_draw: Instant::now(),
             told: State::default(),
+            voters: BTreeSet::new(),
             refused: BTreeSet::new(),
             is_excluded: false,
             failure: None,
@@ -124,6 +127,7 @@ impl EventLog {
         let mut checkpoints = self.group.watch_checkpoints().chain(stream::pending());
         let status = self.group.status();
         self.told = self.words.state(&status);
+        self.log_voters(&status.configuration);
         let may_bootstrap = status.genesis.is_none() && !status.stepped_aside;
         if may_bootstrap && matches!(status.form, Bootstrap::Auto { .. }) {
             self.told = State::of(LOOKING.to_owned());
@@ -275,6 +279,10 @@ impl EventLog {
                 ));
             }
             GroupEvent::CaughtUp { .. } => self.end_progress(),
+            GroupEvent::ConfigurationChanged {
+                configuration,
+                committed: true,
+            } => self.log_voters(&configuration),
             GroupEvent::Diverged { anchor, peer } => self.line(format!(
                 "ALARM: peer {} has a different state at cursor {anchor}: {}",
                 self.words.peer(peer),
@@ -314,6 +322,23 @@ impl EventLog {
                 "ALARM: this peer stopped participating ({reason}): fix the cause and restart it"
             )),
             _ => {}
+        }
+    }
+
+    /// Logs who has gained or lost a vote. Only the leader does, because the others also see old
+    /// configurations while they replay the log.
+    fn log_voters(&mut self, configuration: &Configuration) {
+        let voters = BTreeSet::from_iter(configuration.voters.iter().map(|it| it.peer));
+        let before = std::mem::replace(&mut self.voters, voters);
+        if before.is_empty() || self.group.status().role != Role::Leader {
+            return;
+        }
+        for peer in self.voters.symmetric_difference(&before) {
+            let verb = match before.contains(peer) {
+                true => "is no longer",
+                false => "is now",
+            };
+            self.line(format!("peer {} {verb} a voter", self.words.peer(*peer)));
         }
     }
 
