@@ -10,6 +10,7 @@ use std::{
 };
 
 use object_store::{ObjectStore, local::LocalFileSystem};
+use quorate_env::unstable as env;
 use url::Url;
 
 use crate::{
@@ -145,7 +146,7 @@ impl StoreConfig {
             cache_dir: None,
             downloads: limits::DOWNLOADS,
             retries: limits::RETRIES,
-            clock: Clock(Arc::new(chrono::Utc::now)),
+            clock: Clock(Arc::new(|| env::wall_time().into())),
             notice: Notice::new(|text| tracing::warn!(target: "quorate::backup", "{text}")),
         }
     }

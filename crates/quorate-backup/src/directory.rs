@@ -13,6 +13,7 @@ use std::{
 };
 
 use object_store::{Error, PutMode};
+use quorate_env::unstable as env;
 use quorate_vault::make_directory;
 
 use crate::{
@@ -32,7 +33,7 @@ pub(crate) struct Directory {
 impl Directory {
     /// Writes an object atomically and durably.
     pub(crate) fn put(&self, name: &str, bytes: &[u8], mode: &PutMode) -> Result<(), Error> {
-        let unique = getrandom::u64().map_err(|error| failed(io::Error::other(error)))?;
+        let unique = u64::from_le_bytes(env::random_bytes().map_err(&failed)?);
         let (path, temporary) = (self.root.join(name), format!("{name}#{unique}"));
         let temporary = self.root.join(temporary);
         let written = self.stage(&temporary, bytes).and_then(|()| match mode {

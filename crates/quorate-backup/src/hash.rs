@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use quorate_env::unstable as env;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::error::{Result, StoreError};
@@ -16,8 +17,7 @@ impl Hash {
     }
 
     pub(crate) fn random() -> Result<Self> {
-        let mut bytes = [0; 32];
-        getrandom::fill(&mut bytes)
+        let bytes = env::random_bytes()
             .map_err(|error| StoreError::Key(format!("the system has no randomness: {error}")))?;
         Ok(Self(bytes))
     }

@@ -16,6 +16,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{
     Error, GetResult, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode, path::Path,
 };
+use quorate_env::unstable as env;
 use quorate_vault::{is_denied, is_out_of_space};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -106,7 +107,8 @@ impl Client {
         let backoff = ExponentialBuilder::new()
             .with_min_delay(limits::RETRY_DELAY)
             .with_max_times(self.retries)
-            .with_jitter();
+            .with_jitter()
+            .with_jitter_seed(env::random());
         let retried = request.retry(backoff).sleep(tokio::time::sleep);
         let mut stalls = 0;
         let retried = retried.when(move |error| match Stalled::find(error) {

@@ -5,5 +5,6 @@ pub(crate) mod by_key;
 pub(crate) mod notice;
 pub(crate) mod rendezvous;
 pub(crate) mod service;
+mod simulated;
 pub(crate) mod tcp;
 pub(crate) mod tls;

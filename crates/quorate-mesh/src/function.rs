@@ -25,7 +25,7 @@ mod tests;
 
 use std::{
     borrow::Cow,
-    collections::HashMap,
+    collections::BTreeMap,
     fmt,
     marker::PhantomData,
     sync::{Arc, Mutex, atomic::AtomicU32},
@@ -137,7 +137,7 @@ impl<Req, Res, E> fmt::Debug for Function<Req, Res, E> {
 /// The state that all handlers and callers of one peer share.
 #[derive(Default)]
 struct Functions {
-    handlers: Mutex<HashMap<String, Arc<handler::Registration>>>,
+    handlers: Mutex<BTreeMap<String, Arc<handler::Registration>>>,
     /// The calls that this peer's handlers are running or have queued.
     load: AtomicU32,
     pool: Arc<pool::Pool>,

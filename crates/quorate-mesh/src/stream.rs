@@ -25,8 +25,7 @@ mod tests;
 mod topic;
 mod wire;
 
-use std::hash::{BuildHasher, RandomState};
-
+use quorate_env::unstable as env;
 use tokio::sync::Notify;
 
 pub use consumer::{Consumer, ConsumerBuilder, Message};
@@ -39,7 +38,7 @@ pub use topic::Topic;
 
 /// Returns an id for a producer or a consumer that differs from those of earlier processes.
 fn random_id() -> u64 {
-    RandomState::new().hash_one(())
+    env::random()
 }
 
 /// Calls `check` now and after each `notify_waiters`, until it returns a value.

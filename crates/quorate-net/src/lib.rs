@@ -53,8 +53,11 @@ mod reader;
 #[doc(hidden)]
 pub mod received;
 pub mod rendezvous;
+mod simulated;
 mod transport;
 mod unanswered;
+#[doc(hidden)]
+pub mod unstable;
 mod writer;
 
 pub use address::{Address, AddressError};

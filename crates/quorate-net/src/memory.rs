@@ -16,12 +16,14 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use dashmap::DashMap;
 use iroh::SecretKey;
 use quorate_core::{CloseCode, Lane, LinkId, NetworkId, PeerId};
+use quorate_env::unstable as env;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch},
@@ -38,7 +40,9 @@ use crate::{
     limits::{DIALS, HANDSHAKE_TIMEOUT, SIGHTINGS, UNAUTHENTICATED_LINKS},
     link::{LinkStats, SendError},
     memory_link::{self, LinkEnd, Socket},
+    presets::Tuning,
     rendezvous::{self, DiscoveryEvent, DiscoveryEvents, Found, PeerRecord},
+    simulated::{Channels, Place, handshake},
     transport::{ABORTED, TooManyDials},
 };
 
@@ -46,6 +50,17 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
     endpoints: watch::Sender<Endpoints>,
+    /// The idle timeout of the links of peers that attach through this handle on a simulated host.
+    idle: Option<Duration>,
+}
+
+/// Returns the network that the hosts of a simulation share, if this thread belongs to one.
+pub fn simulated_network(tuning: &Tuning) -> Option<MemoryNetwork> {
+    let shared = env::host()?.discovery(|| Arc::new(MemoryNetwork::new()));
+    Some(MemoryNetwork {
+        idle: Some(tuning.idle),
+        ..shared.downcast_ref::<MemoryNetwork>()?.clone()
+    })
 }
 
 type Endpoints = BTreeMap<(NetworkId, PeerId), Attached>;
@@ -54,6 +69,7 @@ type Endpoints = BTreeMap<(NetworkId, PeerId), Attached>;
 struct Attached {
     transport: Weak<Inner>,
     record: PeerRecord,
+    place: Option<Place>,
 }
 
 /// A peer with this key is already attached.
@@ -75,7 +91,7 @@ struct Inner {
     memory: MemoryNetwork,
     runtime: Handle,
     inbox: Inbox,
-    /// The links by id. No decision depends on the iteration order.
+    place: Option<Place>,
     links: DashMap<LinkId, LinkEnd>,
     next_link: AtomicU64,
     handshake_permits: Arc<Semaphore>,
@@ -109,7 +125,10 @@ impl MemoryNetwork {
     ) -> Result<(MemoryTransport, Events), AlreadyAttached> {
         let peer = PeerId(*SecretKey::from_bytes(secret_key).public().as_bytes());
         let (inbox, events) = Inbox::new();
+        let idle = self.idle.unwrap_or(Tuning::lan().idle);
+        let place = env::host().map(|host| Place { host, idle });
         let inner = Arc::new(Inner {
+            place: place.clone(),
             peer,
             network,
             memory: self.clone(),
@@ -129,8 +148,10 @@ impl MemoryNetwork {
         let attached = Attached {
             transport: Arc::downgrade(&inner),
             record: PeerRecord::here(Vec::new()),
+            place,
         };
         let free = self.endpoints.send_if_modified(|endpoints| {
+            endpoints.retain(|_, it| !has_crashed(it.place.as_ref()));
             let free = !endpoints.contains_key(&(network, peer));
             if free {
                 endpoints.insert((network, peer), attached);
@@ -189,6 +210,10 @@ async fn watch(
 impl Inner {
     /// Removes this peer from the network, unless another peer has attached with its key since.
     fn detach(&self) {
+        // A crash tells nobody. The next peer that attaches removes the entry.
+        if has_crashed(self.place.as_ref()) {
+            return;
+        }
         self.memory.endpoints.send_if_modified(|endpoints| {
             let name = (self.network, self.peer);
             let here = endpoints
@@ -200,6 +225,10 @@ impl Inner {
             here
         });
     }
+}
+
+fn has_crashed(place: Option<&Place>) -> bool {
+    place.is_some_and(|it| !it.host.is_running())
 }
 
 impl Drop for Inner {
@@ -216,8 +245,14 @@ impl MemoryTransport {
 
     /// As [`crate::Transport::link_stats`]; there is no round trip.
     pub fn link_stats(&self) -> Vec<LinkStats> {
-        let links = self.inner.links.iter();
-        links.map(|link_end| link_end.stats()).collect()
+        self.links().iter().map(LinkEnd::stats).collect()
+    }
+
+    /// Returns the links by id, because a simulation must not depend on the order of the table.
+    fn links(&self) -> Vec<LinkEnd> {
+        let mut links = Vec::from_iter(self.inner.links.iter().map(|it| it.clone()));
+        links.sort_by_key(LinkEnd::link);
+        links
     }
 
     /// Starts to dial a peer of this network; ends in [`Event::LinkUp`] or [`Event::DialFailed`].
@@ -230,7 +265,7 @@ impl MemoryTransport {
             .map_err(|_| TooManyDials)?;
         let transport = self.clone();
         self.inner.runtime.spawn(async move {
-            let connected = transport.connect(peer);
+            let connected = transport.connect(peer).await;
             drop(permit);
             match connected {
                 Ok(end) => transport.run(end).await,
@@ -299,7 +334,7 @@ impl MemoryTransport {
         self.inner.blocked.set(peers);
         #[cfg(feature = "mesh")]
         self.inner.mesh.abort_blocked(&self.inner.blocked);
-        for link_end in &self.inner.links {
+        for link_end in self.links() {
             self.abort_if_blocked(&link_end);
         }
     }
@@ -318,10 +353,7 @@ impl MemoryTransport {
     /// Delivers the queued frames, closes all links with [`CloseCode::Shutdown`], and detaches.
     pub fn shutdown(&self) {
         let code = CloseCode::Shutdown;
-        self.inner
-            .links
-            .iter()
-            .for_each(|link_end| link_end.flush());
+        self.links().iter().for_each(LinkEnd::flush);
         self.stop(Closing::Core(code), code.reason());
     }
 
@@ -330,27 +362,41 @@ impl MemoryTransport {
         self.inner.detach();
         #[cfg(feature = "mesh")]
         self.inner.mesh.stop();
-        for link_end in &self.inner.links {
+        for link_end in self.links() {
             link_end.close(closing, reason.to_owned());
         }
     }
 
     /// Creates a link to a peer, and starts the peer's end of it.
-    fn connect(&self, peer: PeerId) -> Result<End, &'static str> {
+    async fn connect(&self, peer: PeerId) -> Result<End, &'static str> {
         let memory = &self.inner.memory;
         let other = memory.find(self.inner.network, peer);
         let other = other.ok_or("no such peer is attached to this in-process network")?;
         if peer == self.peer() {
             return Err("a peer cannot dial itself");
         }
-        if self.inner.blocked.holds(peer) || other.inner.blocked.holds(self.peer()) {
+        let (this, accepting) = (self.clone(), other.clone());
+        let accept = move |channels| this.pair(&accepting, channels);
+        let here = handshake((self.place(), other.place()), accept).await;
+        let here = here.ok_or("the peer did not answer")??;
+        self.admit(&here.link_end);
+        Ok(here)
+    }
+
+    pub(crate) fn place(&self) -> Option<&Place> {
+        self.inner.place.as_ref()
+    }
+
+    /// Starts the other peer's end of a new link, and returns this peer's end.
+    fn pair(&self, other: &Self, channels: Channels) -> Result<End, &'static str> {
+        if self.inner.blocked.holds(other.peer()) || other.inner.blocked.holds(self.peer()) {
             return Err(ABORTED);
         }
         let handshake_permit = Arc::clone(&other.inner.handshake_permits).try_acquire_owned();
         let handshake_permit =
             handshake_permit.map_err(|_| "the peer has too many unauthenticated connections")?;
-        let exporter = SecretKey::generate().to_bytes();
-        let [here, there] = memory_link::pair([self.socket(), other.socket()]);
+        let exporter = env::secret();
+        let [here, there] = memory_link::pair([self.socket(), other.socket()], channels);
         let end = |(link_end, gate), handshake_permit: Option<OwnedSemaphorePermit>| End {
             link_end,
             gate,
@@ -359,9 +405,8 @@ impl MemoryTransport {
             handshake_permit,
         };
         let (here, there) = (end(here, None), end(there, Some(handshake_permit)));
-        self.admit(&here.link_end);
         other.admit(&there.link_end);
-        let runtime = other.inner.runtime.clone();
+        let (runtime, other) = (other.inner.runtime.clone(), other.clone());
         runtime.spawn(async move { other.run(there).await });
         Ok(here)
     }

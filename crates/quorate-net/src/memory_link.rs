@@ -16,19 +16,22 @@
 //! Bytes count against their lane from the send until the other driver takes them. This one bound
 //! replaces QUIC's queue, window and inbox, so a hung peer loses its link once a lane is full.
 //!
+//! Between simulated hosts, frames and the closure travel through the ends' channels.
+//!
 //! Invariant: an end delivers nothing before its LinkUp or after its LinkDown. The stage ensures
 //! both, because stage changes and deliveries happen under the end's lock.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
 
 use bytes::Bytes;
 use quorate_core::{CloseCode, GroupId, Lane, LinkId, PeerId};
+use quorate_env::unstable::{Channel, Priority};
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -43,15 +46,14 @@ use crate::{
     },
     link::{LinkStats, SendError, frame_limit},
     reader::Fault,
+    simulated::Channels,
 };
 
 /// The state that both ends share.
 #[derive(Debug)]
 struct MemoryLink {
     ends: [End; 2],
-    /// The end that closed the link first, and its reason.
-    closing: OnceLock<(usize, Closing, String)>,
-    over: watch::Sender<bool>,
+    channels: Channels,
 }
 
 /// One peer's receiving side of a link.
@@ -65,6 +67,8 @@ struct End {
     /// Tells the link's task that the other peer has authenticated.
     gate: Mutex<Option<oneshot::Sender<()>>>,
     intake: Mutex<Intake>,
+    /// The side whose closure this end learned of first, and its reason.
+    closing: watch::Sender<Option<(usize, Closing, String)>>,
 }
 
 #[derive(Debug)]
@@ -121,13 +125,20 @@ pub(crate) struct Socket {
 
 /// Creates a link between two peers. Each end comes with a receiver that completes when the other
 /// peer has authenticated.
-pub(crate) fn pair(sockets: [Socket; 2]) -> [(LinkEnd, oneshot::Receiver<()>); 2] {
+pub(crate) fn pair(
+    sockets: [Socket; 2],
+    channels: Channels,
+) -> [(LinkEnd, oneshot::Receiver<()>); 2] {
     let [(one, at_one), (other, at_other)] = sockets.map(End::new);
     let shared = Arc::new(MemoryLink {
         ends: [one, other],
-        closing: OnceLock::new(),
-        over: watch::Sender::new(false),
+        channels,
     });
+    for (side, channel) in shared.channels.iter().flatten().enumerate() {
+        let link = Arc::clone(&shared);
+        let lost = move || link.ends[side].close((side, Closing::Aborted, "timed out".to_owned()));
+        channel.on_lost(Box::new(lost));
+    }
     let link_end = |side| LinkEnd {
         shared: Arc::clone(&shared),
         side,
@@ -144,6 +155,7 @@ impl End {
             inbox: socket.inbox,
             proven: AtomicBool::new(false),
             gate: Mutex::new(Some(open)),
+            closing: watch::Sender::new(None),
             intake: Mutex::new(Intake {
                 stage: Stage::NotStarted,
                 left: HANDSHAKE,
@@ -162,6 +174,15 @@ impl End {
         self.intake
             .lock()
             .expect("nothing panics while it holds an end of a link")
+    }
+
+    fn close(&self, closing: (usize, Closing, String)) {
+        let mut intake = self.lock();
+        intake.stage = Stage::Over;
+        intake.waiting.clear();
+        self.closing.send_modify(|first| {
+            first.get_or_insert(closing);
+        });
     }
 
     /// Delivers the waiting frames that the current stage allows.
@@ -335,12 +356,61 @@ impl LinkEnd {
         if lane != Lane::Control && !self.mine().proven.load(Ordering::Acquire) {
             return Err(SendError::Stranger);
         }
-        let pushed = self.other().lock().push(lane, frame);
+        let pushed = match self.channel() {
+            Some(_) => self.send_simulated(lane, frame).map(|()| false),
+            None => self.other().lock().push(lane, frame),
+        };
         if pushed == Err(SendError::Slow) {
             let reason = codes::slow(lane);
             self.close(Closing::Core(CloseCode::Slow), reason);
         }
         pushed
+    }
+
+    fn channel(&self) -> Option<&Arc<dyn Channel>> {
+        Some(&self.shared.channels.as_ref()?[self.side])
+    }
+
+    fn send_simulated(&self, lane: Lane, frame: Bytes) -> Result<(), SendError> {
+        if self.mine().lock().stage == Stage::Over {
+            return Err(SendError::Down);
+        }
+        let mut charge = Charge::none(self.other().lock().kept(lane)?);
+        if !charge.grow(frame.len() + FRAME_OVERHEAD, bound(lane)) {
+            return Err(SendError::Slow);
+        }
+        let priority = match lane {
+            Lane::Control => Priority::Control,
+            Lane::Entries(_) => Priority::Entries,
+            Lane::Bulk => Priority::Bulk,
+        };
+        let frames = vec![frame.clone()];
+        self.deliver(
+            priority,
+            &frame,
+            Waiting::Frames {
+                lane,
+                frames,
+                charge,
+            },
+        );
+        Ok(())
+    }
+
+    /// Passes a message to the other end: at once, or when its channel has carried it.
+    fn deliver(&self, priority: Priority, payload: &[u8], message: Waiting) {
+        let (link, side) = (Arc::clone(&self.shared), 1 - self.side);
+        let arrive = move || {
+            link.change(side, |intake| {
+                if intake.stage != Stage::Over {
+                    intake.waiting.push_back(message);
+                }
+            });
+        };
+        match self.channel() {
+            Some(channel) => channel.send(priority, payload, Box::new(arrive)),
+            None => arrive(),
+        }
     }
 
     /// Delivers the queued frames that the other end's stage allows.
@@ -357,13 +427,17 @@ impl LinkEnd {
         let Some(peers) = introduction::decode(list) else {
             return;
         };
-        self.shared.change(1 - self.side, |intake| {
-            let mut charge = Charge::none(&intake.introductions);
-            if intake.stage != Stage::Over && charge.grow(list.len(), INTRODUCTION_QUEUE) {
-                let introduced = Waiting::Introduced { peers, charge };
-                intake.waiting.push_back(introduced);
-            }
-        });
+        let intake = self.other().lock();
+        let mut charge = Charge::none(&intake.introductions);
+        let fits = charge.grow(list.len(), INTRODUCTION_QUEUE);
+        drop(intake);
+        if fits {
+            self.deliver(
+                Priority::Control,
+                list,
+                Waiting::Introduced { peers, charge },
+            );
+        }
     }
 
     /// Starts to deliver the other peer's frames. Called once the [`Event::LinkUp`] is queued.
@@ -404,10 +478,10 @@ impl LinkEnd {
     /// Waits until the link is closed, and returns the code and the reason for this peer. Nothing
     /// is delivered afterwards.
     pub(crate) async fn closed(&self) -> (Option<CloseCode>, String) {
-        let mut over = self.shared.over.subscribe();
+        let mut closing = self.mine().closing.subscribe();
         // The wait cannot fail, because `self` keeps the sender alive.
-        over.wait_for(|over| *over).await.map(drop).unwrap_or(());
-        match self.shared.closing.get() {
+        drop(closing.wait_for(Option::is_some).await);
+        match &*closing.borrow() {
             Some((side, closing, reason)) if *side == self.side => (closing.core(), reason.clone()),
             Some((_, closing, reason)) => codes::decode_close(closing.number(), reason),
             None => (None, String::new()),
@@ -415,14 +489,16 @@ impl LinkEnd {
     }
 
     pub(crate) fn stats(&self) -> LinkStats {
+        let traffic = self.channel().map(|it| it.traffic());
+        let [control, entries, bulk] = traffic.unwrap_or_default().received;
         LinkStats {
             link: self.mine().link,
             peer: self.peer(),
             proven: self.mine().proven.load(Ordering::Acquire),
-            round_trip: None,
-            received: 0,
-            received_entries: 0,
-            received_bulk: 0,
+            round_trip: traffic.map(|it| it.round_trip),
+            received: control + entries + bulk,
+            received_entries: entries,
+            received_bulk: bulk,
             queued: self.other().lock().bytes(),
         }
     }
@@ -431,7 +507,7 @@ impl LinkEnd {
 impl MemoryLink {
     /// Applies `change` to an end, and delivers what its stage then allows. If the delivery fails
     /// or breaks a limit, that end closes the link.
-    fn change(&self, side: usize, change: impl FnOnce(&mut Intake)) {
+    fn change(self: &Arc<Self>, side: usize, change: impl FnOnce(&mut Intake)) {
         let end = &self.ends[side];
         let passed = {
             let mut intake = end.lock();
@@ -443,13 +519,17 @@ impl MemoryLink {
         }
     }
 
-    fn close(&self, side: usize, closing: Closing, reason: String) {
-        self.closing.get_or_init(|| (side, closing, reason));
-        for end in &self.ends {
-            let mut intake = end.lock();
-            intake.stage = Stage::Over;
-            intake.waiting.clear();
-        }
-        self.over.send_replace(true);
+    fn close(self: &Arc<Self>, side: usize, closing: Closing, reason: String) {
+        self.ends[side].close((side, closing, reason.clone()));
+        let link = Arc::clone(self);
+        let arrive = move || {
+            link.ends[1 - side].close((side, closing, reason));
+            link.channels.iter().for_each(|it| it[1 - side].close());
+        };
+        let Some(channels) = &self.channels else {
+            return arrive();
+        };
+        channels[side].send(Priority::Control, &[], Box::new(arrive));
+        channels[side].close();
     }
 }

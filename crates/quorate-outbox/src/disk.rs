@@ -15,10 +15,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_env::unstable as env;
 use redb::{Database, DatabaseError, ReadableTable as _, TableDefinition};
 use serde::{Deserialize, Serialize};
 
-use crate::{Entry, OutboxError, Position, Receipt, Stop, limits, platform};
+use crate::{
+    Entry, OutboxError, Position, Receipt, Stop, limits, platform, simulated::SimulatedFile,
+};
 
 const VERSION: u32 = 1;
 const HEADER: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("outbox");
@@ -65,7 +68,11 @@ pub fn open_database(path: &Path) -> Result<Database, OutboxError> {
     builder.set_cache_size(limits::CACHE_BYTES);
     // Without the check, redb may panic on a damaged file.
     builder.set_check_integrity_on_open(true);
-    builder.create(path).map_err(|error| match error {
+    let opened = match env::is_simulated() {
+        true => SimulatedFile::open(path).and_then(|file| builder.create_with_backend(file)),
+        false => builder.create(path),
+    };
+    opened.map_err(|error| match error {
         DatabaseError::DatabaseAlreadyOpen => OutboxError::InUse(path.to_owned()),
         error => storage(path, error),
     })

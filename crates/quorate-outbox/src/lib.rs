@@ -19,6 +19,7 @@ pub mod limits;
 mod platform;
 mod queue;
 mod send;
+mod simulated;
 #[cfg(test)]
 mod tests;
 mod write;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_env::unstable as env;
 use tokio::sync::{Notify, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, oneshot, watch};
 
 use crate::{
@@ -360,10 +361,7 @@ fn size((label, payload): &(String, Bytes)) -> usize {
 }
 
 fn random() -> Result<[u8; 16]> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| OutboxError::Invalid(format!("no random numbers: {error}")))?;
-    Ok(bytes)
+    env::random_bytes().map_err(|error| OutboxError::Invalid(format!("no random numbers: {error}")))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

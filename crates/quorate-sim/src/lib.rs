@@ -30,6 +30,8 @@ pub mod limits;
 mod runner;
 mod scenario;
 mod trace;
+#[doc(hidden)]
+pub mod unstable;
 mod util;
 mod workload;
 mod world;

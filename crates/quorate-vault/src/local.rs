@@ -13,6 +13,7 @@ use std::{
 };
 
 use object_store::local::LocalFileSystem;
+use quorate_env::unstable as env;
 
 use crate::{
     error::{Unusable, VaultError},
@@ -45,7 +46,7 @@ pub(crate) fn vault(dir: &Path) -> Result<Vault, VaultError> {
         object: place.clone(),
         source,
     })?;
-    let objects = Objects::new(Arc::new(store.with_fsync(true)), &place);
+    let objects = Objects::new(Arc::new(store.with_fsync(!env::is_simulated())), &place);
     Ok(Vault {
         objects: objects.in_directory(dir),
     })

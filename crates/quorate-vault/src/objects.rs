@@ -22,6 +22,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt, future::BoxFuture};
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
+use quorate_env::unstable as env;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{error::Unusable, fallback, hash::Digest, limits, platform};
@@ -228,6 +229,10 @@ impl Objects {
                 Some(vault) if syncs => fallback::sync_names(vault, below),
                 _ => Ok(()),
             };
+            env::check_disk().map_err(|error| Error::Generic {
+                store: "simulated disk",
+                source: error.into(),
+            })?;
             sync(&[CHUNK, MANIFEST])?;
             let (path, creates) = (name.path(), mode == PutMode::Create);
             let put = store.put_opts(&path, bytes.clone().into(), mode.into());

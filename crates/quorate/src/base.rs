@@ -1,6 +1,7 @@
 //! Value types and utilities that know nothing of groups or the driver.
 
 pub(crate) mod age;
+pub(crate) mod blocking;
 pub(crate) mod broadcast;
 pub(crate) mod clock;
 pub(crate) mod host_port;

@@ -11,23 +11,33 @@ use serde_json::Value;
 use super::repository::{LOWER, files, report, root, text_of};
 
 /// The exact dependencies of each crate within the workspace.
-const LAYERS: [(&str, &[&str]); 16] = [
+const LAYERS: [(&str, &[&str]); 18] = [
     ("quorate-core", &[]),
+    ("quorate-env", &[]),
     ("quorate-state", &["quorate-core"]),
     ("quorate-store", &["quorate-core"]),
-    ("quorate-vault", &["quorate-core"]),
-    ("quorate-backup", &["quorate-core", "quorate-vault"]),
+    ("quorate-vault", &["quorate-core", "quorate-env"]),
+    (
+        "quorate-backup",
+        &["quorate-core", "quorate-env", "quorate-vault"],
+    ),
     (
         "quorate-mesh",
-        &["quorate-core", "quorate-net", "quorate-state"],
+        &[
+            "quorate-core",
+            "quorate-env",
+            "quorate-net",
+            "quorate-state",
+        ],
     ),
-    ("quorate-net", &["quorate-core"]),
+    ("quorate-net", &["quorate-core", "quorate-env"]),
     (
         "quorate",
         &[
             "quorate-backup",
             "quorate-mesh",
             "quorate-core",
+            "quorate-env",
             "quorate-net",
             "quorate-outbox",
             "quorate-state",
@@ -39,15 +49,30 @@ const LAYERS: [(&str, &[&str]); 16] = [
         "quorate-sim",
         &["quorate-core", "quorate-state", "quorate-store"],
     ),
+    (
+        "quorate-testkit",
+        &["quorate-core", "quorate-env", "quorate-sim"],
+    ),
     ("quorate-api", &[]),
-    ("quorate-outbox", &[]),
+    ("quorate-outbox", &["quorate-env"]),
     (
         "quorate-client",
-        &["quorate-api", "quorate-net", "quorate-outbox"],
+        &[
+            "quorate-api",
+            "quorate-env",
+            "quorate-net",
+            "quorate-outbox",
+        ],
     ),
     (
         "quorate-http",
-        &["quorate", "quorate-api", "quorate-net", "quorate-state"],
+        &[
+            "quorate",
+            "quorate-api",
+            "quorate-env",
+            "quorate-net",
+            "quorate-state",
+        ],
     ),
     (
         "quorate-cli",

@@ -42,6 +42,8 @@ interface RunRecord {
   subject: string | null;
   replay: string;
   peers: number;
+  /** The names of the hosts of a simulated application. */
+  names?: string[];
   groups: number;
   events: number;
   duration: number;
@@ -66,11 +68,12 @@ export const peers: number[] = Array.from({ length: run.peers + 1 }, (_, peer) =
 );
 
 export function peerName(peer: number): string {
-  return peer < run.peers ? `p${peer}` : "copy";
+  return run.names?.[peer] ?? (peer < run.peers ? `p${peer}` : "copy");
 }
 
 /** Writes the simulator's "peer 4" as the page's name for that peer. Quoted text is unchanged. */
 function withPeerNames(text: string): string {
+  if (run.names) return text;
   const mention = /"(?:[^"\\]|\\.)*"|\bpeer (\d+)\b|\bpeers (\d+) and (\d+)\b/g;
   return text.replace(mention, (all, only?: string, one?: string, other?: string) => {
     if (only) return peerName(Number(only));

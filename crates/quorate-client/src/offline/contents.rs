@@ -3,6 +3,7 @@
 use std::{borrow::Borrow, fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use quorate_api::wire::CollectionItem;
+use quorate_env::unstable as env;
 use redb::ReadableTable as _;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
@@ -43,7 +44,10 @@ impl<V, K> Contents<V, K> {
         let monotonic = of.status.borrow().current.map(|it| it.elapsed());
         Self {
             follower: Arc::clone(of),
-            age: header.current.elapsed().ok().max(monotonic),
+            age: env::wall_time()
+                .duration_since(header.current)
+                .ok()
+                .max(monotonic),
             cursor: Cursor(header.cursor),
             items,
             overlay,

@@ -15,7 +15,7 @@
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Instant, SystemTime},
+    time::SystemTime,
 };
 
 use futures::{
@@ -23,11 +23,12 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_api::wire::{CollectionItem, CollectionPage, OperationResult};
+use quorate_env::unstable as env;
 use quorate_outbox::{Entry, Queue};
 use serde_json::value::RawValue;
 use tokio::{
     sync::{Notify, watch},
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
 use super::store::{Edit, Header, Store, Target, key_of};
@@ -244,7 +245,7 @@ impl Follower {
         next: Option<&Next>,
         limit: Option<u32>,
     ) -> Result<(CollectionPage, Check), Error> {
-        let at = (Instant::now(), SystemTime::now());
+        let at = (Instant::now(), env::wall_time());
         let is_single = self.is_single();
         let step = self.handle.step(if is_single { "get" } else { "list" });
         let step = step

@@ -1,6 +1,8 @@
 //! [`Mirror`], the handle to a copy of one collection on disk.
 
-use std::{collections::BTreeMap, fmt, marker::PhantomData, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, fmt, marker::PhantomData, sync::Arc};
+
+use tokio::time::Instant;
 
 use super::{
     Contents, Offline,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_env::unstable as env;
 use tokio::time::{Instant, sleep};
 
 use crate::{limits::SUSPEND_CHECK, platform};
@@ -44,7 +45,8 @@ impl From<Instant> for BootInstant {
 }
 
 fn boot_time() -> Duration {
-    let time = platform::boot_time().unwrap_or_default();
+    let time = env::host().map(|host| host.boot_time());
+    let time = time.or_else(platform::boot_time).unwrap_or_default();
     #[cfg(test)]
     let time = time + tests::SUSPENDED.get();
     time

@@ -23,6 +23,7 @@ use quorate_api::{
     failure::{Code, Failure},
     limits::KEY,
 };
+use quorate_env::unstable as env;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -313,6 +314,9 @@ impl Endpoint {
             return futures::FutureExt::boxed(member.connect()).await;
         }
         let host = self.host.trim_matches(['[', ']']);
+        if let Some(local) = env::host() {
+            return self.connect_simulated(local.dial(host, self.port)).await;
+        }
         let addresses = resolve(host, self.port).await;
         let mut why = "the host name has no address".to_owned();
         for address in addresses.map_err(|error| self.unreachable(&error.to_string()))? {
@@ -331,6 +335,20 @@ impl Endpoint {
             }
         }
         Err(self.unreachable(&why))
+    }
+
+    async fn connect_simulated(
+        &self,
+        dialing: impl Future<Output = io::Result<(Box<dyn env::Stream>, SocketAddr)>>,
+    ) -> Result<(Sender, SocketAddr), Failure> {
+        if self.trust.is_some() {
+            return Err(self.unreachable("a simulation has no TLS; use http://"));
+        }
+        let dialed = timeout(CONNECT_TIME, dialing).await;
+        let dialed = dialed.map_err(|_| self.unreachable("timed out"))?;
+        let (stream, address) = dialed.map_err(|error| self.unreachable(&error.to_string()))?;
+        let sender = start(stream).await.map_err(|error| self.broken(&error))?;
+        Ok((sender, address))
     }
 
     fn unanswered(&self, call: &ApiRequest) -> CallError {

@@ -18,6 +18,7 @@ use quorate_api::{
     failure::{Code, Failure},
     wire::{ClientBody, StatusSummary},
 };
+use quorate_env::unstable as env;
 use serde::Deserialize;
 use tokio::{
     runtime::Handle,
@@ -362,8 +363,7 @@ async fn no_quorum(session: &Session) -> Failure {
 }
 
 fn nonce() -> Result<HeaderValue, Failure> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| {
+    let bytes: [u8; 16] = env::random_bytes().map_err(|error| {
         let message = format!("the system's random source failed: {error}; nothing was changed");
         Failure::new(Code::Failed, message, "check that /dev/urandom is readable")
     })?;

@@ -4,6 +4,7 @@ use std::{fs, io, path::Path};
 
 use data_encoding::HEXLOWER;
 use quorate::platform::{private, unstable::replace_file};
+use quorate_env::unstable as env;
 
 /// Returns the token in the file `admin-token` of `dir`. Creates the file, readable only by its
 /// owner, if it is missing or empty. The caller must hold the directory's lock.
@@ -17,7 +18,7 @@ pub fn local_token(dir: &Path) -> io::Result<String> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let token = HEXLOWER.encode(&rand::random::<[u8; 32]>());
+    let token = HEXLOWER.encode(&env::secret());
     // The rename keeps a crash from leaving a short token, which could be guessed.
     let partial = dir.join("admin-token.tmp");
     fs::remove_file(&partial).unwrap_or_default();

@@ -25,7 +25,7 @@ use tokio::{
 #[derive(Clone)]
 pub(crate) enum Origin {
     Tcp(Socket),
-    /// A QUIC stream of a client that has dialed by key.
+    /// A QUIC stream of a client that has dialed by key, or a simulated connection.
     Key {
         source: Option<IpAddr>,
         /// Completes when the client has dropped the stream or is gone.

@@ -10,6 +10,7 @@ use std::{
 };
 
 use quorate::{Position, Snapshot};
+use quorate_env::unstable as env;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -101,7 +102,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
         if let Some(entry) = table.touch(|it| it.position == position) {
             return entry.id.clone();
         }
-        let id = format!("{:032x}", rand::random::<u128>());
+        let id = data_encoding::HEXLOWER.encode(&env::secret()[..16]);
         table.entries.push_back(Entry {
             id: id.clone(),
             position,

@@ -12,12 +12,13 @@
 //! Each write is one log entry, so every request keeps its own cursor, outcome and deadline.
 //! Concurrent requests share a frame and an fsync through the driver's turn.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate::{
     Client, ClientError, Committed, IdempotencyKey, Write, WriteError, unstable::guarded,
 };
 use quorate_state::unstable::guard::Guard;
+use tokio::time::Instant;
 use tokio::{sync::Mutex, time::timeout};
 
 use crate::{

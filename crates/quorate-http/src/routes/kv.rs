@@ -9,7 +9,7 @@ pub(crate) mod import;
 pub(crate) mod list;
 pub(crate) mod txn;
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use axum::{
     body::Body,
@@ -23,6 +23,7 @@ use quorate_api::{
     escape,
     wire::{DeletedBody, Written},
 };
+use tokio::time::Instant;
 
 use crate::{
     auth::caller::Caller,

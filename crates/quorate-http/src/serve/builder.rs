@@ -12,6 +12,7 @@ use std::{
 
 use quorate::{Group, Named, Network, NetworkBuilder, backup::Backup};
 use quorate_api::connection_string::ConnectionString;
+use quorate_env::unstable as env;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
 use crate::{
@@ -28,7 +29,7 @@ use crate::{
         by_key, notice,
         rendezvous::{self, GROUP_NOTE},
         service::{self, Service},
-        tcp,
+        simulated, tcp,
         tls::{PemFile, Tls},
     },
 };
@@ -49,7 +50,7 @@ pub struct Builder {
 /// A bound port that serves no group yet. Connections wait until [`Self::serve`] is called.
 #[must_use]
 pub struct Listener {
-    socket: TcpListener,
+    socket: Socket,
     address: SocketAddr,
     guard: Guard,
     tls: Option<Tls>,
@@ -128,6 +129,26 @@ pub enum Error {
         /// The expected form.
         reason: String,
     },
+}
+
+enum Socket {
+    Tcp(TcpListener),
+    Simulated(env::Listener),
+}
+
+impl Socket {
+    async fn bind(address: SocketAddr, has_tls: bool) -> io::Result<(Self, SocketAddr)> {
+        let Some(host) = env::host() else {
+            let socket = TcpListener::bind(address).await?;
+            return socket.local_addr().map(|bound| (Self::Tcp(socket), bound));
+        };
+        if has_tls {
+            return Err(io::Error::other("a simulation has no TLS; leave out `tls`"));
+        }
+        let socket = host.listen(address)?;
+        let bound = socket.address;
+        Ok((Self::Simulated(socket), bound))
+    }
 }
 
 impl Builder {
@@ -243,9 +264,9 @@ impl Builder {
             .map(|path| Audit::open(&path).map_err(|source| Error::AuditLog { path, source }));
         let audit = audit.transpose()?;
         let failed = |source| Error::Bind { address, source };
-        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        let (socket, address) = Socket::bind(address, tls.is_some()).await.map_err(failed)?;
         Ok(Listener {
-            address: socket.local_addr().map_err(failed)?,
+            address,
             socket,
             guard: Guard {
                 token: self.token,
@@ -315,13 +336,19 @@ impl Listener {
         let scheme = self.tls.as_ref().map_or("http", |_| "https");
         let (socket, tls) = (self.socket, self.tls);
         let routes = Arc::clone(&service);
-        let serving = tcp::serve(socket, tls, routes, stopping, SHUTDOWN_TIME, notice::trace);
+        let serving = match socket {
+            Socket::Tcp(socket) => {
+                let (grace, notify) = (SHUTDOWN_TIME, notice::trace);
+                tokio::spawn(tcp::serve(socket, tls, routes, stopping, grace, notify))
+            }
+            Socket::Simulated(socket) => tokio::spawn(simulated::serve(socket, routes, stopping)),
+        };
         Server {
             url: format!("{scheme}://{}", rendezvous::reachable(self.address)),
             peer,
             stop,
             service,
-            tasks: vec![tokio::spawn(serving)],
+            tasks: vec![serving],
         }
     }
 }

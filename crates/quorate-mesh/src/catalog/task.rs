@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures::StreamExt as _;
 use quorate_core::PeerId;
+use quorate_env::unstable as env;
 use quorate_net::mesh::{
     MeshTransport,
     gossip::{Gossip, Input, Output, Timer},
@@ -96,7 +97,9 @@ impl Task {
     fn new(catalog: Catalog, transport: Arc<MeshTransport>, reports: mpsc::Sender<Report>) -> Self {
         let (me, now) = (catalog.snapshot().me().clone(), Instant::now());
         // The time of day only saves a restarted peer the correction of a version that is too low.
-        let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let since_epoch = env::wall_time()
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
         let stamp = Stamp {
             version: since_epoch.as_millis() as u64,
             instance: me.instance(),

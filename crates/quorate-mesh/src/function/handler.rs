@@ -1,6 +1,6 @@
 //! Registers a closure as the handler of a function, and erases its types.
 
-use std::{collections::hash_map::Entry, fmt, sync::Arc};
+use std::{collections::btree_map::Entry, fmt, sync::Arc};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, StreamExt as _, stream::BoxStream};

@@ -4,12 +4,13 @@
 //! of the dial still informs later calls.
 
 use std::{
-    collections::HashMap,
-    hash::{BuildHasher as _, RandomState},
+    collections::BTreeMap,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     sync::{Arc, Mutex, Weak},
 };
 
 use quorate_core::PeerId;
+use quorate_env::unstable as env;
 use quorate_net::mesh::{Connection, Protocol, RecvStream, SendStream};
 use tokio::{
     sync::Notify,
@@ -36,10 +37,10 @@ pub(super) struct Pool {
 
 #[derive(Default)]
 struct State {
-    remotes: HashMap<PeerId, Remote>,
+    remotes: BTreeMap<PeerId, Remote>,
     attempts: u64,
     /// Orders untried handlers differently on each peer.
-    shuffle: RandomState,
+    shuffle: Option<u64>,
 }
 
 #[derive(Default)]
@@ -81,7 +82,8 @@ impl Pool {
         let mut candidates = Vec::with_capacity(handlers.len());
         for (info, rtt) in handlers.iter().zip(rtts) {
             let peer = info.id();
-            let shuffled = state.shuffle.hash_one(peer);
+            let salt = *state.shuffle.get_or_insert_with(env::random);
+            let shuffled = BuildHasherDefault::<DefaultHasher>::default().hash_one((salt, peer));
             let remote = state.remotes.entry(peer).or_default();
             remote.refresh(info.instance());
             let fresh = |(_, at): &(u32, Instant)| now < *at + CALL_LOAD_AGE;

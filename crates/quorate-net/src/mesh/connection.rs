@@ -57,8 +57,9 @@ impl Connection {
 
     /// Returns QUIC's estimate of the round-trip time, which is zero within a process.
     pub fn rtt(&self) -> Option<Duration> {
-        let Kind::Quic(connection) = &self.0.kind else {
-            return Some(Duration::ZERO);
+        let connection = match &self.0.kind {
+            Kind::Quic(connection) => connection,
+            Kind::Memory(end) => return Some(end.round_trip()),
         };
         let paths = connection.paths();
         let path = paths.iter().max_by_key(|path| path.is_selected())?;

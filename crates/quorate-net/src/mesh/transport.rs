@@ -8,6 +8,7 @@ use quorate_core::{
     GroupKey, NetworkId, PeerId,
     access::{Admission, Fingerprint},
 };
+use quorate_env::unstable as env;
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
@@ -18,8 +19,13 @@ use super::{
     registry::{Registry, lock},
 };
 use crate::{
-    address::Address, any_transport::AnyTransport, blocked::Blocked, limits::DIAL_TIME,
-    memory::MemoryTransport, transport::ABORTED,
+    address::Address,
+    any_transport::AnyTransport,
+    blocked::Blocked,
+    limits::DIAL_TIME,
+    memory::MemoryTransport,
+    simulated::{self, Channels},
+    transport::ABORTED,
 };
 
 /// The mesh side of a peer's transport. It stops when the transport shuts down or crashes.
@@ -126,8 +132,10 @@ impl MeshTransport {
         };
         let (connection, proven) = match &transport {
             _ if blocked.holds(peer) => return Err(unreachable(ABORTED)),
-            _ if peer == self.peer => self.pair(peer, protocol, &self.registry, blocked)?,
-            AnyTransport::Switchboard(memory) => self.dial_in_process(memory, peer, protocol)?,
+            _ if peer == self.peer => pair([(peer, &*self.registry); 2], protocol, blocked, None)?,
+            AnyTransport::Switchboard(memory) => {
+                self.dial_in_process(memory, peer, protocol).await?
+            }
             AnyTransport::Endpoint(quic) => {
                 let dialing = handshake::dial(quic, &self.registry, peer, addresses, protocol);
                 let late = |_| unreachable(&format!("no answer within {} s", DIAL_TIME.as_secs()));
@@ -163,7 +171,7 @@ impl MeshTransport {
         async move { drop(stopped.wait_for(|stopped| *stopped).await) }
     }
 
-    fn dial_in_process(
+    async fn dial_in_process(
         &self,
         transport: &MemoryTransport,
         peer: PeerId,
@@ -171,29 +179,35 @@ impl MeshTransport {
     ) -> Result<(Connection, Vec<Fingerprint>), ConnectError> {
         let other = transport.find(peer);
         let other = other.ok_or_else(|| unreachable("it is not on this in-process network"))?;
-        let registry = other.mesh().get().ok_or_else(|| unreachable(NO_MESH))?;
-        if registry.proof(&[0; 32], true) != self.registry.proof(&[0; 32], true) {
-            return Err(ConnectError::WrongSecret);
-        }
-        self.pair(peer, protocol, &registry, other.blocked())
+        let (me, own, accepting) = (self.peer, Arc::clone(&self.registry), other.clone());
+        let accept = move |channels| {
+            let registry = accepting.mesh().get().ok_or_else(|| unreachable(NO_MESH))?;
+            if registry.proof(&[0; 32], true) != own.proof(&[0; 32], true) {
+                return Err(ConnectError::WrongSecret);
+            }
+            let ends = [(me, &*own), (peer, &*registry)];
+            pair(ends, protocol, accepting.blocked(), channels)
+        };
+        let answer = simulated::handshake((transport.place(), other.place()), accept).await;
+        answer.ok_or_else(|| unreachable("it did not answer"))?
     }
+}
 
-    /// Connects within the process to `peer`, whose state is `registry` and `blocked`.
-    fn pair(
-        &self,
-        peer: PeerId,
-        protocol: Protocol,
-        registry: &Registry,
-        blocked: &Blocked,
-    ) -> Result<(Connection, Vec<Fingerprint>), ConnectError> {
-        let ((here, there), shared) = (memory::pair(), self.registry.shared_secrets(registry));
-        let there = Connection::new(self.peer, protocol, Kind::Memory(there));
-        registry
-            .add(&there, shared.clone(), blocked)
-            .map_err(unreachable)?;
-        registry.deliver(there);
-        Ok((Connection::new(peer, protocol, Kind::Memory(here)), shared))
-    }
+/// Creates an in-process connection from the first peer to the second, whose block list is
+/// `blocked`. Returns the dialer's end, and the secrets that both have.
+fn pair(
+    [(dialer, own), (peer, registry)]: [(PeerId, &Registry); 2],
+    protocol: Protocol,
+    blocked: &Blocked,
+    channels: Channels,
+) -> Result<(Connection, Vec<Fingerprint>), ConnectError> {
+    let ((here, there), shared) = (memory::pair(channels), own.shared_secrets(registry));
+    let there = Connection::new(dialer, protocol, Kind::Memory(there));
+    registry
+        .add(&there, shared.clone(), blocked)
+        .map_err(unreachable)?;
+    registry.deliver(there);
+    Ok((Connection::new(peer, protocol, Kind::Memory(here)), shared))
 }
 
 fn unreachable(reason: &str) -> ConnectError {
@@ -224,5 +238,5 @@ pub fn verify(peer: PeerId, message: &[u8], signature: &[u8; 64]) -> bool {
 
 /// Returns a random number from a generator that the operating system has seeded.
 pub fn random() -> u64 {
-    rand::random()
+    env::random()
 }

@@ -11,12 +11,9 @@
 //! The first line is the format version, and readers refuse any other. Readers keep unknown lines
 //! as notes, so a newer peer can add fields.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    str::FromStr,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, fmt, str::FromStr, time::UNIX_EPOCH};
+
+use quorate_env::unstable as env;
 
 use crate::address::Address;
 
@@ -53,7 +50,7 @@ impl PeerRecord {
 
     /// Creates a record for this process, with the current time.
     pub fn here(addresses: Vec<Address>) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = env::wall_time().duration_since(UNIX_EPOCH);
         Self {
             pid: std::process::id(),
             started: now.map_or(0, |now| now.as_secs()),

@@ -56,6 +56,11 @@ pub(super) fn render(build: impl Fn() -> World, replay: &str) -> String {
         "violation": violation(&report),
         "timeline": world.trace.timeline.take().map(|timeline| timeline.finish()),
     });
+    page_of(&record)
+}
+
+/// Returns the viewer with a record inside, whose form `ui/src/viewer/record.ts` gives.
+pub fn page_of(record: &serde_json::Value) -> String {
     // Without `<`, no text can close the script element or open a comment in it.
     let record = record.to_string().replace('<', "\\u003c");
     TEMPLATE.replacen(PLACEHOLDER, &record, 1)

@@ -11,6 +11,7 @@ use std::{
     sync::Once,
 };
 
+use quorate_env::unstable as env;
 use rustix::io::{Errno, retry_on_intr};
 
 /// The answers of Apple's file systems that lack `F_FULLFSYNC`.
@@ -39,11 +40,18 @@ pub fn warn_if_shared(_: &Path) {}
 
 /// Makes a file's contents and metadata durable.
 pub fn sync_all(file: &File) -> io::Result<()> {
+    // A simulated host never loses power, and real syncs would take most of a simulation's time.
+    if env::is_simulated() {
+        return Ok(());
+    }
     or_fsync(file, file.sync_all(), UNSUPPORTED)
 }
 
 /// Makes a file's contents and length durable.
 pub fn sync_data(file: &File) -> io::Result<()> {
+    if env::is_simulated() {
+        return Ok(());
+    }
     or_fsync(file, file.sync_data(), UNSUPPORTED)
 }
 

@@ -6,6 +6,8 @@ use std::{
     path::Path,
 };
 
+use quorate_env::unstable as env;
+
 use super::{sync_all, sync_directory};
 
 /// Creates or replaces the file at `path`, atomically and durably.
@@ -18,6 +20,7 @@ pub fn replace_file(
     options: &mut OpenOptions,
     bytes: &[u8],
 ) -> io::Result<()> {
+    env::check_disk()?;
     let mut file = options
         .write(true)
         .create(true)

@@ -2,16 +2,10 @@
 
 mod keeper;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    future::Future,
-    hash::{BuildHasher, RandomState},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use quorate_env::unstable as env;
 use quorate_state::{
     View,
     collections::{
@@ -185,9 +179,8 @@ pub(crate) fn is_transient<I>(error: &WriteError<I>) -> bool {
     )
 }
 
-/// Draws an id. Each `RandomState` is a hash function with a new random key.
 fn random_id() -> LeaseId {
-    LeaseId(RandomState::new().hash_one(Instant::now()))
+    LeaseId(env::random())
 }
 
 pub(crate) fn outcome(bytes: &Bytes) -> Result<LeaseOutcome, Undecoded> {

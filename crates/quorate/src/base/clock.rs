@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
 use quorate_core::{Now, Time, Wall};
+use quorate_env::unstable as env;
 use tokio::time::{Instant, sleep};
 
 use crate::{limits::SUSPEND_CHECK, platform};
@@ -25,7 +26,8 @@ impl Clock {
     /// Reads both clocks.
     pub(crate) fn now(&self) -> Now {
         // The driver calls this several times per turn, so it avoids chrono's calendar arithmetic.
-        let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let wall = env::wall_time().duration_since(SystemTime::UNIX_EPOCH);
+        let wall = wall.unwrap_or_default();
         Now {
             time: self.time(),
             wall: Wall(u64::try_from(wall.as_millis()).unwrap_or(0)),
@@ -73,7 +75,10 @@ impl BootInstant {
         // The readings of the boot time lie between those of the other clock, so the difference is
         // exactly zero without a suspend.
         let with_suspends = boot_time().saturating_sub(self.system.1);
-        let suspended = with_suspends.saturating_sub(self.system.0.elapsed());
+        let suspended = match env::is_simulated() {
+            true => with_suspends,
+            false => with_suspends.saturating_sub(self.system.0.elapsed()),
+        };
         self.awake.elapsed() + suspended
     }
 
@@ -92,7 +97,11 @@ impl BootInstant {
     }
 }
 
+/// On a simulated host, this clock runs only during suspends.
 fn boot_time() -> Duration {
+    if let Some(host) = env::host() {
+        return host.suspended();
+    }
     let time = platform::boot_time().unwrap_or_default();
     #[cfg(test)]
     let time = time + tests::SUSPENDED.get();
@@ -101,7 +110,7 @@ fn boot_time() -> Duration {
 
 /// Reads the wall clock.
 pub(crate) fn today() -> DateTime<Utc> {
-    Utc::now()
+    env::wall_time().into()
 }
 
 #[cfg(test)]

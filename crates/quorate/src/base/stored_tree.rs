@@ -6,6 +6,7 @@ use std::{num::NonZero, pin::pin, sync::LazyLock, thread};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use quorate_core::{Digest, GenesisId};
+use quorate_env::unstable as env;
 use quorate_state::{
     Collections, Machine as _,
     collections::TREE_2_VERSION,
@@ -26,6 +27,9 @@ pub(crate) fn workers() -> NonZero<usize> {
     // Asking reads the cgroup's files each time.
     static CORES: LazyLock<NonZero<usize>> =
         LazyLock::new(|| thread::available_parallelism().unwrap_or(NonZero::<usize>::MIN));
+    if env::is_simulated() {
+        return RESTORE_WORKERS;
+    }
     RESTORE_WORKERS.min(*CORES)
 }
 

@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_env::unstable as env;
 use quorate_store::{
     FileDone, FileError, FileId, FileOp, FileOpId, FileRequest, FileResult, Listed, Reading,
     limits::LONGEST_SEGMENT, segment_number, superblock,
@@ -112,6 +113,9 @@ impl RealFiles {
     }
 
     fn carry_out(&mut self, op: &FileOp) -> io::Result<FileDone> {
+        if let FileOp::Write { .. } | FileOp::Reserve { .. } = op {
+            env::check_disk()?;
+        }
         match op {
             FileOp::Open { file, name, create } => self.open(*file, name, *create)?,
             FileOp::Close { file } => {
@@ -143,7 +147,10 @@ impl RealFiles {
                 let known = self.use_file(*file)?;
                 if known.opened()?.metadata()?.len() < *length {
                     known.unsynced = true;
-                    reserve(known.opened()?, &known.path, *length)?;
+                    match env::is_simulated() {
+                        true => known.opened()?.set_len(*length)?,
+                        false => reserve(known.opened()?, &known.path, *length)?,
+                    }
                 }
             }
             FileOp::Truncate { file, length } => {
@@ -204,6 +211,7 @@ impl RealFiles {
                 return Err(io::Error::other(format!("{name} is not a regular file")));
             }
         }
+        files.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(files)
     }
 

@@ -98,8 +98,8 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce(&Path, &tokio::runtime::Handle) -> Result<T, HistoryError> + Send + 'static,
 ) -> Result<T, HistoryError> {
-    let (owned, runtime) = (path.to_owned(), tokio::runtime::Handle::current());
-    match tokio::task::spawn_blocking(move || work(&owned, &runtime)).await {
+    let owned = path.to_owned();
+    match crate::base::blocking::spawn(move |runtime| work(&owned, runtime)).await {
         Ok(Err(error)) if quorate_vault::is_out_of_space(&error) => Err(HistoryError::NoSpace {
             path: path.to_owned(),
         }),

@@ -3,7 +3,7 @@
 use std::{io, path::Path};
 
 use quorate_core::Incarnation;
-use quorate_net::iroh::SecretKey;
+use quorate_env::unstable as env;
 use quorate_store::{Store, StoreEffects, StoreOptions};
 
 use super::{DataDirError, HistoryError, LOG, RecoveredLog};
@@ -11,7 +11,7 @@ use crate::platform::other_owner;
 
 /// Returns 32 random bytes.
 pub(super) fn entropy() -> [u8; 32] {
-    SecretKey::generate().to_bytes()
+    env::secret()
 }
 
 pub(super) fn random() -> u64 {

@@ -11,12 +11,15 @@ use std::{
     fs::{self, File, OpenOptions},
     io::{self, Read},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use quorate_env::unstable as env;
+use tokio::time::Instant;
+
 use super::LOCK;
-pub(crate) use crate::platform::{Space, space};
-use crate::platform::{allocate, private};
+pub(crate) use crate::platform::Space;
+use crate::platform::{self, allocate, private};
 
 /// The name of the ballast file.
 pub(super) const BALLAST: &str = "ballast";
@@ -34,6 +37,9 @@ const RELEASED_FOR: Duration = Duration::from_secs(10);
 
 /// Below this many free bytes, even single blocks such as the text of a lock file are given up.
 const LAST_BLOCKS: u64 = 64 << 10;
+
+/// The size of a simulated host's disk, which is either empty or full.
+const SIMULATED_BYTES: u64 = 1 << 30;
 
 /// The volume of one data directory.
 #[derive(Debug)]
@@ -72,7 +78,8 @@ impl Volume {
         let waits = self
             .released_at
             .is_some_and(|at| at.elapsed() < RELEASED_FOR);
-        if found.free < PLENTY * size || waits || has_length(&path, size) {
+        let is_needless = env::is_simulated() || has_length(&path, size);
+        if found.free < PLENTY * size || waits || is_needless {
             return Some(found.free);
         }
         if let Err(error) = create(&path, size) {
@@ -96,6 +103,16 @@ impl Volume {
             lock.and_then(|lock| lock.set_len(0)).unwrap_or_default();
         }
     }
+}
+
+/// Returns the space of the file system that holds `path`, if the file system reports it.
+pub(crate) fn space(path: &Path) -> Option<Space> {
+    let Some(host) = env::host() else {
+        return platform::space(path);
+    };
+    let total = SIMULATED_BYTES;
+    let free = if host.can_write() { total } else { 0 };
+    Some(Space { total, free })
 }
 
 /// Deletes the ballast of a data directory. Returns true if there was one.

@@ -16,21 +16,12 @@
 //! completes at once; writing to in-memory files instead is a third slower.
 
 mod monitor;
+mod worker;
 
-use std::{
-    path::PathBuf,
-    sync::{
-        Arc,
-        mpsc::{self as std_mpsc, RecvTimeoutError},
-    },
-    thread,
-};
+use std::{path::PathBuf, sync::Arc};
 
 use quorate_core::{Boot, DiskOp, GroupId, Member, Time};
-use quorate_store::{
-    DiskCompletion, FileOp, FileOpId, FileRequest, FileResult, Store, StoreEffects, StoreTimer,
-    limits::segment_bytes,
-};
+use quorate_store::{DiskCompletion, Store, StoreEffects, StoreTimer, limits::segment_bytes};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -38,6 +29,7 @@ use crate::{
     limits::DISK_MESSAGES,
 };
 use monitor::SpaceMonitor;
+use worker::{Requests, Results, Worker};
 
 /// The peer's log.
 #[derive(Debug)]
@@ -48,38 +40,13 @@ pub(crate) enum Log {
     Disk(Box<DiskLog>),
 }
 
-type Requests = (Vec<FileRequest>, InFlight);
-type Results = Vec<(FileOpId, FileResult)>;
-
-/// Keeps the paused clock of a test from advancing while the disk thread has work. tokio knows
-/// only of its own blocking threads.
-#[derive(Debug)]
-struct InFlight {
-    #[cfg(test)]
-    _done: std_mpsc::SyncSender<()>,
-}
-
-impl InFlight {
-    #[cfg(not(test))]
-    fn begin() -> Self {
-        Self {}
-    }
-
-    #[cfg(test)]
-    fn begin() -> Self {
-        let (_done, ended) = std_mpsc::sync_channel(0);
-        drop(tokio::task::spawn_blocking(move || ended.recv()));
-        Self { _done }
-    }
-}
-
 /// A log on a disk.
 #[derive(Debug)]
 pub(crate) struct DiskLog {
     path: PathBuf,
     store: Store,
     effects: StoreEffects,
-    requests: Option<std_mpsc::SyncSender<Requests>>,
+    requests: Option<Requests>,
     results: mpsc::Receiver<Results>,
     /// The results that [`Log::ready`] took from the queue when it woke the driver.
     first: Option<Results>,
@@ -239,14 +206,14 @@ impl DiskLog {
         volume: Volume,
         lock: Arc<DirLock>,
     ) -> std::io::Result<Self> {
-        let (requests, asked) = std_mpsc::sync_channel(DISK_MESSAGES);
         let (told, results) = mpsc::channel(DISK_MESSAGES);
         let (monitor, free) = SpaceMonitor::new(volume);
-        let name = "quorate-disk".to_owned();
-        thread::Builder::new().name(name).spawn(move || {
-            carry_out(files, monitor, &asked, &told);
-            drop(lock);
-        })?;
+        let worker = Worker {
+            files,
+            monitor,
+            _lock: lock,
+        };
+        let requests = worker.start(told)?;
         Ok(Self {
             path,
             store,
@@ -292,10 +259,7 @@ impl DiskLog {
             let files = std::mem::take(&mut self.effects.files);
             // The store waits for results before it asks for more, so the queue is never full for
             // long. Requests that do not fit are sent after the next results.
-            let sent = requests.try_send((files, InFlight::begin()));
-            if let Err(std_mpsc::TrySendError::Full((files, _))) = sent {
-                self.effects.files = files;
-            }
+            self.effects.files = requests.try_send(files);
         }
         self.timer.update(now, &self.store);
         if self.store.failure().is_some() && !std::mem::replace(&mut self.failed, true) {
@@ -306,41 +270,6 @@ impl DiskLog {
                 "a disk write failed, and the latest writes may not be durable; this peer has \
                  stopped serving its groups: check the disk, then restart the peer"
             );
-        }
-    }
-}
-
-/// The disk thread's loop: executes requests until the driver drops the sender.
-fn carry_out(
-    mut files: RealFiles,
-    mut monitor: SpaceMonitor,
-    asked: &std_mpsc::Receiver<Requests>,
-    told: &mpsc::Sender<Results>,
-) {
-    loop {
-        let (requests, _in_flight) = match asked.recv_timeout(monitor.period()) {
-            Ok((requests, in_flight)) => (requests, Some(in_flight)),
-            Err(RecvTimeoutError::Timeout) => (Vec::new(), None),
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
-        let mut results = Vec::with_capacity(requests.len());
-        for request in requests {
-            let synced = matches!(request.op, FileOp::Sync { .. });
-            monitor.note_request(&request.op);
-            let (id, result) = files.execute(request);
-            monitor.note_result(&result);
-            results.push((id, result));
-            if synced {
-                // The space that a write took must be known when the write is reported.
-                monitor.update();
-                // The remaining requests are executed even if the driver has stopped.
-                told.blocking_send(std::mem::take(&mut results))
-                    .unwrap_or_default();
-            }
-        }
-        // An empty message wakes the driver for a new measurement.
-        if monitor.update() || !results.is_empty() {
-            told.blocking_send(results).unwrap_or_default();
         }
     }
 }

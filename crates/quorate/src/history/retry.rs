@@ -4,6 +4,7 @@ use std::{future::Future, panic::resume_unwind, pin::pin, time::Duration};
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use quorate_backup::{Reader, StoreError, unstable::received_bytes};
+use quorate_env::unstable as env;
 use quorate_net::with_causes;
 use tokio::{
     task::{JoinHandle, spawn_blocking},
@@ -120,7 +121,9 @@ impl Attempts<'_> {
 fn delays() -> ExponentialBackoff {
     // The jitter adds up to the delay itself.
     let builder = ExponentialBuilder::new().with_jitter().without_max_times();
-    let builder = builder.with_min_delay(MIN_BACKOFF);
+    let builder = builder
+        .with_jitter_seed(env::random())
+        .with_min_delay(MIN_BACKOFF);
     builder.with_max_delay(MAX_BACKOFF / 2).build()
 }
 

@@ -7,6 +7,7 @@ use quorate_core::{
     Bootstrap, CloseCode, Configuration, Cursor, DivergenceState, GenesisId, GroupId, GroupView,
     LearnerReason, Member, MemberView, PeerId, Role, SessionView, Term, Versions,
 };
+use quorate_env::unstable as env;
 use quorate_net::rendezvous::BootstrapGuard;
 
 use super::{
@@ -192,6 +193,25 @@ impl Shown<'_> {
 }
 
 impl GroupStatus {
+    /// Returns the part that a simulation records.
+    pub(crate) fn summary(&self) -> env::Status {
+        let is_voter = self.me.is_some_and(|me| self.configuration.is_voter(me));
+        env::Status {
+            group: u64::from_le_bytes(std::array::from_fn(|at| self.group.0[at])),
+            peer: self.peer.0,
+            role: match self.role {
+                Role::Leader => "leader",
+                Role::Candidate | Role::PreCandidate => "candidate",
+                Role::Follower if is_voter => "follower",
+                Role::Follower => "learner",
+            },
+            term: self.term.0,
+            leader: self.leader.map(|it| it.peer.0),
+            last: self.last.index.0,
+            commit: self.commit.0,
+        }
+    }
+
     pub(crate) fn new(peer: PeerId, group: GroupId, form: Bootstrap) -> Self {
         Self {
             peer,

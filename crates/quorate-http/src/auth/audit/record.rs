@@ -11,6 +11,7 @@ use std::{
 use axum::response::Response;
 use chrono::{SecondsFormat, Utc};
 use quorate_api::{entry::text_or_base64, text::line};
+use quorate_env::unstable as env;
 use serde::Serialize;
 
 use super::Audit;
@@ -209,5 +210,5 @@ pub(super) fn gap(lines: usize) -> String {
 }
 
 fn now() -> String {
-    Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true)
+    chrono::DateTime::<Utc>::from(env::wall_time()).to_rfc3339_opts(SecondsFormat::Millis, true)
 }

@@ -10,10 +10,7 @@
 //! The state is forked at once and written in the background, so writes continue. The response is
 //! sent once the checkpoint is durable.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     extract::{Request, State},
@@ -31,6 +28,7 @@ use quorate::{
 };
 use quorate_api::wire::{CreatedBody, CursorBody};
 use serde::Serialize;
+use tokio::time::Instant;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 

@@ -15,6 +15,7 @@ use axum::{
 use bytes::Bytes;
 use quorate::{CollectionInfo, CollectionKind as Kind, KeyRange, Snapshot, View};
 use quorate_api::{limits::IMPORT_BODY, text::line, wire::CollectionItem};
+use quorate_env::unstable as env;
 use quorate_state::collections::{Compare, QueueView, Test};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -86,7 +87,9 @@ pub(crate) async fn export(
     let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
     let permit = app.exports.take(Caller::of(&request).guard().owner())?;
     let position = app.place(snapshot.cursor());
-    let (sender, mut chunks) = mpsc::channel(1);
+    // A job of a simulated host cannot wait for the task that sends its chunks.
+    let room = if env::is_simulated() { 1 << 20 } else { 1 };
+    let (sender, mut chunks) = mpsc::channel(room);
     // The sizes in the first lines reveal a cut-off export, so no pass computes a length.
     spawn_blocking(move || {
         let mut chunk = String::new();

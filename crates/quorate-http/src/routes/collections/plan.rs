@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate::{CollectionKind as Kind, Cursor, LeaseId};
+use quorate_env::unstable as env;
 use quorate_state::collections::{
     Command, Condition, Declaration, Op, OpOutcome, Outcome, lease::LeaseOp,
 };
@@ -43,7 +44,7 @@ impl Step {
             step.input
                 .ttl
                 .ok_or_else(|| ApiError::malformed("a claim needs a lease", hint))?;
-            step.input.lease = Some(LeaseId(rand::random_range(1..=u64::MAX)));
+            step.input.lease = Some(LeaseId(env::random().max(1)));
         }
         Ok(step)
     }

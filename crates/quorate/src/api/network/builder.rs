@@ -9,6 +9,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use quorate_core::{Incarnation, NetworkId, Peer, PeerConfig, PeerId, Planted, Recovered};
+use quorate_env::unstable as env;
 use quorate_net::{
     Address, AnyTransport, Lookup, MemoryNetwork, Relay, Transport, Tuning,
     iroh::{Endpoint, SecretKey, protocol::Router},
@@ -21,7 +22,7 @@ use tokio::{sync::Semaphore, time::Instant};
 use super::{BuildError, Inner, Network, endpoint};
 use crate::{
     api::metrics::Metrics,
-    base::{clock::Clock, host_port::HostPort, ticket::Ticket},
+    base::{blocking, clock::Clock, host_port::HostPort, ticket::Ticket},
     data_dir::{
         AddressBook, CHECKPOINTS, DataDir, DataDirError, DiscoveryOptions,
         access::{self, Admissions},
@@ -355,6 +356,8 @@ impl NetworkBuilder {
     fn built(mut self) -> BoxFuture<'static, Result<Network, BuildError>> {
         Box::pin(async move {
             self.check()?;
+            let simulated = || quorate_net::unstable::simulated_network(&self.tuning);
+            self.memory = self.memory.take().or_else(simulated);
             let directory = self.open_data_dir(self.secret_key).await?;
             let of_directory = directory.as_ref().map(DataDir::secret);
             let key = of_directory.or(self.secret_key).unwrap_or_else(entropy);
@@ -633,8 +636,7 @@ async fn start_log(
     let began = Instant::now();
     let path = directory.path().to_owned();
     let admissions = access::load(&path)?;
-    let runtime = tokio::runtime::Handle::current();
-    let recovering = tokio::task::spawn_blocking(move || directory.recover(options, &runtime));
+    let recovering = blocking::spawn(move |runtime| directory.recover(options, runtime));
     let panicked = |_| DataDirError::Damaged {
         path: path.clone(),
         what: "log recovery panicked",
@@ -664,5 +666,5 @@ const IDENTITY_LOOK: Duration = Duration::from_millis(20);
 /// Returns 32 random bytes. Uses the endpoint's key generator, which reads from the operating
 /// system.
 pub(crate) fn entropy() -> [u8; 32] {
-    SecretKey::generate().to_bytes()
+    env::secret()
 }

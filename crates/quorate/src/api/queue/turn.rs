@@ -16,7 +16,6 @@
 
 use std::{
     collections::BTreeMap,
-    hash::{BuildHasher, RandomState},
     marker::PhantomData,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
@@ -24,6 +23,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{Cursor, Index};
+use quorate_env::unstable as env;
 use quorate_state::{
     Change,
     collections::{self, Event, Kind},
@@ -250,7 +250,7 @@ async fn run(queue: Queue<()>, line: Weak<Line>, mut state: watch::Receiver<Stat
         })?;
         has_backed_off = !backoff.is_zero();
         if has_backed_off {
-            let jitter = RandomState::new().hash_one(index) % 512;
+            let jitter = env::random() % 512;
             sleep(backoff - backoff * jitter as u32 / 1024).await;
             continue;
         }

@@ -4,13 +4,13 @@ use std::{
     error::Error,
     fmt,
     future::Future,
-    hash::{BuildHasher, RandomState},
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
 };
 
 use futures::future::BoxFuture;
+use quorate_env::unstable as env;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -183,7 +183,7 @@ async fn run<T>(
 /// Returns a random pause, so that writers who conflict do not retry in step.
 fn backoff(attempts: u32) -> Duration {
     let most = Duration::from_millis(1 << attempts.min(16)).min(CONFLICT_BACKOFF);
-    most / 1_000 * (RandomState::new().hash_one(attempts) % 1_000) as u32
+    most / 1_000 * (env::random() % 1_000) as u32
 }
 
 impl<'a, T: Send + 'a> Future for Transact<'a, T> {

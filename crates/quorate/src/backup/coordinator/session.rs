@@ -1,7 +1,6 @@
 //! The state that the tasks of one history's backup share, and the loop that runs a worker.
 
 use std::{
-    hash::{BuildHasher, RandomState},
     io,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -10,6 +9,7 @@ use std::{
 use chrono::{DateTime, Utc};
 use quorate_backup::{Position, StoreError, Writer};
 use quorate_core::{Entry, GenesisId, Index, Time};
+use quorate_env::unstable as env;
 use quorate_net::with_causes;
 use quorate_state::replica::salt;
 use tokio::{
@@ -308,7 +308,7 @@ pub(super) struct Backoff(Duration);
 impl Backoff {
     pub(super) fn next(&mut self) -> Duration {
         self.0 = (self.0 * 2).clamp(BACKUP_POLL, BACKUP_BACKOFF);
-        let percent = 50 + RandomState::new().hash_one(()) % 51;
+        let percent = 50 + env::random() % 51;
         self.0 * percent as u32 / 100
     }
 }

@@ -27,6 +27,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_env::unstable as env;
 use tokio::{
     runtime::{Builder, Handle},
     sync::Semaphore,
@@ -50,7 +51,7 @@ static TURN: Semaphore = Semaphore::const_new(1);
 pub(crate) fn handle() -> Option<&'static Handle> {
     static THREAD: OnceLock<Option<Handle>> = OnceLock::new();
     // The thread's runtime would not follow the paused clock of a test.
-    if cfg!(test) {
+    if cfg!(test) || env::is_simulated() {
         return None;
     }
     THREAD.get_or_init(start).as_ref()

@@ -19,6 +19,7 @@ use quorate_core::{
     Bootstrap, Cursor, Event, GenesisId, GroupEvent, GroupId, GroupView, Index, MemberView, Now,
     OpenGroup, Reply, RequestId, StateDone, StateOp,
 };
+use quorate_env::unstable as env;
 use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
 use quorate_state::{
     BlockingJob, HostEffect, Machine, Replica, StateHost,
@@ -608,6 +609,9 @@ impl Host {
             let has_changed = status.refresh(view, &shown);
             self.enforced_limit = status.max_state_bytes.filter(|_| status.enforces_quota);
             self.alarms.observe(status);
+            if let Some(host) = env::host().filter(|_| has_changed) {
+                host.report(status.summary());
+            }
             has_changed
         });
     }

@@ -8,7 +8,10 @@ use std::{io, time::Duration};
 
 use quorate_core::GroupId;
 use quorate_state::{BlockingJob, tree::Tree};
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::{
+    sync::mpsc::{self, error::TrySendError},
+    task::spawn_blocking,
+};
 
 use crate::{
     driver::checkpoint::task::{GroupOutcome, Outcome},
@@ -35,9 +38,11 @@ impl BlockingJobs {
                     "cannot serialize or deserialize the state; snapshots of it are unusable"
                 );
             }
-            // The send fails only if the driver has stopped.
-            told.blocking_send((group, Outcome::Ran(job)))
-                .unwrap_or_default();
+            // A job must not wait for the driver, which on a simulated host waits for the job.
+            if let Err(TrySendError::Full(outcome)) = told.try_send((group, Outcome::Ran(job))) {
+                // The send fails only if the driver has stopped.
+                tokio::spawn(async move { told.send(outcome).await.unwrap_or_default() });
+            }
         });
     }
 

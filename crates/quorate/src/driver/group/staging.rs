@@ -28,6 +28,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{Digest, GenesisId, SessionId};
+use quorate_env::unstable as env;
 use quorate_state::{staged, tree::Assembly};
 
 use crate::limits::{STAGED_CHUNKS, STAGED_FILES, STAGED_SNAPSHOTS, UNSTAGED_RATE, UNSTAGED_TIME};
@@ -84,6 +85,10 @@ impl Staging {
         items: u64,
         digest: Digest,
     ) {
+        // The writer waits for chunks, which no job of a simulated host may do.
+        if env::is_simulated() {
+            return;
+        }
         self.count += 1;
         let name = format!("{}{session:016x}-{}", prefix(genesis), self.count);
         let path = self.directory.join(name);

@@ -3,10 +3,10 @@
 //! `statvfs` can take a round trip on a network file system, so it does not follow every write.
 //! The driver is woken only when the free space has changed noticeably.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_store::{FileError, FileOp, FileResult};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use crate::data_dir::volume::Volume;
 

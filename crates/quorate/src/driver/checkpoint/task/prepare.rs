@@ -8,6 +8,7 @@
 
 use std::{sync::atomic::Ordering, thread};
 
+use quorate_env::unstable as env;
 use quorate_state::{replica::salt, tree::Tree};
 use quorate_vault::Part;
 use tokio::{runtime::Handle, sync::oneshot};
@@ -77,8 +78,8 @@ impl Worker {
         }
         let (spare, runtime) = (self.without_vault(), Handle::current());
         let (done, worker) = oneshot::channel();
-        let work = move || {
-            match runtime.block_on(self.write_sections(&prefix, from)) {
+        let work = async move {
+            match self.write_sections(&prefix, from).await {
                 Ok(next) => self.preparation.next = Some(next),
                 Err(error) => {
                     let error = text(&*error);
@@ -88,7 +89,10 @@ impl Worker {
             drop((prefix, done.send(self)));
         };
         // If the thread does not start or panics, the spare worker takes over.
-        drop(thread::Builder::new().spawn(work));
+        match env::is_simulated() {
+            true => drop(runtime.spawn(work)),
+            false => drop(thread::Builder::new().spawn(move || runtime.block_on(work))),
+        }
         worker.await.unwrap_or(spare)
     }
 
