@@ -1,0 +1,155 @@
+//! One run of a host's program, on a runtime of its own whose clock is paused.
+//!
+//! The runtime has one blocking thread, which tokio starts for a job and ends when no job is left.
+//! That thread waits at its start until no task can run, and the runtime then waits for its end.
+//! So blocking jobs run in order, take no simulated time, and never run beside a task. This holds
+//! for the jobs of any library.
+
+use std::{
+    cell::RefCell,
+    io,
+    rc::Rc,
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use quorate_env::unstable::Delivery;
+use tokio::{
+    runtime::{Builder, Runtime},
+    task::LocalSet,
+    time::{advance, sleep},
+};
+
+use crate::{
+    Host, Result,
+    limits::{STACK_BYTES, STEP},
+    sim::Program,
+    trace,
+    world::{self, Boot},
+};
+
+pub(crate) struct Process {
+    boot: Arc<Boot>,
+    runtime: Runtime,
+    main: LocalSet,
+    result: Rc<RefCell<Option<Result>>>,
+    blocking: Arc<Blocking>,
+    /// The length of the current pause, which the runtime's clock has not followed yet.
+    pub(crate) paused: Duration,
+}
+
+impl Process {
+    pub(crate) fn start(host: Host, program: &Program) -> io::Result<Self> {
+        let (boot, blocking) = (Arc::clone(&host.boot), Arc::<Blocking>::default());
+        let runtime = runtime(&boot, &blocking)?;
+        let (main, result) = (LocalSet::new(), Rc::new(RefCell::new(None)));
+        let (program, returned) = (Rc::clone(program), Rc::clone(&result));
+        main.spawn_local(async move { returned.replace(Some(program(host).await)) });
+        let paused = Duration::ZERO;
+        Ok(Self {
+            boot,
+            runtime,
+            main,
+            result,
+            blocking,
+            paused,
+        })
+    }
+
+    /// Delivers what has arrived, and runs the tasks for one step. Returns the program's result
+    /// once it has one.
+    pub(crate) fn step(&mut self, inbox: Vec<Delivery>) -> Option<Result> {
+        let paused = std::mem::take(&mut self.paused);
+        world::enter(Some(&self.boot));
+        self.runtime.block_on(self.main.run_until(async {
+            if !paused.is_zero() {
+                advance(paused).await;
+            }
+            inbox.into_iter().for_each(|deliver| deliver());
+            // The paused clock moves on only when no task can run.
+            sleep(STEP).await;
+        }));
+        world::enter(None);
+        self.result.take()
+    }
+
+    /// Drops all tasks. The host is marked first, so that their destructors, whose order varies,
+    /// reach neither another host nor the disk.
+    pub(crate) fn kill(self) {
+        self.boot.world.state().hosts[self.boot.process.host].is_running = false;
+        world::enter(Some(&self.boot));
+        self.blocking.set(Thread::Free);
+        let context = self.runtime.enter();
+        drop((self.main, self.result, context));
+        drop(self.runtime);
+        world::enter(None);
+    }
+}
+
+fn runtime(boot: &Arc<Boot>, blocking: &Arc<Blocking>) -> io::Result<Runtime> {
+    let mut builder = Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    #[cfg(tokio_unstable)]
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(
+        &boot.rng().draw().to_le_bytes(),
+    ));
+    builder
+        .max_blocking_threads(1)
+        .thread_keep_alive(Duration::ZERO);
+    builder.thread_stack_size(STACK_BYTES / 4);
+    let [named, started, stopped, idle] = [(); 4].map(|()| Arc::clone(blocking));
+    // tokio asks for the name while it queues the first job, so no step can miss that job.
+    builder.thread_name_fn(move || {
+        named.set(Thread::Waiting);
+        "quorate-testkit-job".to_owned()
+    });
+    let boot = Arc::clone(boot);
+    builder.on_thread_start(move || {
+        world::enter(Some(&boot));
+        trace::capture_logs();
+        started.wait_while(Thread::Waiting);
+    });
+    builder.on_thread_stop(move || stopped.set(Thread::Absent));
+    builder.on_thread_park(move || {
+        if *idle.lock() == Thread::Waiting {
+            idle.set(Thread::Running);
+            idle.wait_while(Thread::Running);
+        }
+    });
+    builder.build()
+}
+
+/// The state of a runtime's blocking thread.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Thread {
+    #[default]
+    Absent,
+    Waiting,
+    Running,
+    /// The runtime is shutting down, and no thread waits any more.
+    Free,
+}
+
+#[derive(Default)]
+struct Blocking {
+    thread: Mutex<Thread>,
+    changed: Condvar,
+}
+
+impl Blocking {
+    fn lock(&self) -> MutexGuard<'_, Thread> {
+        self.thread.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set(&self, next: Thread) {
+        let mut thread = self.lock();
+        if *thread != Thread::Free {
+            *thread = next;
+        }
+        self.changed.notify_all();
+    }
+
+    fn wait_while(&self, state: Thread) {
+        drop(self.changed.wait_while(self.lock(), |it| *it == state));
+    }
+}
