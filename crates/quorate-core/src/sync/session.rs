@@ -373,6 +373,9 @@ impl Session {
     /// Handles a lost link, and reassigns that peer's fetches.
     pub fn on_peer_down(&mut self, now: Time, member: Member, out: &mut Vec<SyncOut>) {
         self.now = now;
+        if let Some(source) = self.sources.get_mut(member) {
+            source.is_gone = true;
+        }
         if let Some(restore) = self.restore.as_mut() {
             restore.release(member);
             restore.swarm.forget(member);
@@ -384,6 +387,15 @@ impl Session {
     /// Handles a new link. The peer's backoff ends, unless it was caused by a wrong chunk.
     pub fn on_peer_up(&mut self, now: Time, member: Member, out: &mut Vec<SyncOut>) {
         self.now = now;
+        // The link of a new incarnation replaces that of the old one, which is not reported as down.
+        let is_replaced = |other: Member| other.peer == member.peer && other != member;
+        let replaced = self
+            .sources
+            .iter()
+            .find(|(it, source)| is_replaced(*it) && !source.is_gone);
+        if let Some(old) = replaced.map(|it| it.0) {
+            self.on_peer_down(now, old, out);
+        }
         if let Some(source) = self.sources.get_mut(member) {
             source.revive();
         }

@@ -51,6 +51,9 @@ pub(super) struct Source {
     round_trip: Duration,
     /// Bytes per second of one fetch, smoothed; 0 before the first answer.
     pub(super) rate: u64,
+    /// Whether the link is down. Backoffs alone would not do: among many providers that are gone,
+    /// one would always be out of its backoff, and the session would never ask for a new snapshot.
+    pub(super) is_gone: bool,
     /// The end of the backoff, and its reason.
     backoff: Option<(Time, Refusal)>,
     /// The number of timeouts and steals since the last verified answer.
@@ -110,6 +113,7 @@ impl Sources {
             typical: 0,
             round_trip: Duration::ZERO,
             rate: 0,
+            is_gone: false,
             backoff: None,
             missed: 0,
             missed_at: Time(0),
@@ -186,12 +190,12 @@ impl Sources {
 impl Source {
     /// Returns true if the provider is not in backoff.
     pub(super) fn is_open(&self, now: Time) -> bool {
-        self.backoff.is_none_or(|(until, _)| until <= now)
+        !self.is_gone && self.backoff.is_none_or(|(until, _)| until <= now)
     }
 
     /// Returns true if the provider is available, or only temporarily busy.
     pub(super) fn is_usable(&self, now: Time) -> bool {
-        self.is_open(now) || matches!(self.backoff, Some((_, Refusal::Busy)))
+        self.is_open(now) || (!self.is_gone && matches!(self.backoff, Some((_, Refusal::Busy))))
     }
 
     /// Returns the number of timeouts and steals since the last verified answer.
@@ -271,6 +275,7 @@ impl Source {
 
     /// Ends the backoff of a provider that is responsive again, unless it sent a wrong chunk.
     pub(super) fn revive(&mut self) {
+        self.is_gone = false;
         if !matches!(self.backoff, Some((_, Refusal::WrongChunk))) {
             self.backoff = None;
         }
