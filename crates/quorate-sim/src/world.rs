@@ -709,10 +709,13 @@ impl World {
     pub(crate) fn of_tested(tested: Tested, mut scenario: Scenario, keep: Keep) -> Self {
         let name = || tested.name().to_owned();
         scenario.subject.get_or_insert_with(name);
-        // Every start runs the versions that the machine declares.
-        let runs = Versions::new(tested.machine().versions());
+        let (first, last) = tested.machine().versions().into_inner();
         for plan in &mut scenario.peers {
-            plan.reads = runs.into_iter().collect();
+            // Releases up to 0.1.2 stored the six ranges of the built-in machine, and ignored them.
+            let planned = Some(&plan.reads).filter(|it| !matches!(it.len(), 0 | 6));
+            let newest = planned.map_or(vec![last], |it| it.iter().map(|it| it.last()).collect());
+            let runs = |newest: u32| Versions::new(first..=newest.max(first).min(last));
+            plan.reads = newest.into_iter().filter_map(runs).collect();
         }
         Self::build(scenario, Some(tested), keep)
     }

@@ -8,6 +8,7 @@
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 
+use quorate_core::Versions;
 use quorate_core::limits::COMMAND;
 
 use super::{
@@ -27,6 +28,7 @@ use crate::{
         operation::{Action, Operation},
         operation_kind::OperationKind,
     },
+    scenario::{Storage, fault::Fault},
     trace::Keep,
     util::{
         panics,
@@ -230,7 +232,37 @@ impl Simulation {
         scenario.client_limits = Default::default();
         scenario.operations = self.draw_operations(seed)?;
         scenario.beside.clear();
+        self.draw_upgrade(&mut scenario);
         Ok(scenario)
+    }
+
+    /// Lets half of the seeds with disks start with an older program, which each peer replaces at
+    /// its next start. All peers restart in the middle third of the run.
+    fn draw_upgrade(&self, scenario: &mut Scenario) {
+        scenario.peers.iter_mut().for_each(|it| it.reads.clear());
+        let (first, last) = self.tested.machine().versions().into_inner();
+        let mut rng = Rng::new(scenario.seed, "upgrade of a subject", 0);
+        let may_crash = match &self.drawing.faults {
+            Kinds::Swarm => true,
+            Kinds::Only(names) => names.contains("crash"),
+        };
+        if first >= last || !may_crash || scenario.storage == Storage::Memory || rng.coin() {
+            return;
+        }
+        let old = rng.between(first.into(), u64::from(last) - 1) as u32;
+        let third = self.drawing.seconds * 1_000 / 3;
+        for (peer, plan) in scenario.peers.iter_mut().enumerate() {
+            plan.reads.extend(
+                [old, last]
+                    .into_iter()
+                    .filter_map(|it| Versions::new(first..=it)),
+            );
+            let at = Duration::from_millis(rng.between(third, 2 * third));
+            let away = Duration::from_millis(rng.between(10, 500));
+            let kind = FaultKind::Crash { peer, away };
+            scenario.faults.push(Fault { at, kind });
+        }
+        scenario.faults.sort_by_key(|it| it.at);
     }
 
     /// Runs the seeds on the calling thread, and shrinks the first failure of each invariant.

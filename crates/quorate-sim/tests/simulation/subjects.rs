@@ -5,3 +5,4 @@ mod nondeterminism;
 mod opaque;
 mod refused;
 mod unreadable;
+mod upgrade;
