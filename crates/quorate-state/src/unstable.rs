@@ -33,3 +33,8 @@ pub fn exceeds_lease_reserve(replica: &Replica, command: &[u8], excess: u64) -> 
 pub fn orphaned_leases(state: View<'_>) -> impl Iterator<Item = LeaseId> + '_ {
     lease::orphaned(state)
 }
+
+/// Returns the first byte of the machine keys of a table's rows.
+pub fn table_number<K, V>(table: &crate::Table<K, V>) -> u8 {
+    table.number
+}

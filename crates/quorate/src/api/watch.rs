@@ -11,9 +11,11 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use quorate_core::Cursor;
 use quorate_state::{
-    Change,
-    collections::{Event, Kind, collection_of, event},
+    Change, StateMachine, Table,
+    collections::{Event, Key, Kind, collection_of, decode_key, decode_value, event},
+    unstable,
 };
+use serde::de::DeserializeOwned;
 
 use super::{
     collection::{Collection, handle::Handle},
@@ -21,11 +23,11 @@ use super::{
 };
 use crate::model::{
     batches::Batches,
-    changes::{ChangesError, Since, overlaps},
+    changes::{self, ChangesError, Since, overlaps},
 };
 
 /// A stream with one item per write or transaction, in log order. Created by the `watch` method of
-/// a collection, or by [`Group::watch_collections`]. Ends when the network closes. Cancel-safe.
+/// a collection, [`Group::watch_collections`] or [`Group::watch_table`]. Ends when the network closes. Cancel-safe.
 ///
 /// An item holds all changes that the write made to the watched collections. It is therefore safe
 /// to resume with [`Since::Cursor`] from the cursor of any item. After [`ChangesError::Lagged`],
@@ -98,6 +100,39 @@ impl Group {
             decode: |batch| {
                 let has_events = batch.raw_events().next().is_some();
                 Ok((batch, has_events))
+            },
+        }
+    }
+}
+
+impl<M: StateMachine> Group<M> {
+    /// Subscribes to the rows of one of the machine's tables, with one item per command that
+    /// changes them. The subscription starts with this call.
+    ///
+    /// To follow a table from a known state, take a [`Self::snapshot`], read it with
+    /// [`Self::query_at`], and pass its cursor. An [`OpaqueMachine`](crate::OpaqueMachine) has no
+    /// tables.
+    pub fn watch_table<K: Key, V: DeserializeOwned>(
+        &self,
+        table: &Table<K, V>,
+        since: Since,
+    ) -> Watch<Batch<changes::Change<K, V>>> {
+        let prefix = Bytes::from(vec![unstable::table_number(table)]);
+        Watch {
+            batches: Handle::new(self, "").subscribe(prefix, since),
+            names: None,
+            unfinished: false,
+            decode: |raw| {
+                let (cursor, partial, events) = (raw.cursor, raw.partial, raw.rows()?);
+                let has_events = !events.is_empty();
+                Ok((
+                    Batch {
+                        cursor,
+                        events,
+                        partial,
+                    },
+                    has_events,
+                ))
             },
         }
     }
@@ -196,6 +231,28 @@ impl GroupBatch {
             Event::RangeRemoved { range, .. } => overlaps(range, &self.prefix),
             _ => true,
         })
+    }
+
+    /// Decodes the changes as rows of the table that the subscription covers.
+    fn rows<K: Key, V: DeserializeOwned>(
+        &self,
+    ) -> Result<Vec<changes::Change<K, V>>, ChangesError> {
+        let cursor = self.cursor;
+        let undecodable = |reason: String| ChangesError::Decoding { cursor, reason };
+        // The subscription also passes rows of the table 255 that look like a collection's notes.
+        let changes = self.changes.iter();
+        let rows = changes.filter_map(|it| Some((it.key.strip_prefix(&self.prefix[..])?, it)));
+        let rows = rows.map(|(key, change)| {
+            let key = decode_key(key).ok_or_else(|| undecodable("the key has another type".into()));
+            let value = change.value.as_deref().map(decode_value).transpose();
+            let value = value.map_err(|error| undecodable(error.to_string()))?;
+            Ok(changes::Change {
+                cursor,
+                key: key?,
+                value,
+            })
+        });
+        rows.collect()
     }
 
     fn typed_events<C: Collection>(

@@ -58,7 +58,7 @@ impl Limits {
 }
 
 impl Handle {
-    pub(crate) fn new(group: &Group, name: &str) -> Self {
+    pub(crate) fn new<M>(group: &Group<M>, name: &str) -> Self {
         Self {
             shared: Arc::clone(&group.shared),
             group_shared: Arc::clone(&group.group_shared),
