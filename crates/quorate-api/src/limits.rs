@@ -24,6 +24,9 @@ pub const TXN_BODY: usize = 2 << 20;
 /// the longest name, key and priority.
 pub const JSON_VALUE: usize = 1_000_000;
 
+/// Bytes per second below which a peer stops waiting for a request's body: 32 kbit/s.
+pub const LEAST_RATE: u32 = 4_000;
+
 /// Bytes of a small JSON body, such as that of a membership change.
 pub const SMALL_BODY: usize = 4 << 10;
 

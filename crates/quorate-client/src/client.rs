@@ -318,6 +318,9 @@ impl Client {
         &self,
         request: &ApiRequest,
     ) -> Result<(Answer, BootInstant), Error> {
+        if request.is_transfer {
+            return Box::pin(self.send(request, Instant::now() + self.shared.timeout)).await;
+        }
         self.call(|deadline| self.send(request, deadline)).await
     }
 

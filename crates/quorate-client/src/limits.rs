@@ -65,9 +65,16 @@ pub(crate) const MIRROR_PAUSES: [Duration; 2] = [Duration::from_millis(250), MIR
 #[cfg(feature = "offline")]
 pub(crate) const MIRROR_COMMIT: usize = 1 << 20;
 
+/// How long a mirror waits for the outbox's receipts before it asks the group about them.
+#[cfg(feature = "offline")]
+pub(crate) const MIRROR_INQUIRY: Duration = Duration::from_secs(1);
+
 /// How long a mirror waits for the outbox's receipts before it reports a problem: one default call.
 #[cfg(feature = "offline")]
 pub(crate) const MIRROR_RECEIPTS: Duration = CALL_TIME;
+
+/// Bytes of a request whose upload takes a noticeable time on a thin link: 2 s at the least rate.
+pub(crate) const LARGE_BODY: usize = 8_000;
 
 /// How long a client waits for a connection.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);

@@ -1,8 +1,9 @@
-//! The outbox's file: a redb database with two tables, whose values are in postcard.
+//! The outbox's file: a redb database with three tables, whose values are in postcard.
 //!
 //! ```text
-//! outbox          0    the format version (1), then the `Header`
-//! outbox-writes   id   position, label, payload, optional `Receipt`
+//! outbox             0    the format version (1), then the `Header`
+//! outbox-writes      id   position, label, payload, optional `Receipt`
+//! outbox-withdrawn   id   nothing. Release 0.1.2 ignores this table, and sends such a write.
 //! ```
 //!
 //! Every commit is atomic and ends with an fsync, which is redb's default.
@@ -10,13 +11,14 @@
 use std::{
     error::Error,
     fmt::Display,
-    io,
+    fs,
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
 use quorate_env::unstable as env;
-use redb::{Database, DatabaseError, ReadableTable as _, TableDefinition};
+use redb::{Database, DatabaseError, ReadableTable as _, StorageError, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -26,6 +28,7 @@ use crate::{
 const VERSION: u32 = 1;
 const HEADER: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("outbox");
 const WRITES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("outbox-writes");
+const WITHDRAWN: TableDefinition<'_, u64, ()> = TableDefinition::new("outbox-withdrawn");
 
 type Record<'a> = (Position, &'a str, &'a [u8], Option<Receipt>);
 
@@ -63,29 +66,62 @@ pub(crate) struct Disk {
 ///
 /// [`OutboxError::InUse`] or [`OutboxError::Storage`].
 pub fn open_database(path: &Path) -> Result<Database, OutboxError> {
-    create_private(path).map_err(|error| storage(path, error))?;
+    let hint = |error: io::Error| storage(path, format!("{error}; check the disk"));
+    create(path).map_err(hint)?;
+    open_existing(path).map_err(|error| match error {
+        DatabaseError::DatabaseAlreadyOpen => OutboxError::InUse(path.to_owned()),
+        DatabaseError::Storage(StorageError::Io(error))
+            if error.kind() != ErrorKind::InvalidData =>
+        {
+            hint(error)
+        }
+        error => {
+            let hint = "move the file away to start without its content";
+            storage(path, format!("{error}; {hint}"))
+        }
+    })
+}
+
+/// Fails unless the directory of `path` takes a small file. Blocks.
+///
+/// # Errors
+/// Usually a full disk.
+pub fn check_space(path: &Path) -> io::Result<()> {
+    env::check_disk()?;
+    let probe = path.with_extension("space");
+    let written = fs::write(&probe, vec![0xff; limits::ROOM_BYTES]);
+    written.and(fs::remove_file(probe))
+}
+
+fn open_existing(path: &Path) -> Result<Database, DatabaseError> {
     let mut builder = Database::builder();
     builder.set_cache_size(limits::CACHE_BYTES);
     // Without the check, redb may panic on a damaged file.
     builder.set_check_integrity_on_open(true);
-    let opened = match env::is_simulated() {
+    match env::is_simulated() {
         true => SimulatedFile::open(path).and_then(|file| builder.create_with_backend(file)),
         false => builder.create(path),
-    };
-    opened.map_err(|error| match error {
-        DatabaseError::DatabaseAlreadyOpen => OutboxError::InUse(path.to_owned()),
-        error => storage(path, error),
-    })
+    }
 }
 
-fn create_private(path: &Path) -> io::Result<()> {
+/// redb refuses a file whose creation was interrupted, so the file gets its name only afterwards.
+fn create(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let missing = path.ancestors().take_while(|it| !it.exists()).count();
     if missing == 0 {
         return Ok(());
     }
     let parent = path.parent().unwrap_or(&path);
-    platform::create_private(parent, &path)?;
+    let draft = path.with_extension(format!("{:016x}.new", env::random()));
+    platform::create_private(parent, &draft)?;
+    let created = open_existing(&draft).map(drop).map_err(io::Error::other);
+    // Unlike a rename, a link never replaces the file of another process. FAT has no links.
+    let named = created.and_then(|()| match fs::hard_link(&draft, &path) {
+        Err(_) if !path.exists() => fs::rename(&draft, &path),
+        _ => Ok(()),
+    });
+    fs::remove_file(draft).unwrap_or_default();
+    named?;
     let mut changed = parent.ancestors().take(missing);
     changed.try_for_each(platform::sync_directory)
 }
@@ -122,6 +158,7 @@ impl Disk {
             }
             content.header = postcard::from_bytes(header)?;
         }
+        let withdrawn = transaction.open_table(WITHDRAWN)?;
         for row in transaction.open_table(WRITES)?.iter()? {
             let (id, record) = row?;
             let (position, label, payload, receipt): Record<'_> =
@@ -132,13 +169,14 @@ impl Disk {
                 label: label.to_owned(),
                 payload: Bytes::copy_from_slice(payload),
                 receipt,
+                is_withdrawn: withdrawn.get(id.value())?.is_some(),
             });
         }
         Ok(content)
     }
 
     pub(crate) fn commit(&self, change: &Change) -> Result<(), OutboxError> {
-        let hint = "check the disk, then open the outbox again";
+        let hint = "check the disk, after which the outbox continues by itself";
         let written = self.write(change);
         written.map_err(|error| storage(&self.path, format!("{error}; {hint}")))
     }
@@ -156,6 +194,14 @@ impl Disk {
             writes.remove(id)?;
         }
         drop(writes);
+        let mut withdrawn = transaction.open_table(WITHDRAWN)?;
+        for it in change.put.iter().filter(|it| it.is_withdrawn) {
+            withdrawn.insert(it.id, ())?;
+        }
+        for id in &change.remove {
+            withdrawn.remove(id)?;
+        }
+        drop(withdrawn);
         Ok(transaction.commit()?)
     }
 }

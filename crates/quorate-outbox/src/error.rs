@@ -29,7 +29,7 @@ pub enum OutboxError {
     #[error("the outbox has no write {0}; it may have been dismissed")]
     Unknown(u64),
     /// The write has no result yet. It cannot be dismissed, because the group may have applied it.
-    #[error("write {0} is pending; wait for its outcome first")]
+    #[error("write {0} is pending; wait for its outcome first, also after withdrawing it")]
     Pending(u64),
     /// The write is decided, but its result cannot be returned.
     #[error("write {id} has no result: {reason}")]
@@ -48,7 +48,8 @@ pub enum OutboxError {
     /// The file is already open.
     #[error("{} is already open; stop the other process, or use another directory", .0.display())]
     InUse(PathBuf),
-    /// The file cannot be read or written. A push that fails in this way may still be queued.
+    /// The file cannot be read or written. A push that fails in this way may still be queued. An
+    /// open outbox continues by itself once the disk works again.
     #[error("cannot use {}: {reason}", path.display())]
     #[non_exhaustive]
     Storage {

@@ -27,7 +27,8 @@ type Result<T> = std::result::Result<T, OutboxError>;
 pub struct Queue(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
-    /// The file, or the reason why it is closed. Its lock orders all changes.
+    path: PathBuf,
+    /// The file, or the reason why it is not open. Its lock orders all changes.
     disk: Mutex<Result<Disk>>,
     state: Mutex<State>,
     /// The pushes that wait for the next fsync: one for each waiting caller.
@@ -46,6 +47,8 @@ pub(crate) struct State {
     pub(crate) receipt_bytes: usize,
     pub(crate) problem: Option<String>,
     pub(crate) closed: Option<OutboxError>,
+    /// Whether a commit has failed, and may or may not be in the file.
+    pub(crate) is_stale: bool,
     /// The number of the last write that may have been sent, while it has no receipt.
     pub(crate) in_doubt: Option<(u64, OwnedRwLockWriteGuard<()>)>,
 }
@@ -65,7 +68,8 @@ impl Queue {
     /// Opens the queue in the file `path`, or creates it. Reads all writes into memory.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self> {
         let path = path.into();
-        let (disk, content) = blocking(move || Disk::open(&path, random()?)).await?;
+        let file = path.clone();
+        let (disk, content) = blocking(move || Disk::open(&file, random()?)).await?;
         let (mut state, settled) = (State::default(), Arc::new(RwLock::new(())));
         state.apply(content);
         if state.header.history.is_some() {
@@ -76,6 +80,7 @@ impl Queue {
             state.settle();
         }
         Ok(Self(Arc::new(Shared {
+            path,
             disk: Mutex::new(Ok(disk)),
             state: Mutex::new(state),
             staged: Mutex::default(),
@@ -111,7 +116,7 @@ impl Queue {
     }
 
     fn flush(self) {
-        let mut disk = lock(&self.0.disk);
+        let mut disk = self.disk();
         let pushes = std::mem::take(&mut *lock(&self.0.staged));
         let (mut change, mut bytes, outcomes) = {
             let state = self.state();
@@ -168,6 +173,30 @@ impl Queue {
             }
             changed.await;
         }
+    }
+
+    /// Queues the label and the payload of a decided write again.
+    pub async fn push_again(&self, id: u64) -> Result<u64> {
+        let entry = self.get(id).ok_or(OutboxError::Unknown(id))?;
+        entry.receipt.as_ref().ok_or(OutboxError::Pending(id))?;
+        self.push(entry.label.clone(), entry.payload.clone()).await
+    }
+
+    /// Sends a skip in place of a pending write from now on. The write keeps its number and its
+    /// chain, so the group decides between the skip and a copy that was sent earlier.
+    pub async fn withdraw(&self, id: u64) -> Result<()> {
+        let marked = self.update(move |state, change| {
+            match state.pending.get(&id) {
+                Some(entry) => change.put.push(Entry {
+                    is_withdrawn: true,
+                    ..Entry::clone(entry)
+                }),
+                None if state.decided.contains_key(&id) => {}
+                None => return Err(OutboxError::Unknown(id)),
+            }
+            Ok(())
+        });
+        marked.await.map(|()| self.wake())
     }
 
     /// Removes a decided write. A write that is already gone is not an error.
@@ -253,7 +282,9 @@ impl Queue {
     pub async fn close(&self) {
         let queue = self.clone();
         let closing = blocking(move || {
-            queue.shut(&mut lock(&queue.0.disk), OutboxError::Closed);
+            *lock(&queue.0.disk) = Err(OutboxError::Closed);
+            queue.state().closed = Some(OutboxError::Closed);
+            queue.0.changed.send_replace(());
             Ok(())
         });
         drop(closing.await);
@@ -270,7 +301,7 @@ impl Queue {
     ) -> Result<()> {
         let queue = self.clone();
         blocking(move || {
-            let mut disk = lock(&queue.0.disk);
+            let mut disk = queue.disk();
             let mut change = queue.state().change();
             plan(&queue.state(), &mut change)?;
             queue.commit(&mut disk, change)
@@ -283,16 +314,29 @@ impl Queue {
         match &committed {
             Ok(()) => self.state().apply(change),
             // The file may or may not have the change, so the copy in memory is no basis for more.
-            Err(error) => self.shut(disk, error.clone()),
+            Err(error) => {
+                *disk = Err(error.clone());
+                self.state().is_stale = true;
+                self.wake();
+            }
         }
         self.0.changed.send_replace(());
         committed
     }
 
-    fn shut(&self, disk: &mut Result<Disk>, reason: OutboxError) {
-        *disk = Err(reason.clone());
-        self.state().closed = Some(reason);
-        self.0.changed.send_replace(());
+    /// Locks the file. After a failure, first tries to open it again, and reads its content anew.
+    fn disk(&self) -> MutexGuard<'_, Result<Disk>> {
+        let mut disk = lock(&self.0.disk);
+        if disk.as_ref().is_err_and(|it| *it != OutboxError::Closed) {
+            *disk = Disk::open(&self.0.path, self.device()).map(|(disk, content)| {
+                let mut state = self.state();
+                (state.pending, state.decided) = Default::default();
+                (state.bytes, state.receipt_bytes, state.is_stale) = (0, 0, false);
+                state.apply(content);
+                disk
+            });
+        }
+        disk
     }
 }
 
@@ -350,6 +394,7 @@ fn append(change: &mut Change, writes: Vec<(String, Bytes)>, nonce: [u8; 16]) ->
             label,
             payload,
             receipt: None,
+            is_withdrawn: false,
         });
         header.last_id
     });

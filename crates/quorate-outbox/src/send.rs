@@ -1,7 +1,7 @@
 //! The loop that sends a queue's writes, one batch at a time.
 //!
 //! A batch without writes learns the history, checks the position or acknowledges receipts. It is
-//! sent only while no write can be under way, because the group would otherwise be ahead of the
+//! sent by the loop only while no write can be under way, because the group would otherwise be ahead of the
 //! checked position and report a divergence.
 
 use std::{fmt, sync::Arc};
@@ -21,8 +21,8 @@ pub struct Batch {
     pub history: Option<String>,
     /// The last write with a stored receipt. The first of `writes` follows it.
     pub acknowledged: Position,
-    /// The chain and the payload of each write.
-    pub writes: Vec<([u8; 16], Bytes)>,
+    /// The chain and the payload of each write. A withdrawn write has no payload.
+    pub writes: Vec<([u8; 16], Option<Bytes>)>,
 }
 
 impl fmt::Debug for Batch {
@@ -53,7 +53,7 @@ pub enum Failure {
 }
 
 impl Queue {
-    /// Sends the writes through `sender` until the queue is closed or its disk fails. A queue must
+    /// Sends the writes through `sender` until the queue is closed. A queue must
     /// have only one such loop. `sender` needs its own timeout. The future may be dropped at any
     /// time.
     pub async fn run<F>(&self, mut sender: impl FnMut(Batch) -> F)
@@ -99,11 +99,22 @@ impl Queue {
         self.0.wake.notify_one();
     }
 
+    /// Returns a batch without writes. If the group accepts it, no pending write has been applied
+    /// so far. A refusal says nothing, because a write may have been under way.
+    pub fn position(&self) -> Batch {
+        position(&self.state())
+    }
+
     /// Sends one batch and stores the answer. Returns the number of receipts, or the problem.
     async fn send<F>(&self, sender: &mut impl FnMut(Batch) -> F) -> Result<usize, String>
     where
         F: Future<Output = Result<Answer, Failure>>,
     {
+        if self.state().is_stale {
+            self.update(|_, _| Ok(()))
+                .await
+                .map_err(|it| it.to_string())?;
+        }
         if self.state().receipt_bytes >= limits::RECEIPT_BYTES {
             let limit = limits::RECEIPT_BYTES >> 20;
             return Err(format!("the outcomes take {limit} MiB; dismiss them"));
@@ -119,6 +130,7 @@ impl Queue {
             let last = batch.acknowledged.sequence + count as u64;
             self.state().in_doubt = Some((sent.max(last), guard));
         }
+        let after = (batch.device, batch.acknowledged);
         let answer = match sender(batch).await {
             Ok(answer) if history.as_ref().is_none_or(|it| *it == answer.history) => answer,
             Ok(_) => return self.stop(Stop::OtherHistory).await,
@@ -130,13 +142,20 @@ impl Queue {
             return Err(format!("{count} writes got {decided} receipts"));
         }
         if decided > 0 || history.is_none() {
-            self.store(answer).await.map_err(|it| it.to_string())?;
+            self.store(after, answer)
+                .await
+                .map_err(|it| it.to_string())?;
         }
         Ok(decided)
     }
 
-    async fn store(&self, answer: Answer) -> Result<(), OutboxError> {
+    /// Stores the answer to the batch that followed the position `after` of its device.
+    async fn store(&self, after: ([u8; 16], Position), answer: Answer) -> Result<(), OutboxError> {
         self.update(move |state, change| {
+            // The file may have been read anew, and the receipts would go to other writes.
+            if (state.header.device, state.header.decided) != after {
+                return Ok(());
+            }
             change.header.history = Some(answer.history);
             for (entry, receipt) in state.pending.values().zip(answer.receipts) {
                 change.header.decided = entry.position;
@@ -182,11 +201,19 @@ fn next_batch(state: &State) -> Batch {
         bytes += entry.payload.len();
         header.history.is_some() && bytes <= limits::BATCH_BYTES
     });
-    let writes = writes.map(|it| (it.position.chain, it.payload.clone()));
+    let payload = |it: &Entry| (!it.is_withdrawn).then(|| it.payload.clone());
+    let writes = writes.map(|it| (it.position.chain, payload(it))).collect();
+    Batch {
+        writes,
+        ..position(state)
+    }
+}
+
+fn position(State { header, .. }: &State) -> Batch {
     Batch {
         device: header.device,
         history: header.history.clone(),
         acknowledged: header.decided,
-        writes: writes.collect(),
+        writes: Vec::new(),
     }
 }

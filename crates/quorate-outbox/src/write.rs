@@ -14,6 +14,8 @@ pub struct QueuedWrite {
     pub label: String,
     /// What has happened to the write.
     pub state: WriteState,
+    /// Whether the application has given the write up. Its state tells if that was in time.
+    pub is_withdrawn: bool,
 }
 
 /// What has happened to a queued write.
@@ -108,6 +110,8 @@ pub struct Entry {
     pub payload: Bytes,
     /// The result, unless the write is pending.
     pub receipt: Option<Receipt>,
+    /// Whether a skip is sent in place of the payload.
+    pub is_withdrawn: bool,
 }
 
 impl Entry {
@@ -124,6 +128,7 @@ impl Entry {
             id: self.id,
             label: self.label.clone(),
             state: state.unwrap_or(WriteState::Pending),
+            is_withdrawn: self.is_withdrawn,
         }
     }
 

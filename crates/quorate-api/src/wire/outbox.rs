@@ -28,8 +28,8 @@ pub struct OutboxBody {
 pub struct OutboxWrite {
     /// 32 hexadecimal digits that are unique to this write, and the same in every attempt.
     pub chain: String,
-    /// The body of a transaction across collections.
-    #[cfg_attr(feature = "schema", schema(value_type = Object))]
+    /// The body of a transaction across collections, or null for a write that is withdrawn.
+    #[cfg_attr(feature = "schema", schema(value_type = Option<Object>, required))]
     pub transaction: Box<RawValue>,
 }
 

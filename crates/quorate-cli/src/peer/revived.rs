@@ -16,7 +16,7 @@ const SHOWN: usize = 20;
 pub(crate) struct Revived {
     pub(crate) closed: bool,
     requires_tokens: bool,
-    tokens: Vec<String>,
+    pub(crate) tokens: Vec<String>,
     peers: Vec<String>,
     invitations: Vec<String>,
 }

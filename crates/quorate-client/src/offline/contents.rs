@@ -103,6 +103,18 @@ impl<V: DeserializeOwned + 'static, K: DeserializeOwned + 'static> Contents<V, K
     /// # Errors
     /// [`ErrorKind::TypeMismatch`](crate::ErrorKind::TypeMismatch), and an unreadable file.
     pub fn items(&self) -> Result<Vec<Item<V, K>>, Error> {
+        self.try_items()?.into_iter().collect()
+    }
+
+    /// Like [`Self::items`], but an item of another type is an error in its own place.
+    ///
+    /// # Errors
+    /// An unreadable file.
+    #[expect(
+        clippy::type_complexity,
+        reason = "an alias would be one more public name"
+    )]
+    pub fn try_items(&self) -> Result<Vec<Result<Item<V, K>, Error>>, Error> {
         let mut slots = self.overlay.keys.clone();
         self.scan(|key, item| {
             if self.overlay.hides(key).is_none() {
@@ -112,9 +124,9 @@ impl<V: DeserializeOwned + 'static, K: DeserializeOwned + 'static> Contents<V, K
         let present = slots
             .into_values()
             .filter_map(|(item, pending)| Some((item?, pending)));
-        present
-            .map(|(item, pending)| self.decode(item, pending))
-            .collect()
+        Ok(Vec::from_iter(
+            present.map(|(item, pending)| self.decode(item, pending)),
+        ))
     }
 
     /// Visits the stored items. An index or an id becomes the item's key.

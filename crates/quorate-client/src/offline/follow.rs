@@ -31,13 +31,16 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
-use super::store::{Edit, Header, Store, Target, key_of};
+use super::{
+    outbox,
+    store::{Edit, Header, Store, Target, key_of},
+};
 use crate::{
     client::body,
     collections::Handle,
     error::{Error, ErrorKind},
     kv::Cursor,
-    limits::{MIRROR_CHECK, MIRROR_COMMIT, MIRROR_PAUSES, MIRROR_RECEIPTS},
+    limits::{MIRROR_CHECK, MIRROR_COMMIT, MIRROR_INQUIRY, MIRROR_PAUSES, MIRROR_RECEIPTS},
     unstable::watcher::Watcher,
 };
 
@@ -125,6 +128,7 @@ impl Follower {
 
     /// Applies changes until one needs a reload.
     async fn follow(&self, reloads: bool) -> Result<(), Error> {
+        self.store.recover().await?;
         let mut header = match self.store.read()?.filter(|_| !reloads).map(|it| it.0) {
             Some(header) => header,
             None => self.reload().await?,
@@ -221,7 +225,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Waits until the outbox knows the outcome of every write that it has sent.
+    /// Waits until it is known that the group had applied no pending write before this call.
     async fn wait_for_receipts(&self) -> Result<(), Error> {
         if self.queue.settled().now_or_never().is_some() {
             return Ok(());
@@ -230,8 +234,25 @@ impl Follower {
         if self.queue.status().problem.is_some() {
             self.queue.wake();
         }
-        let settled = timeout(MIRROR_RECEIPTS, self.queue.settled()).await;
-        settled.map(drop).map_err(|_| {
+        // A write may be stuck for long, and its receipt with it. The group then confirms that the
+        // last decided write is still the device's last. A refusal here proves nothing.
+        let confirmed = async {
+            if self.queue.status().problem.is_none() {
+                sleep(MIRROR_INQUIRY).await;
+            }
+            let answer = outbox::exchange(&self.handle.client, self.queue.position()).await;
+            if answer.is_err() {
+                std::future::pending().await
+            }
+        };
+        let known = async {
+            tokio::select! {
+                biased;
+                _ = self.queue.settled() => {}
+                () = Box::pin(confirmed) => {}
+            }
+        };
+        timeout(MIRROR_RECEIPTS, known).await.map_err(|_| {
             let why = self.queue.status().problem;
             let why = why.as_deref().unwrap_or("the group has not responded");
             let message = format!("the mirror waits for the outcome of a queued write: {why}");
@@ -253,7 +274,9 @@ impl Follower {
             .maybe("start", next.map(|it| &it.start));
         let step = step.maybe("limit", limit.as_ref().filter(|_| !is_single));
         let snapshot = next.and_then(|it| it.snapshot.as_deref());
-        let answer = self.handle.client.page(&step.get()?, snapshot).await?;
+        let mut request = step.get()?;
+        request.is_transfer = true;
+        let answer = self.handle.client.page(&request, snapshot).await?;
         let OperationResult::<Box<RawValue>> { result, cursor } = body(&answer)?;
         let page = match (self.handle.kind, result.get()) {
             ("counter", number) => format!(r#"{{"items":[{{"value":{number}}}]}}"#),

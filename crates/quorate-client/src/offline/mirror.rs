@@ -115,7 +115,7 @@ impl<V, K> Mirror<V, K> {
         let (start, mut changes) = (Instant::now(), self.follower.status.subscribe());
         let mut asked_at = None;
         loop {
-            self.follower.store.read()?;
+            self.follower.store.check_open()?;
             let status = changes.borrow_and_update().clone();
             // A check or an attempt that began before this call does not count.
             let ended = Some((status.current, status.problem.as_ref().map(|it| it.0)));

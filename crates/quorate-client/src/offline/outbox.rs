@@ -73,6 +73,32 @@ impl Outbox {
         serde_json::from_slice(entry.receipt.as_ref()?.detail.as_ref()?).ok()
     }
 
+    /// Returns the transaction of the write `id`, in the JSON of the HTTP API, unless the write has
+    /// been dismissed. An application can build a corrected write from it.
+    pub fn transaction(&self, id: u64) -> Option<Value> {
+        serde_json::from_slice(&self.queue().get(id)?.payload).ok()
+    }
+
+    /// Queues the transaction of the decided write `id` again, as a new write with the same label.
+    ///
+    /// # Errors
+    /// [`OutboxError::Unknown`], [`OutboxError::Pending`], and those of [`Self::push`].
+    pub async fn push_again(&self, id: u64) -> Result<u64, OutboxError> {
+        self.queue().push_again(id).await
+    }
+
+    /// Gives up a pending write, with one fsync. Needs no connection, and views leave the write out
+    /// at once.
+    ///
+    /// The write stays pending until the group has decided it. It is then refused, **or applied if
+    /// an earlier attempt had arrived**. A decided write is left as it is.
+    ///
+    /// # Errors
+    /// [`OutboxError::Unknown`], and the errors of the disk.
+    pub async fn withdraw(&self, id: u64) -> Result<(), OutboxError> {
+        self.queue().withdraw(id).await
+    }
+
     /// Removes decided writes, with one fsync. The view of an open mirror keeps their effects.
     /// After a restart, a view lacks them until its mirror has caught up.
     ///
@@ -127,7 +153,7 @@ fn needs_lease(element: &Fields) -> bool {
 
 /// Sends the queue's writes until it is closed.
 pub(super) async fn send(client: Client, queue: Queue) {
-    // A slow link may never carry a full batch within a request's timeout, so a failure shrinks it.
+    // A link that often breaks may never carry a full batch, so a failure shrinks it.
     let most = AtomicUsize::new(BATCH_WRITES);
     let (client, most) = (&client, &most);
     let sender = move |mut batch: Batch| async move {
@@ -149,11 +175,11 @@ pub(super) async fn send(client: Client, queue: Queue) {
     queue.run(sender).await;
 }
 
-async fn exchange(client: &Client, batch: Batch) -> Result<Answer, Error> {
+pub(super) async fn exchange(client: &Client, batch: Batch) -> Result<Answer, Error> {
     let writes = batch.writes.iter().map(|(chain, payload)| {
         Ok(OutboxWrite {
             chain: HEXLOWER.encode(chain),
-            transaction: serde_json::from_slice(payload)?,
+            transaction: serde_json::from_slice(payload.as_deref().unwrap_or(b"null"))?,
         })
     });
     let writes: serde_json::Result<_> = writes.collect();
@@ -164,9 +190,10 @@ async fn exchange(client: &Client, batch: Batch) -> Result<Answer, Error> {
         chain: HEXLOWER.encode(&batch.acknowledged.chain),
         writes: writes.map_err(|it| Error::invalid(format!("a queued write is damaged: {it}")))?,
     };
-    let request = client
+    let mut request = client
         .request(Method::POST, "/v1/outbox")
         .with_json(&request);
+    request.is_transfer = true;
     let OutboxResult { history, receipts } = body(&client.repeat(&request).await?.0)?;
     let receipts = receipts.into_iter().map(|it| Receipt {
         cursor: it.cursor,

@@ -49,6 +49,7 @@ impl Overlay {
         let branch = match &write.receipt {
             Some(receipt) if receipt.refusal.is_some() && receipt.detail.is_some() => "else",
             Some(receipt) if receipt.refusal.is_some() => return Ok(()),
+            None if write.is_withdrawn => return Ok(()),
             _ => "then",
         };
         if !matches!(of.handle.kind, "map" | "set" | "counter") {

@@ -8,14 +8,14 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, RwLock},
+    sync::{Arc, PoisonError, RwLock},
     time::SystemTime,
 };
 
 use quorate_api::{entry, wire::CollectionItem};
+use quorate_outbox::OutboxError;
 use redb::{
-    Database, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _,
-    TableDefinition, WriteTransaction,
+    Database, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, TableDefinition,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, value::RawValue};
@@ -69,13 +69,21 @@ pub(super) enum Target {
 
 /// An open file. Clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct Store(Arc<(PathBuf, RwLock<Option<Database>>)>);
+pub(super) struct Store(Arc<(PathBuf, RwLock<File>)>);
+
+#[derive(Debug, Default)]
+struct File {
+    database: Option<Database>,
+    /// The cause of a failed commit, after which redb takes no other until it is opened again.
+    failure: Option<String>,
+}
 
 impl Store {
     pub(super) async fn open(path: PathBuf) -> Result<Self, Error> {
         let opening = tokio::task::spawn_blocking(move || {
             let database = quorate_outbox::open_database(&path).map_err(|it| failed(&path, &it))?;
-            let store = Self(Arc::new((path, RwLock::new(Some(database)))));
+            let (database, failure) = (Some(database), None);
+            let store = Self(Arc::new((path, RwLock::new(File { database, failure }))));
             store.read().map(|_| store)
         });
         opening.await.map_err(|_| closed())?
@@ -103,31 +111,91 @@ impl Store {
     pub(super) async fn commit(&self, edits: Vec<Edit>, target: Target) -> Result<(), Error> {
         let store = self.clone();
         let committing = tokio::task::spawn_blocking(move || {
-            store.with(|database| write(database.begin_write()?, &edits, &target))
+            let written = store.with(|it| Ok(write(it, &edits, &target)))?;
+            written.map_err(|cause| {
+                let mut file = store.0.1.write().unwrap_or_else(PoisonError::into_inner);
+                // A closed store stays closed.
+                file.failure = Some(cause.to_string()).filter(|_| file.database.is_some());
+                store.unwritable(&cause)
+            })
         });
         committing.await.map_err(|_| closed())?
+    }
+
+    /// Opens the file again if a commit has failed.
+    pub(super) async fn recover(&self) -> Result<(), Error> {
+        if self.0.1.read().is_ok_and(|it| it.failure.is_none()) {
+            return Ok(());
+        }
+        let store = self.clone();
+        let recovering = tokio::task::spawn_blocking(move || {
+            let (path, file) = &*store.0;
+            // Opening writes too. While the disk is full, the old handle still serves its cache.
+            quorate_outbox::check_space(path).map_err(|it| store.unwritable(&it))?;
+            let mut file = file.write().map_err(|_| closed())?;
+            if file.failure.is_some() {
+                file.database = None;
+                let opened = quorate_outbox::open_database(path).map_err(|error| match error {
+                    OutboxError::InUse(_) => {
+                        let message = "cannot reopen the mirror after a failure of the disk: \
+                            drop its old `Contents`";
+                        Error::new(ErrorKind::Other, message)
+                    }
+                    error => store.unwritable(&error),
+                });
+                (file.database, file.failure) = (Some(opened?), None);
+            }
+            Ok(())
+        });
+        recovering.await.map_err(|_| closed())?
+    }
+
+    /// Fails if the store has been closed.
+    pub(super) fn check_open(&self) -> Result<(), Error> {
+        let file = self.0.1.read().map_err(|_| closed())?;
+        let is_open = file.database.is_some() || file.failure.is_some();
+        is_open.then_some(()).ok_or_else(closed)
     }
 
     /// Releases the file once a commit in progress has ended.
     pub(super) async fn close(&self) {
         let store = self.clone();
-        let closing = move || drop(store.0.1.write().map(|mut it| it.take()));
+        let closing = move || drop(store.0.1.write().map(|mut it| std::mem::take(&mut *it)));
         tokio::task::spawn_blocking(closing)
             .await
             .unwrap_or_default();
     }
 
     pub(super) fn failure(&self, cause: impl std::fmt::Display) -> Error {
-        failed(&self.0.0, &cause)
+        match self.0.1.try_read().ok().and_then(|it| it.failure.clone()) {
+            Some(first) => self.unwritable(&first),
+            None => failed(&self.0.0, &cause),
+        }
     }
 
     fn with<T>(&self, work: impl FnOnce(&Database) -> Outcome<T>) -> Result<T, Error> {
-        let database = self.0.1.read().map_err(|_| closed())?;
-        work(database.as_ref().ok_or_else(closed)?).map_err(|it| self.failure(it))
+        let file = self.0.1.read().map_err(|_| closed())?;
+        let result = file.database.as_ref().map(work);
+        match (result, &file.failure) {
+            (Some(Ok(value)), _) => Ok(value),
+            (_, Some(cause)) => Err(self.unwritable(cause)),
+            (Some(Err(cause)), None) => Err(failed(&self.0.0, &cause)),
+            (None, None) => Err(closed()),
+        }
+    }
+
+    fn unwritable(&self, cause: &dyn std::fmt::Display) -> Error {
+        let path = self.0.0.display();
+        let hint = "check the disk, after which the mirror continues by itself";
+        Error::new(
+            ErrorKind::Other,
+            format!("cannot write the mirror {path}: {cause}; {hint}"),
+        )
     }
 }
 
-fn write(mut transaction: WriteTransaction, edits: &[Edit], target: &Target) -> Outcome<()> {
+fn write(database: &Database, edits: &[Edit], target: &Target) -> Outcome<()> {
+    let mut transaction = database.begin_write()?;
     let (name, header) = match target {
         Target::Items(header) => (ITEMS, Some(header)),
         Target::Staged => (STAGED, None),

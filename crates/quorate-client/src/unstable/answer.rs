@@ -1,5 +1,7 @@
 //! A peer's HTTP response, and the exit code that an error status maps to.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::{Response, StatusCode, body::Incoming, header::HeaderMap};
@@ -9,6 +11,7 @@ use quorate_api::{
     wire::ErrorBody,
 };
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
 /// A complete HTTP response.
 #[derive(Clone, Debug)]
@@ -62,10 +65,20 @@ const COMMAND_TERMS: [(&str, &str); 12] = [
 ];
 
 /// Reads the body of a response. Fails if it is longer than `most` bytes.
-pub(super) async fn take(response: Response<Incoming>, most: usize) -> Result<Answer, Failure> {
+/// Returns `None` if no byte arrives for `silence`.
+pub(super) async fn take(
+    response: Response<Incoming>,
+    most: usize,
+    silence: Duration,
+) -> Result<Option<Answer>, Failure> {
     let (head, mut body) = response.into_parts();
     let mut gathered = BytesMut::new();
-    while let Some(frame) = body.frame().await {
+    loop {
+        let frame = match timeout(silence, body.frame()).await {
+            Ok(Some(frame)) => frame,
+            Ok(None) => break,
+            Err(_) => return Ok(None),
+        };
         let frame = frame.map_err(|error| foreign(&format!("it was cut off: {error}")))?;
         if let Some(data) = frame.data_ref() {
             if gathered.len() + data.len() > most {
@@ -74,11 +87,11 @@ pub(super) async fn take(response: Response<Incoming>, most: usize) -> Result<An
             gathered.extend_from_slice(data);
         }
     }
-    Ok(Answer {
+    Ok(Some(Answer {
         status: head.status,
         headers: head.headers,
         body: gathered.freeze(),
-    })
+    }))
 }
 
 impl Answer {

@@ -58,6 +58,8 @@ pub struct ApiRequest {
     pub body: Bytes,
     /// How long the peer may take.
     pub timeout: Duration,
+    /// Whether `timeout` limits only the peer's silence, because no caller has a deadline.
+    pub is_transfer: bool,
 }
 
 impl ApiRequest {
@@ -100,6 +102,7 @@ impl ApiRequest {
             headers: HeaderMap::new(),
             body: Bytes::new(),
             timeout,
+            is_transfer: false,
         }
     }
 }

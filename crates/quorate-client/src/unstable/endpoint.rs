@@ -21,17 +21,17 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use quorate_api::{
     failure::{Code, Failure},
-    limits::KEY,
+    limits::{KEY, LEAST_RATE},
 };
 use quorate_env::unstable as env;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
     sync::oneshot,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 
-use crate::limits::{ANSWER, CONNECT_TIME};
+use crate::limits::{ANSWER, CONNECT_TIME, LARGE_BODY};
 
 use super::{
     answer::{self, Answer},
@@ -207,9 +207,36 @@ impl Endpoint {
         call: &ApiRequest,
         deadline: Instant,
     ) -> Result<Answer, CallError> {
-        let read = timeout_at(deadline, answer::take(response, ANSWER)).await;
-        let read = read.map_err(|_| self.unanswered(call))?;
-        read.map_err(CallError::NoAnswer)
+        let reading = answer::take(response, ANSWER, call.timeout);
+        let read = match call.is_transfer {
+            true => reading.await,
+            false => timeout_at(deadline, reading).await.unwrap_or(Ok(None)),
+        };
+        let read = read.map_err(CallError::NoAnswer)?;
+        read.ok_or_else(|| self.unanswered(call))
+    }
+
+    /// Completes when the response to `call` is overdue.
+    ///
+    /// Buffers hide how far an upload has come. A large transfer therefore gets the time that it
+    /// needs at the least rate, for as long as the peer answers other requests.
+    async fn overdue(&self, call: &ApiRequest, deadline: Instant) {
+        if !call.is_transfer || call.body.len() < LARGE_BODY {
+            return sleep_until(deadline).await;
+        }
+        let upload = Duration::from_secs(call.body.len() as u64) / LEAST_RATE;
+        let probe = ApiRequest::get("/v1/status", call.timeout);
+        let answers = async || {
+            let sending = self.send(&probe, Instant::now() + probe.timeout);
+            Box::pin(sending).await.is_ok()
+        };
+        let silent = async {
+            sleep(call.timeout / 2).await;
+            while answers().await {
+                sleep(call.timeout).await;
+            }
+        };
+        drop(timeout_at(deadline + upload, silent).await);
     }
 
     /// Sends a request, and returns the head of the response.

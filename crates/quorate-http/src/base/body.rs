@@ -1,9 +1,11 @@
-//! Reads a request's body, within a size limit and a time limit.
+//! Reads a request's body, within a size limit and at a least rate.
 //!
 //! A body whose declared length is too large is refused before it is read. Any other body is
 //! refused as soon as it exceeds the limit. In both cases a background task reads and discards some
 //! of the rest. A client that sends its whole request before it reads would otherwise see a broken
 //! connection instead of the response.
+
+use std::time::Duration;
 
 use axum::{
     body::Body,
@@ -13,8 +15,9 @@ use axum::{
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
+use quorate_api::limits::LEAST_RATE;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::base::{
     error::ApiError,
@@ -45,27 +48,43 @@ pub async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError> {
         tokio::spawn(drain(body));
         return Err(ApiError::too_large(most));
     }
-    let taken = timeout(BODY_TIME, gather(&mut body, most)).await;
-    match taken {
-        Ok(Ok(Some(bytes))) => Ok(bytes),
-        Ok(Ok(None)) => {
+    let (mut gathered, mut deadline) = (BytesMut::new(), Instant::now() + BODY_TIME);
+    while let Some(frame) = timeout_at(deadline, body.frame())
+        .await
+        .map_err(|_| slow())?
+    {
+        let Ok(data) = frame.map_err(interrupted)?.into_data() else {
+            continue;
+        };
+        if gathered.len() + data.len() > most {
             tokio::spawn(drain(body));
-            Err(ApiError::too_large(most))
+            return Err(ApiError::too_large(most));
         }
-        Ok(Err(error)) => Err(match error.into_inner().downcast::<Interrupted>() {
-            Ok(interrupted) => interrupted.0,
-            Err(_) => ApiError::malformed(
-                "the body ended early",
-                "send the number of bytes given in Content-Length",
-            ),
-        }),
-        Err(_) => Err(ApiError::new(
-            StatusCode::REQUEST_TIMEOUT,
-            "slow_body",
-            format!("the body did not arrive within {} s", BODY_TIME.as_secs()),
-            "retry over a faster connection, or send a smaller body",
-        )),
+        gathered.extend_from_slice(&data);
+        let earned = Duration::from_secs(data.len() as u64) / LEAST_RATE;
+        deadline = (deadline + earned).min(Instant::now() + BODY_TIME);
     }
+    Ok(gathered.freeze())
+}
+
+fn interrupted(error: axum::Error) -> ApiError {
+    match error.into_inner().downcast::<Interrupted>() {
+        Ok(interrupted) => interrupted.0,
+        Err(_) => ApiError::malformed(
+            "the body ended early",
+            "send the number of bytes given in Content-Length",
+        ),
+    }
+}
+
+fn slow() -> ApiError {
+    let seconds = BODY_TIME.as_secs();
+    ApiError::new(
+        StatusCode::REQUEST_TIMEOUT,
+        "slow_body",
+        format!("the body has fallen {seconds} s behind the least rate of {LEAST_RATE} bytes/s"),
+        "retry over a faster connection, or send a smaller body",
+    )
 }
 
 /// Checks that a body has the media type `wanted`.
@@ -80,20 +99,6 @@ pub(crate) fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiErr
         format!("the Content-Type is {kind:?}, not {wanted}"),
         format!("send the header `Content-Type: {wanted}`"),
     ))
-}
-
-/// Collects the body. Returns `None` if it is larger than `most` bytes.
-async fn gather(body: &mut Body, most: usize) -> Result<Option<Bytes>, axum::Error> {
-    let mut gathered = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame?.into_data() {
-            if gathered.len() + data.len() > most {
-                return Ok(None);
-            }
-            gathered.extend_from_slice(&data);
-        }
-    }
-    Ok(Some(gathered.freeze()))
 }
 
 /// Reads and discards the rest of a body, for at most `DRAIN` bytes and `DRAIN_TIME`.

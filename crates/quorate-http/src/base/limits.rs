@@ -33,7 +33,7 @@ pub(crate) const DRAIN: usize = 16 << 20;
 /// How long the server keeps discarding a refused body.
 pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// How long a body may take to arrive: enough for a megabyte over a bad wireless link.
+/// How long a body may be silent, and how far it may fall behind the least rate.
 pub(crate) const BODY_TIME: Duration = Duration::from_secs(30);
 
 /// How long the head of a request may take, or a connection may be idle.

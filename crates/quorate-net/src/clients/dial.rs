@@ -25,6 +25,9 @@ use crate::{
     presets::Tuning,
 };
 
+const OTHER_KEY: &str = "a peer with another key has its address now, as after a restore, and \
+    each device then needs a new connection string";
+
 /// Opens streams to the members of a group.
 #[derive(Debug, Default)]
 pub struct Dialer {
@@ -139,7 +142,13 @@ impl Dialer {
         let addr = EndpointAddr::from_parts(id, addresses.into_iter().map(Into::into));
         let bound = self.bind().await?;
         let connection = bound.endpoint.connect(addr, ALPN).await;
-        let connection = connection.map_err(with_causes)?;
+        let connection = connection.map_err(with_causes).map_err(|why| {
+            // iroh's verifier reports any key but the dialed one in this way.
+            match why.contains("UnknownIssuer") {
+                true => OTHER_KEY.to_owned(),
+                false => why,
+            }
+        })?;
         connection.set_receive_window(bound.options.tuning.link_window.into());
         Ok(Arc::new(Dialed {
             connection,

@@ -85,6 +85,9 @@ pub enum Action<'a> {
     Skip(Raw<'a>),
 }
 
+/// The skip that a device sends in place of a write that it has given up. It has no reason.
+pub const WITHDRAWN: Action<'static> = Action::Skip(Raw(&[]));
+
 /// The result of a [`Step`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -143,10 +146,13 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// A record stays for ever, and any token can cause a skip, so neither is exempt.
+    /// A record stays for ever, and any token can cause a skip with a long reason, so neither is
+    /// exempt. A withdrawal is, because the removals that make room may wait after that write.
     pub(super) fn is_exempt_from_quota(&self) -> bool {
         let removes = |it: Command<'_>| it.ops().all(quota::is_exempt);
-        self.write.is_none() || (self.after.sequence > 0 && self.command().is_some_and(removes))
+        self.write.is_none_or(|(_, action)| {
+            self.after.sequence > 0 && (action == WITHDRAWN || self.command().is_some_and(removes))
+        })
     }
 }
 

@@ -141,6 +141,26 @@ impl Outbox {
         })
     }
 
+    /// Queues the decided write `id` again, as a new write with the same label.
+    ///
+    /// # Errors
+    /// [`OutboxError::Unknown`], [`OutboxError::Pending`], and those of [`Self::push`].
+    pub async fn push_again(&self, id: u64) -> Result<u64, OutboxError> {
+        self.queue.push_again(id).await
+    }
+
+    /// Gives up a pending write, with one fsync. Needs no quorum, and views leave the write out at
+    /// once. If the future is dropped, the write may or may not be withdrawn.
+    ///
+    /// The write stays pending until the group has decided it. It is then refused, **or applied if
+    /// an earlier attempt had arrived**. A decided write is left as it is.
+    ///
+    /// # Errors
+    /// [`OutboxError::Unknown`], or a failure of the disk.
+    pub async fn withdraw(&self, id: u64) -> Result<(), OutboxError> {
+        self.queue.withdraw(id).await
+    }
+
     /// Forgets decided writes, with one fsync. If the future is dropped, all or none are forgotten.
     ///
     /// # Errors
@@ -229,8 +249,11 @@ impl Outbox {
             sequence: batch.acknowledged.sequence,
             chain: batch.acknowledged.chain,
         };
-        let writes = batch.writes.iter();
-        let writes = Vec::from_iter(writes.map(|(chain, it)| (*chain, Action::Run(Raw(it)))));
+        let writes = batch.writes.iter().map(|(chain, payload)| match payload {
+            Some(command) => (*chain, Action::Run(Raw(command))),
+            None => (*chain, outbox::WITHDRAWN),
+        });
+        let writes = Vec::from_iter(writes);
         let (device, history) = (outbox::device(&batch.device), history.transpose()?);
         let sent = self
             .group

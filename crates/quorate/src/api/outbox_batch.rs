@@ -60,6 +60,7 @@ impl Decision {
         let detail = self.detail.as_deref().unwrap_or_default();
         Some(match (self.verdict, Outcome::decode(detail)) {
             (Verdict::Applied, _) => return None,
+            (Verdict::Skipped, _) if detail.is_empty() => "the write was withdrawn".to_owned(),
             (Verdict::Skipped, _) => String::from_utf8_lossy(detail).into_owned(),
             (_, Ok(Outcome::Refused(refusal))) => refusal.to_string(),
             (Verdict::ConditionFailed, _) => "a condition did not hold".to_owned(),

@@ -326,8 +326,9 @@ impl Stall {
             }
             StallReason::HistoryElsewhere { .. } => {
                 "start that peer with this group, and this peer will join it; or remove the \
-                 directory, which deletes its data; or use `--bootstrap alone`, which creates a \
-                 second history that can never be merged with the first"
+                 directory, which deletes its data; or use `--bootstrap alone` \
+                 (`Bootstrap::Alone`), which creates a second history that can never be merged \
+                 with the first"
             }
             StallReason::Founding { .. } => "start the other peers, or check the network to them",
             StallReason::NoGroup { .. } => {

@@ -148,6 +148,7 @@ async fn forward(State(proxy): State<Arc<Proxy>>, request: Request) -> Result<Re
     strip(&mut head.headers);
     let path = head.uri.path_and_query().map_or("/", |it| it.as_str());
     let call = ApiRequest {
+        is_transfer: false,
         method: head.method,
         path: path.to_owned(),
         headers: head.headers,

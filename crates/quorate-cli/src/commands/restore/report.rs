@@ -132,6 +132,10 @@ impl Report {
             text +=
                 "admission is closed: run `quorate secret rotate`, and invite the other peers\n";
         }
+        if access.is_some_and(|it| !it.tokens.is_empty()) {
+            text += "the peer has a new key: give each device a new connection string, with \
+                     `quorate token create --connection-string`\n";
+        }
         escape::inert(&text)
     }
 

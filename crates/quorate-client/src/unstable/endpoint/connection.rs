@@ -78,8 +78,11 @@ impl Connection {
         let mut open = opened.map_err(CallError::NotSent)?;
         let request = endpoint.request(call.clone(), &open.host, open.token.as_deref());
         let request = request.map_err(CallError::NoAnswer)?;
-        let response = timeout_at(deadline, open.sender.send_request(request)).await;
-        let response = response.map_err(|_| endpoint.unanswered(call))?;
+        let response = tokio::select! {
+            biased;
+            response = open.sender.send_request(request) => response,
+            () = endpoint.overdue(call, deadline) => return Err(endpoint.unanswered(call)),
+        };
         let response = response.map_err(|error| CallError::NoAnswer(endpoint.broken(&error)))?;
         let answer = endpoint.read(response, call, deadline).await?;
         self.open = Some(open);

@@ -150,6 +150,7 @@ fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<Checked, Api
     }
     let bytes = match &transaction {
         Ok(transaction) => command(transaction).encode(),
+        Err(_) if write.transaction.get() == "null" => Bytes::new(),
         Err(error) => String::from_iter(error.message().chars().take(OUTBOX_REASON)).into(),
     };
     Ok(Checked {

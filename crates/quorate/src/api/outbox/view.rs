@@ -83,7 +83,7 @@ fn missing(writes: &[Arc<Entry>], known: &LastKnown, device: &outbox::Device) ->
     let later = writes[included.map_or(0, |at| at + 1)..].iter();
     let missing = later.filter(|write| match &write.receipt {
         Some(receipt) => receipt.refusal.is_none() && receipt.cursor.parse().is_ok_and(is_ahead),
-        None => true,
+        None => !write.is_withdrawn,
     });
     missing.map(|write| write.payload.clone()).collect()
 }
