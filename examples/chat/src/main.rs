@@ -161,3 +161,6 @@ async fn talk(room: Room, mut unsaid: mpsc::Receiver<String>) {
         note(&format!("the others were not told that you left: {error}"));
     }
 }
+
+#[cfg(test)]
+mod simulation;

@@ -74,6 +74,8 @@ pub(crate) struct Room {
     mine: Arc<AtomicU64>,
     /// The highest message number that this peer has seen.
     latest: Arc<AtomicU64>,
+    /// The wall clock. A simulation replaces it, so that a seed gives one run.
+    pub(crate) clock: fn() -> DateTime<Utc>,
 }
 
 impl Room {
@@ -87,6 +89,7 @@ impl Room {
             peer: net.peer().to_string(),
             mine: Arc::default(),
             latest: Arc::default(),
+            clock: Utc::now,
         }
     }
 
@@ -94,7 +97,7 @@ impl Room {
     pub(crate) async fn say(&self, what: What) -> anyhow::Result<u64> {
         let said = Said {
             name: self.name.clone(),
-            at: Utc::now().timestamp(),
+            at: (self.clock)().timestamp(),
             what,
             by: (self.peer.clone(), self.mine.fetch_add(1, Ordering::Relaxed)),
         };
@@ -128,7 +131,7 @@ impl Room {
     pub(crate) async fn come(&self) -> anyhow::Result<()> {
         let me = Person {
             name: self.name.clone(),
-            since: Utc::now().timestamp(),
+            since: (self.clock)().timestamp(),
         };
         self.people.insert(self.peer.clone(), me).await?;
         self.say(What::Came).await?;

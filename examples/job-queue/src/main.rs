@@ -3,6 +3,8 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout, clippy::print_stderr)] // An example prints its results.
 
+#[cfg(test)]
+mod simulation;
 mod worker;
 
 use std::{error::Error, ops::Range};

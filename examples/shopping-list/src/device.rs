@@ -13,8 +13,12 @@ use super::LIST;
 /// The file with the connection string, which holds the device's token.
 const CONNECTION: &str = "connection";
 
-pub(crate) async fn edit(directory: &Path, edits: &[(String, u32)]) -> anyhow::Result<()> {
-    let (client, offline, mirror) = open(directory).await?;
+pub(crate) async fn edit(
+    client: &Client,
+    directory: &Path,
+    edits: &[(String, u32)],
+) -> anyhow::Result<()> {
+    let (offline, mirror) = open(client, directory).await?;
     let list = client.map::<u32>(LIST);
     for (item, amount) in edits {
         // The edit applies only if the item still has the amount that the user has seen.
@@ -34,8 +38,8 @@ pub(crate) async fn edit(directory: &Path, edits: &[(String, u32)]) -> anyhow::R
     Ok(())
 }
 
-pub(crate) async fn sync(directory: &Path) -> anyhow::Result<()> {
-    let (client, offline, mirror) = open(directory).await?;
+pub(crate) async fn sync(client: &Client, directory: &Path) -> anyhow::Result<()> {
+    let (offline, mirror) = open(client, directory).await?;
     // Unlike the outbox's `wait`, this call fails if the home peer is unreachable.
     mirror.sync().await?;
     let (outbox, mut shown) = (offline.outbox(), Vec::new());
@@ -56,20 +60,23 @@ pub(crate) async fn sync(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(crate) async fn restart(directory: &Path) -> anyhow::Result<()> {
-    let (_, offline, _) = open(directory).await?;
+pub(crate) async fn restart(client: &Client, directory: &Path) -> anyhow::Result<()> {
+    let (offline, _) = open(client, directory).await?;
     offline.outbox().restart(true).await?;
     offline.close().await;
     Ok(())
 }
 
-async fn open(directory: &Path) -> anyhow::Result<(Client, Offline, Mirror<u32>)> {
+pub(crate) fn connect(directory: &Path) -> anyhow::Result<Client> {
     let string = fs::read_to_string(directory.join(CONNECTION));
     let string = string.context("cannot read the connection string; `home` pairs a new device")?;
-    let client = Client::builder().connection_string(&string).build()?;
-    let offline = Offline::open(&client, directory).await?;
+    Ok(Client::builder().connection_string(&string).build()?)
+}
+
+async fn open(client: &Client, directory: &Path) -> anyhow::Result<(Offline, Mirror<u32>)> {
+    let offline = Offline::open(client, directory).await?;
     let mirror = client.map::<u32>(LIST).mirror(&offline).await?;
-    Ok((client, offline, mirror))
+    Ok((offline, mirror))
 }
 
 fn show(mirror: &Mirror<u32>) -> anyhow::Result<()> {

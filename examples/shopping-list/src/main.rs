@@ -5,6 +5,8 @@
 
 mod device;
 mod home;
+#[cfg(test)]
+mod simulation;
 
 use std::path::PathBuf;
 
@@ -45,9 +47,15 @@ pub(crate) async fn main() -> anyhow::Result<()> {
             devices,
             relay,
         } => Box::pin(home::run(&directory, &devices, relay)).await,
-        Command::Edit { device, edits } => Box::pin(device::edit(&device, &edits)).await,
-        Command::Sync { device } => Box::pin(device::sync(&device)).await,
-        Command::Restart { device } => Box::pin(device::restart(&device)).await,
+        Command::Edit { device, edits } => {
+            Box::pin(device::edit(&device::connect(&device)?, &device, &edits)).await
+        }
+        Command::Sync { device } => {
+            Box::pin(device::sync(&device::connect(&device)?, &device)).await
+        }
+        Command::Restart { device } => {
+            Box::pin(device::restart(&device::connect(&device)?, &device)).await
+        }
     }
 }
 

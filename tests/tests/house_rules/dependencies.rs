@@ -165,7 +165,8 @@ fn dependencies_point_one_way() {
                 if normal != wanted {
                     violations.push(format!("{name} depends on {normal:?}, not on {wanted:?}"));
                 }
-                if !tests.is_subset(&wanted) {
+                // The kit's tests run the programs of all crates above it.
+                if !tests.is_subset(&wanted) && name != "quorate-testkit" {
                     violations.push(format!(
                         "{name}'s tests depend on {tests:?}, beyond {wanted:?}"
                     ));
@@ -331,6 +332,19 @@ fn bugs_can_be_planted_by_the_simulator_only() {
         "plant it from quorate-sim, by a scenario that names it",
         &violations,
     );
+}
+
+#[test]
+fn only_the_testkit_can_replace_the_random_source() {
+    let workspace = Workspace::read();
+    let turns_on = |package: &Value| {
+        let is_sim = |it: &Value| list(&it["features"]).any(|it| text(it) == "sim");
+        let features = package["features"].as_object().into_iter().flatten();
+        let mut implied = features.flat_map(|(_, implied)| list(implied));
+        list(&package["dependencies"]).any(is_sim) || implied.any(|it| text(it).ends_with("/sim"))
+    };
+    let members = workspace.members.iter().filter(|(_, it)| turns_on(it));
+    assert_eq!(Vec::from_iter(members.map(|it| it.0)), ["quorate-testkit"]);
 }
 
 #[test]

@@ -117,7 +117,8 @@ fn only_the_command_prints() {
             .iter()
             .filter(|file| file.crate_name() != Some("quorate-cli"))
             // The test harness captures the output of tests.
-            .filter(|file| !file.path.ends_with("tests.rs")),
+            .filter(|file| !file.path.ends_with("tests.rs"))
+            .filter(|file| file.path != "crates/quorate-testkit/src/check.rs"),
         &printers,
     );
     report(

@@ -1,0 +1,171 @@
+//! What a failed run tells its user.
+
+use std::{
+    collections::HashSet,
+    fs,
+    future::pending,
+    panic::{self, UnwindSafe},
+    sync::{Arc, Barrier},
+};
+
+use quorate_testkit::{Fault, FaultKind, Sim, check, run};
+use tokio::time::sleep;
+
+use crate::common::{has_replay, millis, secs};
+
+fn message_of(test: impl FnOnce() + UnwindSafe) -> String {
+    *panic::catch_unwind(test).unwrap_err().downcast().unwrap()
+}
+
+fn wait_for_the_end(sim: &mut Sim) {
+    sim.client("user", |host| async move {
+        host.healed().await;
+        sleep(secs(2)).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn a_failure_has_its_seed_its_command_the_one_fault_that_matters_and_a_page() {
+    let message = message_of(|| {
+        check(7..9, |sim| {
+            sim.host("server", |host| async move {
+                tracing::info!(dir = %host.dir().display(), "opens </script>\u{1b}[2J");
+                let is_restart = host.elapsed() > secs(1);
+                tokio::spawn(async move { assert!(!is_restart, "the index is missing") });
+                pending().await
+            });
+            sim.random_faults(&[FaultKind::Partition, FaultKind::Delay], secs(30));
+            sim.script(secs(20)..secs(21), Fault::crash("server"));
+            wait_for_the_end(sim);
+        });
+    });
+    for part in [
+        "seed 7 failed with a panic at crates/quorate-testkit/tests/testkit/failures.rs:",
+        "on server at 21.000 s: the index is missing\n\n1 of its ",
+        " faults suffice:\n  20.000 s to 21.000 s: crash of server\n\n",
+        "  21.000 s  server  INFO testkit::failures: opens </script> [2J dir=",
+        "QUORATE_SEEDS=7 cargo test -- --exact failures::a_failure_has_its_seed",
+    ] {
+        assert!(message.contains(part), "{part}\n{message}");
+    }
+    assert!(!message.contains("not deterministic"), "{message}");
+    assert_eq!(message.contains("rustflags"), !cfg!(tokio_unstable));
+    let path = message.lines().find_map(|it| it.strip_prefix("page: "));
+    let page = fs::read_to_string(path.unwrap()).unwrap();
+    fs::remove_file(path.unwrap()).unwrap();
+    assert!(page.contains(r#""names":["server","user"]"#));
+    assert!(page.contains(r"opens \u003c/script>"));
+}
+
+#[test]
+fn hash_order_is_reported_with_the_first_difference() {
+    if !has_replay() {
+        return;
+    }
+    let message = message_of(|| {
+        check(0..1, |sim| {
+            sim.client("user", |_| async {
+                sleep(millis(1_500)).await;
+                tracing::info!("visits {:?}", HashSet::<u32>::from_iter(0..30));
+                Ok(())
+            });
+        });
+    });
+    assert!(message.contains("not deterministic: two runs of seed 0"));
+    for run in ["first run:  ", "second run: "] {
+        let line = format!("{run}   1.500 s  user  INFO testkit::failures: visits");
+        assert!(message.contains(&line), "{message}");
+    }
+}
+
+#[test]
+fn a_client_that_waits_for_ever_is_named() {
+    let report = run(0, |sim| {
+        sim.client("early", |_| async { Ok(()) });
+        sim.client("late", |_| pending());
+        sim.script(secs(1)..secs(2), Fault::pause("late"));
+        sim.finish_within(secs(3));
+    });
+    let failure = report.failure().unwrap();
+    assert!(
+        failure.starts_with("a stuck client, on late at 5.000 s"),
+        "{failure}"
+    );
+}
+
+#[test]
+fn a_job_that_never_ends_fails_the_run_in_real_time() {
+    let barrier = Arc::new(Barrier::new(2));
+    let shared = Arc::clone(&barrier);
+    let report = run(0, move |sim| {
+        let barrier = Arc::clone(&shared);
+        sim.stuck_after(secs(2));
+        sim.client("user", move |_| {
+            let barrier = Arc::clone(&barrier);
+            async move { Ok(tokio::task::spawn_blocking(move || _ = barrier.wait()).await?) }
+        });
+    });
+    barrier.wait();
+    let failure = report.failure().unwrap();
+    assert!(failure.contains("stands still, on user"), "{failure}");
+}
+
+#[test]
+fn an_error_restarts_a_host_only_near_a_fault() {
+    let failure = |fault_end| {
+        let report = run(0, move |sim| {
+            sim.host("server", |host| async move {
+                sleep(secs(40).saturating_sub(host.elapsed())).await;
+                match host.elapsed() < secs(41) {
+                    true => Err("no quorum".into()),
+                    false => pending().await,
+                }
+            });
+            sim.script(secs(1)..secs(fault_end), Fault::partition(&["server"]));
+            sim.client("user", |_| async {
+                sleep(secs(45)).await;
+                Ok(())
+            });
+        });
+        (
+            report.failure(),
+            report
+                .log()
+                .iter()
+                .filter(|it| it.ends_with("server  starts"))
+                .count(),
+        )
+    };
+    assert_eq!(failure(39), (None, 2));
+    let error = "an error, on server at 40.000 s: no quorum".to_owned();
+    assert_eq!(failure(2), (Some(error), 1));
+}
+
+#[test]
+fn mistakes_in_the_setup_are_named() {
+    type Mistake = fn(&mut Sim);
+    let mistakes: [(Mistake, &str); 3] = [
+        (
+            |sim| sim.script(secs(1)..secs(2), Fault::crash("usr")),
+            "unknown host usr",
+        ),
+        (
+            |sim| sim.host("user", |_| pending()),
+            "two hosts have the name user",
+        ),
+        (
+            |sim| sim.host("My Host", |_| pending()),
+            "is no name for a host",
+        ),
+    ];
+    for (mistake, expected) in mistakes {
+        let message = message_of(move || {
+            check(0..1, move |sim| {
+                wait_for_the_end(sim);
+                mistake(sim);
+            });
+        });
+        assert!(message.contains(expected), "{message}");
+    }
+}

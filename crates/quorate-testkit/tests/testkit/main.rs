@@ -1,0 +1,12 @@
+//! The kit's own promises, and Quorate's promises on the kit.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests")]
+
+mod common;
+mod failures;
+mod faults;
+mod machines;
+mod mesh;
+mod offline;
+mod tutorial;
+mod workload;

@@ -1,0 +1,206 @@
+//! Outboxes and mirrors on thin links, at the quota, and with writes that cannot be sent.
+
+use quorate_client::{
+    Client,
+    offline::{Offline, WriteState},
+};
+use quorate_testkit::{Fault, Host, Result, Sim, check};
+use tokio::time::sleep;
+
+use crate::common::{ADMIN, Peer, client, millis, secs, until};
+
+fn peers(sim: &mut Sim, count: usize) {
+    sim.hosts("peer", count, |host| async move {
+        let limited = |it: quorate::GroupBuilder| it.max_state_bytes(2 << 20);
+        let peer = Peer::with(&host, |it| limited(it).bootstrap(host.bootstrap()));
+        peer.await?.serve().await
+    });
+}
+
+async fn device(host: &Host) -> Result<(Client, Offline)> {
+    let client = client(host, ADMIN);
+    until(async || client.counter("counter").add(1).await.ok()).await;
+    let offline = Offline::open(&client, host.dir()).await?;
+    let id = insert(&client, &offline, "first", 1).await?;
+    offline.outbox().wait(id).await?;
+    Ok((client, offline))
+}
+
+async fn insert(client: &Client, offline: &Offline, key: &str, bytes: usize) -> Result<u64> {
+    let insert = client.map::<String>("map").insert(key, &"x".repeat(bytes));
+    Ok(offline
+        .outbox()
+        .push(key, &client.transaction().then(insert))
+        .await?)
+}
+
+#[test]
+fn a_large_write_and_a_large_page_cross_a_thin_link_once() {
+    check(0..1, |sim| {
+        peers(sim, 1);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            let small = client.counter("counter").mirror(&offline).await?;
+            // The value needs 40 s in each direction, which is more than any timeout.
+            host.inject(Fault::thin_link("phone", 128_000), secs(200));
+            let began = host.elapsed();
+            let id = insert(&client, &offline, "large", 640_000).await?;
+            small.sync().await?;
+            offline.outbox().wait(id).await?;
+            let mirror = client.map::<String>("map").mirror(&offline).await?;
+            until(async || mirror.stored().ok()).await;
+            let took = host.elapsed() - began;
+            assert!((secs(80)..secs(88)).contains(&took), "{took:?}");
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_large_write_leaves_peers_that_hang() {
+    check(0..1, |sim| {
+        peers(sim, 3);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            for peer in ["peer-0", "peer-1", "peer-2"] {
+                host.inject(Fault::pause(peer), secs(20));
+                sleep(millis(10)).await;
+                let id = insert(&client, &offline, "large", 500_000).await?;
+                offline.outbox().wait(id).await?;
+                assert!(!host.is_healed());
+                host.healed().await;
+            }
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_write_over_the_quota_stops_no_mirror_and_can_be_withdrawn_and_pushed_again() {
+    check(0..1, |sim| {
+        peers(sim, 1);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            let (map, outbox) = (client.map::<String>("map"), offline.outbox());
+            let mirror = map.mirror_prefix(&offline, "s").await?;
+            map.insert("s", &"old".to_owned()).await?;
+            let mut keys = 0;
+            while map
+                .insert(&format!("k{keys}"), &"x".repeat(300_000))
+                .await
+                .is_ok()
+            {
+                keys += 1;
+            }
+            let stuck = insert(&client, &offline, "stuck", 500_000).await?;
+            let room = client.transaction().then(map.remove_prefix("k"));
+            let room = outbox.push("room", &room).await?;
+            until(async || outbox.status().problem).await;
+            map.insert("s", &"new".to_owned()).await?;
+            mirror.sync().await?;
+            assert_eq!(mirror.stored()?.get("s")?.unwrap().value, "new");
+
+            assert!(mirror.view()?.get("stuck")?.is_some());
+            outbox.withdraw(stuck).await?;
+            assert!(mirror.view()?.get("stuck")?.is_none());
+            let state = outbox.wait(stuck).await?.state;
+            assert!(
+                matches!(state, WriteState::Refused { reason, .. } if reason.contains("withdrawn"))
+            );
+            outbox.wait(room).await?;
+            assert_eq!(
+                outbox.transaction(stuck).unwrap()["then"][0]["key"],
+                "stuck"
+            );
+            outbox.wait(outbox.push_again(stuck).await?).await?;
+            assert!(map.get("stuck").await?.is_some());
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_withdrawal_outlasts_a_restart_and_reports_a_write_that_had_arrived() {
+    check(0..1, |sim| {
+        peers(sim, 1);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            host.inject(Fault::cut("peer-0", "phone"), secs(10));
+            sleep(millis(10)).await;
+            let arrived = insert(&client, &offline, "arrived", 1).await?;
+            sleep(millis(100)).await;
+            let unsent = insert(&client, &offline, "unsent", 1).await?;
+            for id in [arrived, unsent] {
+                offline.outbox().withdraw(id).await?;
+            }
+            offline.close().await;
+            let outbox = Offline::open(&client, host.dir()).await?.outbox();
+            let (arrived, unsent) = (outbox.wait(arrived).await?, outbox.wait(unsent).await?);
+            assert!(arrived.is_withdrawn && matches!(arrived.state, WriteState::Applied { .. }));
+            assert!(matches!(unsent.state, WriteState::Refused { .. }));
+            assert_eq!(client.map::<String>("map").get("unsent").await?, None);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_mirror_does_not_count_a_write_twice_whose_receipt_cannot_be_stored() {
+    check(0..1, |sim| {
+        peers(sim, 1);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            let counter = client.counter("adds");
+            let mirror = counter.mirror(&offline).await?;
+            mirror.sync().await?;
+            host.inject(Fault::delay("phone", millis(100)), secs(1));
+            let add = client.transaction().then(counter.add(1));
+            let id = offline.outbox().push("add", &add).await?;
+            host.inject(Fault::full_disk("phone"), secs(40));
+            until(async || offline.outbox().status().problem).await;
+            let error = mirror.sync().await.unwrap_err().to_string();
+            assert!(error.contains("check the disk"), "{error}");
+            while offline.outbox().status().pending > 0 || !host.is_healed() {
+                assert_eq!(mirror.view()?.get(&())?.unwrap().value, 1);
+                sleep(millis(20)).await;
+            }
+            offline.outbox().wait(id).await?;
+            until(async || mirror.sync().await.ok()).await;
+            assert_eq!(mirror.stored()?.get(&())?.unwrap().value, 1);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_member_withdraws_a_write_and_a_mirror_returns_the_items_that_decode() {
+    check(0..1, |sim| {
+        sim.client("peer-0", |host| async move {
+            let peer = Peer::start(&host).await?;
+            let (outbox, counter) = (peer.group.outbox().await?, peer.group.counter("adds"));
+            let (client, offline) = device(&host).await?;
+            client.map::<u32>("map").insert("number", &1).await?;
+            let mirror = client.map::<u32>("map").mirror(&offline).await?;
+            mirror.sync().await?;
+            let items = mirror.stored()?.try_items()?;
+            assert_eq!(
+                Vec::from_iter(items.iter().map(|it| it.is_ok())),
+                [false, true]
+            );
+
+            let first = outbox.push("first", counter.add(1)).await?;
+            let second = outbox.push("second", counter.add(10)).await?;
+            outbox.withdraw(second).await?;
+            assert_eq!(outbox.view().await?.get(&counter)?.get(), 1);
+            outbox.wait(first).await?;
+            assert!(matches!(
+                outbox.wait(second).await?.state,
+                WriteState::Refused { .. }
+            ));
+            let again = outbox.push_again(second).await?;
+            outbox.wait(again).await?;
+            assert_eq!(outbox.result(again, counter.add(0))?, 11);
+            Ok(())
+        });
+    });
+}

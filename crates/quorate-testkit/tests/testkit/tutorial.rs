@@ -1,0 +1,32 @@
+//! The programs of the book's tutorial.
+
+#![expect(clippy::duplicate_mod, reason = "one simulation runs both programs")]
+
+#[path = "tutorial"]
+mod before {
+    pub(super) mod simulation;
+    mod unfenced;
+    use unfenced::issue;
+}
+
+#[path = "tutorial"]
+mod after {
+    mod fenced;
+    pub(super) mod simulation;
+    use fenced::issue;
+}
+
+#[test]
+fn the_kit_finds_a_write_without_its_fence() {
+    let run = |seed| quorate_testkit::run(seed, before::simulation::office).failure();
+    let failure = (0..100).find_map(run).unwrap();
+    assert!(
+        failure.contains("two invoices have one number"),
+        "{failure}"
+    );
+}
+
+#[test]
+fn the_fence_fixes_the_bug() {
+    quorate_testkit::check(0..quorate_tests::rounds(4, 100), after::simulation::office);
+}
