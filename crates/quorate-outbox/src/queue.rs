@@ -341,6 +341,11 @@ impl Queue {
 }
 
 impl State {
+    /// Returns true if no group can have seen a write of this queue.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.in_doubt.is_none() && self.header.last_id == self.pending.len() as u64
+    }
+
     fn change(&self) -> Change {
         Change {
             header: self.header.clone(),

@@ -121,6 +121,7 @@ impl Queue {
         }
         let batch = next_batch(&self.state());
         let (count, history) = (batch.writes.len(), batch.history.clone());
+        let is_unused = self.state().is_unused();
         if count > 0 {
             let held = self.state().in_doubt.take();
             let (sent, guard) = match held {
@@ -134,6 +135,7 @@ impl Queue {
         let answer = match sender(batch).await {
             Ok(answer) if history.as_ref().is_none_or(|it| *it == answer.history) => answer,
             Ok(_) => return self.stop(Stop::OtherHistory).await,
+            Err(Failure::Stop(Stop::OtherHistory)) if is_unused => return self.forget().await,
             Err(Failure::Stop(stop)) => return self.stop(stop).await,
             Err(Failure::Problem(problem)) => return Err(problem),
         };
@@ -167,6 +169,17 @@ impl Queue {
             Ok(())
         })
         .await
+    }
+
+    /// Forgets the history, so that the next batch learns the group's present one.
+    async fn forget(&self) -> Result<usize, String> {
+        let stored = self.update(|_, change| {
+            change.header.history = None;
+            Ok(())
+        });
+        stored.await.map_err(|it| it.to_string())?;
+        self.state().in_doubt = None;
+        Err(Stop::OtherHistory.to_string())
     }
 
     async fn stop(&self, stop: Stop) -> Result<usize, String> {

@@ -141,6 +141,53 @@ async fn a_stop_is_durable_and_a_restart_continues_as_a_new_device() {
 }
 
 #[tokio::test]
+async fn a_queue_adopts_another_history_only_until_it_has_sent_a_write() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut device = Device::open(&directory.path().join("outbox")).await;
+    let id = device.push("a").await;
+    let refusal = || Err(Failure::Stop(Stop::OtherHistory));
+    device.next("old").await.1.send(refusal()).unwrap();
+    let (batch, reply) = device.next("new").await;
+    assert_eq!(batch.history.as_deref(), Some("new"));
+    reply.send(Err(Failure::Problem("lost".into()))).unwrap();
+    device.next("new").await.1.send(refusal()).unwrap();
+    let stopped = Err(OutboxError::Stopped(Stop::OtherHistory));
+    assert_eq!(device.queue.wait(id).await, stopped);
+}
+
+#[tokio::test]
+async fn a_restart_sends_only_the_writes_that_are_not_withdrawn() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut device = Device::open(&directory.path().join("outbox")).await;
+    let writes = ["a", "b"].map(|it| (String::new(), Bytes::from(it)));
+    let ids = device.queue.push_all(writes.into()).await.unwrap();
+    let (_, reply) = device.next("h").await;
+    reply.send(Err(Failure::Stop(Stop::Diverged))).unwrap();
+    device.queue.wait(ids[0]).await.unwrap_err();
+    device.queue.withdraw(ids[0]).await.unwrap();
+    device.queue.restart(true).await.unwrap();
+    let (batch, _reply) = device.next("h").await;
+    let writes = batch.writes.into_iter();
+    assert_eq!(
+        Vec::from_iter(writes.map(|it| it.1)),
+        [None, Some("b".into())]
+    );
+}
+
+#[tokio::test]
+async fn a_truncated_file_is_refused_with_a_next_step() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("outbox");
+    let device = Device::open(&path).await;
+    device.push("a").await;
+    device.kill().await;
+    let file = std::fs::File::options().write(true).open(&path).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+    let error = Queue::open(&path).await.unwrap_err().to_string();
+    assert!(error.contains("move the file away"), "{error}");
+}
+
+#[tokio::test]
 async fn limits_refuse_a_whole_push_and_bound_a_batch() {
     let directory = tempfile::tempdir().unwrap();
     let mut device = Device::open(&directory.path().join("outbox")).await;
