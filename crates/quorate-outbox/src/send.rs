@@ -1,8 +1,8 @@
 //! The loop that sends a queue's writes, one batch at a time.
 //!
 //! A batch without writes learns the history, checks the position or acknowledges receipts. It is
-//! sent by the loop only while no write can be under way, because the group would otherwise be ahead of the
-//! checked position and report a divergence.
+//! sent by the loop only while no write can be under way, because the group would otherwise be
+//! ahead of the checked position and report a divergence.
 
 use std::{fmt, sync::Arc};
 

@@ -89,7 +89,8 @@ pub fn run(seed: u64, setup: impl Fn(&mut Sim) + Send + Sync + 'static) -> Repor
 /// Runs the simulation that `setup` describes with each seed.
 ///
 /// The variable `QUORATE_SEEDS` replaces `seeds` by one seed such as `7`, whose log is then
-/// printed, or by a range such as `0..1000`. With `--cfg tokio_unstable`, the first seed runs twice.
+/// printed, or by a range such as `0..1000`. With `--cfg tokio_unstable`, the first seed runs
+/// twice.
 ///
 /// # Panics
 /// At the first seed that fails, with the command that replays it, a shortened list of faults, the

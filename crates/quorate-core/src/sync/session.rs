@@ -387,7 +387,7 @@ impl Session {
     /// Handles a new link. The peer's backoff ends, unless it was caused by a wrong chunk.
     pub fn on_peer_up(&mut self, now: Time, member: Member, out: &mut Vec<SyncOut>) {
         self.now = now;
-        // The link of a new incarnation replaces that of the old one, which is not reported as down.
+        // A new incarnation's link replaces the old one, which is not reported as down.
         let is_replaced = |other: Member| other.peer == member.peer && other != member;
         let replaced = self
             .sources

@@ -27,7 +27,8 @@ use crate::model::{
 };
 
 /// A stream with one item per write or transaction, in log order. Created by the `watch` method of
-/// a collection, [`Group::watch_collections`] or [`Group::watch_table`]. Ends when the network closes. Cancel-safe.
+/// a collection, [`Group::watch_collections`] or [`Group::watch_table`]. Ends when the network
+/// closes. Cancel-safe.
 ///
 /// An item holds all changes that the write made to the watched collections. It is therefore safe
 /// to resume with [`Since::Cursor`] from the cursor of any item. After [`ChangesError::Lagged`],

@@ -14,9 +14,10 @@ use crate::common::{Peer, secs, until};
 pub(super) async fn voter(app: App) -> Result {
     let peer = Peer::start(&app.host).await?;
     let group = peer.group.clone();
+    let tasks = futures::future::join3(tokens(&app, &group), work(&group), count(&app, &group));
     tokio::select! {
         result = peer.serve() => result,
-        _ = async { tokio::join!(tokens(&app, &group), work(&group), count(&app, &group)) } => Ok(()),
+        _ = tasks => Ok(()),
     }
 }
 
