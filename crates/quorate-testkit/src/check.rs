@@ -36,9 +36,11 @@ impl Report {
             kind,
             message,
         } = self.0.failure.as_ref()?;
-        let host = host.map_or("", |it| &self.0.world.names[it]);
+        let host = host.map_or(String::new(), |it| {
+            format!(" on {}", self.0.world.names[it])
+        });
         Some(format!(
-            "{kind}, on {host} at {:.3} s: {message}",
+            "{kind},{host} at {:.3} s: {message}",
             at.as_secs_f64()
         ))
     }
@@ -100,9 +102,11 @@ pub fn run(seed: u64, setup: impl Fn(&mut Sim) + Send + Sync + 'static) -> Repor
 #[expect(clippy::print_stderr, reason = "the test harness captures it")]
 pub fn check(seeds: Range<u64>, setup: impl Fn(&mut Sim) + Send + Sync + 'static) {
     let (setup, chosen): (Setup, _) = (Arc::new(setup), env::var(SEEDS).ok());
+    let chosen = chosen.filter(|it| !it.trim().is_empty());
     let seeds = chosen.as_deref().map_or(Some(seeds), parse_seeds);
     let Some(seeds) = seeds.filter(|it| !it.is_empty()) else {
-        panic!("there is no seed to run: pass, or set {SEEDS} to, a range such as 0..100");
+        let source = chosen.map_or("the range".to_owned(), |it| format!("{SEEDS}={it:?}"));
+        panic!("{source} has no seed: use a range such as 0..100");
     };
     if !cfg!(tokio_unstable) {
         eprintln!("{MISSING_FLAG}");
@@ -118,13 +122,7 @@ pub fn check(seeds: Range<u64>, setup: impl Fn(&mut Sim) + Send + Sync + 'static
             problems.extend(difference(&report.0, &crate::run::run(seed, &setup, None)));
         }
         if failure.is_some() {
-            let planned = report.0.plan.len();
-            let report = if can_repeat {
-                shrink(report, &setup)
-            } else {
-                report
-            };
-            problems.insert(0, explain(&report, planned));
+            problems.insert(0, explain(report, Some(&setup).filter(|_| can_repeat)));
         }
         assert!(problems.is_empty(), "{}", problems.join("\n\n"));
     }
@@ -155,8 +153,8 @@ fn difference(one: &Outcome, other: &Outcome) -> Option<String> {
     Some(format!(
         "the program is not deterministic: two runs of seed {} differ after {equal} events\n  \
          first run:  {first}\n  second run: {second}\nLook for a system clock, unseeded \
-         randomness, the order of a HashMap, a thread, or state that outlives a run. `Host` has \
-         `wall_time` and `random`.",
+         randomness, the order of a HashMap, a thread, state that outlives a run, or a log line \
+         with an Instant or a task's id. `Host` has `wall_time`, `elapsed` and `random`.",
         one.world.seed
     ))
 }
@@ -181,17 +179,26 @@ fn shrink(mut best: Report, setup: &Setup) -> Report {
     best
 }
 
-fn explain(report: &Report, planned: usize) -> String {
-    let (seed, faults) = (report.0.world.seed, &report.0.plan);
+/// Describes a failure, with fewer faults if the run can be repeated with `setup`.
+fn explain(mut report: Report, setup: Option<&Setup>) -> String {
+    let (seed, planned, began) = (report.0.world.seed, report.0.plan.len(), Instant::now());
     let failure = report.failure().unwrap_or_default();
     let mut text = format!("seed {seed} failed with {failure}\n");
     let mut add = |line: &dyn fmt::Display| writeln!(text, "{line}").unwrap_or_default();
-    add(&format!(
-        "\n{} of its {planned} faults suffice:",
-        faults.len()
-    ));
+    if let Some(setup) = setup {
+        report = shrink(report, setup);
+    }
+    let faults = &report.0.plan;
+    let note = match began.elapsed() >= SHRINK_TIME {
+        true => format!(", and the search for fewer stopped after {SHRINK_TIME:?}"),
+        false => String::new(),
+    };
+    match faults.len() {
+        0 => add(&"\nit fails without any planned fault"),
+        count => add(&format!("\n{count} of its {planned} faults suffice{note}:")),
+    }
     faults.iter().for_each(|it| add(&format!("  {it}")));
-    add(&"\nthe last log lines:");
+    add(&"\nthe last log lines of that run:");
     let log = report.log();
     let last = &log[log.len().saturating_sub(LAST_LINES)..];
     last.iter().for_each(|it| add(it));

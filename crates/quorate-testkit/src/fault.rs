@@ -4,6 +4,8 @@ use std::{fmt, ops::Range, time::Duration};
 
 use quorate_sim::{Rng, unstable::rng};
 
+use crate::limits::LAST_FAULT;
+
 /// A kind of [`Fault`], for [`Sim::random_faults`](crate::Sim::random_faults).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
@@ -140,6 +142,15 @@ impl fmt::Display for Planned {
         let [start, end] = [self.time.start, self.time.end].map(|it| it.as_secs_f64());
         write!(f, "{start:.3} s to {end:.3} s: {}", self.fault)
     }
+}
+
+/// Refuses a fault without an end, under which no client could be found stuck.
+#[track_caller]
+pub(crate) fn check_end(end: Duration) {
+    assert!(
+        end <= LAST_FAULT,
+        "faults must end within a week, not after {end:?}: use a time that outlasts the test"
+    );
 }
 
 /// Draws faults that end within `during`. `hosts` has each name, and whether it is a client's.

@@ -12,7 +12,7 @@ use quorate_env::unstable::Host as _;
 
 use crate::{
     Fault,
-    fault::Planned,
+    fault::{self, Planned},
     world::{Boot, address_of},
 };
 
@@ -107,10 +107,11 @@ impl Host {
     /// Starts a fault within a millisecond.
     ///
     /// # Panics
-    /// If the fault names an unknown host.
+    /// If the fault names an unknown host, or lasts for over a week.
     #[track_caller]
     pub fn inject(&self, fault: Fault, length: Duration) {
         self.boot.world.check_names(&fault);
+        fault::check_end(length);
         let mut state = self.boot.world.state();
         let time = state.now..state.now.saturating_add(length);
         state.healed_at = state.healed_at.max(time.end);

@@ -18,6 +18,12 @@ pub(crate) const STEP_TIME: Duration = Duration::from_secs(60);
 /// and a link's idle timeout.
 pub(crate) const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
+/// The time for which a run goes on after a program's error, to see whether the error repeats.
+pub(crate) const ERROR_WATCH: Duration = Duration::from_secs(3);
+
+/// The latest end of a fault. Simulating that time takes hours.
+pub(crate) const LAST_FAULT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
 /// The pause before a failed program starts again, as under a supervisor.
 pub(crate) const RESTART_DELAY: Duration = Duration::from_secs(1);
 

@@ -6,17 +6,18 @@
 //! for the jobs of any library.
 
 use std::{
-    cell::RefCell,
     io,
+    pin::Pin,
     rc::Rc,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
 use quorate_env::unstable::Delivery;
 use tokio::{
     runtime::{Builder, Runtime},
-    task::LocalSet,
+    task::{JoinHandle, LocalSet},
     time::{advance, sleep},
 };
 
@@ -32,7 +33,7 @@ pub(crate) struct Process {
     boot: Arc<Boot>,
     runtime: Runtime,
     main: LocalSet,
-    result: Rc<RefCell<Option<Result>>>,
+    task: JoinHandle<Result>,
     blocking: Arc<Blocking>,
     /// The length of the current pause, which the runtime's clock has not followed yet.
     pub(crate) paused: Duration,
@@ -42,15 +43,14 @@ impl Process {
     pub(crate) fn start(host: Host, program: &Program) -> io::Result<Self> {
         let (boot, blocking) = (Arc::clone(&host.boot), Arc::<Blocking>::default());
         let runtime = runtime(&boot, &blocking)?;
-        let (main, result) = (LocalSet::new(), Rc::new(RefCell::new(None)));
-        let (program, returned) = (Rc::clone(program), Rc::clone(&result));
-        main.spawn_local(async move { returned.replace(Some(program(host).await)) });
+        let (main, program) = (LocalSet::new(), Rc::clone(program));
+        let task = main.spawn_local(async move { program(host).await });
         let paused = Duration::ZERO;
         Ok(Self {
             boot,
             runtime,
             main,
-            result,
+            task,
             blocking,
             paused,
         })
@@ -70,7 +70,23 @@ impl Process {
             sleep(STEP).await;
         }));
         world::enter(None);
-        self.result.take()
+        let cx = &mut Context::from_waker(Waker::noop());
+        match self
+            .task
+            .is_finished()
+            .then(|| Pin::new(&mut self.task).poll(cx))?
+        {
+            Poll::Ready(Ok(result)) => Some(result),
+            // The panic hook has failed the run already, unless the program has replaced it.
+            _ => {
+                let (host, message) = (self.boot.process.host, "see its output above".to_owned());
+                self.boot
+                    .world
+                    .state()
+                    .fail(Some(host), "a panic".to_owned(), message);
+                Some(Ok(()))
+            }
+        }
     }
 
     /// Drops all tasks. The host is marked first, so that their destructors, whose order varies,
@@ -80,7 +96,7 @@ impl Process {
         world::enter(Some(&self.boot));
         self.blocking.set(Thread::Free);
         let context = self.runtime.enter();
-        drop((self.main, self.result, context));
+        drop((self.main, self.task, context));
         drop(self.runtime);
         world::enter(None);
     }

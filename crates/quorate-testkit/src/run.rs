@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::{
     Host, Result, Sim,
     fault::Planned,
-    limits::{RECOVERY_TIME, RESTART_DELAY, STACK_BYTES, STEP},
+    limits::{ERROR_WATCH, RECOVERY_TIME, RESTART_DELAY, STACK_BYTES, STEP},
     network::Network,
     process::Process,
     trace::{self, DIRECTORY, Kind, RANDOM_CHARACTERS, Trace, without_directory},
@@ -101,6 +101,8 @@ struct Run {
     active: Vec<Planned>,
     /// The last time at which a fault was active.
     last_fault: Option<Duration>,
+    /// The last time at which a program's error has led to its restart.
+    last_error: Option<Duration>,
     directory: TempDir,
 }
 
@@ -138,6 +140,7 @@ impl Run {
             planned: faults.unwrap_or(plan).into(),
             active: Vec::new(),
             last_fault: None,
+            last_error: None,
             directory: directory.tempdir().expect("TMPDIR is writable"),
             sim,
             world,
@@ -162,10 +165,19 @@ impl Run {
             .enumerate()
             .find(|(_, it)| it.0.is_client && !it.1.is_done);
         let (mut state, limit) = (self.world.state(), self.sim.finish_time);
-        let Some((host, _)) = waiting else {
+        let may_fail_again = self.last_error.is_some_and(|it| now - it < ERROR_WATCH);
+        if waiting.is_none() && !(may_fail_again && self.active.is_empty()) {
+            let first = self.planned.front().filter(|_| self.last_fault.is_none());
+            if let Some(missed) = first.or(self.sim.script.iter().find(|it| it.time.start > now)) {
+                let message = format!(
+                    "the clients have returned before the fault at {missed}. Let one wait for \
+                     `Host::healed`."
+                );
+                state.fail(None, "an early end".to_owned(), message);
+            }
             return false;
-        };
-        if now >= state.healed_at.saturating_add(limit) {
+        }
+        if let Some((host, _)) = waiting.filter(|_| now >= state.healed_at.saturating_add(limit)) {
             let message = format!(
                 "it has not returned in {limit:?} without a fault. If it needs more time, call \
                  `Sim::finish_within`."
@@ -260,7 +272,7 @@ impl Run {
         let message = Vec::from_iter(causes.map(ToString::to_string)).join(": ");
         let (mut state, message) = (self.world.state(), without_directory(&message));
         if !is_client && self.last_fault.is_some_and(|it| now - it < RECOVERY_TIME) {
-            slot.starts_at = Some(now + RESTART_DELAY);
+            (slot.starts_at, self.last_error) = (Some(now + RESTART_DELAY), Some(now));
             state.record(
                 host,
                 Kind::Log(format!("ERROR the program has failed: {message}")),

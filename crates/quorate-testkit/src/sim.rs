@@ -18,7 +18,7 @@ pub(crate) type Program = Rc<dyn Fn(Host) -> Pin<Box<dyn Future<Output = Result>
 pub struct Sim {
     seed: u64,
     pub(crate) hosts: Vec<Spec>,
-    script: Vec<Planned>,
+    pub(crate) script: Vec<Planned>,
     random: Vec<(Vec<FaultKind>, Duration)>,
     pub(crate) finish_time: Duration,
     pub(crate) step_time: Duration,
@@ -52,9 +52,9 @@ impl Sim {
 
     /// Adds a host that runs `program` at the start, and again after each crash.
     ///
-    /// A panic in any of its tasks fails the run. If the program returns, all of its tasks end.
+    /// Any panic fails the run, even if it is caught. If the program returns, all of its tasks end.
     /// An error during a fault, or within 30 s after one, restarts it a second later, as a
-    /// supervisor would. Any other error fails the run.
+    /// supervisor would. Any other error fails the run, and so does one that keeps recurring.
     ///
     /// # Panics
     /// If the name is taken or is not made of `a-z`, `0-9` and `-`, or after 254 hosts.
@@ -77,7 +77,8 @@ impl Sim {
         }
     }
 
-    /// Adds a host whose program must succeed. The run ends when all clients have returned.
+    /// Adds a host whose program must succeed. The run ends when all clients have returned, and
+    /// fails if that is before a scripted fault, or before all random ones.
     ///
     /// # Panics
     /// As [`Self::host`].
@@ -90,12 +91,22 @@ impl Sim {
 
     /// Lets the seed draw faults of some of these kinds, which all end within `during`. One begins
     /// every 0.5 to 3 s on average, and lasts for 0.1 to 20 s.
+    ///
+    /// # Panics
+    /// If `during` exceeds a week.
+    #[track_caller]
     pub fn random_faults(&mut self, kinds: &[FaultKind], during: Duration) {
+        fault::check_end(during);
         self.random.push((kinds.to_vec(), during));
     }
 
     /// Adds a fault for a span of simulated time. [`Host::inject`] starts one from a program.
+    ///
+    /// # Panics
+    /// If the span is empty, or ends after a week.
+    #[track_caller]
     pub fn script(&mut self, time: Range<Duration>, fault: Fault) {
+        fault::check_end(time.end);
         assert!(!time.is_empty(), "the {fault} has the empty span {time:?}");
         self.script.push(Planned { time, fault });
     }

@@ -143,9 +143,53 @@ fn an_error_restarts_a_host_only_near_a_fault() {
 }
 
 #[test]
+fn a_program_that_keeps_failing_fails_the_run_after_its_clients_have_returned() {
+    let report = run(0, |sim| {
+        sim.host("server", |_| async { Err("no configuration".into()) });
+        sim.script(secs(0)..secs(1), Fault::clock_jump("user", 1));
+        wait_for_the_end(sim);
+    });
+    assert!(report.failure().unwrap().ends_with("no configuration"));
+}
+
+#[test]
+fn a_run_that_ends_before_its_faults_fails() {
+    let setups: [fn(&mut Sim); 2] = [
+        |sim| sim.script(secs(5)..secs(6), Fault::pause("user")),
+        |sim| sim.random_faults(&[FaultKind::Pause], secs(20)),
+    ];
+    for setup in setups {
+        let report = run(0, move |sim| {
+            sim.client("user", |_| async { Ok(()) });
+            setup(sim);
+        });
+        assert!(
+            report
+                .failure()
+                .unwrap()
+                .starts_with("an early end, at 0.000 s")
+        );
+    }
+}
+
+#[test]
+fn a_client_that_unwinds_without_the_panic_hook_fails_the_run() {
+    let report = run(0, |sim| {
+        sim.client("user", |_| async {
+            panic::resume_unwind(Box::new("unseen"))
+        });
+    });
+    assert!(report.failure().unwrap().starts_with("a panic, on user"));
+}
+
+#[test]
 fn mistakes_in_the_setup_are_named() {
     type Mistake = fn(&mut Sim);
-    let mistakes: [(Mistake, &str); 3] = [
+    let mistakes: [(Mistake, &str); 4] = [
+        (
+            |sim| sim.random_faults(FaultKind::ALL, std::time::Duration::MAX),
+            "within a week",
+        ),
         (
             |sim| sim.script(secs(1)..secs(2), Fault::crash("usr")),
             "unknown host usr",

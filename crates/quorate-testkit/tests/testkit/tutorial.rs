@@ -1,6 +1,7 @@
 //! The programs of the book's tutorial.
 
 #![expect(clippy::duplicate_mod, reason = "one simulation runs both programs")]
+#![expect(unreachable_pub, reason = "the program is the reader's library")]
 
 #[path = "tutorial"]
 mod before {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::prelude::*;
 
 /// Issues an invoice with the next number. The lock keeps two clerks from taking the same one.
-pub(crate) async fn issue(group: &Group) -> Result<(), Box<dyn std::error::Error>> {
+pub async fn issue(group: &Group) -> Result<(), Box<dyn std::error::Error>> {
     let (next, issued) = (group.counter("next"), group.counter("issued"));
     let lock = group.lock("numbers").with_ttl(Duration::from_secs(2));
     let guard = lock.lock().await?;
