@@ -3,7 +3,6 @@
 use std::{
     pin::{Pin, pin},
     task::{Context, Poll},
-    time::Instant,
 };
 
 use axum::{
@@ -16,6 +15,7 @@ use axum::{
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use quorate_api::limits::TIMEOUT;
+use tokio::time::Instant;
 
 use crate::{
     auth::{

@@ -5,19 +5,20 @@
 //! Addresses are hashed into a fixed table, and those that collide share their allowance.
 
 use std::{
-    hash::{BuildHasher as _, RandomState},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     net::IpAddr,
     sync::{Mutex, PoisonError},
-    time::Instant,
 };
 
-use tokio::time::sleep;
+use quorate_env::unstable as env;
+use tokio::time::{Instant, sleep};
 
 use crate::base::limits::{BARRIER_INTERVAL, FAILURE_BURST, FAILURE_INTERVAL, FAILURE_SLOTS};
 
 #[derive(Debug)]
 pub(crate) struct Attempts {
-    hasher: RandomState,
+    /// Keeps a client from choosing an address that shares another's slot.
+    salt: [u8; 32],
     /// When each slot has its whole allowance again.
     slots: Vec<Mutex<Instant>>,
     /// The start of the last barrier, and whether it has succeeded.
@@ -28,7 +29,7 @@ impl Attempts {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
         Self {
-            hasher: RandomState::new(),
+            salt: env::secret(),
             slots: (0..FAILURE_SLOTS).map(|_| Mutex::new(now)).collect(),
             barrier: tokio::sync::Mutex::default(),
         }
@@ -54,7 +55,8 @@ impl Attempts {
             IpAddr::V4(address) => u128::from(address.to_bits()),
             IpAddr::V6(address) => address.to_bits() >> 64,
         });
-        let slot = &self.slots[self.hasher.hash_one(network) as usize % FAILURE_SLOTS];
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((self.salt, network));
+        let slot = &self.slots[hash as usize % FAILURE_SLOTS];
         let mut restored = slot.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let is_allowed = *restored <= now + FAILURE_INTERVAL * (FAILURE_BURST - 1);
