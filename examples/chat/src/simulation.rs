@@ -5,7 +5,7 @@ use std::{cell::OnceCell, rc::Rc, time::Duration};
 use quorate::prelude::*;
 use quorate_testkit::{FaultKind::*, Host, Result, check};
 
-use crate::room::{Room, Said, What};
+use super::room::{Room, Said, What};
 
 async fn person(host: Host, order: Rc<[OnceCell<Said>; 30]>) -> Result {
     let net = Network::builder("chat").build().await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::prelude::*;
 use quorate_testkit::{FaultKind, Host, Result, check};
 
-use crate::worker::{self, FINISHED, JOBS, RESULTS};
+use super::worker::{self, FINISHED, JOBS, RESULTS};
 
 async fn open(host: &Host, bootstrap: Bootstrap) -> Result<(Group, Network)> {
     let net = Network::builder("q").data_dir(host.dir()).build().await?;

@@ -6,7 +6,7 @@ use quorate::prelude::*;
 use quorate_client::Client;
 use quorate_testkit::{FaultKind, check};
 
-use crate::{LIST, device};
+use super::{LIST, device};
 
 #[test]
 fn every_edit_arrives_in_its_order() {

@@ -159,6 +159,8 @@ fn dependencies_point_one_way() {
         let mut tests = workspace.within(name, &[Kind::Dev]);
         // The test helpers depend on no workspace crate.
         tests.remove("quorate-tests");
+        // The examples have simulation tests.
+        tests.retain(|it| *it != "quorate-testkit" || name != "all-examples");
         match LAYERS.iter().find(|(layer, _)| layer == name) {
             Some((_, wanted)) => {
                 let wanted: BTreeSet<&str> = wanted.iter().copied().collect();
