@@ -26,6 +26,12 @@ fail() {
   exit 1
 }
 
+# Runs a cargo command with clippy as the compiler. A separate `cargo clippy` would process every
+# dependency a second time. The testkit needs the flag for exact replay.
+with_lints() {
+  RUSTFLAGS="-D warnings --cfg tokio_unstable" RUSTC_WORKSPACE_WRAPPER=clippy-driver "$@"
+}
+
 # field NAME JSON: prints a scalar from one line of JSON.
 field() {
   sed -E "s/.*\"$1\":([^,}]*).*/\1/" <<<"$2"
