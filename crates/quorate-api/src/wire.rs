@@ -34,7 +34,9 @@ pub use members::{
     MemberBody, MembersBody, TransferBody,
 };
 pub use metadata::MetadataBody;
-pub use outbox::{OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite};
+pub use outbox::{
+    DeviceBody, DevicesBody, OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite, RetiredBody,
+};
 pub use status::{
     CreatedBody, CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, StatusSummary,
     WaitingBody,

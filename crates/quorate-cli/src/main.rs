@@ -73,6 +73,8 @@ enum Command {
     Counter(client::CounterArgs),
     /// Push jobs to a work queue, or run them.
     Queue(client::QueueArgs),
+    /// List or retire the devices that write through an outbox.
+    Device(client::DeviceArgs),
     /// Grant, renew, revoke and list leases.
     Lease(client::LeaseArgs),
     /// Run a command while holding a lock.
@@ -170,6 +172,7 @@ fn run() -> ExitCode {
         Command::Collections(args) => client::collections(args),
         Command::Counter(args) => client::counter(args),
         Command::Queue(args) => client::queue(args),
+        Command::Device(args) => client::device(args),
         Command::Lease(args) => client::lease(args),
         Command::Lock(args) => client::lock(args),
         Command::Elect(args) => client::elect(args),

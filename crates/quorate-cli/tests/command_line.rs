@@ -14,6 +14,7 @@ mod commands;
 mod data_dir;
 mod demo;
 mod deployment;
+mod devices;
 mod discovery;
 mod embedded_server;
 mod functions;

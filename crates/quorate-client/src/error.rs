@@ -38,6 +38,8 @@ pub enum ErrorKind {
     TypeMismatch,
     /// Any other refusal, or a response that is not a peer's. See [`Error::code`].
     Other,
+    /// The group has another history than a mirror whose history is pinned.
+    OtherHistory,
 }
 
 impl Error {

@@ -116,3 +116,7 @@ mod tests {
         assert_eq!(seconds, [1, 2, 4, 256, 300, 300]);
     }
 }
+
+/// Bytes that a disk must take before a failed mirror is opened again: room for its repair.
+#[cfg(feature = "offline")]
+pub(crate) const MIRROR_ROOM: usize = 256 << 10;

@@ -26,10 +26,21 @@ mod outbox;
 mod overlay;
 mod store;
 
-use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use quorate_outbox::Queue;
-use tokio::{sync::Mutex, task::JoinSet};
+use tokio::{
+    sync::Mutex,
+    task::{AbortHandle, JoinSet},
+};
 
 use crate::client::Client;
 pub use contents::{Contents, Item};
@@ -49,11 +60,12 @@ struct Shared {
     client: Client,
     directory: PathBuf,
     queue: Queue,
+    pins_history: Arc<AtomicBool>,
     /// The open mirrors by their files, and all tasks. Dropping the set ends the tasks.
     running: Mutex<(Mirrors, JoinSet<()>)>,
 }
 
-type Mirrors = BTreeMap<PathBuf, Arc<follow::Follower>>;
+type Mirrors = BTreeMap<PathBuf, (Arc<follow::Follower>, AbortHandle)>;
 
 impl Offline {
     /// Opens or creates `directory`. Needs no connection, and reads the queued writes into memory.
@@ -69,8 +81,19 @@ impl Offline {
             client: client.clone(),
             directory,
             queue,
+            pins_history: Arc::default(),
             running: Mutex::new((BTreeMap::new(), tasks)),
         })))
+    }
+
+    /// Makes the mirrors keep their items if the group has another history, as after a restore or
+    /// the loss of all its data. By default they load the new history's items.
+    ///
+    /// Such a mirror has the problem [`ErrorKind::OtherHistory`](crate::ErrorKind::OtherHistory)
+    /// until it is [removed](Mirror::remove). Call this after each [`Self::open`], before you open
+    /// a mirror.
+    pub fn pin_history(&self) {
+        self.0.pins_history.store(true, Relaxed);
     }
 
     /// Returns the outbox.
@@ -84,7 +107,7 @@ impl Offline {
         let (mirrors, tasks) = &mut *self.0.running.lock().await;
         tasks.shutdown().await;
         self.0.queue.close().await;
-        for mirror in mirrors.values() {
+        for (mirror, _) in mirrors.values() {
             mirror.close().await;
         }
     }

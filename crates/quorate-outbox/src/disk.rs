@@ -6,7 +6,9 @@
 //! outbox-withdrawn   id   nothing. Release 0.1.2 ignores this table, and sends such a write.
 //! ```
 //!
-//! Every commit is atomic and ends with an fsync, which is redb's default.
+//! Every commit is atomic and ends with an fsync, which is redb's default. After a crash, redb
+//! takes a damaged last commit for an interrupted one and drops it. No other file has a pending
+//! write, so such a commit has two phases and two fsyncs, and its damage is an error.
 
 use std::{
     error::Error,
@@ -80,17 +82,6 @@ pub fn open_database(path: &Path) -> Result<Database, OutboxError> {
             storage(path, format!("{error}; {hint}"))
         }
     })
-}
-
-/// Fails unless the directory of `path` takes a small file. Blocks.
-///
-/// # Errors
-/// Usually a full disk.
-pub fn check_space(path: &Path) -> io::Result<()> {
-    env::check_disk()?;
-    let probe = path.with_extension("space");
-    let written = fs::write(&probe, vec![0xff; limits::ROOM_BYTES]);
-    written.and(fs::remove_file(probe))
 }
 
 fn open_existing(path: &Path) -> Result<Database, DatabaseError> {
@@ -182,7 +173,8 @@ impl Disk {
     }
 
     fn write(&self, change: &Change) -> Result<(), Box<dyn Error>> {
-        let transaction = self.database.begin_write()?;
+        let mut transaction = self.database.begin_write()?;
+        transaction.set_two_phase_commit(change.put.iter().any(|it| it.receipt.is_none()));
         let header = postcard::to_stdvec(&(VERSION, &change.header))?;
         transaction.open_table(HEADER)?.insert(0, &header[..])?;
         let mut writes = transaction.open_table(WRITES)?;

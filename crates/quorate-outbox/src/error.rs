@@ -31,7 +31,7 @@ pub enum OutboxError {
     /// The write has no result yet. It cannot be dismissed, because the group may have applied it.
     #[error("write {0} is pending; wait for its outcome first, also after withdrawing it")]
     Pending(u64),
-    /// The write is decided, but its result cannot be returned.
+    /// The write's result or content cannot be returned.
     #[error("write {id} has no result: {reason}")]
     NoResult {
         /// The write's id.
@@ -59,6 +59,9 @@ pub enum OutboxError {
         reason: String,
     },
     /// The outbox has been closed. Its writes stay on disk.
-    #[error("the outbox is closed; open it again to continue")]
+    #[error(
+        "the outbox is closed; open it again to continue. A member's outbox closes with its \
+         network, which ends by itself if its data directory is an older copy"
+    )]
     Closed,
 }

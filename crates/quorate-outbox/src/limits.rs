@@ -26,9 +26,6 @@ pub(crate) const BATCH_BYTES: usize = WRITE_BYTES;
 /// Bytes of the database's page cache. redb's default is 1 GiB.
 pub(crate) const CACHE_BYTES: usize = 4 << 20;
 
-/// Bytes that a disk must take before a file is opened again after a failure: room for its repair.
-pub(crate) const ROOM_BYTES: usize = 256 << 10;
-
 /// The pause after a first failure. It doubles up to [`LONGEST_PAUSE`].
 pub(crate) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 

@@ -292,3 +292,41 @@ async fn format_1_is_read_and_written_and_a_later_one_is_refused() {
     let later = Queue::open(&path).await.unwrap_err().to_string();
     assert!(later.contains("format 2"), "{later}");
 }
+
+#[tokio::test]
+async fn damage_to_the_last_push_is_reported_after_a_crash() {
+    const LAST: &[u8] = b"the last payload";
+    let directory = tempfile::tempdir().unwrap();
+    let [path, crashed] = ["outbox", "crashed"].map(|it| directory.path().join(it));
+    let queue = Queue::open(&path).await.unwrap();
+    for payload in [b"the first payload", LAST] {
+        queue.push(String::new(), payload.into()).await.unwrap();
+    }
+    // The file of an open queue is what a crash leaves.
+    let mut bytes = std::fs::read(&path).unwrap();
+    std::fs::write(&crashed, &bytes).unwrap();
+    assert_eq!(Queue::open(&crashed).await.unwrap().writes().len(), 2);
+    let at = bytes.windows(LAST.len()).position(|it| it == LAST).unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(&crashed, &bytes).unwrap();
+    let error = Queue::open(&crashed).await.unwrap_err().to_string();
+    assert!(error.contains("move the file away"), "{error}");
+}
+
+#[tokio::test]
+async fn the_stored_ids_of_withdrawn_writes_are_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("outbox");
+    put_rows(&path, &FORMAT_1);
+    let database = open_database(&path).unwrap();
+    let transaction = database.begin_write().unwrap();
+    let table = transaction.open_table(TableDefinition::<u64, ()>::new("outbox-withdrawn"));
+    table.unwrap().insert(9, ()).unwrap();
+    transaction.commit().unwrap();
+    drop(database);
+    let writes = Queue::open(&path).await.unwrap().writes();
+    assert_eq!(
+        [writes[0].is_withdrawn, writes[1].is_withdrawn],
+        [false, true]
+    );
+}

@@ -58,7 +58,8 @@ pub struct OutboxStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum Stop {
-    /// The group's record contradicts this outbox, whose directory was copied or restored.
+    /// The group's record contradicts this outbox, whose directory was copied or restored. Or an
+    /// operator has retired the device.
     Diverged,
     /// The group was recovered or restored, or is another group.
     OtherHistory,
@@ -67,7 +68,9 @@ pub enum Stop {
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Diverged => "the group has other writes of this device, whose files were copied",
+            Self::Diverged => {
+                "this device was retired, or its files were copied and the other copy has written"
+            }
             Self::OtherHistory => "the group has another history than at the first contact",
         })
     }

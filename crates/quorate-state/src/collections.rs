@@ -12,7 +12,7 @@
 //! everything else, and keeps its bookkeeping in hidden keys (see `layout.rs`). Version 3 stores
 //! a map key in one item instead of two (see `map.rs`), delays jobs, records which collections
 //! hold JSON, and applies the writes of outboxes. Version 4 checks a command's guard (see
-//! `unstable/guard.rs`), and records the tokens that own clients and leases.
+//! `unstable/guard.rs`), records the tokens that own clients and leases, and retires devices.
 
 mod cell;
 mod command;

@@ -240,7 +240,7 @@ pub(crate) const INVITATIONS: usize = 1_024;
 /// is then merely unlisted.
 pub(crate) const LISTED_PEERS: usize = 1_024;
 
-/// The devices whose outboxes a group remembers. A record is never removed.
+/// The devices whose outboxes a group remembers. Retired devices do not count.
 pub(crate) const DEVICES: u64 = 1 << 20;
 
 /// The receipts that one device has not acknowledged.

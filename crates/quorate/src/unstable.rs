@@ -2,14 +2,18 @@
 
 use quorate_core::GenesisId;
 use quorate_state::{
-    collections::outbox::{Action, Device, Position},
-    unstable::guard::Guard,
+    collections::{
+        Command, OpOutcome, Outcome, Raw,
+        outbox::{Action, Device, Position},
+    },
+    unstable::{devices, guard::Guard},
 };
 
 use crate::api::{
+    collection::handle::Handle,
     group::Group,
     outbox_batch::{BatchError, Decision},
-    write::Write,
+    write::{Undecoded, Write},
 };
 
 pub use crate::api::client::{register_client, release_client};
@@ -29,4 +33,15 @@ pub async fn submit_outbox(
     writes: &[([u8; 16], Action<'_>)],
 ) -> Result<(GenesisId, Vec<Decision>), BatchError> {
     (group.submit_guarded_outbox(device, history, acknowledged, writes)).await
+}
+
+/// Retires those of `hashes` that have no write at the index `before` or later, and counts them.
+pub fn retire_devices(group: &Group, hashes: &[Device], before: u64) -> Write<(), u64> {
+    let command = Command::RetireDevices(Raw(hashes.as_flattened()), before).encode();
+    let decode = |bytes: &bytes::Bytes| match Outcome::decode(bytes) {
+        Ok(Outcome::One(OpOutcome::Count(count))) => Ok(count),
+        Ok(Outcome::Refused(refusal)) => Err(Undecoded::Refused(refusal)),
+        _ => Err(Undecoded::Foreign("the outcome is no count".into())),
+    };
+    Handle::new(group, "").write_under(devices::VERSION, Ok(command), (), decode)
 }

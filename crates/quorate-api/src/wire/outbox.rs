@@ -58,3 +58,48 @@ pub struct OutboxReceipt {
     #[cfg_attr(feature = "schema", schema(value_type = Option<Vec<Value>>))]
     pub results: Option<Vec<Box<RawValue>>>,
 }
+
+/// The group's record of a device.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct DeviceBody {
+    /// A hash of the device's private id.
+    pub device: String,
+    /// The number of its decided writes.
+    pub writes: u64,
+    /// The number of the receipts that it has not acknowledged.
+    pub receipts: u64,
+    /// The log index of its last write. It is null if that was in an earlier history, or before
+    /// machine version 4.
+    pub last_write: Option<u64>,
+}
+
+/// A page of devices, with the sums over all pages.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct DevicesBody {
+    /// The devices of this page.
+    pub devices: Vec<DeviceBody>,
+    /// The number of devices that are not retired.
+    pub active: u64,
+    /// The number of retired devices.
+    pub retired: u64,
+    /// The bytes that all devices take of the quota.
+    pub bytes: u64,
+    /// The `start` of the following page, or null after the last.
+    pub next: Option<String>,
+    /// The position in the log at which the page was read.
+    pub cursor: Option<String>,
+}
+
+/// The result of a retirement.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct RetiredBody {
+    /// The number of devices that this request has retired.
+    pub retired: u64,
+    /// The `start` of the following request, or null after the last.
+    pub next: Option<String>,
+    /// The position in the log.
+    pub cursor: Option<String>,
+}

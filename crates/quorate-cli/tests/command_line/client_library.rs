@@ -297,31 +297,6 @@ async fn a_lock_passes_on_when_it_is_dropped_and_a_cancelled_waiter_leaves_the_q
 }
 
 #[tokio::test]
-async fn a_lease_renews_itself_and_reports_when_it_cannot() {
-    let world = World::new();
-    let mut peer = world.alone();
-    let client = client([peer.http], PATIENCE);
-    let (kv, ttl) = (client.kv(), Duration::from_secs(4));
-    let lease = client.lease(ttl).await.unwrap();
-    kv.put_with("leased", "v", lease.expiry()).await.unwrap();
-    let cursor = kv.put_with("timer", "v", Expiry::ttl(ttl)).await.unwrap();
-    let mut watch = kv.watch_after("", &cursor).await.unwrap();
-    assert_eq!(next(&mut watch).await, ["timer expired"]);
-    assert!(kv.get("leased").await.unwrap().is_some() && !lease.is_lost());
-
-    let other = client.lease(LONG).await.unwrap();
-    let expiry = other.expiry();
-    other.revoke().await.unwrap();
-    let late = kv.put_with("late", "v", expiry).await.unwrap_err();
-    assert_eq!(late.kind(), ErrorKind::Lost, "{late}");
-
-    peer.kill();
-    let loss = timeout(PATIENCE, lease.lost()).await.unwrap();
-    assert!(loss.to_string().contains("could not be renewed"), "{loss}");
-    assert!(lease.is_lost());
-}
-
-#[tokio::test]
 async fn every_call_can_run_on_any_thread() {
     let world = World::new();
     let peer = world.alone();

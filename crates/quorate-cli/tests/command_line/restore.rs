@@ -422,3 +422,30 @@ fn up_refuses_a_misconfigured_backup_and_serves_despite_a_failing_store() {
     wait_stored(&up, &written);
     up.wait_line(|line| line.contains("backup: working again"));
 }
+
+#[test]
+fn a_restore_and_a_stranded_device_both_ask_for_a_new_connection_string() {
+    let site = Site::new();
+    let mut up = site.up("a", &["--bootstrap=alone"]);
+    up.wait_ready();
+    let create = ["token", "create", "phone", "--admin", "--connection-string"];
+    let string = site.world.run(&create).code(0).out;
+    let listen = up.wait_line(|line| line.starts_with("listen "));
+    let address = listen.split_whitespace().nth(1).unwrap();
+    let put = site.world.run(&["put", "k", "v", "--json"]).code(0).json();
+    let index = put["cursor"].as_str().unwrap().rsplit('/').next().unwrap();
+    wait_stored(&up, &[("k".to_owned(), index.parse().unwrap())].into());
+    up.kill();
+
+    let restored = site.restore("b", &[]).code(0);
+    assert!(
+        restored.out.contains("new connection string"),
+        "{restored:?}"
+    );
+    let up = site
+        .world
+        .up(&["--data-dir", &site.path("b"), "--listen", address]);
+    up.wait_ready();
+    let get = site.world.run(&["get", "k", "--connect", string.trim()]);
+    assert!(get.err.contains("another key has its address"), "{get:?}");
+}

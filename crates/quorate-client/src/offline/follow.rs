@@ -9,12 +9,16 @@
 //! Puts and removals do not depend on the old value, so replaying them from the first page's cursor
 //! to the last one's gives an exact state.
 //!
-//! A list or a queue, whose items move, is reloaded at every change. So is a collection after the
-//! removal of a range, whose bounds need not follow the order of the stored keys, and after a
-//! `reset`, which may belong to another history.
+//! A queue is reloaded at every change, and a list unless it grows at its back or shrinks at its
+//! front, because their items move. So is a collection after the removal of a range, whose bounds
+//! need not follow the order of the stored keys, and after a `reset`, which may belong to another
+//! history.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::SystemTime,
 };
 
@@ -25,6 +29,7 @@ use futures::{
 use quorate_api::wire::{CollectionItem, CollectionPage, OperationResult};
 use quorate_env::unstable as env;
 use quorate_outbox::{Entry, Queue};
+use redb::ReadableTableMetadata as _;
 use serde_json::value::RawValue;
 use tokio::{
     sync::{Notify, watch},
@@ -52,6 +57,8 @@ pub(super) struct Follower {
     pub(super) store: Store,
     pub(super) queue: Queue,
     pub(super) status: watch::Sender<Status>,
+    /// Whether the items stay if the group has another history.
+    pub(super) pins_history: Arc<AtomicBool>,
     /// Asks for a check at once.
     pub(super) wake: Notify,
     /// The dismissed writes that the stored items do not include yet.
@@ -102,6 +109,10 @@ pub(super) fn is_after(cursor: &str, other: &str) -> bool {
     both.is_some_and(|(one, other)| one.0 == other.0 && one.1 > other.1)
 }
 
+fn history(cursor: &str) -> Option<&str> {
+    cursor.split('/').next()
+}
+
 impl Follower {
     pub(super) async fn run(self: Arc<Self>) {
         let (mut pause, mut reloads) = (MIRROR_PAUSES[0], false);
@@ -145,8 +156,10 @@ impl Follower {
             };
             let mut edits = Vec::new();
             match changes {
-                Some(Some(changes)) => (edits, header.cursor) = changes,
-                Some(None) => return Ok(()),
+                Some(Some(changes)) if self.only_appends(&changes.0)? => {
+                    (edits, header.cursor) = changes;
+                }
+                Some(_) => return Ok(()),
                 None => {
                     let (page, check) = self.page(None, (!is_asked).then_some(1)).await?;
                     if is_asked && page.next.is_none() && check.cursor != header.cursor {
@@ -156,7 +169,7 @@ impl Follower {
                         (feed, awaited) = (self.watch(&header.cursor).await?, Vec::new());
                         continue;
                     }
-                    if check.cursor.split('/').next() != header.cursor.split('/').next() {
+                    if history(&check.cursor) != history(&header.cursor) {
                         return Ok(());
                     }
                     awaited.truncate(1);
@@ -170,6 +183,21 @@ impl Follower {
             self.commit(edits, target, &header.cursor, passed.as_ref())
                 .await?;
         }
+    }
+
+    /// Returns true if each insertion into a list is at its end.
+    fn only_appends(&self, edits: &[Edit]) -> Result<bool, Error> {
+        if self.handle.kind != "list" {
+            return Ok(true);
+        }
+        let len = self.store.read()?.and_then(|it| it.1.len().ok());
+        let after = |len: u64, edit: &Edit| match edit {
+            Edit::Push(item) => (item.index == Some(len)).then_some(len + 1),
+            _ => len.checked_sub(1),
+        };
+        Ok(len
+            .and_then(|len| edits.iter().try_fold(len, after))
+            .is_some())
     }
 
     /// Replaces all items. Fails if a change between two pages cannot be replayed.
@@ -191,6 +219,7 @@ impl Follower {
             while is_after(&last, &cursor) {
                 self.store.commit(edits, Target::Staged).await?;
                 let changes = feed.next().await.transpose()?.flatten();
+                let changes = changes.filter(|it| it.0.is_empty() || !self.is_positional());
                 (edits, cursor) = changes.ok_or_else(|| {
                     let message = format!("the {:?} changed while it was loaded", self.handle);
                     Error::new(ErrorKind::Unavailable, message)
@@ -286,6 +315,14 @@ impl Follower {
         };
         let page = serde_json::from_str(&page).map_err(|it| Error::foreign(it.to_string()))?;
         let cursor = Cursor::from_peer(cursor.as_deref())?.0;
+        if self.pins_history.load(Relaxed)
+            && let Some((stored, _)) = self.store.read()?
+            && history(&stored.cursor) != history(&cursor)
+        {
+            let message = "the group has another history than this mirror, which keeps its items; \
+                           save what you need, then remove the mirror and open it again";
+            return Err(Error::new(ErrorKind::OtherHistory, message));
+        }
         Ok((page, Check { cursor, at }))
     }
 
@@ -353,13 +390,16 @@ async fn changes(watcher: &mut Watcher, kind: &str, is_positional: bool) -> Resu
     while let Some(events) = batch {
         for event in events.map_err(Error::of)? {
             match event.kind.as_str() {
-                "change" if !is_positional => bytes += event.data.len(),
+                "change" if !is_positional || kind == "list" => bytes += event.data.len(),
                 "change" | "reset" => return Ok(None),
                 _ => continue,
             }
             let item = serde_json::from_str::<CollectionItem>(&event.data);
             let mut item = item.map_err(|it| Error::foreign(it.to_string()))?;
             edits.push(match item.change.take().as_deref() {
+                Some("insert") => Edit::Push(Box::new(item)),
+                Some("remove") if item.index == Some(0) => Edit::PopFront,
+                _ if is_positional => return Ok(None),
                 Some("put") => Edit::Put(key_of(&item), Box::new(item)),
                 Some("remove") if kind != "counter" => Edit::Remove(key_of(&item)),
                 _ => return Ok(None),

@@ -19,11 +19,12 @@ use crate::{
 /// the method `mirror` of a [handle](crate::collections).
 ///
 /// The copy is always a state that the group had. It resumes by cursor, and is reloaded and swapped
-/// atomically if the cursor is too old. A list or a queue is reloaded at every change. A key whose
-/// TTL ends stays until the group has reported its removal.
+/// atomically if the cursor is too old. A queue is reloaded at every change, and so is a list,
+/// except for pushes to its back and pops from its front. A key whose TTL ends stays until the
+/// group has reported its removal.
 pub struct Mirror<V, K = String> {
     follower: Arc<Follower>,
-    _offline: Offline,
+    offline: Offline,
     types: PhantomData<fn() -> (V, K)>,
 }
 
@@ -51,15 +52,16 @@ impl<V, K> Mirror<V, K> {
                 store: Store::open(path.clone()).await?,
                 queue: shared.queue.clone(),
                 status: Default::default(),
+                pins_history: Arc::clone(&shared.pins_history),
                 wake: Default::default(),
                 dismissed: Default::default(),
             });
-            tasks.spawn(Arc::clone(&follower).run());
-            mirrors.insert(path.clone(), follower);
+            let task = tasks.spawn(Arc::clone(&follower).run());
+            mirrors.insert(path.clone(), (follower, task));
         }
         Ok(Self {
-            follower: Arc::clone(&mirrors[&path]),
-            _offline: offline.clone(),
+            follower: Arc::clone(&mirrors[&path].0),
+            offline: offline.clone(),
             types: PhantomData,
         })
     }
@@ -148,6 +150,25 @@ impl<V, K> Mirror<V, K> {
                 () = queue => {}
             }
         }
+    }
+
+    /// Stops following the group and deletes the mirror's file. Other handles of this mirror are
+    /// closed. Opening it again loads it anew. Queued writes stay.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Other`] if the mirror is closed, or its file cannot be deleted. After that, or
+    /// if the future is dropped, open the mirror and remove it again.
+    pub async fn remove(self) -> Result<(), Error> {
+        let (mirrors, tasks) = &mut *self.offline.0.running.lock().await;
+        self.follower.store.check_open()?;
+        // The set keeps the results of the tasks of earlier removals until they are taken.
+        while tasks.try_join_next().is_some() {}
+        mirrors.retain(|_, (follower, task)| {
+            let is_this = Arc::ptr_eq(follower, &self.follower);
+            is_this.then(|| task.abort()).is_none()
+        });
+        self.follower.close().await;
+        self.follower.store.remove().await
     }
 
     fn load(&self) -> Result<(Header, Items), Error> {

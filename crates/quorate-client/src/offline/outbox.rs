@@ -30,7 +30,7 @@ pub struct Outbox(pub(super) Offline);
 
 impl Outbox {
     /// Queues a transaction, and returns its id once it is on the local disk. `label` describes it
-    /// to the user. Costs an fsync, which concurrent pushes share.
+    /// to the user. Costs two fsyncs, which concurrent pushes share.
     ///
     /// # Errors
     /// [`OutboxError::Invalid`] for an invalid argument, and for a lock, a lease or a claim, which
@@ -87,8 +87,8 @@ impl Outbox {
         self.queue().push_again(id).await
     }
 
-    /// Gives up a pending write, with one fsync. Needs no connection, and views leave the write out
-    /// at once.
+    /// Gives up a pending write, with two fsyncs. Needs no connection, and views leave the write
+    /// out at once.
     ///
     /// The write stays pending until the group has decided it. It is then refused, **or applied if
     /// an earlier attempt had arrived**. A decided write is left as it is.
@@ -111,7 +111,7 @@ impl Outbox {
         if let Some(entry) = entries.iter().find(|it| it.receipt.is_none()) {
             return Err(OutboxError::Pending(entry.id));
         }
-        for mirror in self.0.0.running.lock().await.0.values() {
+        for (mirror, _) in self.0.0.running.lock().await.0.values() {
             mirror.keep_until_mirrored(entries.iter().map(Arc::clone));
         }
         self.queue().dismiss_all(ids).await

@@ -3,16 +3,18 @@
 //! | Table | Contents |
 //! |---|---|
 //! | `header` | JSON: the `format` 1, the `cursor`, and when the items were last `current` |
-//! | `items` | A key's bytes, or an item's position, and the item's JSON |
+//! | `items` | A key's bytes, or a number that orders a list, and the item's JSON |
 //! | `staged` | The same, for a reload in progress. It replaces `items` in one transaction. |
 
 use std::{
+    fs, io,
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
     time::SystemTime,
 };
 
 use quorate_api::{entry, wire::CollectionItem};
+use quorate_env::unstable as env;
 use quorate_outbox::OutboxError;
 use redb::{
     Database, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, TableDefinition,
@@ -20,7 +22,10 @@ use redb::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, value::RawValue};
 
-use crate::error::{Error, ErrorKind};
+use crate::{
+    error::{Error, ErrorKind},
+    limits::MIRROR_ROOM,
+};
 
 type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
 pub(super) type Items = ReadOnlyTable<&'static [u8], &'static [u8]>;
@@ -55,6 +60,9 @@ impl Header {
 pub(super) enum Edit {
     Put(Vec<u8>, Box<CollectionItem>),
     Remove(Vec<u8>),
+    /// Appends to a list. The item has its index.
+    Push(Box<CollectionItem>),
+    PopFront,
     Clear,
 }
 
@@ -131,7 +139,7 @@ impl Store {
         let recovering = tokio::task::spawn_blocking(move || {
             let (path, file) = &*store.0;
             // Opening writes too. While the disk is full, the old handle still serves its cache.
-            quorate_outbox::check_space(path).map_err(|it| store.unwritable(&it))?;
+            check_space(path).map_err(|it| store.unwritable(&it))?;
             let mut file = file.write().map_err(|_| closed())?;
             if file.failure.is_some() {
                 file.database = None;
@@ -166,6 +174,15 @@ impl Store {
             .unwrap_or_default();
     }
 
+    /// Deletes the file of a closed store.
+    pub(super) async fn remove(&self) -> Result<(), Error> {
+        let path = self.0.0.clone();
+        let removing = tokio::task::spawn_blocking(move || {
+            fs::remove_file(&path).map_err(|it| failed(&path, &it))
+        });
+        removing.await.map_err(|_| closed())?
+    }
+
     pub(super) fn failure(&self, cause: impl std::fmt::Display) -> Error {
         match self.0.1.try_read().ok().and_then(|it| it.failure.clone()) {
             Some(first) => self.unwritable(&first),
@@ -194,6 +211,14 @@ impl Store {
     }
 }
 
+/// Fails unless the directory of `path` takes a small file.
+fn check_space(path: &Path) -> io::Result<()> {
+    env::check_disk()?;
+    let probe = path.with_extension("space");
+    let written = fs::write(&probe, vec![0xff; MIRROR_ROOM]);
+    written.and(fs::remove_file(probe))
+}
+
 fn write(database: &Database, edits: &[Edit], target: &Target) -> Outcome<()> {
     let mut transaction = database.begin_write()?;
     let (name, header) = match target {
@@ -206,6 +231,12 @@ fn write(database: &Database, edits: &[Edit], target: &Target) -> Outcome<()> {
         match edit {
             Edit::Put(key, item) => drop(table.insert(&key[..], &serde_json::to_vec(item)?[..])?),
             Edit::Remove(key) => drop(table.remove(&key[..])?),
+            Edit::Push(item) => {
+                let last = table.last()?.map(|it| it.0.value().try_into());
+                let key = last.transpose()?.map_or(0, |it| u64::from_be_bytes(it) + 1);
+                table.insert(&key.to_be_bytes()[..], &serde_json::to_vec(item)?[..])?;
+            }
+            Edit::PopFront => drop(table.pop_first()?),
             Edit::Clear => {
                 transaction.delete_table(table)?;
                 table = transaction.open_table(name)?;

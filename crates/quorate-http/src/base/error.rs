@@ -281,8 +281,8 @@ impl ApiError {
             StatusCode::INSUFFICIENT_STORAGE,
             "quota_exceeded",
             format!("the write would grow the state beyond its limit of {limit} bytes"),
-            "delete keys, end leases, or restart the voters with a higher --max-state-bytes; the \
-             write was not applied",
+            "delete keys, end leases, retire devices (`quorate device list`), or restart the \
+             voters with a higher --max-state-bytes; the write was not applied",
         )
     }
 

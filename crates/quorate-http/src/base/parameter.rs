@@ -116,6 +116,10 @@ parameters! {
     Text: Query "text", bool;
     /// Deletes every key, in place of `prefix`.
     All: Query "all", bool;
+    /// The device to retire, as the listing names it.
+    Device: Query "device", String;
+    /// Selects the devices whose last write is before this cursor or log index, or is unknown.
+    Before: Query "before", String;
     /// Must be true: selects the leases of revoked tokens.
     Orphaned: Query "orphaned" required, bool;
     /// The time to live, such as `30s`. A bare number is seconds.

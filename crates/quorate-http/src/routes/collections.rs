@@ -6,6 +6,7 @@
 
 mod arguments;
 pub(crate) mod describe;
+pub(crate) mod devices;
 pub(crate) mod export;
 pub(crate) mod expose;
 mod format;

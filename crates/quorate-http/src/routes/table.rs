@@ -54,6 +54,8 @@ pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
         collections::list => Action::new("list_collections", PerElement),
         collections::transaction::transact => Action::new("transact_collections", PerElement),
         collections::outbox::send => Action::new("send_outbox", PerElement),
+        collections::devices::list => Action::new("list_devices", Admin),
+        collections::devices::retire => Action::new("retire_devices", Admin),
         collections::export::export => Action::new("export_collections", Admin),
         collections::export::import => Action::new("import_collections", PerElement),
         lease::list => Action::new("list_leases", Admin),

@@ -53,6 +53,8 @@ import_collections | WRITE | LINE | "kind":"queue","name":"queue","op":"skip_to"
 export_collections | admin | GET /v1/collections/export
 list_collections | | GET /v1/collections
 send_outbox | | POST /v1/outbox | {"device":"ZEROS","acknowledged":0,"chain":"ZEROS"}
+list_devices | admin | GET /v1/devices
+retire_devices | admin | DELETE /v1/devices?before=0
 register_client | | POST /v1/clients
 release_client | | DELETE /v1/clients/a/b?no=1
 grant_lease | lease | POST /v1/leases?ttl=1h

@@ -11,6 +11,7 @@ use crate::{
     guard::{Guard, split_echo},
     limits,
     tree::InsertError,
+    unstable::devices,
 };
 
 /// The version of these encodings.
@@ -41,6 +42,10 @@ pub enum Command<'a> {
     /// A write of a device's outbox. The variant has no stable API.
     #[doc(hidden)]
     Outbox(outbox::Step<'a>),
+    /// Retires those of these concatenated device hashes that have no write at this index or
+    /// later. The outcome is their count. The variant has no stable API.
+    #[doc(hidden)]
+    RetireDevices(Raw<'a>, u64),
 }
 
 /// The result of a command.
@@ -217,7 +222,7 @@ impl<'a> Command<'a> {
             Self::Transaction {
                 then, otherwise, ..
             } => (then, otherwise),
-            Self::Outbox(_) => (&[], &[]),
+            Self::Outbox(_) | Self::RetireDevices(..) => (&[], &[]),
         };
         first.iter().chain(second)
     }
@@ -237,6 +242,7 @@ impl<'a> Command<'a> {
             Self::One(_) | Self::All(_) => 1,
             Self::Transaction { .. } => 2,
             Self::Outbox(_) => 3,
+            Self::RetireDevices(..) => devices::VERSION,
         };
         self.ops().map(Op::version).fold(least, u32::max)
     }

@@ -13,7 +13,7 @@ use super::{
     lease::{self, LeaseRefusal},
     list, map, priority_queue, queue, registry, set,
 };
-use crate::{limits, machine::ApplyContext, tree::ValueRef};
+use crate::{limits, machine::ApplyContext, tree::ValueRef, unstable::devices};
 
 pub(super) fn command(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Result<Bytes, Refusal> {
     let needs_own_entry = |op: &Op<'_>| matches!(op, Op::Lease(op) if op.needs_own_entry());
@@ -50,6 +50,7 @@ pub(super) fn command(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Resul
             Ok(out.finish())
         }
         Command::Outbox(step) => super::outbox::apply(cx, step),
+        Command::RetireDevices(hashes, before) => devices::retire(cx, hashes.0, *before),
     }
 }
 

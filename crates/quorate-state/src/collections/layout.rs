@@ -10,6 +10,7 @@
 //! 2 5 length name id        the deliveries of a job that waits for its delay (version 3)
 //! 2 6 length name           present if the collection holds JSON (version 3)
 //! 2 7 and 2 8 device ...    outboxes (see `outbox.rs`; version 3)
+//! 2 9 device                a retired device (see `unstable/devices.rs`; version 4)
 //! 2 16.. ...                leases (see `lease/records.rs`)
 //! ```
 //!

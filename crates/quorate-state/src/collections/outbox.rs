@@ -5,7 +5,8 @@
 //! its writes and links them in a hash chain, and the group keeps its last position for ever:
 //!
 //! ```text
-//! 2 7 device            the number and the chain of the device's last write
+//! 2 7 device            the number and the chain of the device's last write; from version 4 on,
+//!                       also its epoch and its index
 //! 2 8 device number     the receipt of a write, until the device acknowledges it
 //! ```
 //!
@@ -17,28 +18,31 @@
 //! | follows the last position | It runs, and its receipt is stored. |
 //! | has a stored receipt with the same chain | That receipt. Nothing runs. |
 //! | follows a write that has not arrived | [`Reply::Gap`] |
+//! | is of a retired device | [`Reply::Retired`] |
 //! | anything else | [`Reply::Diverged`] |
 //!
 //! A write that a server refuses takes its number too ([`Action::Skip`]), so a delayed copy that
-//! another server has accepted finds a receipt. A record is never removed, because a delayed copy
-//! of the first write would then run again.
+//! another server has accepted finds a receipt. Only a retirement removes a record (see
+//! `unstable/devices.rs`).
 
 use bytes::Bytes;
 use quorate_core::Cursor;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, MapOp, MapOutcome, OnceOp, Op, OpOutcome, Outcome, Raw, Refusal, command::to_vec,
+    Command, MapOp, MapOutcome, OnceOp, Op, OpOutcome, Outcome, Raw, Refusal,
+    command::{append, to_vec},
     execute, quota,
 };
 use crate::{
     limits,
     machine::{ApplyContext, View},
     space::INDEX,
+    unstable::devices::{self, WITHDRAWN},
 };
 
-const POSITION: [u8; 2] = [INDEX, 7];
-const RECEIPT: [u8; 2] = [INDEX, 8];
+pub(crate) const POSITION: [u8; 2] = [INDEX, 7];
+pub(crate) const RECEIPT: [u8; 2] = [INDEX, 8];
 
 /// The hash under which a device's record is stored.
 pub type Device = [u8; 16];
@@ -85,9 +89,6 @@ pub enum Action<'a> {
     Skip(Raw<'a>),
 }
 
-/// The skip that a device sends in place of a write that it has given up. It has no reason.
-pub const WITHDRAWN: Action<'static> = Action::Skip(Raw(&[]));
-
 /// The result of a [`Step`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -104,6 +105,8 @@ pub enum Reply<'a> {
     /// The group has `limits::DEVICES` records, or the device has `limits::RECEIPTS` receipts
     /// that it has not acknowledged. Nothing was changed.
     Full,
+    /// An operator has retired the device. Nothing was changed.
+    Retired,
 }
 
 /// The final result of a write.
@@ -146,8 +149,8 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// A record stays for ever, and any token can cause a skip with a long reason, so neither is
-    /// exempt. A withdrawal is, because the removals that make room may wait after that write.
+    /// A record stays, and any token can cause a skip with a long reason, so neither is exempt. A
+    /// withdrawal is, because the removals that make room may wait after that write.
     pub(super) fn is_exempt_from_quota(&self) -> bool {
         let removes = |it: Command<'_>| it.ops().all(quota::is_exempt);
         self.write.is_none_or(|(_, action)| {
@@ -221,6 +224,9 @@ fn receipt_key(device: &Device, sequence: u64) -> Vec<u8> {
 pub(super) fn apply(cx: &mut ApplyContext<'_>, step: &Step<'_>) -> Result<Bytes, Refusal> {
     let reply = |reply| Ok(Outcome::Outbox(reply).encode());
     let (last, sequence) = (position(cx.view(), &step.device), step.after.sequence);
+    if last.sequence == 0 && devices::is_retired(cx.view(), &step.device) {
+        return reply(Reply::Retired);
+    }
     let key = receipt_key(&step.device, sequence.saturating_add(1));
     if step.after != last || step.acknowledged > sequence {
         let stored = cx.get_own(&key).map(|it| it.to_bytes()).unwrap_or_default();
@@ -235,9 +241,8 @@ pub(super) fn apply(cx: &mut ApplyContext<'_>, step: &Step<'_>) -> Result<Bytes,
             .encode(),
         );
     }
-    let devices = || cx.view().tree().prefix_ranks(&POSITION);
     let is_full = sequence - step.acknowledged >= limits::RECEIPTS
-        || (sequence == 0 && devices().end - devices().start >= limits::DEVICES);
+        || (sequence == 0 && devices::totals(cx.view()).active >= limits::DEVICES);
     if is_full && step.write.is_some() {
         return reply(Reply::Full);
     }
@@ -263,7 +268,11 @@ pub(super) fn apply(cx: &mut ApplyContext<'_>, step: &Step<'_>) -> Result<Bytes,
     let sequence = sequence + 1;
     cx.put_hidden(&key, &to_vec(&receipt))?;
     let key = [&POSITION, &step.device[..]].concat();
-    cx.put_hidden(&key, &to_vec(&Position { sequence, chain }))?;
+    let mut record = to_vec(&Position { sequence, chain });
+    if cx.collections_version() >= devices::VERSION {
+        append(&mut record, &(cx.epoch(), cx.cursor().index.0));
+    }
+    cx.put_hidden(&key, &record)?;
     Ok(Outcome::Outbox(Reply::Receipt(receipt)).encode())
 }
 

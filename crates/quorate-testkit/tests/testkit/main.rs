@@ -7,6 +7,8 @@ mod failures;
 mod faults;
 mod machines;
 mod mesh;
+mod mirrors;
 mod offline;
+mod timers;
 mod tutorial;
 mod workload;

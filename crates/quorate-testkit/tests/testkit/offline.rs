@@ -1,9 +1,13 @@
 //! Outboxes and mirrors on thin links, at the quota, and with writes that cannot be sent.
 
+use std::{fs, path::Path};
+
+use quorate::{Bootstrap, GroupKey, Network, Read, View, unstable::retire_devices};
 use quorate_client::{
     Client,
     offline::{Offline, WriteState},
 };
+use quorate_state::{Fork, unstable::devices::records};
 use quorate_testkit::{Fault, Host, Result, Sim, check};
 use tokio::time::sleep;
 
@@ -200,6 +204,105 @@ fn a_member_withdraws_a_write_and_a_mirror_returns_the_items_that_decode() {
             let again = outbox.push_again(second).await?;
             outbox.wait(again).await?;
             assert_eq!(outbox.result(again, counter.add(0))?, 11);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_member_reads_its_queued_writes_back() {
+    check(0..1, |sim| {
+        sim.client("peer-0", |host| async move {
+            let peer = Peer::start(&host).await?;
+            let (group, outbox) = (&peer.group, peer.group.outbox().await?);
+            let (notes, list) = (group.map::<u32, String>("notes"), group.list::<u32>("list"));
+            let edit = notes.compare_exchange(1, Some("old".into()), Some("new".into()));
+            let edit = outbox.push("edit", edit).await?;
+            let state = outbox.wait(edit).await?.state;
+            assert!(matches!(state, WriteState::Refused { .. }));
+            notes.insert(2, "other".into()).await?;
+            let content = outbox.content(edit, &notes)?;
+            assert_eq!((content.len(), content.get(&1)?), (1, Some("new".into())));
+
+            let stock = group.counter("stock");
+            let both = group.transaction().when(notes.lacks_key(&2));
+            let both = both.then((list.set(9, 7), stock.add(-3))).commit();
+            let both = outbox.push("both", both).await?;
+            assert_eq!(outbox.content(both, &list)?.get(0)?, Some(7));
+            assert_eq!(outbox.content(both, &stock)?.get(), -3);
+            assert!(outbox.content(both, &notes)?.is_empty());
+            assert!(outbox.content(both, &group.counter("list")).is_err());
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_retired_member_keeps_its_writes_and_continues_as_a_new_device() {
+    check(0..1, |sim| {
+        sim.client("peer-0", |host| async move {
+            let peer = Peer::start(&host).await?;
+            let (outbox, counter) = (peer.group.outbox().await?, peer.group.counter("adds"));
+            outbox
+                .wait(outbox.push("first", counter.add(1)).await?)
+                .await?;
+            let state = Fork::from(peer.group.snapshot(Read::Linearizable).await?);
+            let all = Vec::from_iter(records(View::new(&state.tree), &[0; 16]).map(|it| it.device));
+            assert_eq!(
+                retire_devices(&peer.group, &all, u64::MAX).await?.outcome,
+                1
+            );
+
+            let second = outbox.push("second", counter.add(10)).await?;
+            let stop = outbox.wait(second).await.unwrap_err().to_string();
+            assert!(stop.contains("retired"), "{stop}");
+            outbox.restart(true).await?;
+            outbox.wait(second).await?;
+            assert_eq!(counter.get(Read::Linearizable).await?, 11);
+            Ok(())
+        });
+    });
+}
+
+fn copy(from: &Path, to: &Path) -> Result {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => copy(&entry.path(), &to.join(entry.file_name()))?,
+            false => drop(fs::copy(entry.path(), to.join(entry.file_name()))?),
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn the_outbox_of_a_copied_member_names_the_cause_of_its_end() {
+    check(0..1, |sim| {
+        peers(sim, 3);
+        sim.client("laptop", |host| async move {
+            let [first, second] = ["first", "second"].map(|it| host.dir().join(it));
+            for directory in [&first, &first, &second] {
+                let net = Network::builder("test").data_dir(directory).build().await?;
+                let group = net
+                    .group(GroupKey::named("test"))
+                    .bootstrap(Bootstrap::Join);
+                let group = group.open().await?;
+                let outbox = group.outbox().await?;
+                if *directory == second {
+                    until(async || net.has_ended().then_some(())).await;
+                    assert!(outbox.status().problem.unwrap().contains("older copy"));
+                    break;
+                }
+                outbox
+                    .wait(outbox.push("add", group.counter("n").add(1)).await?)
+                    .await?;
+                sleep(secs(10)).await;
+                net.close().await;
+                if !second.exists() {
+                    copy(&first, &second)?;
+                }
+            }
             Ok(())
         });
     });

@@ -1,8 +1,9 @@
 //! [`Outbox`], a member's handle to its durable queue of writes, and the task that sends them.
 
+mod content;
 pub(crate) mod view;
 
-use std::{collections::BTreeSet, fmt, future::Future, path::Path};
+use std::{collections::BTreeSet, fmt, future::Future, path::Path, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use quorate_core::GenesisId;
@@ -14,6 +15,7 @@ use quorate_state::collections::{
     lease::Expiry,
     outbox::{self, Action, Verdict},
 };
+use quorate_state::unstable::devices::WITHDRAWN;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -84,7 +86,7 @@ impl Outbox {
     /// Queues a write of a collection handle, or the commit of a transaction, instead of sending
     /// it. Returns its id once it is on the local disk. `label` describes the write to a user.
     ///
-    /// Costs one fsync, which concurrent pushes share. If the future is dropped, the write is
+    /// Costs two fsyncs, which concurrent pushes share. If the future is dropped, the write is
     /// either queued whole or not at all. A compare-and-exchange compares only encodings.
     ///
     /// # Errors
@@ -149,7 +151,7 @@ impl Outbox {
         self.queue.push_again(id).await
     }
 
-    /// Gives up a pending write, with one fsync. Needs no quorum, and views leave the write out at
+    /// Gives up a pending write, with two fsyncs. Needs no quorum, and views leave the write out at
     /// once. If the future is dropped, the write may or may not be withdrawn.
     ///
     /// The write stays pending until the group has decided it. It is then refused, **or applied if
@@ -171,7 +173,13 @@ impl Outbox {
 
     /// Returns the number of pending writes, and why they are not being sent. Does no I/O.
     pub fn status(&self) -> OutboxStatus {
-        self.queue.status()
+        let mut status = self.queue.status();
+        if self.group.shared.over.load(Ordering::Acquire) {
+            let why = "this data directory is an older copy of a member, so its network has \
+                       ended; start it again, and review the pending writes";
+            status.problem = Some(why.to_owned());
+        }
+        status
     }
 
     /// Returns a future that ends at the first change of the writes or the status after this call.
@@ -251,7 +259,7 @@ impl Outbox {
         };
         let writes = batch.writes.iter().map(|(chain, payload)| match payload {
             Some(command) => (*chain, Action::Run(Raw(command))),
-            None => (*chain, outbox::WITHDRAWN),
+            None => (*chain, WITHDRAWN),
         });
         let writes = Vec::from_iter(writes);
         let (device, history) = (outbox::device(&batch.device), history.transpose()?);
@@ -259,7 +267,7 @@ impl Outbox {
             .group
             .submit_outbox(device, history, acknowledged, &writes);
         let (genesis, decisions) = sent.await.map_err(|error| match error {
-            BatchError::Diverged => Failure::Stop(Stop::Diverged),
+            BatchError::Diverged | BatchError::Retired => Failure::Stop(Stop::Diverged),
             BatchError::OtherHistory => Failure::Stop(Stop::OtherHistory),
             other => Failure::Problem(other.to_string()),
         })?;

@@ -46,8 +46,14 @@ pub enum BatchError {
     /// The group has another history than the device knows. Final.
     #[error("the group has another history than the one that this outbox has written to")]
     OtherHistory,
+    /// An operator has retired the device. Final.
+    #[error("an operator has retired this device")]
+    Retired,
     /// The group cannot store another device or another receipt.
-    #[error("the group has reached its limit of devices, or of receipts for this device")]
+    #[error(
+        "the group has reached its limit of devices, or of receipts for this device; \
+         see `quorate device list`"
+    )]
     Full,
     /// The batch may be sent again.
     #[error(transparent)]
@@ -172,6 +178,7 @@ fn decide(outcome: &Bytes) -> Result<Option<Decision>, BatchError> {
         })),
         Ok(Outcome::Outbox(Reply::Current)) => Ok(None),
         Ok(Outcome::Outbox(Reply::Diverged)) => Err(BatchError::Diverged),
+        Ok(Outcome::Outbox(Reply::Retired)) => Err(BatchError::Retired),
         Ok(Outcome::Outbox(Reply::Full)) => Err(BatchError::Full),
         Ok(Outcome::Refused(refusal)) => Err(WriteError::Refused(refusal).into()),
         _ => Err(WriteError::Unknown.into()),

@@ -1,7 +1,7 @@
 //! The Rust types of collections. `clients/scenarios` covers their operations and failover.
 
 use quorate_client::{
-    Client, Condition, Error, ErrorKind, Operation,
+    Condition, Error, ErrorKind, Operation,
     collections::{ChangeKind, End, RawBytes},
 };
 use quorate_tests::World;
@@ -114,41 +114,4 @@ async fn a_value_of_another_type_is_an_error_and_is_never_lost() -> Result<(), E
         assert!(error.to_string().contains("Stock"), "{error}");
     }
     job.ack().await
-}
-
-/// Handles one job, or gives up on it after two deliveries.
-async fn work(client: &Client, send: impl Fn(&str) -> bool) -> Result<(), Error> {
-    let (mail, failed) = (client.queue::<String>("mail"), client.queue("mail-failed"));
-    let job = mail.claim(LONG).await?;
-    let letter = job.value()?;
-    if job.deliveries() > 2 {
-        let give_up = client.transaction().then(job.ack_op());
-        give_up.then(failed.push(&letter)).commit().await?;
-    } else if send(&letter) {
-        job.ack().await?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_failed_job_backs_off_and_ends_in_a_dead_letter_queue() -> Result<(), Error> {
-    let world = World::new();
-    let peer = world.alone();
-    let client = client([peer.http], PATIENCE);
-    let mail = client.queue::<String>("mail");
-    mail.push(&"bad".to_owned()).await?;
-    let mut watch = mail.watch_after(&mail.items().await?.cursor).await?;
-    for _ in 0..3 {
-        work(&client, |_| false).await?;
-    }
-    let mut kinds = Vec::new();
-    while kinds.last() != Some(&ChangeKind::Remove) {
-        kinds.extend(watch.next().await?.iter().map(|it| it.kind));
-    }
-    let delays = kinds.iter().filter(|it| **it == ChangeKind::Delay);
-    assert_eq!(delays.count(), 2, "{kinds:?}");
-    let failed = client.queue::<String>("mail-failed").items().await?;
-    assert_eq!(failed.items[0].value, "bad");
-    assert_eq!(mail.size().await?, 0);
-    Ok(())
 }

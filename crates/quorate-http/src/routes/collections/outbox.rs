@@ -72,7 +72,7 @@ pub(crate) async fn send(
         return Err(invalid("a batch of an outbox takes no idempotency key"));
     }
     let (device, history, acknowledged) = head(&body)?;
-    // A receipt takes one of the group's device records for ever, even if it is a refusal.
+    // A receipt takes one of the group's device records, even if it is a refusal.
     let may_write = |it: &Grant| matches!(it, Grant::Admin | Grant::Write { .. });
     if !body.writes.is_empty() && !caller.grants().iter().any(may_write) {
         let name = caller.identity().principal().unwrap_or_default();
@@ -128,7 +128,7 @@ fn head(body: &OutboxBody) -> Result<(outbox::Device, Option<GenesisId>, Positio
     Ok((device, history.transpose()?.map(GenesisId), acknowledged))
 }
 
-fn hex(name: &str, text: &str) -> Result<[u8; 16], ApiError> {
+pub(super) fn hex(name: &str, text: &str) -> Result<[u8; 16], ApiError> {
     let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok();
     let bytes = bytes.and_then(|it| it.try_into().ok());
     bytes.ok_or_else(|| invalid(format!("{name} is not 32 hexadecimal digits")))
@@ -231,7 +231,8 @@ fn failure(app: &App, error: &BatchError) -> ApiError {
     const STOP: &str = "stop sending; review the pending writes, then continue as a new device";
     let conflict = |kind| ApiError::new(StatusCode::CONFLICT, kind, error.to_string(), STOP);
     match error {
-        BatchError::Diverged => conflict("outbox_diverged"),
+        // Released clients stop only at the codes that they know.
+        BatchError::Diverged | BatchError::Retired => conflict("outbox_diverged"),
         BatchError::OtherHistory => conflict("other_history"),
         BatchError::Write(WriteError::Unknown) => ApiError::not_done(
             app.why(),

@@ -4,19 +4,32 @@ use proptest::prelude::*;
 
 use super::super::{
     CellOp, Collections, Command, CounterOp, CounterView, Declaration, Kind, MapOp, OnceOp, Op,
-    Outcome, Raw,
+    OpOutcome, Outcome, Raw, Refusal,
     outbox::{Action, Position, Reply, Step, Verdict, has_lost, position},
 };
 use crate::{
     limits,
     machine::{ApplyContext, Machine as _, View},
     tree::{Salt, Tree},
+    unstable::devices,
 };
 use quorate_core::{Cursor, Index, Term};
 
-struct Group(Tree, u64);
+/// A state, its last index and its machine version.
+struct Group(Tree, u64, u32);
 
 impl Group {
+    fn new(version: u32) -> Self {
+        Self(Tree::new(Salt([1; 32])), 0, version)
+    }
+
+    fn apply(&mut self, command: &Command<'_>) -> bytes::Bytes {
+        self.1 += 1;
+        let cursor = Cursor::new(Term(2), Index(self.1));
+        let mut cx = ApplyContext::new(&mut self.0, cursor, self.2, None);
+        Collections.apply(&mut cx, &command.encode())
+    }
+
     /// Sends write `number` of copy `copy`. Returns a receipt's verdict and index, or the reply.
     fn send(
         &mut self,
@@ -36,14 +49,13 @@ impl Group {
             after: Position { sequence, chain },
             write,
         });
-        self.1 += 1;
-        let mut cx = ApplyContext::new(&mut self.0, Cursor::new(Term(2), Index(self.1)), 3, None);
-        match Outcome::decode(&Collections.apply(&mut cx, &command.encode())).unwrap() {
+        match Outcome::decode(&self.apply(&command)).unwrap() {
             Outcome::Outbox(Reply::Receipt(it)) => Ok((it.verdict, it.cursor.index.0)),
             Outcome::Outbox(Reply::Current) => Err(Reply::Current),
             Outcome::Outbox(Reply::Gap) => Err(Reply::Gap),
             Outcome::Outbox(Reply::Full) => Err(Reply::Full),
             Outcome::Outbox(Reply::Diverged) => Err(Reply::Diverged),
+            Outcome::Outbox(Reply::Retired) => Err(Reply::Retired),
             other => panic!("{other:?}"),
         }
     }
@@ -57,10 +69,46 @@ fn add_one() -> bytes::Bytes {
 
 proptest! {
     #[test]
+    fn a_retired_device_stays_refused(
+        steps in prop::collection::vec((0..6_u64, 0..20_u64), 0..40),
+        upgrade in 0..10_usize,
+    ) {
+        let (mut group, add) = (Group::new(3), add_one());
+        let (mut writes, mut last_write, mut is_retired) = (0, None, false);
+        for (at, (number, before)) in steps.into_iter().enumerate() {
+            group.2 = if at < upgrade { 3 } else { 4 };
+            if number == 0 {
+                let hashes = [[6; 16], [7; 16], [7; 16]];
+                let outcome = group.apply(&Command::RetireDevices(Raw(&hashes.concat()), before));
+                let retires = group.2 == 4 && !is_retired && writes > 0
+                    && last_write.is_none_or(|index| index < before);
+                let expected = match group.2 {
+                    3 => Outcome::Refused(Refusal::Malformed),
+                    _ => Outcome::One(OpOutcome::Count(retires.into())),
+                };
+                prop_assert_eq!(outcome, expected.encode());
+                is_retired |= retires;
+            } else {
+                let reply = group.send(0, (number, 0), Some(Action::Run(Raw(&add))));
+                prop_assert_eq!(reply == Err(Reply::Retired), is_retired);
+                if !is_retired && number == writes + 1 {
+                    (writes, last_write) = (number, (group.2 == 4).then_some(group.1));
+                }
+            }
+            let view = View::new(&group.0);
+            prop_assert_eq!(CounterView::new(view, "n").unwrap().get(), writes as i64);
+            let record = devices::records(view, &[0; 16]).next();
+            let expected = (writes > 0 && !is_retired).then_some((writes, writes, last_write));
+            prop_assert_eq!(record.map(|it| (it.writes, it.receipts, it.last_write)), expected);
+            prop_assert_eq!(devices::totals(view).bytes == 10, is_retired);
+        }
+    }
+
+    #[test]
     fn each_number_is_decided_once(
         sends in prop::collection::vec((1..9_u64, 0..4_u64, any::<bool>()), 0..60),
     ) {
-        let (mut group, add) = (Group(Tree::new(Salt([1; 32])), 0), add_one());
+        let (mut group, add) = (Group::new(3), add_one());
         let (mut decided, mut dropped) = (Vec::new(), 0);
         for (number, lag, skips) in sends {
             let last = decided.len() as u64;
@@ -86,7 +134,7 @@ proptest! {
 
 #[test]
 fn a_copy_and_a_group_that_lost_writes_diverge_and_receipts_are_bounded() {
-    let (mut group, add) = (Group(Tree::new(Salt([1; 32])), 0), add_one());
+    let (mut group, add) = (Group::new(3), add_one());
     let run = Some(Action::Run(Raw(&add)));
     assert_eq!(group.send(0, (3, 2), run), Err(Reply::Diverged));
     for number in 1..=limits::RECEIPTS {
