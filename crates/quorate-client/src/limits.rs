@@ -76,6 +76,15 @@ pub(crate) const MIRROR_RECEIPTS: Duration = CALL_TIME;
 /// Bytes of a request whose upload takes a noticeable time on a thin link: 2 s at the least rate.
 pub(crate) const LARGE_BODY: usize = 8_000;
 
+/// The silence after which a large transfer is given up. The transfer itself fills the queues of a
+/// thin link, where a round trip then takes several seconds and a lost packet several round trips.
+pub(crate) const TRANSFER_SILENCE: Duration = Duration::from_secs(30);
+
+/// Bytes per second at which an outbox repeats a batch that the group keeps refusing. The largest
+/// batch then waits for about a minute.
+#[cfg(feature = "offline")]
+pub(crate) const REFUSED_RATE: u32 = 16_000;
+
 /// How long a client waits for a connection.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
 

@@ -317,7 +317,6 @@ impl Queue {
             Err(error) => {
                 *disk = Err(error.clone());
                 self.state().is_stale = true;
-                self.wake();
             }
         }
         self.0.changed.send_replace(());

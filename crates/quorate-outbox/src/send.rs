@@ -9,7 +9,7 @@ use std::{fmt, sync::Arc};
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
-use crate::{Entry, OutboxError, Position, Queue, Receipt, Stop, limits, queue::State};
+use crate::{Entry, Position, Queue, Receipt, Stop, limits, queue::State};
 
 /// The next writes of a device.
 #[derive(Clone)]
@@ -52,6 +52,9 @@ pub enum Failure {
     Problem(String),
 }
 
+/// An answer whose receipts are not stored yet, with the device and the position that they follow.
+type Unstored = Option<(([u8; 16], Position), Answer)>;
+
 impl Queue {
     /// Sends the writes through `sender` until the queue is closed. A queue must
     /// have only one such loop. `sender` needs its own timeout. The future may be dropped at any
@@ -63,10 +66,11 @@ impl Queue {
         let mut changes = self.0.changed.subscribe();
         let mut pause = limits::FIRST_PAUSE;
         // Whether the group has confirmed the current position and dropped the receipts.
-        let mut is_checked = false;
+        let (mut is_checked, mut unstored) = (false, None);
         while self.state().closed.is_none() {
             changes.mark_unchanged();
             let status = self.status();
+            is_checked &= !self.state().is_stale;
             if status.stopped.is_some() || (is_checked && status.pending == 0) {
                 is_checked &= status.stopped.is_none();
                 tokio::select! {
@@ -75,7 +79,7 @@ impl Queue {
                 }
                 continue;
             }
-            let sent = self.send(&mut sender).await;
+            let sent = self.send(&mut sender, &mut unstored).await;
             self.report(sent.as_ref().err().cloned());
             is_checked = sent == Ok(0);
             if sent.is_err() {
@@ -106,10 +110,18 @@ impl Queue {
     }
 
     /// Sends one batch and stores the answer. Returns the number of receipts, or the problem.
-    async fn send<F>(&self, sender: &mut impl FnMut(Batch) -> F) -> Result<usize, String>
+    async fn send<F>(
+        &self,
+        sender: &mut impl FnMut(Batch) -> F,
+        unstored: &mut Unstored,
+    ) -> Result<usize, String>
     where
         F: Future<Output = Result<Answer, Failure>>,
     {
+        // While the disk is full, sending the batch again would only bring the same receipts.
+        if unstored.is_some() {
+            return self.store(unstored).await;
+        }
         if self.state().is_stale {
             self.update(|_, _| Ok(()))
                 .await
@@ -119,20 +131,19 @@ impl Queue {
             let limit = limits::RECEIPT_BYTES >> 20;
             return Err(format!("the outcomes take {limit} MiB; dismiss them"));
         }
-        let batch = next_batch(&self.state());
-        let (count, history) = (batch.writes.len(), batch.history.clone());
         let is_unused = self.state().is_unused();
-        if count > 0 {
-            let held = self.state().in_doubt.take();
-            let (sent, guard) = match held {
-                Some(held) => held,
-                None => (0, Arc::clone(&self.0.settled).write_owned().await),
-            };
-            let last = batch.acknowledged.sequence + count as u64;
-            self.state().in_doubt = Some((sent.max(last), guard));
-        }
-        let after = (batch.device, batch.acknowledged);
-        let answer = match sender(batch).await {
+        let (batch, answer) = loop {
+            let batch = next_batch(&self.state());
+            self.doubt(&batch).await;
+            // A sender retries by itself, and must not deliver a write after its withdrawal.
+            tokio::select! {
+                biased;
+                () = self.until(|state| has_withdrawn(state, &batch)) => {}
+                answer = sender(batch.clone()) => break (batch, answer),
+            }
+        };
+        let (count, history) = (batch.writes.len(), batch.history);
+        let answer = match answer {
             Ok(answer) if history.as_ref().is_none_or(|it| *it == answer.history) => answer,
             Ok(_) => return self.stop(Stop::OtherHistory).await,
             Err(Failure::Stop(Stop::OtherHistory)) if is_unused => return self.forget().await,
@@ -144,16 +155,31 @@ impl Queue {
             return Err(format!("{count} writes got {decided} receipts"));
         }
         if decided > 0 || history.is_none() {
-            self.store(after, answer)
-                .await
-                .map_err(|it| it.to_string())?;
+            *unstored = Some(((batch.device, batch.acknowledged), answer));
         }
-        Ok(decided)
+        self.store(unstored).await
     }
 
-    /// Stores the answer to the batch that followed the position `after` of its device.
-    async fn store(&self, after: ([u8; 16], Position), answer: Answer) -> Result<(), OutboxError> {
-        self.update(move |state, change| {
+    /// Records that the writes of `batch` may be applied from now on.
+    async fn doubt(&self, batch: &Batch) {
+        if !batch.writes.is_empty() {
+            let held = self.state().in_doubt.take();
+            let (sent, guard) = match held {
+                Some(held) => held,
+                None => (0, Arc::clone(&self.0.settled).write_owned().await),
+            };
+            let last = batch.acknowledged.sequence + batch.writes.len() as u64;
+            self.state().in_doubt = Some((sent.max(last), guard));
+        }
+    }
+
+    /// Stores an answer, and returns the number of its receipts. A failure leaves it in `unstored`.
+    async fn store(&self, unstored: &mut Unstored) -> Result<usize, String> {
+        let Some((after, answer)) = unstored.clone() else {
+            return Ok(0);
+        };
+        let decided = answer.receipts.len();
+        let stored = self.update(move |state, change| {
             // The file may have been read anew, and the receipts would go to other writes.
             if (state.header.device, state.header.decided) != after {
                 return Ok(());
@@ -167,8 +193,10 @@ impl Queue {
                 });
             }
             Ok(())
-        })
-        .await
+        });
+        stored.await.map_err(|it| it.to_string())?;
+        *unstored = None;
+        Ok(decided)
     }
 
     /// Forgets the history, so that the next batch learns the group's present one.
@@ -205,6 +233,12 @@ impl Queue {
             changed.await;
         }
     }
+}
+
+/// Returns true if `batch` has the payload of a write that is withdrawn by now.
+fn has_withdrawn(state: &State, batch: &Batch) -> bool {
+    let mut writes = state.pending.values().zip(&batch.writes);
+    writes.any(|(entry, (_, payload))| entry.is_withdrawn && payload.is_some())
 }
 
 fn next_batch(state: &State) -> Batch {

@@ -259,10 +259,6 @@ impl Follower {
         if self.queue.settled().now_or_never().is_some() {
             return Ok(());
         }
-        // The group has just responded, so the outbox need not finish its backoff.
-        if self.queue.status().problem.is_some() {
-            self.queue.wake();
-        }
         // A write may be stuck for long, and its receipt with it. The group then confirms that the
         // last decided write is still the device's last. A refusal here proves nothing.
         let confirmed = async {
@@ -271,6 +267,8 @@ impl Follower {
             }
             let answer = outbox::exchange(&self.handle.client, self.queue.position()).await;
             if answer.is_err() {
+                // The group has just responded, so the outbox need not finish its backoff.
+                self.queue.wake();
                 std::future::pending().await
             }
         };

@@ -1,8 +1,11 @@
 //! A client's outbox, which queues the bodies of transactions and sends them to `/v1/outbox`.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use data_encoding::HEXLOWER;
@@ -10,12 +13,14 @@ use hyper::Method;
 use quorate_api::wire::{OutboxBody, OutboxResult, OutboxWrite};
 use quorate_outbox::{Answer, Batch, Failure, Queue, Receipt, limits::BATCH_WRITES};
 use serde_json::Value;
+use tokio::time::sleep;
 
 use super::{Offline, OutboxError, OutboxStatus, QueuedWrite, Stop};
 use crate::{
     client::{Client, body},
     collections::Fields,
     error::Error,
+    limits::REFUSED_RATE,
     transaction::Transaction,
 };
 
@@ -155,12 +160,24 @@ fn needs_lease(element: &Fields) -> bool {
 pub(super) async fn send(client: Client, queue: Queue) {
     // A link that often breaks may never carry a full batch, so a failure shrinks it.
     let most = AtomicUsize::new(BATCH_WRITES);
-    let (client, most) = (&client, &most);
+    let was_refused = AtomicBool::new(false);
+    let (client, most, was_refused) = (&client, &most, &was_refused);
     let sender = move |mut batch: Batch| async move {
         let limit = most.load(Relaxed);
         batch.writes.truncate(limit);
         let count = batch.writes.len();
+        if was_refused.load(Relaxed) {
+            // A quota can stay full for days, and each attempt uploads the whole batch.
+            let payloads = batch.writes.iter().filter_map(|it| it.1.as_ref());
+            let bytes = payloads.map(|it| it.len() as u64).sum();
+            sleep(Duration::from_secs(bytes) / REFUSED_RATE).await;
+        }
         let answer = exchange(client, batch).await;
+        let code = answer.as_ref().err().and_then(Error::code);
+        was_refused.store(
+            matches!(code, Some("quota_exceeded" | "missing_right")),
+            Relaxed,
+        );
         match answer {
             Err(_) if count > 0 => most.store(count.div_ceil(8), Relaxed),
             Ok(_) if count == limit => most.store(BATCH_WRITES.min(2 * limit), Relaxed),

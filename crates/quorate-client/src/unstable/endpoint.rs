@@ -31,7 +31,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 
-use crate::limits::{ANSWER, CONNECT_TIME, LARGE_BODY};
+use crate::limits::{ANSWER, CONNECT_TIME, LARGE_BODY, TRANSFER_SILENCE};
 
 use super::{
     answer::{self, Answer},
@@ -61,6 +61,7 @@ pub struct Endpoint {
     pub local_token: Option<TokenLookup>,
     /// The accepted certificates, if the address starts with `https://`.
     pub trust: Option<Arc<Trust>>,
+    connect_time: Duration,
     /// The idle connections. Without a pool, each request has a connection of its own.
     pool: Option<Arc<Pool>>,
     /// The member to dial by its key, in place of the host.
@@ -156,6 +157,7 @@ impl Endpoint {
                 token: None,
                 local_token: None,
                 trust: has_tls.then(Trust::system),
+                connect_time: CONNECT_TIME,
                 pool: None,
                 #[cfg(feature = "iroh")]
                 member: None,
@@ -207,10 +209,12 @@ impl Endpoint {
         call: &ApiRequest,
         deadline: Instant,
     ) -> Result<Answer, CallError> {
-        let reading = answer::take(response, ANSWER, call.timeout);
         let read = match call.is_transfer {
-            true => reading.await,
-            false => timeout_at(deadline, reading).await.unwrap_or(Ok(None)),
+            true => answer::take(response, ANSWER, call.timeout.max(TRANSFER_SILENCE)).await,
+            false => {
+                let reading = answer::take(response, ANSWER, call.timeout);
+                timeout_at(deadline, reading).await.unwrap_or(Ok(None))
+            }
         };
         let read = read.map_err(CallError::NoAnswer)?;
         read.ok_or_else(|| self.unanswered(call))
@@ -225,9 +229,14 @@ impl Endpoint {
             return sleep_until(deadline).await;
         }
         let upload = Duration::from_secs(call.body.len() as u64) / LEAST_RATE;
-        let probe = ApiRequest::get("/v1/status", call.timeout);
+        // The probe's packets wait in the queues that the upload fills.
+        let probe = ApiRequest::get("/v1/status", call.timeout.max(TRANSFER_SILENCE));
+        let patient = Self {
+            connect_time: probe.timeout,
+            ..self.clone()
+        };
         let answers = async || {
-            let sending = self.send(&probe, Instant::now() + probe.timeout);
+            let sending = patient.send(&probe, Instant::now() + probe.timeout);
             Box::pin(sending).await.is_ok()
         };
         let silent = async {
@@ -347,7 +356,7 @@ impl Endpoint {
         let addresses = resolve(host, self.port).await;
         let mut why = "the host name has no address".to_owned();
         for address in addresses.map_err(|error| self.unreachable(&error.to_string()))? {
-            match timeout(CONNECT_TIME, TcpStream::connect(address)).await {
+            match timeout(self.connect_time, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => {
                     // Responses are awaited one at a time.
                     stream.set_nodelay(true).unwrap_or_default();
@@ -371,7 +380,7 @@ impl Endpoint {
         if self.trust.is_some() {
             return Err(self.unreachable("a simulation has no TLS; use http://"));
         }
-        let dialed = timeout(CONNECT_TIME, dialing).await;
+        let dialed = timeout(self.connect_time, dialing).await;
         let dialed = dialed.map_err(|_| self.unreachable("timed out"))?;
         let (stream, address) = dialed.map_err(|error| self.unreachable(&error.to_string()))?;
         let sender = start(stream).await.map_err(|error| self.broken(&error))?;

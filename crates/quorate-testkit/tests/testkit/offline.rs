@@ -9,7 +9,7 @@ use quorate_client::{
 };
 use quorate_state::{Fork, unstable::devices::records};
 use quorate_testkit::{Fault, Host, Result, Sim, check};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::common::{ADMIN, Peer, client, millis, secs, until};
 
@@ -67,7 +67,8 @@ fn a_large_write_leaves_peers_that_hang() {
         sim.client("phone", |host| async move {
             let (client, offline) = device(&host).await?;
             for peer in ["peer-0", "peer-1", "peer-2"] {
-                host.inject(Fault::pause(peer), secs(20));
+                // A large transfer allows 30 s of silence.
+                host.inject(Fault::pause(peer), secs(45));
                 sleep(millis(10)).await;
                 let id = insert(&client, &offline, "large", 500_000).await?;
                 offline.outbox().wait(id).await?;
@@ -304,6 +305,81 @@ fn the_outbox_of_a_copied_member_names_the_cause_of_its_end() {
                 }
             }
             Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_write_that_is_withdrawn_in_an_outage_is_not_delivered_by_a_retry() {
+    check(0..1, |sim| {
+        peers(sim, 1);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            let net = Network::builder("test").data_dir(host.dir().join("member"));
+            let net = net.build().await?;
+            let group = net
+                .group(GroupKey::named("test"))
+                .bootstrap(Bootstrap::Join);
+            let group = group.reader().open().await?;
+            let (member, counter) = (group.outbox().await?, group.counter("adds"));
+            member.wait(member.push("", counter.add(1)).await?).await?;
+            sleep(secs(5)).await;
+
+            host.inject(Fault::crash("peer-0"), secs(61));
+            sleep(secs(60)).await;
+            let first = insert(&client, &offline, "undone", 1).await?;
+            let second = member.push("undone", counter.add(1)).await?;
+            sleep(millis(300)).await;
+            offline.outbox().withdraw(first).await?;
+            member.withdraw(second).await?;
+            for write in [
+                offline.outbox().wait(first).await?,
+                member.wait(second).await?,
+            ] {
+                assert!(
+                    matches!(write.state, WriteState::Refused { .. }),
+                    "{write:?}"
+                );
+            }
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn an_upload_survives_the_delay_that_it_causes_on_its_link() {
+    check(0..1, |sim| {
+        peers(sim, 1);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            host.inject(Fault::thin_link("phone", 128_000), secs(200));
+            let id = insert(&client, &offline, "large", 640_000).await?;
+            sleep(secs(1)).await;
+            host.inject(Fault::delay("phone", secs(3)), secs(20));
+            timeout(secs(60), offline.outbox().wait(id)).await??;
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_device_that_cannot_store_a_receipt_does_not_send_the_write_again() {
+    check(0..1, |sim| {
+        sim.client("peer-0", |host| async move {
+            let peer = Peer::start(&host).await?;
+            let index = || peer.group.status().applied.index.0;
+            sleep(secs(15)).await;
+            let before = index();
+            sleep(secs(30)).await;
+            assert_eq!(index(), before);
+            Ok(())
+        });
+        sim.host("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            host.inject(Fault::delay("phone", millis(100)), secs(1));
+            insert(&client, &offline, "applied", 1).await?;
+            host.inject(Fault::full_disk("phone"), secs(60));
+            std::future::pending().await
         });
     });
 }

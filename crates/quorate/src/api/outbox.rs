@@ -263,6 +263,12 @@ impl Outbox {
         });
         let writes = Vec::from_iter(writes);
         let (device, history) = (outbox::device(&batch.device), history.transpose()?);
+        if self.group.group_shared.access.borrow().contact != Contact::Now {
+            // A proposal cannot be cancelled while it waits for a leader, and so not be withdrawn.
+            let reached = self.group.snapshot(Read::Linearizable).await;
+            let unavailable = || WriteError::Unavailable { value: () }.to_string();
+            reached.map_err(|_| Failure::Problem(unavailable()))?;
+        }
         let sent = self
             .group
             .submit_outbox(device, history, acknowledged, &writes);

@@ -47,6 +47,7 @@ impl Endpoint {
             local_token: None,
             trust: None,
             pool: None,
+            connect_time: crate::limits::CONNECT_TIME,
             member: Some(Member { dialer, peer }),
         }
     }

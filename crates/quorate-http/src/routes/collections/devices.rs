@@ -118,8 +118,8 @@ fn known_device(state: &Fork, text: &str) -> Result<Device, ApiError> {
             ApiError::new(
                 StatusCode::NOT_FOUND,
                 "device_not_found",
-                format!("the device {text} has never written, or is already retired"),
-                "take the id from `quorate device list`",
+                format!("no device is listed as {text}, or it is already retired"),
+                "take the id from `quorate device list`, which shows hashes of the private ids",
             )
         })
 }
