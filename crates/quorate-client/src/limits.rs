@@ -73,6 +73,10 @@ pub(crate) const MIRROR_INQUIRY: Duration = Duration::from_secs(1);
 #[cfg(feature = "offline")]
 pub(crate) const MIRROR_RECEIPTS: Duration = CALL_TIME;
 
+/// Bytes that a disk must take before a failed mirror is opened again: room for its repair.
+#[cfg(feature = "offline")]
+pub(crate) const MIRROR_ROOM: usize = 256 << 10;
+
 /// Bytes of a request whose upload takes a noticeable time on a thin link: 2 s at the least rate.
 pub(crate) const LARGE_BODY: usize = 8_000;
 
@@ -125,7 +129,3 @@ mod tests {
         assert_eq!(seconds, [1, 2, 4, 256, 300, 300]);
     }
 }
-
-/// Bytes that a disk must take before a failed mirror is opened again: room for its repair.
-#[cfg(feature = "offline")]
-pub(crate) const MIRROR_ROOM: usize = 256 << 10;
