@@ -123,7 +123,7 @@ async fn a_program_shares_the_map_kv_over_tls_unless_it_leaves_the_data_routes_o
             .map(Some)
             .contains(&operation["tags"][0].as_str())
             || path.starts_with("/v1/collections")
-            || path == "/v1/outbox";
+            || ["/v1/outbox", "/v1/devices"].contains(&path.as_str());
         let response = get(&path.replace(['{', '}'], ""));
         match is_data {
             true => assert_eq!(response.error(404), "not_served", "{path}"),

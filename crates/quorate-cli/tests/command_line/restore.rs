@@ -427,14 +427,18 @@ fn up_refuses_a_misconfigured_backup_and_serves_despite_a_failing_store() {
 fn a_restore_and_a_stranded_device_both_ask_for_a_new_connection_string() {
     let site = Site::new();
     let mut up = site.up("a", &["--bootstrap=alone"]);
-    up.wait_ready();
+    wait_stored(&up, &Written::new());
     let create = ["token", "create", "phone", "--admin", "--connection-string"];
     let string = site.world.run(&create).code(0).out;
     let listen = up.wait_line(|line| line.starts_with("listen "));
     let address = listen.split_whitespace().nth(1).unwrap();
+    // The status needs a token now, which the command finds.
+    let status = || site.world.run(&["status", "--json"]).code(0).json();
     let put = site.world.run(&["put", "k", "v", "--json"]).code(0).json();
     let index = put["cursor"].as_str().unwrap().rsplit('/').next().unwrap();
-    wait_stored(&up, &[("k".to_owned(), index.parse().unwrap())].into());
+    eventually("the backup has the token", || {
+        (status()["backup"]["restorable_index"].as_u64() >= index.parse().ok()).then_some(())
+    });
     up.kill();
 
     let restored = site.restore("b", &[]).code(0);
