@@ -18,7 +18,8 @@ fn send(up: &Up, device: u32, history: &Value) -> Response {
 #[test]
 fn retired_devices_free_their_space_and_their_writes_stay_refused() {
     let world = World::new();
-    let options = ["--bootstrap=alone", "--data-dir", "data"];
+    let data = world.path("data");
+    let options = ["--bootstrap=alone", "--data-dir", data.to_str().unwrap()];
     let mut up = world.up(&options);
     up.wait_ready();
     let history = send(&up, 0, &Value::Null).json()["history"].clone();
