@@ -273,13 +273,17 @@ fn a_killed_coordinator_and_a_killed_restore_both_resume() {
 #[test]
 fn a_paused_writer_is_replaced_and_fenced() {
     let site = Site::new();
-    let peers = ["a", "b", "c"].map(|dir| site.up(dir, &["--expect", "3"]));
+    // The leader has no backup. It would take the lease only to offer it to the others, and the
+    // paused peer could then get it back without ever standing by.
+    let dir = site.path("a");
+    let leader = (site.world).up(&["--data-dir", &dir, "--expect=3", "--leader-priority=1"]);
+    let peers = ["b", "c"].map(|dir| site.up(dir, &["--expect", "3"]));
     let role = |up: &Up| up.status()["backup"]["role"].clone();
     let paused = eventually("a follower writes the backup", || {
-        let writes = |up: &Up| role(up) == "writer" && up.status()["role"] != "leader";
-        peers.iter().position(writes)
+        let leads = leader.status()["role"] == "leader";
+        peers.iter().position(|up| leads && role(up) == "writer")
     });
-    let (paused, other) = (&peers[paused], &peers[(paused + 1) % 3]);
+    let (paused, other) = (&peers[paused], &peers[1 - paused]);
     let mut written = write(other, "before", 30);
     thread::scope(|scope| {
         let load = scope.spawn(|| write(other, "during", 60));
@@ -297,7 +301,7 @@ fn a_paused_writer_is_replaced_and_fenced() {
     wait_stored(paused, &written);
     site.backup("verify", &["--replay"]).code(0);
     assert_eq!(paused.status()["backup"]["gaps"], 0);
-    drop(peers);
+    drop((leader, peers));
     assert_eq!(site.restored_keys("new", &[]), keys_at(&written, u64::MAX));
 }
 
