@@ -89,6 +89,10 @@ pub(crate) const TRANSFER_SILENCE: Duration = Duration::from_secs(30);
 #[cfg(feature = "offline")]
 pub(crate) const REFUSED_RATE: u32 = 16_000;
 
+/// The silence after which TCP probes a connection. A peer that has lost power after a large upload
+/// answers other requests again, so only its reset shows that the upload's response will not come.
+pub(crate) const TCP_KEEPALIVE: Duration = Duration::from_secs(10);
+
 /// How long a client waits for a connection.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
 

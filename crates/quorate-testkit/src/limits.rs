@@ -53,3 +53,6 @@ pub(crate) const SHRINK_TIME: Duration = Duration::from_secs(30);
 
 /// The stack of a simulation's thread. Futures of a debug build are large.
 pub(crate) const STACK_BYTES: usize = 32 << 20;
+
+/// The silence after which the dialing side probes a TCP connection, as the Rust client does.
+pub(crate) const TCP_KEEPALIVE: Duration = Duration::from_secs(10);

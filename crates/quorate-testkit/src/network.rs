@@ -14,7 +14,7 @@ use quorate_env::unstable::{Channel, Delivery, Priority, Process, Traffic};
 use quorate_sim::{Rng, unstable::rng};
 
 use crate::{
-    limits::{LOSS_CHECK, PACKET, STEP},
+    limits::{LOSS_CHECK, PACKET, STEP, TCP_KEEPALIVE},
     trace::{Kind, Summary, Trace},
     world::{Machine, World},
 };
@@ -193,7 +193,9 @@ impl Network {
         self.connections.retain(|_, Connection { sides, idle }| {
             for at in 0..2 {
                 let is_other_open = is_open(&sides[1 - at]);
+                let has_ended = !hosts[sides[1 - at].process.host].runs(sides[1 - at].process);
                 let (other, side) = (sides[1 - at].process.host, &mut sides[at]);
+                let is_probed = at == 0 && has_ended && now - side.heard >= TCP_KEEPALIVE;
                 let host = side.process.host;
                 let hears = reaches(hosts, other, host);
                 if hears && is_other_open && !hosts[other].is_frozen() {
@@ -202,7 +204,9 @@ impl Network {
                 let is_lost = match idle {
                     Some(idle) => now - side.heard > *idle,
                     // A machine that is up resets the connections of its earlier programs.
-                    None => side.is_unanswered && hears && !hosts[other].faults.is_down,
+                    None => {
+                        (side.is_unanswered || is_probed) && hears && !hosts[other].faults.is_down
+                    }
                 };
                 if is_lost && is_open(side) {
                     side.is_closed = true;

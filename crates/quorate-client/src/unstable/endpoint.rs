@@ -31,7 +31,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 
-use crate::limits::{ANSWER, CONNECT_TIME, LARGE_BODY, TRANSFER_SILENCE};
+use crate::limits::{ANSWER, CONNECT_TIME, LARGE_BODY, TCP_KEEPALIVE, TRANSFER_SILENCE};
 
 use super::{
     answer::{self, Answer},
@@ -360,6 +360,8 @@ impl Endpoint {
                 Ok(Ok(stream)) => {
                     // Responses are awaited one at a time.
                     stream.set_nodelay(true).unwrap_or_default();
+                    let probes = socket2::TcpKeepalive::new().with_time(TCP_KEEPALIVE);
+                    drop(socket2::SockRef::from(&stream).set_tcp_keepalive(&probes));
                     let sender = match &self.trust {
                         Some(trust) => start(trust.connect(self, host, stream).await?).await,
                         None => start(stream).await,
@@ -391,12 +393,21 @@ impl Endpoint {
         CallError::NoAnswer(self.silent(call.timeout, call.method != Method::GET))
     }
 
+    fn silence_note(&self) -> &'static str {
+        #[cfg(feature = "iroh")]
+        if self.member.is_some() {
+            return key::RESTORED;
+        }
+        ""
+    }
+
     fn silent(&self, time_limit: Duration, changes: bool) -> Failure {
         Failure::new(
             Code::Timeout,
             format!(
-                "{self} did not respond within {} ms",
-                time_limit.as_millis()
+                "{self} did not respond within {} ms{}",
+                time_limit.as_millis(),
+                self.silence_note()
             ),
             if changes {
                 "the request may still take effect: before retrying, check the result on another \

@@ -30,6 +30,9 @@ impl PartialEq for Member {
     }
 }
 
+/// A restored peer has a new key, and usually a new address. Its devices then only see silence.
+pub(super) const RESTORED: &str = "; after a restore, a device needs a new connection string";
+
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "key:{}", self.peer.short())
@@ -56,7 +59,12 @@ impl Endpoint {
 impl Member {
     pub(super) async fn connect(&self) -> Result<(Sender, SocketAddr), Failure> {
         // Concurrent requests dial one after another, so each of them needs its own limit.
-        let late = |_| Err(format!("no answer within {} s", DIAL_TIME.as_secs()));
+        let late = |_| {
+            Err(format!(
+                "no answer within {} s{RESTORED}",
+                DIAL_TIME.as_secs()
+            ))
+        };
         let opened = timeout(DIAL_TIME, self.dialer.open(self.peer)).await;
         let stream = opened.unwrap_or_else(late).map_err(|why| {
             Failure::new(
