@@ -51,6 +51,11 @@ pub(crate) const APPLIED_FILE: u64 = 16 << 20;
 #[cfg(feature = "outbox")]
 pub(crate) const OUTBOX_OPEN_RETRY: Duration = Duration::from_millis(20);
 
+/// The bytes per second down to which a member's outbox sends a batch only once. An HTTP server
+/// demands the same rate of a client.
+#[cfg(feature = "outbox")]
+pub(crate) const OUTBOX_MIN_RATE: u32 = 4_000;
+
 /// The most bytes that a device's id and position add to the command of a queued write.
 #[cfg(feature = "outbox")]
 pub(crate) const OUTBOX_OVERHEAD: usize = 128;

@@ -32,6 +32,7 @@ pub async fn submit_outbox(
     acknowledged: Position,
     writes: &[([u8; 16], Action<'_>)],
 ) -> Result<(GenesisId, Vec<Decision>), BatchError> {
+    let device = (device.0, device.1, group.shared.timeout);
     (group.submit_guarded_outbox(device, history, acknowledged, writes)).await
 }
 

@@ -61,6 +61,54 @@ fn a_large_write_and_a_large_page_cross_a_thin_link_once() {
 }
 
 #[test]
+fn a_members_large_write_crosses_a_thin_link_once_and_outlasts_its_leader() {
+    check(0..1, |sim| {
+        peers(sim, 3);
+        sim.client("laptop", |host| async move {
+            let peer = Peer::with(&host, |it| it.reader().bootstrap(Bootstrap::Join)).await?;
+            let (outbox, map) = (
+                peer.group.outbox().await?,
+                peer.group.map::<u32, String>("m"),
+            );
+            let push = |bytes| outbox.push("write", map.insert(0, "x".repeat(bytes)));
+            outbox.wait(push(1).await?).await?;
+            // The value needs 10 s in each direction.
+            host.inject(Fault::thin_link("laptop", 240_000), secs(200));
+            let began = host.elapsed();
+            outbox.wait(push(300_000).await?).await?;
+            let took = host.elapsed() - began;
+            assert!((secs(20)..secs(25)).contains(&took), "{took:?}");
+
+            let id = push(300_000).await?;
+            sleep(secs(1)).await;
+            for peer in ["peer-0", "peer-1", "peer-2"] {
+                host.inject(Fault::crash(peer), secs(1));
+            }
+            timeout(secs(45), outbox.wait(id)).await??;
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_large_write_is_sent_again_if_its_peer_loses_power_after_the_upload() {
+    check(0..1, |sim| {
+        peers(sim, 1);
+        sim.client("phone", |host| async move {
+            let (client, offline) = device(&host).await?;
+            host.inject(Fault::pause("peer-0"), secs(2));
+            sleep(millis(10)).await;
+            let id = insert(&client, &offline, "large", 50_000).await?;
+            sleep(secs(1)).await;
+            host.inject(Fault::crash("peer-0"), secs(1));
+            // The allowance for the upload ends only after 16 s.
+            timeout(secs(13), offline.outbox().wait(id)).await??;
+            Ok(())
+        });
+    });
+}
+
+#[test]
 fn a_large_write_leaves_peers_that_hang() {
     check(0..1, |sim| {
         peers(sim, 3);
@@ -233,6 +281,10 @@ fn a_member_reads_its_queued_writes_back() {
             assert_eq!(outbox.content(both, &stock)?.get(), -3);
             assert!(outbox.content(both, &notes)?.is_empty());
             assert!(outbox.content(both, &group.counter("list")).is_err());
+
+            let bounded = group.atomically((list.push_back(41), list.pop_front()));
+            let bounded = outbox.push("bounded", bounded).await?;
+            assert_eq!(outbox.content(bounded, &list)?.get(0)?, Some(41));
             Ok(())
         });
     });

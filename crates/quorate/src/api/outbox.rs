@@ -3,7 +3,9 @@
 mod content;
 pub(crate) mod view;
 
-use std::{collections::BTreeSet, fmt, future::Future, path::Path, sync::atomic::Ordering};
+use std::{
+    collections::BTreeSet, fmt, future::Future, path::Path, sync::atomic::Ordering, time::Duration,
+};
 
 use bytes::Bytes;
 use quorate_core::GenesisId;
@@ -16,6 +18,7 @@ use quorate_state::collections::{
     outbox::{self, Action, Verdict},
 };
 use quorate_state::unstable::devices::WITHDRAWN;
+use quorate_state::unstable::guard::Guard;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -26,8 +29,8 @@ use super::{
 };
 use crate::{
     base::position::{Position, parse_genesis},
-    limits::{COMMAND, IDENTITY_TIME, OUTBOX_OPEN_RETRY, OUTBOX_OVERHEAD},
-    model::access::Contact,
+    limits::{COMMAND, IDENTITY_TIME, OUTBOX_MIN_RATE, OUTBOX_OPEN_RETRY, OUTBOX_OVERHEAD},
+    model::{access::Contact, query::ReadError, status::GroupStatus},
 };
 
 /// A member's durable queue of writes. Created by [`Group::outbox`]; clones share the queue.
@@ -188,7 +191,8 @@ impl Outbox {
     }
 
     /// Continues after a [`Stop`], as a new device. With `keep_pending` the pending writes are
-    /// sent, and **may take effect a second time**. Otherwise they are discarded.
+    /// sent, and **may take effect a second time**. Otherwise they are discarded. A withdrawn write
+    /// then ends as refused, even if it was applied before the stop.
     ///
     /// # Errors
     /// [`OutboxError::NotStopped`], or a failure of the disk.
@@ -269,24 +273,53 @@ impl Outbox {
             let unavailable = || WriteError::Unavailable { value: () }.to_string();
             reached.map_err(|_| Failure::Problem(unavailable()))?;
         }
-        let sent = self
-            .group
-            .submit_outbox(device, history, acknowledged, &writes);
-        let (genesis, decisions) = sent.await.map_err(|error| match error {
+        // The batch crosses this member's link twice: to the leader, and back in the log.
+        let bytes: usize = batch
+            .writes
+            .iter()
+            .flat_map(|it| &it.1)
+            .map(Bytes::len)
+            .sum();
+        let transfer = Duration::from_secs(2 * bytes as u64 / u64::from(OUTBOX_MIN_RATE));
+        let timeout = self.group.shared.timeout.saturating_add(transfer);
+        let (began, device) = (Instant::now(), (device, Guard::default(), timeout));
+        let sent = (self.group).submit_guarded_outbox(device, history, acknowledged, &writes);
+        let sent = tokio::select! {
+            biased;
+            () = self.path_changed(), if !transfer.is_zero() => Err(WriteError::Unknown.into()),
+            sent = sent => sent,
+        };
+        let (genesis, decisions) = sent.map_err(|error| match error {
             BatchError::Diverged | BatchError::Retired => Failure::Stop(Stop::Diverged),
             BatchError::OtherHistory => Failure::Stop(Stop::OtherHistory),
             other => Failure::Problem(other.to_string()),
         })?;
         if let Some(last) = decisions.last() {
             // A write that is dismissed before this peer has applied it would be missing in views.
-            let applied = self.group.snapshot(Read::AtLeast(last.cursor)).await;
-            applied.map_err(|error| Failure::Problem(error.to_string()))?;
+            while let Err(error) = self.group.snapshot(Read::AtLeast(last.cursor)).await {
+                if error != ReadError::Unavailable || began.elapsed() >= timeout {
+                    return Err(Failure::Problem(error.to_string()));
+                }
+            }
         }
         let receipts = decisions.iter().map(|it| receipt(genesis, it));
         Ok(Answer {
             history: genesis.to_string(),
             receipts: receipts.collect(),
         })
+    }
+
+    /// Waits until the term changes, or the link to the present leader does. Either may lose a
+    /// batch, which would otherwise be noticed only at its timeout.
+    async fn path_changed(&self) {
+        let mut status = self.group.group_shared.status.clone();
+        let leader = status.borrow().leader.map(|it| it.peer);
+        let path = |status: &GroupStatus| {
+            let link = status.peers.iter().find(|it| Some(it.peer) == leader);
+            (status.term, link.map(|it| (it.link, it.since)))
+        };
+        let before = path(&status.borrow());
+        drop(status.wait_for(|it| path(it) != before).await);
     }
 }
 

@@ -4,6 +4,8 @@
 //! The commands are pipelined, so a batch costs one round trip. The state machine applies a write
 //! only right after its predecessor, so a command that is lost or overtaken does no harm.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesOrdered};
 use quorate_core::{Cursor, GenesisId};
@@ -89,14 +91,14 @@ impl Group {
         acknowledged: Position,
         writes: &[([u8; 16], Action<'_>)],
     ) -> Result<(GenesisId, Vec<Decision>), BatchError> {
-        let device = (device, Guard::default());
+        let device = (device, Guard::default(), self.shared.timeout);
         (self.submit_guarded_outbox(device, history, acknowledged, writes)).await
     }
 
     /// As [`Self::submit_outbox`]. A write that `guard` refuses does not use up its number.
     pub(crate) async fn submit_guarded_outbox(
         &self,
-        (device, guard): (Device, Guard),
+        (device, guard, timeout): (Device, Guard, Duration),
         history: Option<GenesisId>,
         acknowledged: Position,
         writes: &[([u8; 16], Action<'_>)],
@@ -115,11 +117,11 @@ impl Group {
         };
         let mut sent = FuturesOrdered::new();
         if writes.is_empty() {
-            sent.push_back(self.propose(step).guarded(guard));
+            sent.push_back(self.propose(step).timeout(timeout).guarded(guard));
         }
         for &(chain, action) in writes {
             step.write = Some((chain, action));
-            sent.push_back(self.propose(step).guarded(guard));
+            sent.push_back(self.propose(step).timeout(timeout).guarded(guard));
             let sequence = step.after.sequence.saturating_add(1);
             step.after = Position { sequence, chain };
         }

@@ -20,8 +20,9 @@ impl Outbox {
     /// Returns what the write `id` stores in `collection`, as a view that holds nothing else. A
     /// handle with an earlier version's types reads the writes that this version has queued.
     ///
-    /// The conditions, the removals and the `otherwise` branch are left out. A counter has the
-    /// added amount. Costs O(size of the write), and does no I/O.
+    /// The conditions and the removals from a list are left out, and so is the `otherwise` branch
+    /// unless it is the only one. A counter has the added amount. Costs O(size of the write), and
+    /// does no I/O.
     ///
     /// # Errors
     /// [`OutboxError::Unknown`], or [`OutboxError::NoResult`] if the write uses the name for
@@ -36,12 +37,15 @@ impl Outbox {
 
 fn run_alone(command: &[u8]) -> Option<Snapshot> {
     let ops = match Command::decode(command).ok()? {
-        Command::Transaction { then, .. } => then,
+        Command::Transaction { then, .. } if !then.is_empty() => then,
         command => command.ops().cloned().collect(),
     };
     let mut replayer = Replayer::new(Arc::new(Collections), GenesisId([0; 16]), None)?;
     let version = *replayer.replica.machine().versions().end();
-    let commands = ops.into_iter().map(unconditional);
+    let commands = ops
+        .into_iter()
+        .filter(|it| !shortens_list(it))
+        .map(unconditional);
     let commands = commands.map(|op| Body::Command(Command::One(op).encode()));
     let bodies = [Body::Upgrade { version }].into_iter().chain(commands);
     let term = Term(1);
@@ -49,6 +53,17 @@ fn run_alone(command: &[u8]) -> Option<Snapshot> {
     replayer.apply(entries.collect(), false).ok()?;
     let tree = replayer.replica.tree().clone();
     Some(Snapshot::new(replayer.applied(), tree))
+}
+
+/// On the empty list, such an operation would remove the write's own values.
+fn shortens_list(op: &Op<'_>) -> bool {
+    matches!(
+        op,
+        Op::List {
+            op: ListOp::Pop(_) | ListOp::Remove(_) | ListOp::Truncate(_),
+            ..
+        }
+    )
 }
 
 /// Returns an operation that stores the same value, and succeeds whatever the collection holds.
