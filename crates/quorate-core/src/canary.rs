@@ -128,6 +128,14 @@ pub enum Bug {
     ZonesIgnored,
     /// A voter is swapped for an equal learner, so a steady group never stops changing.
     SwapWithoutGain,
+    /// A parent sends its children entries that are not committed.
+    UncommittedRelayed,
+    /// A learner is promoted with entries that only its parent has vouched for.
+    RelayedLogUnchecked,
+    /// An uninvited peer of a group with a name-derived key becomes a parent.
+    UntrustedParent,
+    /// The leader gives a learner one of its own descendants as its parent.
+    ParentCycle,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -199,6 +207,10 @@ impl Bug {
             Self::PromotedWithoutLinks,
             Self::ZonesIgnored,
             Self::SwapWithoutGain,
+            Self::UncommittedRelayed,
+            Self::RelayedLogUnchecked,
+            Self::UntrustedParent,
+            Self::ParentCycle,
         ])
     }
 

@@ -15,6 +15,7 @@
 //! | [`divergence`], [`digest_comparison`] | comparison of state digests |
 //! | [`members`] | names, and operator membership requests |
 //! | [`links`] | the peers to which the group needs links |
+//! | [`tunnel`] | the path to the leader through a voter |
 //! | [`quiescence`] | the timers that idle groups share |
 //! | [`presence`], [`view`] | reachable peers, and the read-only status |
 
@@ -33,6 +34,7 @@ pub(crate) mod quiescence;
 pub(crate) mod snapshot_sharing;
 mod state;
 pub(crate) mod state_sync;
+pub(crate) mod tunnel;
 pub(crate) mod view;
 
 use std::{
@@ -50,6 +52,7 @@ use self::{
     checkpoints::Checkpoints,
     links::LinkNeeds,
     state_sync::StateSync,
+    tunnel::Tunnels,
 };
 use crate::{
     canary::{Canary, Planted},
@@ -120,6 +123,7 @@ pub(crate) struct Group {
     round_trips: BTreeMap<PeerId, Duration>,
     directory: Directory,
     link_needs: LinkNeeds,
+    pub(crate) tunnels: Tunnels,
     /// The leader that has no room for this peer.
     refused_by: Option<PeerId>,
     /// Whether the first election of a new history starts at a term that depends on its id.
@@ -203,6 +207,7 @@ impl Group {
             round_trips: BTreeMap::new(),
             directory: Directory::default(),
             link_needs: LinkNeeds::default(),
+            tunnels: Tunnels::default(),
             refused_by: None,
             has_distinct_terms,
             left: false,
@@ -457,8 +462,9 @@ impl Group {
     pub(crate) fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.throttle_appends();
         if let Some(raft) = &mut self.raft {
-            let peers = &self.peers;
-            raft.settle(now, |member| peers.contains(&member), out);
+            let (peers, tunnels) = (&self.peers, &self.tunnels);
+            let is_reachable = |it| peers.contains(&it) || tunnels.via(it).is_some();
+            raft.settle(now, is_reachable, out);
             if self.begun {
                 raft.answer_reads(self.applier.applied, out);
             }
@@ -468,6 +474,7 @@ impl Group {
         // A follower is throttled by the checkpoint that may have just begun.
         self.throttle_appends();
         self.announce(out);
+        self.review_tunnels();
     }
 
     /// Returns when [`Group::tick`] or [`Group::review_needs`] is due.

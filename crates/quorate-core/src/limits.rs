@@ -16,6 +16,15 @@ pub const LEARNERS: usize = 256;
 /// The most members that all have links to each other. A link costs keep-alives on both sides.
 pub(crate) const FULL_MESH: usize = 5;
 
+/// Learners up to which the leader sends every member its entries itself.
+pub(crate) const FEW_LEARNERS: usize = 4;
+
+/// Children that the leader assigns to one member.
+pub(crate) const FAN_OUT: usize = 4;
+
+/// Subscriptions that one member serves. Former children may not have ended theirs yet.
+pub(crate) const CHILDREN: usize = 2 * FAN_OUT;
+
 /// The longest delay of an idle learner's heartbeats. With an election timeout of the WAN profile
 /// it stays below the time after which a peer without contact refuses tokens.
 pub(crate) const IDLE_SLACK: std::time::Duration = std::time::Duration::from_millis(3_500);

@@ -272,6 +272,17 @@ pub struct MemberProfile {
     pub voter_priority: u32,
     /// Whether the peer has no data directory. The leader prefers voters that have one.
     pub is_in_memory: bool,
+    /// Whether the peer sends no entries to other learners.
+    pub declines_children: bool,
+    /// On a voter: whether the group has no replication tree. On a learner: whether that learner
+    /// stays outside the tree.
+    pub disables_tree: bool,
+}
+
+impl MemberProfile {
+    pub(crate) fn takes_children(&self) -> bool {
+        !self.declines_children && !self.disables_tree
+    }
 }
 
 /// The members of a group, as one peer sees them with the leader's help.
@@ -319,6 +330,9 @@ pub struct MemberStatus {
     pub lacks_links: bool,
     /// The number of committed entries that the member has not acknowledged, if the leader knows.
     pub lag: Option<u64>,
+    /// The member that passes entries on to this learner. `None` if the leader sends them over a
+    /// link of its own, or has not answered.
+    pub parent: Option<PeerId>,
     /// Whether the leader has heard from the member within an election timeout.
     pub reachable: Option<bool>,
     /// The reason why a learner is not a voter. `hold` is more precise when it is set.

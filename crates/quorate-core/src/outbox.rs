@@ -12,7 +12,9 @@ use crate::{
     id::{GenesisId, Member, PeerId, SessionId},
     membership::MemberError,
     state_op::StateOp,
-    wire::{MemberMessage, Message, PlacementMessage, Replication, SyncMessage},
+    wire::{
+        Append, MemberMessage, Message, PlacementMessage, Replication, SyncMessage, TreeMessage,
+    },
 };
 
 /// The pending outputs of one group. The peer drains them after each call into the group.
@@ -28,6 +30,8 @@ pub(crate) struct Outbox {
     pub(crate) member_replies: Vec<(RequestId, Result<(), MemberError>)>,
     /// Frames of the group's entries lane, in order.
     pub(crate) frames: Vec<(Member, Replication)>,
+    /// Committed entries for children in the replication tree.
+    pub(crate) relayed: Vec<(Member, Append)>,
     /// Chunks of snapshots.
     pub(crate) chunks: Vec<Chunk>,
     /// Writes to the durable log, in order.
@@ -65,6 +69,7 @@ impl Outbox {
             && self.member_messages.is_empty()
             && self.sync_messages.is_empty()
             && self.frames.is_empty()
+            && self.relayed.is_empty()
             && self.chunks.is_empty()
             && self.disk.is_empty()
             && self.state.is_empty()
@@ -100,6 +105,12 @@ impl Outbox {
         self.member_messages.push((to, message));
     }
 
+    /// Sends a message of the replication tree, if the receiver understands it.
+    pub(crate) fn tree(&mut self, to: Member, message: TreeMessage) {
+        self.member_messages
+            .push((to, MemberMessage::Tree(message)));
+    }
+
     /// Sends a control message to a member of a history that this peer is not part of.
     pub(crate) fn send_to_history(&mut self, to: Member, genesis: GenesisId, message: Message) {
         self.messages.push((to, Some(genesis), message));
@@ -117,6 +128,7 @@ impl Outbox {
             .retain(|(_, it)| matches!(it, MemberMessage::Profile(_)));
         self.sync_messages.clear();
         self.frames.clear();
+        self.relayed.clear();
         self.chunks.clear();
     }
 

@@ -20,6 +20,7 @@ mod members;
 mod quiescence;
 mod round_trip;
 mod timers;
+mod tunnel;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -189,6 +190,7 @@ impl Peer {
     #[must_use]
     pub fn without_link_reports(mut self) -> Self {
         self.links.withhold(Capabilities::PLACEMENT);
+        self.links.withhold(Capabilities::REPLICATION_TREE);
         self
     }
 

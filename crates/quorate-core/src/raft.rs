@@ -21,6 +21,7 @@
 //! | [`replication::commit`] | the commit rule | 5.4.2, figure 8 |
 //! | [`replication::delegate`] | catch-up from other followers | ours |
 //! | [`replication::install_snapshot`] | InstallSnapshot, and staged entries | 7 |
+//! | [`tree`] | learners that get committed entries from each other | ours |
 //! | [`compaction`] | log compaction and retention | 7 |
 //! | [`membership::configurations`] | the configurations in the log | 6; D 4.1 |
 //! | [`membership::change`] | joint consensus | 6; D 4.3 |
@@ -73,6 +74,7 @@ mod shutdown;
 mod stateless;
 pub(crate) mod status;
 mod timeouts;
+pub(crate) mod tree;
 mod upgrade;
 
 use std::{
@@ -97,6 +99,7 @@ use self::{
     replication::{delegate::Delegations, install_snapshot::Staging},
     role::RoleState,
     timeouts::Timeouts,
+    tree::Tree,
     upgrade::ActiveVersion,
 };
 use crate::{
@@ -170,6 +173,7 @@ pub(crate) struct Raft {
     ack_due: bool,
     staging: Option<Staging>,
     delegations: Delegations,
+    tree: Tree,
     proposals: Proposals,
     /// The wall-clock time of the last settle, with which entries are stamped.
     wall: Wall,
@@ -180,6 +184,8 @@ pub(crate) struct Raft {
     leaves: BTreeMap<PeerId, Leaver>,
     /// The incarnations that have a link to this peer.
     linked: Vec<Member>,
+    /// On the leader: the members without a link, each with the voter that passes its frames on.
+    pub(crate) tunnels: BTreeMap<Member, Member>,
     /// The linked peers that may be learners but not voters.
     untrusted: BTreeSet<PeerId>,
     directory: Directory,
@@ -273,12 +279,14 @@ impl Raft {
             ack_due: false,
             staging: None,
             delegations: Delegations::default(),
+            tree: Tree::default(),
             proposals: Proposals::starting_at(first_number, start.planted),
             wall: Wall(0),
             reads: Reads::starting_at(first_number, start.planted),
             joins: BTreeMap::new(),
             leaves: BTreeMap::new(),
             linked: Vec::new(),
+            tunnels: BTreeMap::new(),
             untrusted: BTreeSet::new(),
             directory: Directory::default(),
             own_links: OwnLinks::default(),
@@ -305,6 +313,7 @@ impl Raft {
             expiry_at: Time::NEVER,
             quiescent: None,
         };
+        raft.tree = Tree::recovered(raft.log.last().index, raft.configurations.votes());
         raft.reset_election(now);
         raft
     }
@@ -328,7 +337,9 @@ impl Raft {
         } else {
             let before = self.log.durable();
             self.log.written(id);
-            self.ack_due |= self.log.durable() > before;
+            // Relayed entries are acknowledged only with the leader's heartbeats.
+            let is_awaited = self.parent().is_none() || before.index() < self.tree.direct_upto;
+            self.ack_due |= self.log.durable() > before && is_awaited;
             self.clear_vote_floor(out);
         }
         if self.is_leader() {
@@ -375,6 +386,7 @@ impl Raft {
         self.flush_votes(out);
         self.drive_transfer_requests(now, out);
         self.drive_member_requests(now, out);
+        self.settle_tree(now, out);
         if self.is_leader() {
             self.settle_leader(now, out);
         } else {

@@ -1,4 +1,23 @@
 //! Items that only Quorate's other crates use. This module has no stable API.
 
-pub use crate::group::view::leader_commit;
+use bytes::Bytes;
+
+pub use crate::group::view::{has_unchecked_entries, leader_commit, parent, tunnel};
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
+use crate::wire::{Address, Append, Encoder, EntriesFrame, Malformed, decode_entries_frame};
+
+/// Decodes any frame of an entries lane, and returns a parent's entries if it has them.
+///
+/// # Errors
+/// Fails if the frame is malformed.
+pub fn decode_relayed(frame: Bytes) -> Result<Option<(Address, Append)>, Malformed> {
+    Ok(match decode_entries_frame(frame)? {
+        (address, EntriesFrame::Relayed(append)) => Some((address, append)),
+        _ => None,
+    })
+}
+
+/// Encodes a parent's entries.
+pub fn encode_relayed(address: &Address, append: Append) -> Bytes {
+    Encoder::default().relayed(address, append)
+}

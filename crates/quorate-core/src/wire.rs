@@ -9,8 +9,9 @@
 //! RequestVote is [`Message::Vote`], and AppendEntries is [`Append`]. InstallSnapshot is replaced
 //! by the exchange that starts with [`Message::Behind`].
 //!
-//! A message that was added after wire version 1 is an extension frame on the control lane, and is
-//! sent only to a peer that has announced the matching [`Capabilities`].
+//! A message that was added after wire version 1 is an extension frame on the control lane, or a
+//! new kind on the entries lane. It is sent only to a peer that has announced the matching
+//! [`Capabilities`].
 //!
 //! Any frame may come from an unauthenticated peer. Decoding never panics, and never allocates more
 //! than the frame's size plus a constant. A malformed frame closes its link.
@@ -27,6 +28,8 @@ mod placement;
 mod quiescence;
 mod replication;
 mod sync;
+mod tree;
+mod tunnel;
 
 pub(crate) use access::AccessState;
 pub use access::Redemption;
@@ -45,12 +48,14 @@ pub(crate) use placement::{
     DIRECTORY_ENTRIES, DirectoryEntry, LISTED_PEERS, PlacementMessage, Requested, Tolerance,
 };
 pub(crate) use quiescence::{Quiesce, QuiescenceMessage, Slot, Slots};
-pub(crate) use replication::Encoder;
 pub use replication::{
     Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replayed, Replication,
     decode_bulk, decode_replication, encode_bulk, encode_replication,
 };
+pub(crate) use replication::{Encoder, EntriesFrame, decode_entries_frame, encode_tunneled};
 pub(crate) use sync::SyncMessage;
+pub(crate) use tree::{Assignment, TreeMessage, TreeStatus};
+pub(crate) use tunnel::{Origin, Tunneled};
 
 #[allow(deprecated)]
 pub use crate::compat::wire::*;

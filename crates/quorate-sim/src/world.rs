@@ -19,6 +19,7 @@ pub(crate) mod placement;
 pub(crate) mod queue;
 pub(crate) mod staging;
 pub(crate) mod start;
+pub(crate) mod tree;
 pub(crate) mod turn;
 
 use std::{
@@ -108,6 +109,7 @@ pub struct World {
     pub(crate) granted: BTreeMap<u64, Reply>,
     pub(crate) member_ops: clients::members::MemberOps,
     pub(crate) placement: placement::Placement,
+    pub(crate) tree: tree::Tree,
     /// The requests about admission, in a scenario that has any.
     pub(crate) access: Option<clients::access::AccessOps>,
     /// The copied data directories.
@@ -262,6 +264,7 @@ impl World {
             granted: BTreeMap::new(),
             member_ops: clients::members::MemberOps::default(),
             placement: placement::Placement::default(),
+            tree: tree::Tree::default(),
             access: None,
             images: BTreeMap::new(),
             live_clone: None,
@@ -639,7 +642,7 @@ impl World {
                 link: id,
                 peer: self.nodes[other].peer,
                 dialed: side == 0,
-                invited: true,
+                invited: !self.tree.uninvited.contains(&other),
                 exporter,
             };
             self.give(end.node, end.process, input);

@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 78] = [
+static CATALOG: [Description; 82] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -488,5 +488,25 @@ static CATALOG: [Description; 78] = [
         Bug::SwapWithoutGain,
         "swap-without-gain",
         "A voter is swapped for an equal learner, so a steady group never stops changing.",
+    ),
+    own(
+        Bug::UncommittedRelayed,
+        "uncommitted-relayed",
+        "A parent sends its children entries that are not committed.",
+    ),
+    own(
+        Bug::RelayedLogUnchecked,
+        "relayed-log-unchecked",
+        "A learner is promoted with entries that only its parent has vouched for.",
+    ),
+    own(
+        Bug::UntrustedParent,
+        "untrusted-parent",
+        "An uninvited peer of a group with a name-derived key becomes a parent.",
+    ),
+    own(
+        Bug::ParentCycle,
+        "parent-cycle",
+        "The leader gives a learner one of its own descendants as its parent.",
     ),
 ];

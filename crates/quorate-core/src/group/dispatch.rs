@@ -9,7 +9,7 @@ use crate::{
     outbox::Outbox,
     raft::RaftStart,
     time::{Now, Time},
-    wire::{Address, Message, Replication},
+    wire::{Address, Append, Message, Replication},
 };
 
 impl Group {
@@ -85,6 +85,11 @@ impl Group {
                     && !self.is_linked(member.peer)
                 {
                     self.demand_link(now.time, member.peer);
+                    // A learner that asks through its tunnel may have restarted.
+                    let is_tunneled = from == member && self.tunnels.via(from).is_some();
+                    if let Some(raft) = self.raft.as_mut().filter(|_| is_tunneled) {
+                        raft.restart_answered_stream(now.time, member);
+                    }
                 }
                 if let Some(raft) = &mut self.raft {
                     raft.on_message(now.time, from, message, out);
@@ -115,6 +120,22 @@ impl Group {
             raft.on_replication(now.time, from, message, out);
         }
         self.follow_up(now, out);
+    }
+
+    /// Handles the entries of a parent in the replication tree.
+    pub(crate) fn on_relayed(
+        &mut self,
+        now: Now,
+        from: Member,
+        address: Address,
+        append: Append,
+        out: &mut Outbox,
+    ) {
+        let is_ours = self.genesis == Some(address.genesis);
+        if let Some(raft) = self.raft.as_mut().filter(|_| is_ours) {
+            raft.on_relayed(now.time, from, append, out);
+            self.follow_up(now, out);
+        }
     }
 
     /// Returns true if this peer takes part in the history `genesis`. A peer without a history

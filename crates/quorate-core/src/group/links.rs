@@ -7,7 +7,7 @@
 //! |---|---|
 //! | the leader | all members; learners dial in, so it dials them rarely |
 //! | a voter | the voters |
-//! | a learner | the leader, and one other voter, which announces the next leader |
+//! | a learner | the leader, and its parent or one other voter, which announces the next leader |
 //! | a learner that catches up or is to be promoted | also the voters, and what the leader names |
 //! | a learner without a leader | after a moment all voters, and later a few other peers |
 //! | a joiner | the leader that a linked peer announces; until then a few known peers |
@@ -86,6 +86,7 @@ pub(crate) struct LinkNeeds {
 pub(super) struct Situation {
     configuration: Option<Index>,
     leader: Option<Member>,
+    parent: Option<Member>,
     is_catching_up: bool,
     may_bootstrap: bool,
 }
@@ -121,7 +122,9 @@ impl Group {
             members => self.joiner_need(members, peer),
         };
         let is_asked_for = requested.is_some_and(|it| it.paced.contains(&peer))
-            || needs.demanded.contains_key(&peer);
+            || needs.demanded.contains_key(&peer)
+            || self.parent().is_some_and(|it| it.peer == peer)
+            || self.tunnels.uses(peer);
         by_role.max(if is_asked_for { Need::Soon } else { Need::None })
     }
 
@@ -159,6 +162,7 @@ impl Group {
         let situation = Situation {
             configuration: self.raft.as_ref().map(|raft| raft.configuration().0),
             leader: self.leader(),
+            parent: self.parent(),
             is_catching_up: self.is_catching_up(),
             may_bootstrap: self.may_bootstrap(),
         };
@@ -213,7 +217,7 @@ impl Group {
     fn choose_backup(&mut self, now: Time) {
         let raft = self.raft.as_ref().filter(|_| self.is_sparse());
         let members = raft.map(|raft| raft.configuration().1);
-        let members = members.filter(|it| it.is_learner(self.me));
+        let members = members.filter(|it| it.is_learner(self.me) && self.parent().is_none());
         let voters = members.into_iter().flat_map(|it| &it.voters);
         let mut voters = Vec::from_iter(voters.map(|it| it.peer));
         voters.retain(|it| self.leader().is_none_or(|leader| leader.peer != *it));
@@ -242,7 +246,8 @@ impl Group {
             (needs.leaderless_since).is_some_and(|since| needs.now.since(since) >= wait)
         };
         if votes(members, peer) {
-            let has_voter = self.peers.iter().any(|it| members.is_voter(*it));
+            let announces = |it: &Member| members.is_voter(*it) || self.parent() == Some(*it);
+            let has_voter = self.peers.iter().any(announces);
             if leads || !is_sparse || members.is_voter(self.me) || self.is_catching_up() {
                 return Need::Now;
             } else if has_waited(1) || (has_waited(0) && !has_voter) {
@@ -292,6 +297,10 @@ impl Group {
 
     pub(super) fn leader(&self) -> Option<Member> {
         self.raft.as_ref().and_then(Raft::leader)
+    }
+
+    pub(super) fn parent(&self) -> Option<Member> {
+        self.raft.as_ref().and_then(Raft::parent)
     }
 
     pub(super) fn is_linked(&self, peer: PeerId) -> bool {

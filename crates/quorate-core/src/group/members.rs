@@ -12,7 +12,7 @@ use crate::{
     outbox::Outbox,
     raft::membership::directory::Contact,
     time::{Now, Time},
-    wire::{Address, Capabilities, DirectoryEntry, MemberMessage, PlacementMessage},
+    wire::{Address, Capabilities, DirectoryEntry, MemberMessage, PlacementMessage, TreeMessage},
 };
 
 impl Group {
@@ -51,9 +51,25 @@ impl Group {
             };
         }
         self.publish_directory();
+        self.announce_profile(member, out);
+    }
+
+    /// Sends this peer's profile to `member`, unless it is the default.
+    pub(super) fn announce_profile(&self, member: Member, out: &mut Outbox) {
         if self.directory.own != MemberProfile::default() {
             let message = MemberMessage::Profile(self.directory.own.clone());
             out.member_messages.push((member, message));
+        }
+    }
+
+    /// Records the capabilities of the other end of a tunnel.
+    pub(super) fn note_capabilities(&mut self, peer: PeerId, capabilities: Capabilities) {
+        if let Some(contact) = self
+            .contact(peer)
+            .filter(|it| it.capabilities != capabilities)
+        {
+            contact.capabilities = capabilities;
+            self.publish_directory();
         }
     }
 
@@ -87,7 +103,11 @@ impl Group {
                 ) {
                     self.link_needs.reviewed = None;
                 }
+                let may_poison = matches!(message, MemberMessage::Tree(TreeMessage::Check { .. }));
                 raft.on_member_message(now.time, from, message, out);
+                if may_poison {
+                    self.follow_up(now, out);
+                }
             }
             (_, None) => {}
         }

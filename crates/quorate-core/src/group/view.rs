@@ -293,6 +293,21 @@ pub fn leader_commit(view: &GroupView<'_>) -> Index {
     view.raft().map_or(view.commit, Raft::leader_commit)
 }
 
+/// Returns the member that this learner has as its parent in the replication tree.
+pub fn parent(view: &GroupView<'_>) -> Option<Member> {
+    view.group.parent()
+}
+
+/// Returns true if a parent has sent this peer entries that no leader has confirmed.
+pub fn has_unchecked_entries(view: &GroupView<'_>) -> bool {
+    view.raft().is_some_and(Raft::has_unchecked_entries)
+}
+
+/// Returns the voter through which this peer reaches `member`, if the two use a tunnel.
+pub fn tunnel(view: &GroupView<'_>, member: Member) -> Option<Member> {
+    view.group.tunnels.via(member)
+}
+
 /// This peer's view of another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]

@@ -64,7 +64,9 @@ impl Peer {
         move_all(&mut out.state, effects, |op| Effect::State { group, op });
         let has_extensions = !(out.member_messages.is_empty() && out.sync_messages.is_empty());
         let has_messages = has_extensions || !out.messages.is_empty();
-        if has_messages || !(out.frames.is_empty() && out.chunks.is_empty()) {
+        let has_frames = !(out.frames.is_empty() && out.relayed.is_empty());
+        if has_messages || has_frames || !out.chunks.is_empty() {
+            self.flush_tunnels(group, effects);
             self.address_all(group, genesis, effects);
         }
         let out = &mut self.out;
@@ -114,16 +116,19 @@ impl Peer {
                 self.extensions.push((link, message.encode()));
             }
         }
-        if !out.frames.is_empty() {
+        if !(out.frames.is_empty() && out.relayed.is_empty()) {
             let mut encoder = Encoder::with_room(self.scratch.take_bytes());
+            let lane = Lane::Entries(group);
             for (to, message) in out.frames.drain(..) {
                 if let Some(link) = self.links.to(to, group) {
                     let frame = encoder.encode(&address(to, genesis), message);
-                    effects.push(Effect::Send {
-                        link,
-                        lane: Lane::Entries(group),
-                        frame,
-                    });
+                    effects.push(Effect::Send { link, lane, frame });
+                }
+            }
+            for (to, append) in out.relayed.drain(..) {
+                if let Some(link) = self.links.to(to, group) {
+                    let frame = encoder.relayed(&address(to, genesis), append);
+                    effects.push(Effect::Send { link, lane, frame });
                 }
             }
             self.scratch.give_bytes(encoder.into_room());

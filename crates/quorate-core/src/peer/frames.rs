@@ -14,8 +14,8 @@ use crate::{
     limits,
     time::Now,
     wire::{
-        Address, Control, Envelope, Extension, MemberMessage, PlacementMessage, decode_bulk,
-        decode_control_into, decode_replication,
+        Address, Control, EntriesFrame, Envelope, Extension, MemberMessage, PlacementMessage,
+        decode_bulk, decode_control_into, decode_entries_frame,
     },
 };
 
@@ -51,12 +51,9 @@ impl Peer {
                 self.scratch.messages = messages;
                 read
             }
-            Lane::Entries(group) => decode_replication(bytes).map(|(address, message)| {
-                let from = self.sender(link, address);
-                if let Some(from) = from.filter(|_| address.group == group) {
-                    self.with_group(now, group, effects, |group, out| {
-                        group.on_replication(now, from, address, message, out);
-                    });
+            Lane::Entries(group) => decode_entries_frame(bytes).map(|(address, frame)| {
+                if address.group == group {
+                    self.on_entries_frame(now, link, address, frame, effects);
                 }
                 Ok(())
             }),
@@ -81,29 +78,70 @@ impl Peer {
         match message {
             Extension::RoundTrip(time) => self.on_round_trip(now, link, time, effects),
             Extension::Release => self.on_release(now, link, effects),
-            Extension::Member(address, message) => {
+            Extension::Member(address, _) | Extension::Sync(address, _) => {
                 if let Some(from) = self.sender(link, address) {
-                    let is_directory = matches!(
-                        message,
-                        MemberMessage::Placement(PlacementMessage::Directory(_))
-                    );
-                    self.with_group(now, address.group, effects, |group, out| {
-                        group.on_member_message(now, from, address, message, out);
-                    });
-                    if is_directory {
-                        self.take_relayed_progress(address.group);
-                    }
+                    self.on_group_extension(now, from, message, effects);
                 }
             }
-            Extension::Sync(address, message) => {
-                if let Some(from) = self.sender(link, address) {
-                    self.with_group(now, address.group, effects, |group, out| {
-                        group.on_sync_extension(now, from, address, message, out);
-                    });
-                }
+            Extension::Tunnel(address, it) => {
+                self.on_tunneled(now, (link, Lane::Control), address, it, effects);
             }
             Extension::Quiescence(it) => self.on_quiescence_message(now, link, it, effects),
             Extension::Access(it) => self.on_access_state(now, link, it, effects),
+        }
+    }
+
+    /// Passes an extension message of one group to that group.
+    pub(super) fn on_group_extension(
+        &mut self,
+        now: Now,
+        from: Member,
+        message: Extension,
+        effects: &mut Effects,
+    ) {
+        match message {
+            Extension::Member(address, message) => {
+                let is_directory = matches!(
+                    message,
+                    MemberMessage::Placement(PlacementMessage::Directory(_))
+                );
+                self.with_group(now, address.group, effects, |group, out| {
+                    group.on_member_message(now, from, address, message, out);
+                });
+                if is_directory {
+                    self.take_relayed_progress(address.group);
+                }
+            }
+            Extension::Sync(address, message) => {
+                self.with_group(now, address.group, effects, |group, out| {
+                    group.on_sync_extension(now, from, address, message, out);
+                });
+            }
+            _ => {}
+        }
+    }
+
+    fn on_entries_frame(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        address: Address,
+        frame: EntriesFrame,
+        effects: &mut Effects,
+    ) {
+        let (id, Some(from)) = (address.group, self.sender(link, address)) else {
+            return;
+        };
+        match frame {
+            EntriesFrame::Released(message) => self.with_group(now, id, effects, |group, out| {
+                group.on_replication(now, from, address, message, out);
+            }),
+            EntriesFrame::Relayed(append) => self.with_group(now, id, effects, |group, out| {
+                group.on_relayed(now, from, address, append, out);
+            }),
+            EntriesFrame::Tunneled(it) => {
+                self.on_tunneled(now, (link, Lane::Entries(id)), address, it, effects);
+            }
         }
     }
 

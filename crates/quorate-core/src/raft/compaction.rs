@@ -170,10 +170,10 @@ impl Raft {
         index
     }
 
-    /// Returns the index before the first entry that the slowest responsive follower still needs.
+    /// Returns the index before the first entry that the slowest responsive follower or child needs.
     fn needed_by_followers(&self) -> Option<Index> {
         let RoleState::Leader(leader) = &self.role else {
-            return None;
+            return self.received_by_children();
         };
         leader
             .followers

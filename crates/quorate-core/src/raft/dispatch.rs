@@ -182,7 +182,7 @@ impl Raft {
     ///
     /// Adopting a huge term could leave no higher term to campaign in. Closing the sender's link
     /// keeps the group able to hold elections.
-    fn is_plausible_term(&mut self, from: Member, term: Term, out: &mut Outbox) -> bool {
+    pub(super) fn is_plausible_term(&mut self, from: Member, term: Term, out: &mut Outbox) -> bool {
         let believed = term.0.saturating_sub(self.hard_state.term.0) <= limits::TERM_JUMP;
         if !believed {
             out.mark("raft.unbelievable_term");

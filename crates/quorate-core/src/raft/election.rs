@@ -454,7 +454,8 @@ impl Raft {
         } else {
             now
         };
-        self.election_at = Time(start.0.saturating_add(self.election_wait));
+        self.election_at =
+            Time(start.0.saturating_add(self.election_wait)).after(self.tree_slack());
     }
 
     /// Becomes the leader and appends a no-op, whose commit also commits all earlier entries.

@@ -231,7 +231,8 @@ impl Raft {
             }
             progress.mode == Mode::Replicate
                 && progress.matched == self.commit
-                && progress.read == self.reads.sequence()
+                && (progress.read == self.reads.sequence() || progress.is_relayed())
+                && !progress.branch.is_pending()
                 && !progress.stateless
                 // Promotions and transfers by priority wait until a member has been stable.
                 && self.is_steady(now, *member, progress)

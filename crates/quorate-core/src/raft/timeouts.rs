@@ -89,6 +89,7 @@ impl Raft {
 
     /// Postpones the election if `peer` is the leader and its data was arriving at `at`.
     pub(crate) fn on_bulk_traffic(&mut self, peer: PeerId, at: Time) {
+        self.on_parent_traffic(peer);
         let from_leader = self.leader.is_some_and(|leader| leader.peer == peer);
         let limit = self.profile.election_max.saturating_mul(BULK_TIMEOUTS);
         if from_leader && at > self.last_leader_contact() && at.since(self.leader_contact) < limit {

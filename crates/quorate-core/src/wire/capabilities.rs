@@ -48,6 +48,8 @@ impl Capabilities {
     pub(crate) const ZSTD: Self = Self(1 << 10);
     /// The peer reports and releases links, takes slow heartbeats, and places votes by zones.
     pub(crate) const PLACEMENT: Self = Self(1 << 11);
+    /// The peer takes entries from a parent, serves children, and passes on frames of tunnels.
+    pub(crate) const REPLICATION_TREE: Self = Self(1 << 12);
     /// The peer decodes tokens that have the grant `Monitor`.
     pub const MONITOR: Self = Self(1 << 16);
     /// All capabilities of this build that do not depend on its transport.
@@ -61,7 +63,8 @@ impl Capabilities {
             | Self::ACCESS.0
             | Self::MONITOR.0
             | Self::SYNC_2.0
-            | Self::PLACEMENT.0,
+            | Self::PLACEMENT.0
+            | Self::REPLICATION_TREE.0,
     );
 
     /// Returns the capabilities of `self` and of `other`.

@@ -10,8 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    AccessState, Address, Capabilities, Malformed, MemberMessage, QuiescenceMessage, SyncMessage,
-    access, membership, quiescence, sync,
+    AccessState, Address, Capabilities, Malformed, MemberMessage, QuiescenceMessage, Reader,
+    SyncMessage, Tunneled, access, membership, quiescence,
+    replication::{put_address, take_address},
+    sync, tunnel,
 };
 
 /// The first byte of an extension frame.
@@ -38,6 +40,8 @@ pub(crate) enum Extension {
     Sync(Address, SyncMessage),
     /// The sender does not need the link.
     Release,
+    /// A control frame between two peers that have no link.
+    Tunnel(Address, Tunneled),
 }
 
 impl Extension {
@@ -46,6 +50,9 @@ impl Extension {
         match self {
             Self::RoundTrip(_) => Capabilities::ROUND_TRIP,
             Self::Member(_, MemberMessage::Placement(_)) | Self::Release => Capabilities::PLACEMENT,
+            Self::Member(_, MemberMessage::Tree(_)) | Self::Tunnel(..) => {
+                Capabilities::REPLICATION_TREE
+            }
             Self::Member(..) => Capabilities::MEMBERSHIP,
             Self::Quiescence(_) => Capabilities::QUIESCENCE,
             Self::Access(_) => Capabilities::ACCESS,
@@ -64,6 +71,12 @@ impl Extension {
             Self::Member(address, message) => {
                 let mut frame = vec![TAG];
                 message.encode(address, &mut frame);
+                frame.into()
+            }
+            Self::Tunnel(address, tunneled) => {
+                let mut frame = vec![TAG, tunnel::KIND];
+                put_address(&mut frame, address);
+                tunneled.encode(&mut frame);
                 frame.into()
             }
             Self::Release => Bytes::from_static(&[TAG, RELEASE]),
@@ -104,6 +117,13 @@ impl Extension {
             [TAG, sync::KIND, ref payload @ ..] => {
                 let (address, message) = sync::decode(payload)?;
                 Ok(Some(Self::Sync(address, message)))
+            }
+            [TAG, tunnel::KIND, ref payload @ ..] => {
+                let reader = &mut Reader::new(Bytes::copy_from_slice(payload));
+                Ok(Some(Self::Tunnel(
+                    take_address(reader)?,
+                    Tunneled::decode(reader)?,
+                )))
             }
             [TAG, RELEASE, ..] => Ok(Some(Self::Release)),
             [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),

@@ -15,17 +15,19 @@
 //! A profile's settings are the limit on the state's size, 1 if that limit is a default, the held
 //! version, and the digest interval in milliseconds. A setting is written as its value plus one, or
 //! as 0 if it is absent. The settings are left out if all are absent, as release 0.1.1 does. The
-//! zone, the voter priority and 1 for a peer in memory follow them, unless all are defaults.
+//! zone, the voter priority and flags follow them, unless all are defaults. The flags are 1 for a
+//! peer in memory, 2 if it declines children, and 4 if it turns the replication tree off.
 //!
-//! [`super::placement`] has the kinds from 7 on.
+//! [`super::placement`] has the kinds from 7 to 11, and [`super::tree`] has kind 12.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::{
-    Address, Malformed, PlacementMessage, Reader, placement, put_bytes, put_varint,
+    Address, Malformed, PlacementMessage, Reader, TreeMessage, placement, put_bytes, put_varint,
     replication::{put_address, take_address},
+    tree,
 };
 use crate::{
     cursor::{Cursor, Index, Term},
@@ -42,7 +44,7 @@ const REPORT: u8 = 5;
 const DIGEST: u8 = 6;
 
 /// The extension kinds of this module.
-pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=placement::FULL;
+pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=tree::KIND;
 
 const ROW_BYTES: usize = 13;
 const REACHABLE: u8 = 0x80;
@@ -111,6 +113,8 @@ pub(crate) enum MemberMessage {
     Digest { anchor: Cursor, digest: Digest },
     /// A message that also needs [`super::Capabilities::PLACEMENT`].
     Placement(PlacementMessage),
+    /// A message that also needs [`super::Capabilities::REPLICATION_TREE`].
+    Tree(TreeMessage),
 }
 
 /// The leader's view of the members.
@@ -156,6 +160,7 @@ impl MemberMessage {
             Self::Report { .. } => REPORT,
             Self::Digest { .. } => DIGEST,
             Self::Placement(message) => message.kind(),
+            Self::Tree(_) => tree::KIND,
         });
         put_address(out, address);
         match self {
@@ -191,6 +196,7 @@ impl MemberMessage {
                 out.extend_from_slice(&digest.0);
             }
             Self::Placement(message) => message.encode(out),
+            Self::Tree(message) => message.encode(out),
         }
     }
 
@@ -224,6 +230,7 @@ impl MemberMessage {
                 number: reader.varint()?,
                 report: take_report(reader)?,
             },
+            tree::KIND => Self::Tree(TreeMessage::decode(reader)?),
             _ => Self::Placement(PlacementMessage::decode(kind, reader)?),
         };
         Ok((address, message))
@@ -241,7 +248,10 @@ pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
         profile.held_version.map(u64::from),
         profile.digest_interval.map(millis),
     ];
-    let is_placed = profile.zone.is_some() || profile.voter_priority > 0 || profile.is_in_memory;
+    let flags = u8::from(profile.is_in_memory)
+        | u8::from(profile.declines_children) << 1
+        | u8::from(profile.disables_tree) << 2;
+    let is_placed = profile.zone.is_some() || profile.voter_priority > 0 || flags != 0;
     if is_placed || settings.iter().any(Option::is_some) {
         for setting in settings {
             put_varint(out, setting.map_or(0, |value| value.saturating_add(1)));
@@ -250,7 +260,7 @@ pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
     if is_placed {
         put_bytes(out, profile.zone.as_deref().unwrap_or("").as_bytes());
         put_varint(out, profile.voter_priority.into());
-        out.push(u8::from(profile.is_in_memory));
+        out.push(flags);
     }
 }
 
@@ -275,7 +285,10 @@ pub(super) fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malform
     if reader.remaining() > 0 {
         profile.zone = placement::take_zone(reader)?;
         profile.voter_priority = narrow(reader.varint()?);
-        profile.is_in_memory = reader.u8()? == 1;
+        let flags = reader.u8()?;
+        profile.is_in_memory = flags & 1 != 0;
+        profile.declines_children = flags & 2 != 0;
+        profile.disables_tree = flags & 4 != 0;
     }
     Ok(profile)
 }

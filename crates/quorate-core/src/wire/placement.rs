@@ -27,7 +27,7 @@ const CONNECT: u8 = 7;
 const LINKS: u8 = 8;
 const DIRECTORY: u8 = 9;
 const TOLERANCE: u8 = 10;
-pub(super) const FULL: u8 = 11;
+const FULL: u8 = 11;
 
 const LINKED: u8 = 1;
 const HAS_SECRET: u8 = 2;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::{
-    Address,
+    Address, Tunneled,
     codec::{
         Malformed, Reader, decode_entry, encode_entry, put_bytes, put_name, put_varint, take_name,
     },
@@ -162,6 +162,26 @@ const FORWARD: u8 = 2;
 const OUTCOMES: u8 = 3;
 const CHUNK: u8 = 4;
 const REPLAYED: u8 = 5;
+const RELAYED: u8 = 6;
+const TUNNELED: u8 = 7;
+
+/// A frame of an entries lane. [`Replication`] is exhaustive, and has only the released messages.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum EntriesFrame {
+    Released(Replication),
+    /// Committed entries from a parent. `run` is the id of the subscription.
+    Relayed(Append),
+    Tunneled(Tunneled),
+}
+
+/// Encodes a frame of an entries lane that a voter passes on.
+pub(crate) fn encode_tunneled(address: &Address, tunneled: &Tunneled) -> Bytes {
+    let mut out = Vec::with_capacity(tunneled.frame.len() + HEAD);
+    put_address(&mut out, address);
+    out.push(TUNNELED);
+    tunneled.encode(&mut out);
+    out.into()
+}
 
 /// Encodes one message of an entries lane.
 pub fn encode_replication(address: &Address, message: &Replication) -> Bytes {
@@ -197,7 +217,7 @@ impl Encoder {
     /// Encodes one message.
     pub(crate) fn encode(&mut self, address: &Address, message: Replication) -> Bytes {
         match message {
-            Replication::Append(append) => self.append(address, append),
+            Replication::Append(append) => self.append(address, APPEND, append),
             Replication::Forward(forward) => self.other(address, |out| put_forward(out, &forward)),
             Replication::Replayed(replayed) => {
                 self.other(address, |out| put_replayed(out, &replayed))
@@ -208,7 +228,12 @@ impl Encoder {
         }
     }
 
-    fn append(&mut self, address: &Address, append: Append) -> Bytes {
+    /// Encodes a parent's entries.
+    pub(crate) fn relayed(&mut self, address: &Address, append: Append) -> Bytes {
+        self.append(address, RELAYED, append)
+    }
+
+    fn append(&mut self, address: &Address, kind: u8, append: Append) -> Bytes {
         let known = self.entries.as_ref();
         if known.is_none_or(|known| !known.are_same(&append.entries)) {
             self.buffer.clear();
@@ -221,7 +246,7 @@ impl Encoder {
         let out = &mut self.buffer;
         out.truncate(self.encoded);
         put_address(out, address);
-        out.push(APPEND);
+        out.push(kind);
         put_varint(out, append.term.0);
         put_varint(out, append.run);
         put_cursor(out, append.previous);
@@ -278,16 +303,27 @@ fn put_outcomes(out: &mut Vec<u8>, outcomes: &Outcomes) {
 
 /// Decodes one message of an entries lane.
 pub fn decode_replication(frame: Bytes) -> Result<(Address, Replication), Malformed> {
+    match decode_entries_frame(frame)? {
+        (address, EntriesFrame::Released(message)) => Ok((address, message)),
+        _ => Err(Malformed("unknown kind of entries frame")),
+    }
+}
+
+/// Decodes any frame of an entries lane.
+pub(crate) fn decode_entries_frame(frame: Bytes) -> Result<(Address, EntriesFrame), Malformed> {
+    use EntriesFrame::Released;
     if frame.len() > limits::ENTRIES_FRAME {
         return Err(Malformed("entries frame too large"));
     }
     let mut reader = Reader::new(frame);
     let address = take_address(&mut reader)?;
     let message = match reader.u8()? {
-        APPEND => Replication::Append(take_append(&mut reader)?),
-        FORWARD => Replication::Forward(take_forward(&mut reader)?),
-        REPLAYED => Replication::Replayed(take_replayed(&mut reader)?),
-        OUTCOMES => Replication::Outcomes(take_outcomes(&mut reader)?),
+        APPEND => Released(Replication::Append(take_append(&mut reader)?)),
+        FORWARD => Released(Replication::Forward(take_forward(&mut reader)?)),
+        REPLAYED => Released(Replication::Replayed(take_replayed(&mut reader)?)),
+        OUTCOMES => Released(Replication::Outcomes(take_outcomes(&mut reader)?)),
+        RELAYED => EntriesFrame::Relayed(take_append(&mut reader)?),
+        TUNNELED => EntriesFrame::Tunneled(Tunneled::decode(&mut reader)?),
         _ => return Err(Malformed("unknown kind of entries frame")),
     };
     reader.finish()?;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::unstable::{decode_relayed, encode_relayed};
 use quorate_core::wire::{
     Address, Control, Envelope, Message, Replication, decode_control, decode_replication,
     encode_control,
@@ -100,6 +101,18 @@ impl Node {
     }
 }
 
+fn forge(frame: &Bytes) -> Option<Bytes> {
+    let (address, mut append) = decode_relayed(frame.clone()).ok()??;
+    let mut entries = append.entries.to_vec();
+    for entry in &mut entries {
+        if let Body::Command(command) = &mut entry.body {
+            *command = "forged".into();
+        }
+    }
+    append.entries = entries.into();
+    Some(encode_relayed(&address, append))
+}
+
 /// Frames that may follow from each other at one time: far more than anything needs.
 const ROUNDS: usize = 10_000;
 
@@ -137,6 +150,8 @@ pub struct Wire {
     pub lost_extension: Option<u8>,
     /// Senders and receivers between which all frames get lost, while the link stays up.
     pub blocked: BTreeSet<(usize, usize)>,
+    /// A peer that changes the commands which it relays to its children.
+    pub forger: Option<usize>,
     /// Whose acks get lost.
     pub mute: Option<usize>,
     /// After how many turns of peers which one dies.
@@ -184,6 +199,7 @@ impl Wire {
             lost_control: |_| false,
             lost_extension: None,
             blocked: BTreeSet::new(),
+            forger: None,
             mute: None,
             fuse: None,
             control: (0, 0),
@@ -358,6 +374,8 @@ impl Wire {
             }
             Effect::Send { link, .. } if self.is_blocked(number, link) => {}
             Effect::Send { link, lane, frame } => {
+                let forged = (self.forger == Some(number)).then(|| forge(&frame));
+                let frame = forged.flatten().unwrap_or(frame);
                 let lost = matches!(lane, Lane::Entries(_))
                     && decode_replication(frame.clone()).is_ok_and(|(_, m)| (self.lost)(&m));
                 if lane == Lane::Control {

@@ -16,4 +16,5 @@ mod quiescence;
 mod rare;
 mod three_peers;
 mod timeouts;
+mod tree;
 mod wire;

@@ -26,7 +26,7 @@ fn group(prepare: impl FnOnce(&mut Wire)) -> Wire {
     wire
 }
 
-fn call(wire: &mut Wire, at: usize, input: PeerInput) {
+pub(crate) fn call(wire: &mut Wire, at: usize, input: PeerInput) {
     assert!(wire.nodes[at].handle(wire.now, input).is_empty());
     wire.nodes[at].inbox.push_back(Input::Wake);
     wire.quiet();
@@ -38,7 +38,12 @@ fn reply(wire: &mut Wire, at: usize) -> Result<(), MemberError> {
     wire.nodes[at].member_replies.remove(0)
 }
 
-fn ask(wire: &mut Wire, at: usize, change: MemberChange, of: usize) -> Result<(), MemberError> {
+pub(crate) fn ask(
+    wire: &mut Wire,
+    at: usize,
+    change: MemberChange,
+    of: usize,
+) -> Result<(), MemberError> {
     let (group, peer) = (wire.group, member(of as u8).peer);
     let input = PeerInput::ChangeMember {
         group,

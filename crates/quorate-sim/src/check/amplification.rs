@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::{
     GroupId, Incarnation, Index, Lane,
+    unstable::decode_relayed,
     wire::{Replication, decode_replication, entry_size},
 };
 
@@ -52,7 +53,11 @@ impl Amplification {
         let (address, previous, entries) = match decode_replication(frame.clone()) {
             Ok((address, Replication::Append(it))) => (address, it.previous, it.entries),
             Ok((address, Replication::Replayed(it))) => (address, it.previous, it.entries),
-            _ => return,
+            Ok(_) => return,
+            Err(_) => match decode_relayed(frame.clone()) {
+                Ok(Some((address, it))) => (address, it.previous, it.entries),
+                _ => return,
+            },
         };
         let sent = self.sent.entry(address.to).or_default();
         let first = previous.index.0 as usize;

@@ -47,6 +47,8 @@ pub(crate) enum OperatorRequest {
     Bandwidth(u64, u64),
     /// Sets the number of the peer's zone, where 0 is none, and its voter priority.
     Place(u32, u32),
+    /// Makes the peer untrusted on its future links.
+    Uninvited,
     Access(AccessRequest),
 }
 
@@ -62,6 +64,7 @@ impl OperatorRequest {
         }
         Some(match request.split_once(' ')? {
             ("list", "members") => Self::ListMembers,
+            ("stay", "uninvited") => Self::Uninvited,
             ("priority", priority) => Self::Priority(priority.parse().ok()?),
             ("compare-digests", millis) => Self::CompareDigests(millis.parse().ok()?),
             ("hold-log", bytes) => Self::HoldLog(bytes.parse().ok()?),
@@ -95,6 +98,7 @@ impl fmt::Display for OperatorRequest {
         match self {
             Self::Change(change, machine) => write!(f, "{} {machine}", verb(*change)),
             Self::ListMembers => f.write_str("list members"),
+            Self::Uninvited => f.write_str("stay uninvited"),
             Self::Priority(priority) => write!(f, "priority {priority}"),
             Self::CompareDigests(millis) => write!(f, "compare-digests {millis}"),
             Self::HoldLog(bytes) => write!(f, "hold-log {bytes}"),

@@ -111,7 +111,15 @@ pub(crate) fn frame(lane: Lane, frame: &Bytes) -> String {
                 false => texts.join("; "),
             }
         }),
-        Lane::Entries(_) => wire::decode_replication(frame.clone()).map(|(_, it)| it.text()),
+        Lane::Entries(_) => match wire::decode_replication(frame.clone()) {
+            Ok((_, message)) => Ok(message.text()),
+            Err(_) => quorate_core::unstable::decode_relayed(frame.clone()).map(|it| match it {
+                Some((_, it)) => {
+                    format!("{} relayed entries after {}", it.entries.len(), it.previous)
+                }
+                None => format!("tunneled frame of {} bytes", frame.len()),
+            }),
+        },
         Lane::Bulk => wire::decode_bulk(frame.clone())
             .map(|it| format!("snapshot chunk at {}, {} bytes", it.anchor, it.chunk.len())),
     };

@@ -92,6 +92,7 @@ impl World {
             return self.missing("convergence", limit);
         }
         self.await_steady_voters();
+        self.await_steady_tree();
         self.serve(timeout * LEADER_TIMEOUTS + PATIENCE);
         self.serve_clients(timeout * LEADER_TIMEOUTS + PATIENCE * 2);
         self.demand_expiry(limit);

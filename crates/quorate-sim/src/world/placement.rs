@@ -16,7 +16,10 @@ use std::{
 use quorate_core::{Configuration, Member, MemberChange, PeerInput, PeerOutput, Role};
 
 use super::World;
-use crate::util::text::text;
+use crate::{
+    scenario::fault::{Fault, FaultKind},
+    util::text::text,
+};
 
 /// A time without a change of members after which they are steady. It exceeds a trial of links and
 /// the wait before a swap together.
@@ -140,9 +143,12 @@ impl World {
         let survived =
             with_voters.filter_map(|(zone, it)| Some(((*zone)?.into(), it.0 + unplaced <= spare)));
         let survived: Vec<(String, bool)> = survived.collect();
+        // The leader announces the tolerance once per stream, which reliable links allow.
+        let is_storm = |it: &Fault| matches!(it.kind, FaultKind::Storm { .. });
+        let is_lossy = self.scenario.faults.iter().any(is_storm);
         let is_wrong = |peer: &usize| {
             let reported = self.view(*peer).and_then(|it| it.fault_tolerance());
-            reported != Some((spare, &survived))
+            !is_lossy && reported != Some((spare, &survived))
         };
         if let Some((zone, _)) = survived.iter().find(|it| could_spread && !it.1) {
             let detail = format!("zone {zone} has most votes, although other members could vote");

@@ -68,6 +68,7 @@ impl World {
         self.output = output;
         self.take_member_replies(number);
         self.judge_promotions(number);
+        self.judge_relayed_logs(number);
         self.end_host_turns(number, process);
         self.poll_expiry(number, process);
         let Some(living) = self.nodes[number].living(process) else {
@@ -412,6 +413,7 @@ impl World {
         };
         let spot = self.spot(number);
         self.checkers.count_frame(spot);
+        self.judge_relayed(number, lane, &frame);
         if let Some(amplification) = &mut self.amplification {
             amplification.count(lane, &frame);
         }

@@ -26,4 +26,5 @@ mod replay;
 mod slow_links;
 mod split_brain;
 mod transfer;
+mod tree;
 mod upgrade;

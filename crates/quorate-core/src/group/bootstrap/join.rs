@@ -54,6 +54,9 @@ impl Group {
             );
             return;
         }
+        if !wants_out {
+            self.ask_through_tunnel(now, out);
+        }
         let genesis = self.genesis;
         let mut hosts: Vec<(Member, GroupAnnouncement)> = self
             .formation

@@ -227,8 +227,12 @@ impl Raft {
         (next != *self.configurations.latest().1).then_some(next)
     }
 
-    /// Returns true if a learner lacks no more entries than may be in flight.
-    fn is_caught_up(&self, learner: &Progress) -> bool {
+    /// Returns true if a learner lacks no more entries than may be in flight. The acks of a relayed
+    /// learner are rare, so its lag is judged by time.
+    fn is_caught_up(&self, member: Member, learner: &Progress) -> bool {
+        if learner.is_relayed() {
+            return !self.is_late(member, learner);
+        }
         learner.mode == Mode::Replicate && self.log.last().index.since(learner.matched) <= CAUGHT_UP
     }
 
@@ -260,7 +264,7 @@ impl Raft {
                     && !self.would_ignore_holds(member.peer)
                     && !progress.stateless
                     && self.runs_what_is_in_effect(progress)
-                    && self.is_caught_up(progress)
+                    && self.is_caught_up(**member, progress)
                     && self.is_steady(now, **member, progress)
             })
             .map(|(member, progress)| (progress.stable_since, *member))
@@ -305,7 +309,7 @@ impl Raft {
             Some(LearnerReason::Stranger)
         } else if progress.versions.is_some() && !self.runs_what_is_in_effect(progress) {
             Some(LearnerReason::OtherVersion)
-        } else if !self.is_caught_up(progress) || progress.stateless {
+        } else if !self.is_caught_up(member, progress) || progress.stateless {
             Some(LearnerReason::NotCaughtUp)
         } else if !self.is_steady(now, member, progress) {
             Some(LearnerReason::NotSteady)

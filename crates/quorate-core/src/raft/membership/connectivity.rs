@@ -84,6 +84,11 @@ impl FollowerLinks {
     pub(in crate::raft) fn may_reach(&self, peer: PeerId) -> bool {
         self.reported.as_ref().is_none_or(|it| it.contains(&peer))
     }
+
+    /// Returns the peers to which the follower has reported links.
+    pub(in crate::raft) fn reported(&self) -> impl Iterator<Item = &PeerId> {
+        self.reported.iter().flatten()
+    }
 }
 
 impl Raft {
@@ -157,7 +162,7 @@ impl Raft {
         failed.map(|(pair, _)| *pair).collect()
     }
 
-    /// Returns true if the learners of `change` have links to the voters that stay.
+    /// Returns true if the learners of `change` have links to the voters that stay, and checked logs.
     pub(super) fn has_links(&self, change: &VoterChange) -> bool {
         // An idle learner of a large group is heard rarely, so it must have answered a request.
         let has_answered = |new: &Member| {
@@ -167,13 +172,17 @@ impl Raft {
                     .is_some_and(|it| it.reported.is_some() && !it.requested.is_empty())
         };
         let is_linked = |(one, other): &(Member, Member)| self.are_linked(*one, *other);
-        change.parts().1.iter().all(has_answered) && self.pairs_of(change).iter().all(is_linked)
+        let is_ready = |new: &Member| has_answered(new) && self.has_checked_log(*new);
+        change.parts().1.iter().all(is_ready) && self.pairs_of(change).iter().all(is_linked)
     }
 
     /// On the leader, at each heartbeat: plans the next change, and asks for the links that it and
     /// the restores need.
     pub(in crate::raft) fn tick_connectivity(&mut self, now: Time, out: &mut Outbox) {
         let (next, changes) = self.planned_changes(now);
+        for new in changes.iter().flat_map(|it| it.parts().1) {
+            self.prepare_promotion(now, *new);
+        }
         let mut wanted = Vec::from_iter(changes.iter().flat_map(|it| self.pairs_of(it)));
         let mut voters = self.configurations.latest().1.voters.clone();
         voters.retain(|it| self.linked.contains(it));

@@ -175,7 +175,9 @@ impl Raft {
             .retain(|it| now.since(it.repeated) < grace.saturating_mul(4));
         let (mut removes_leader, mut undecided) = (false, false);
         for request in queue.waiting.clone() {
+            let is_checking = self.awaits_check(now, request);
             match self.plan_change(now, request) {
+                Ok(_) if is_checking => undecided = true,
                 Ok(next) if !next.members.voters.contains(&self.me) => removes_leader = true,
                 Ok(next) => {
                     out.mark("operator.change_proposed");
@@ -198,6 +200,17 @@ impl Raft {
             self.start_transfer(now, None, out).unwrap_or_default();
         }
         None
+    }
+
+    /// Returns true if `request` promotes a learner whose relayed entries are still being checked.
+    fn awaits_check(&mut self, now: Time, request: Request) -> bool {
+        let learners = &self.configurations.latest().1.learners;
+        let learner = learners.iter().copied().find(|it| it.peer == request.peer);
+        let Some(learner) = learner.filter(|_| request.change == MemberChange::Promote) else {
+            return false;
+        };
+        self.prepare_promotion(now, learner);
+        !self.has_checked_log(learner)
     }
 
     /// Returns the members and holds after `request`, or the reason to refuse it.
@@ -250,7 +263,8 @@ impl Raft {
         holds: &mut Holds,
     ) -> Result<Configuration, MemberError> {
         // Members that are down must not block each other's removal.
-        let is_down = self.linked.iter().all(|it| it.peer != peer) && peer != self.me.peer;
+        let mut present = self.linked.iter().chain(self.tunnels.keys());
+        let is_down = present.all(|it| it.peer != peer) && peer != self.me.peer;
         if holds.get(peer) != Some(Hold::Removed) {
             self.check_releases(is_down)?;
         }

@@ -106,7 +106,7 @@ impl Raft {
     }
 
     /// Returns the profile that `member` has last announced.
-    pub(super) fn profile_of(&self, member: Member) -> Option<&MemberProfile> {
+    pub(in crate::raft) fn profile_of(&self, member: Member) -> Option<&MemberProfile> {
         match self.directory.others.get(&member.peer) {
             _ if member.peer == self.me.peer => Some(&self.directory.own),
             contact => contact.map(|it| &it.profile),

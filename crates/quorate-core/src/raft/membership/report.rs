@@ -13,13 +13,13 @@ use crate::{
 };
 
 impl Raft {
-    /// Returns true if this leader has a link to `member` and has heard from it recently.
+    /// Returns true if this leader has a link or a tunnel to `member`, and has heard from it recently.
     pub(super) fn reaches(&self, now: Time, member: Member) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };
         let progress = leader.followers.get(&member);
-        self.linked.contains(&member)
+        (self.linked.contains(&member) || self.tunnels.contains_key(&member))
             && progress.is_some_and(|it| {
                 it.spoke && now.since(it.last_contact) < self.profile.election_min
             })
@@ -66,6 +66,20 @@ impl Raft {
         })
     }
 
+    /// Returns, for each row of the report, the row of the member that passes it the entries.
+    pub(super) fn parent_rows(&self) -> Vec<Option<u16>> {
+        let RoleState::Leader(leader) = &self.role else {
+            return Vec::new();
+        };
+        let members = self.configurations.latest().1.members();
+        let row = |member: &Member| {
+            let parent = leader.followers.get(member)?.branch.confirmed_parent();
+            let parent = parent.or(self.tunnels.get(member).copied())?;
+            u16::try_from(members.binary_search(&parent).ok()?).ok()
+        };
+        members.iter().map(row).collect()
+    }
+
     /// Returns the number of voters that this peer, as the leader, would keep or grow to.
     fn target_voters(&self) -> usize {
         let odd = self.voter_limit().saturating_sub(1) | 1;
@@ -79,9 +93,16 @@ impl Raft {
         let report = report.filter(current).map(|(_, report)| report);
         let report = report.filter(|_| self.leader.is_some());
         let configuration = self.configurations.latest().1;
-        let status = |member: Member| {
-            let key = Row::key_of(member);
-            let row = report.and_then(|it| it.rows.iter().find(|row| row.key == key));
+        let members = configuration.members();
+        let keys = Vec::from_iter(members.iter().map(|it| Row::key_of(*it)));
+        let rows = report.map_or(&[][..], |it| &it.rows);
+        let parent_of = |at: usize| {
+            let row = rows.get(usize::from((*self.member_requests.parents.1.get(at)?)?))?;
+            Some(members[keys.iter().position(|it| *it == row.key)?].peer)
+        };
+        let status = |(&member, key): (&Member, &[u8; 8])| {
+            let at = rows.iter().position(|row| row.key == *key);
+            let row = at.map(|at| &rows[at]);
             let profile = self.profile_of(member);
             let voter = configuration.is_voter(member);
             let lag = row.map(|it| it.lag).filter(|it| *it != Row::UNKNOWN_LAG);
@@ -94,6 +115,7 @@ impl Raft {
                 voter_priority: profile.map_or(0, |it| it.voter_priority),
                 lacks_links: row.is_some_and(|it| it.lacks_links) && !voter,
                 lag: lag.map(u64::from),
+                parent: at.and_then(parent_of),
                 reachable: row.map(|it| it.reachable),
                 learner: row.and_then(|it| it.learner).filter(|_| !voter),
                 hold: self.configurations.holds().get(member.peer),
@@ -102,7 +124,7 @@ impl Raft {
             }
         };
         let mut membership = Membership {
-            members: configuration.members().into_iter().map(status).collect(),
+            members: members.iter().zip(&keys).map(status).collect(),
             target_voters: report.map_or_else(|| self.target_voters(), |it| it.target_voters),
             from_leader: report.is_some(),
             awaits_promotion: false,

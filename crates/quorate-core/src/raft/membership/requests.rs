@@ -14,7 +14,7 @@ use crate::{
     outbox::Outbox,
     raft::Raft,
     time::Time,
-    wire::{MemberMessage, PlacementMessage, Report},
+    wire::{MemberMessage, PlacementMessage, Report, TreeMessage},
 };
 
 /// The pending requests of this peer.
@@ -25,6 +25,8 @@ pub(in crate::raft) struct MemberRequests {
     next_number: u64,
     /// The leader's answer to the latest query, and the leader's term.
     pub(super) report: Option<(Term, Report)>,
+    /// The number of a query, and the parents that the leader has sent ahead of its report.
+    pub(in crate::raft) parents: (u64, Vec<Option<u16>>),
 }
 
 #[derive(Clone, Hash, Debug)]
@@ -46,6 +48,7 @@ impl MemberRequests {
             pending: Vec::new(),
             next_number,
             report: None,
+            parents: (0, Vec::new()),
         }
     }
 
@@ -197,17 +200,26 @@ impl Raft {
                     // The requester reads these together with the report.
                     self.announce_tolerance(now, out);
                     self.share_directory(out);
+                    let rows = self.parent_rows();
+                    if rows.iter().any(Option::is_some) {
+                        let parents = MemberMessage::Tree(TreeMessage::Parents { number, rows });
+                        self.send_member(now, from, parents, out);
+                    }
                     self.send_member(now, from, MemberMessage::Report { number, report }, out);
                 }
             }
             MemberMessage::Report { number, report } if self.leader == Some(from) => {
                 let requests = &mut self.member_requests;
+                if requests.parents.0 != number {
+                    requests.parents.1.clear();
+                }
                 requests.report = Some((self.hard_state.term, report));
                 let answered = |it: &mut Pending| it.change.is_none() && it.number <= number;
                 let answered = requests.pending.extract_if(.., answered);
                 out.member_replies
                     .extend(answered.map(|it| (it.request, Ok(()))));
             }
+            MemberMessage::Tree(message) => self.on_tree_message(now, from, message, out),
             MemberMessage::Placement(message) => match message {
                 PlacementMessage::Links(peers) => self.on_links(from, peers),
                 _ if self.leader != Some(from) => {}

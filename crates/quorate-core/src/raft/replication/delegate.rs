@@ -294,7 +294,7 @@ impl Raft {
 }
 
 /// Returns the hash of `entries` and of their position in the log.
-fn hash(previous: Cursor, entries: &Entries) -> Digest {
+pub(in crate::raft) fn hash(previous: Cursor, entries: &Entries) -> Digest {
     let mut encoded = Vec::with_capacity(entries.bytes());
     put_varint(&mut encoded, previous.term.0);
     put_varint(&mut encoded, previous.index.0);

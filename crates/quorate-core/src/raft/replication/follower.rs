@@ -82,6 +82,11 @@ impl Raft {
             self.read_seen = 0;
             self.delegations.forget();
             self.restage(out);
+            if !self.linked.contains(&from) {
+                // The leader has reopened a tunnel, which may have lost requests.
+                self.proposals.resend();
+                self.reads.ask_again();
+            }
         }
         true
     }
@@ -195,7 +200,27 @@ impl Raft {
             self.reject(from, previous, out);
             return;
         }
-        let first_new = self.first_new(previous, &entries);
+        if !self.append_after(from, previous, &entries, out) {
+            return;
+        }
+        let end = Index(previous.index.0 + entries.len() as u64);
+        self.tree.direct_upto = self.matched.max(end);
+        self.matched = self.matched.max(end);
+        self.raise_commit(commit);
+        // Entries that are still being written are acknowledged when the write completes.
+        self.ack_due |= self.log.durable().index() >= self.matched;
+    }
+
+    /// Appends the new ones of `entries`, which follow `previous` in the log, in place of any that
+    /// conflict. Returns false if that would drop a committed entry.
+    pub(in crate::raft) fn append_after(
+        &mut self,
+        from: Member,
+        previous: Cursor,
+        entries: &Entries,
+        out: &mut Outbox,
+    ) -> bool {
+        let first_new = self.first_new(previous, entries);
         let end = Index(previous.index.0 + entries.len() as u64);
         if first_new > 0 {
             out.mark("raft.entries_sent_again");
@@ -209,7 +234,7 @@ impl Raft {
         if first_new < entries.len() && !kept {
             let keep = Index(previous.index.0 + first_new as u64);
             if keep < self.log.last().index && !self.drop_after(keep, from, out) {
-                return;
+                return false;
             }
             let new = entries.slice(first_new..entries.len());
             if self.configurations.note(keep.next(), &new) {
@@ -217,10 +242,7 @@ impl Raft {
             }
             self.log.append(new, out);
         }
-        self.matched = self.matched.max(end);
-        self.raise_commit(commit);
-        // Entries that are still being written are acknowledged when the write completes.
-        self.ack_due |= self.log.durable().index() >= self.matched;
+        true
     }
 
     /// Truncates the log after `keep`. Returns false, and refuses, if that would drop a committed
@@ -254,7 +276,11 @@ impl Raft {
     }
 
     /// Skips entries up to the base: they are committed, so the leader's are the same.
-    fn skip_known(&self, previous: Cursor, entries: Entries) -> (Cursor, Entries) {
+    pub(in crate::raft) fn skip_known(
+        &self,
+        previous: Cursor,
+        entries: Entries,
+    ) -> (Cursor, Entries) {
         let base = self.log.base();
         let Some(known) = base
             .index
@@ -306,6 +332,7 @@ impl Raft {
         out: &mut Outbox,
     ) {
         if let Some(leader) = self.leader.filter(|leader| reachable(*leader)) {
+            self.report_tree_status(leader, out);
             if self.ack_due && self.durable_hard_state.1.term == self.hard_state.term {
                 self.ack_due = false;
                 let mut matched = self.log.durable().upto(self.matched).index();
@@ -317,8 +344,8 @@ impl Raft {
                 }
                 let (term, stream_id, read) =
                     (self.hard_state.term, self.stream_id, self.read_seen);
-                let (reader, versions) = (self.profile.reader, self.accepted_versions());
-                let stateless = self.lacks_state;
+                let reader = self.profile.reader || self.refuses_promotion(leader);
+                let (versions, stateless) = (self.accepted_versions(), self.lacks_state);
                 out.send(
                     leader,
                     Message::Ack {

@@ -43,7 +43,7 @@ impl Raft {
             return;
         };
         for (member, progress) in &mut leader.followers {
-            if progress.told_commit < commit {
+            if progress.told_commit < commit && !progress.is_relayed() {
                 progress.told_commit = commit;
                 let stream_id = progress.stream_id;
                 out.send(
@@ -58,7 +58,7 @@ impl Raft {
         }
     }
 
-    /// Sends a heartbeat to every follower.
+    /// Sends a heartbeat to every follower, except to relayed learners whose turn has not come.
     pub(in crate::raft) fn broadcast_heartbeat(&mut self, now: Time, out: &mut Outbox) {
         let (term, commit, read) = (self.hard_state.term, self.commit, self.reads.sequence());
         let behind_every = self.profile.heartbeat * 4;
@@ -67,6 +67,9 @@ impl Raft {
             return;
         };
         for (member, progress) in &mut leader.followers {
+            if !progress.branch.take_heartbeat(now, self.profile.heartbeat) {
+                continue;
+            }
             progress.told_commit = commit;
             let stream_id = progress.stream_id;
             out.send(

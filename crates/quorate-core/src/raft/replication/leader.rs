@@ -27,6 +27,7 @@ use crate::{
         quiescence::IdleCounter,
         role::{Cause, RoleState},
         status::{FollowerView, LearnerReason},
+        tree::assignment::CommitTimes,
     },
     random::Purpose,
     time::Time,
@@ -68,6 +69,7 @@ pub(crate) struct Leader {
     pub(in crate::raft) operator: OperatorQueue,
     pub(in crate::raft) priority: PriorityTimers,
     pub(in crate::raft) idle: IdleCounter,
+    pub(in crate::raft) commit_times: CommitTimes,
     /// For a planted bug.
     pub(in crate::raft) planted_progress: PlantedProgress,
 }
@@ -94,6 +96,7 @@ impl Leader {
             operator: OperatorQueue::default(),
             priority: PriorityTimers::default(),
             idle: IdleCounter::default(),
+            commit_times: CommitTimes::default(),
             planted_progress: PlantedProgress::default(),
         }
     }
@@ -139,6 +142,17 @@ impl Raft {
         let bytes = self.log.bytes_between(self.commit, self.log.last().index);
         if let RoleState::Leader(leader) = &mut self.role {
             leader.uncommitted = bytes;
+        }
+    }
+
+    /// Starts a new stream with `member`, unless the current one has had no answer yet. On a long
+    /// path, several requests to join arrive before the first answer.
+    pub(crate) fn restart_answered_stream(&mut self, now: Time, member: Member) {
+        let RoleState::Leader(leader) = &self.role else {
+            return;
+        };
+        if (leader.followers.get(&member)).is_some_and(|it| it.versions.is_some()) {
+            self.on_link(now, member);
         }
     }
 
@@ -220,6 +234,7 @@ impl Raft {
         self.check_for_loss(now, out);
         self.broadcast_heartbeat(now, out);
         self.tick_connectivity(now, out);
+        self.tick_tree(now, out);
         self.tick_membership(now, out);
         self.tick_upgrade(now, out);
         self.tick_priority(now, out);

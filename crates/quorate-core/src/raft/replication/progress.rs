@@ -31,7 +31,7 @@ use crate::{
     cursor::{Cursor, Index},
     id::Member,
     limits,
-    raft::membership::connectivity::FollowerLinks,
+    raft::{membership::connectivity::FollowerLinks, tree::assignment::Branch},
     time::Time,
     versions::Versions,
 };
@@ -83,6 +83,7 @@ pub(crate) struct Progress {
     /// The provider of the last delegated append.
     pub(crate) provider: Option<Member>,
     pub(crate) links: FollowerLinks,
+    pub(crate) branch: Branch,
     /// The revision of the leader's directory that was last sent in this stream.
     pub(crate) known_directory: u64,
     /// Whether the group's current fault tolerance was sent in this stream.
@@ -135,6 +136,7 @@ impl Progress {
             delegated_upto: Index(0),
             provider: None,
             links: FollowerLinks::default(),
+            branch: Branch::default(),
             known_directory: 0,
             knows_tolerance: false,
             inflights: Inflights::new(now),
@@ -143,7 +145,14 @@ impl Progress {
 
     /// Returns true if an append is due. The leader's log ends at `last`.
     pub(crate) fn is_due(&self, last: Index) -> bool {
-        self.check_due || ((self.next <= last || self.mode == Mode::Probe) && self.has_room())
+        let lacks = self.next <= last && !self.is_relayed();
+        self.check_due || ((lacks || self.mode == Mode::Probe) && self.has_room())
+    }
+
+    /// Returns true if the follower gets its entries from a parent.
+    #[inline]
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.mode == Mode::Replicate && self.branch.confirmed_parent().is_some()
     }
 
     /// Returns true if the mode and the window allow another append.
@@ -195,6 +204,7 @@ impl Progress {
         self.read = 0;
         self.versions = None;
         self.links = FollowerLinks::default();
+        self.branch.relink();
         (self.known_directory, self.knows_tolerance) = (0, false);
         self.inflights.relink(now);
     }
@@ -231,9 +241,11 @@ impl Progress {
         append_timeout: Duration,
     ) -> bool {
         self.matched = self.matched.max(matched);
+        self.branch.note_ack(now);
         let proven = match self.mode {
             Mode::Replicate => {
                 self.inflights.answered(matched, now, append_timeout);
+                self.next = self.next.max(self.matched.next());
                 if matched < self.matched && self.is_idle() {
                     // A delayed message of an older stream has reset the follower's match index.
                     // Without a new probe, it could not advance its commit index.

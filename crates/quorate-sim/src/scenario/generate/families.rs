@@ -144,6 +144,9 @@ pub enum AnyFamily {
     ZoneOutages,
     /// As many peers, some of which never reach each other, as behind NAT.
     PartialConnectivity,
+    /// Learners that feed each other die, pause and lose their paths. The scenario has eight to ten
+    /// more peers than were asked for.
+    DyingParents,
 }
 
 impl AnyFamily {
@@ -163,6 +166,7 @@ impl AnyFamily {
             Self::Tokens,
             Self::ZoneOutages,
             Self::PartialConnectivity,
+            Self::DyingParents,
         ])
     }
 
@@ -182,6 +186,7 @@ impl AnyFamily {
             Self::Tokens => "tokens",
             Self::ZoneOutages => "zone-outages",
             Self::PartialConnectivity => "partial-connectivity",
+            Self::DyingParents => "dying-parents",
         }
     }
 
@@ -217,6 +222,7 @@ impl AnyFamily {
             Self::PartialConnectivity => {
                 finish(placement::partial_connectivity(seed, (nodes, seconds), rng))
             }
+            Self::DyingParents => finish(placement::dying_parents(seed, (nodes, seconds), rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }
     }

@@ -1,6 +1,6 @@
-//! The generators of scenarios in which it matters which members vote.
+//! The generators of scenarios in which it matters which members vote or relay.
 //!
-//! Both have more than five peers, so their groups keep only the links that they need.
+//! All have more than five peers, so their groups keep only the links that they need.
 
 use std::time::Duration;
 
@@ -63,6 +63,59 @@ pub(super) fn partial_connectivity(seed: u64, size: (usize, u64), rng: &mut Rng)
     scenario
 }
 
+/// Draws a scenario with a replication tree, whose members die, pause and lose paths. Some peers
+/// get a higher voter priority later, so that children are promoted.
+pub(super) fn dying_parents(seed: u64, (nodes, seconds): (usize, u64), rng: &mut Rng) -> Scenario {
+    let mut scenario = cluster(seed, (nodes + 6, seconds), rng);
+    let (peers, zones) = (scenario.peers.len(), rng.below(3) as u32);
+    for peer in 0..peers {
+        let zone = peer as u32 % (zones + 1) + zones.min(1);
+        if peer >= 7 && rng.below(4) == 0 {
+            scenario.peers[peer].reader = true;
+            request(
+                &mut scenario,
+                Duration::ZERO,
+                peer,
+                OperatorRequest::Uninvited,
+            );
+        } else if rng.below(4) == 0 {
+            let at = millis(rng, 5_000, 15_000).min(scenario.safety);
+            request(&mut scenario, at, peer, OperatorRequest::Place(zone, 1));
+        }
+        place(&mut scenario, peer, zone, 0);
+    }
+    let every = millis(rng, 300, 3_000);
+    add(&mut scenario, rng, every, |rng, at| {
+        let (peer, lasts) = (3 + rng.index(peers - 3), millis(rng, 100, 10_000));
+        let apart = |other| {
+            (
+                at,
+                FaultKind::Apart {
+                    one: peer,
+                    other,
+                    lasts,
+                },
+            )
+        };
+        match rng.below(4) {
+            0 => vec![(at, FaultKind::Crash { peer, away: lasts })],
+            1 => vec![(at, FaultKind::Pause { peer, lasts })],
+            2 => vec![apart(rng.index(3))],
+            _ => (0..peers)
+                .filter(|it| *it != peer && rng.coin())
+                .map(apart)
+                .collect(),
+        }
+    });
+    for name in ["storm", "narrow"] {
+        if rng.below(3) == 0 {
+            let every = millis(rng, 2_000, 20_000);
+            add_named(&mut scenario, rng, name, every);
+        }
+    }
+    scenario
+}
+
 /// Draws two to four peers more than `nodes`, at least six, with clients and a few faults.
 fn cluster(seed: u64, (nodes, seconds): (usize, u64), rng: &mut Rng) -> Scenario {
     let nodes = (nodes.max(4) + 2 + rng.index(3)).min(limits::PEERS);
@@ -94,12 +147,18 @@ fn cluster(seed: u64, (nodes, seconds): (usize, u64), rng: &mut Rng) -> Scenario
 }
 
 fn place(scenario: &mut Scenario, peer: usize, zone: u32, priority: u64) {
+    let place = OperatorRequest::Place(zone, priority as u32);
+    request(scenario, Duration::ZERO, peer, place);
+}
+
+fn request(scenario: &mut Scenario, at: Duration, peer: usize, request: OperatorRequest) {
     let operation = Operation {
-        at: Duration::ZERO,
+        at,
         peer,
-        action: OperatorRequest::Place(zone, priority as u32).encode(),
+        action: request.encode(),
         patience: Duration::from_secs(1),
         client: None,
     };
-    scenario.operations.insert(0, operation);
+    let place = scenario.operations.partition_point(|it| it.at < at);
+    scenario.operations.insert(place, operation);
 }

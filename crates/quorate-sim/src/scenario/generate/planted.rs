@@ -22,6 +22,10 @@ impl AnyFamily {
             | Bug::LostInsertApplied => Self::Tokens,
             Bug::PromotedWithoutLinks => Self::PartialConnectivity,
             Bug::ZonesIgnored | Bug::SwapWithoutGain => Self::ZoneOutages,
+            Bug::UncommittedRelayed
+            | Bug::RelayedLogUnchecked
+            | Bug::UntrustedParent
+            | Bug::ParentCycle => Self::DyingParents,
             _ => Self::Family(Family::General),
         }
     }

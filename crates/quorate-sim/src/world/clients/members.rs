@@ -69,6 +69,7 @@ impl World {
                 let zone = (zone > 0).then(|| format!("zone-{zone}"));
                 self.place(peer, zone.as_deref(), priority);
             }
+            OperatorRequest::Uninvited => _ = self.tree.uninvited.insert(peer),
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quorate_core::{
     Body, CloseCode, Effect, Event, GroupEvent, Input, Lane, LinkId, Now, Peer, PeerInput,
     PeerOutput, Refusal,
+    unstable::decode_relayed,
     wire::{
         BulkChunk, Replication, decode_bulk, decode_control, decode_replication, encode_bulk,
         encode_replication,
@@ -71,7 +72,7 @@ impl Hostile {
         let garbled = garble(&frame, rng);
         let readable = match lane {
             Lane::Control => decode_control(&garbled).is_ok(),
-            Lane::Entries(_) => decode_replication(garbled.clone()).is_ok(),
+            Lane::Entries(_) => decode_relayed(garbled.clone()).is_ok(),
             // Any chunk may arrive, because the receiver verifies it.
             Lane::Bulk => false,
         };

@@ -304,7 +304,10 @@ fn a_replay_over_a_thin_link_receives_each_entry_once() {
         let (last, first): (Vec<_>, Vec<_>) =
             (paths.iter()).partition(|(from, to)| *from == leader || *to == leader);
         world.mend(&first);
-        world.run_for(Duration::from_secs(10));
+        wait(&mut world, 10, "links to the followers", |world| {
+            let members = world.view(5).unwrap().members();
+            members.iter().filter(|it| it.linked).count() == 4
+        });
         world.mend(&last);
         let join = setup.catch_up(&mut world, kbit * MBIT / 1_000, |_| ());
         eprintln!("{kbit} kbit/s: {join:.2?}");

@@ -28,11 +28,14 @@ fn learners(world: &World) -> Vec<usize> {
     (0..world.peers()).filter(learns).collect()
 }
 
+/// Waits until each learner has two links, beside those of its children.
 #[track_caller]
 fn await_two_links_each(world: &mut World) {
     settle(world);
     wait(world, 30, "two links of each learner", |world| {
-        (learners(world).iter()).all(|peer| links(world, *peer).len() == 2)
+        let children = |peer| (0..world.peers()).filter(move |it| world.parent(*it) == Some(peer));
+        let has_two = |peer: &usize| links(world, *peer).len() == 2 + children(*peer).count();
+        learners(world).iter().all(has_two)
     });
 }
 
@@ -62,7 +65,8 @@ fn an_idle_learner_finds_the_next_leader_when_both_of_its_links_die() {
         let mut world = crowd(seed, 12, |_| {});
         await_two_links_each(&mut world);
         world.run_for(Duration::from_millis(3_000 + 300 * seed));
-        let learner = learners(&world)[0];
+        let has_two = |it: &usize| links(&world, *it).len() == 2;
+        let learner = learners(&world).into_iter().find(has_two).unwrap();
         let lost = links(&world, learner);
         lost.iter().for_each(|peer| world.power_off(*peer));
         wait(&mut world, 5, "new leader", |world| {

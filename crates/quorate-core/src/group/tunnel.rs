@@ -1,0 +1,174 @@
+//! The tunnels of one group: a learner without a link to the leader reaches it through a voter.
+//!
+//! The learner chooses the voter, and the leader answers through the voter that it last heard the
+//! learner through. A tunnel has no handshake and no end of its own. If it fails, the learner loses
+//! its leader and chooses again. `peer::tunnel` wraps and passes on the frames.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::Group;
+use crate::{
+    id::{Member, PeerId},
+    limits,
+    outbox::Outbox,
+    time::Time,
+    wire::{Capabilities, Message, Origin},
+};
+
+/// How long a learner dials the leader before it uses a tunnel, and how long it tries each voter.
+const TRIAL: Duration = Duration::from_secs(3);
+
+/// The tunnels that end at this peer.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Tunnels {
+    /// The voter through which each other end is reached. A learner has at most one entry.
+    routes: BTreeMap<Member, Member>,
+    /// Whether the routes are those of a leader.
+    leads: bool,
+    /// The announced leader to which this peer has no link, and since when.
+    unreached: Option<(Member, Time)>,
+}
+
+impl Tunnels {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.routes.is_empty()
+    }
+
+    /// Returns the voter through which `remote` is reached.
+    pub(crate) fn via(&self, remote: Member) -> Option<Member> {
+        self.routes.get(&remote).copied()
+    }
+
+    /// Returns true if a tunnel needs the link to `peer`.
+    pub(super) fn uses(&self, peer: PeerId) -> bool {
+        self.routes.values().any(|it| it.peer == peer)
+    }
+}
+
+impl Group {
+    /// Without a leader: asks to join through a peer that announces one to which there is no link.
+    pub(super) fn ask_through_tunnel(&mut self, now: Time, out: &mut Outbox) {
+        let hosts = self.formation.established_peers();
+        let mut hosts = Vec::from_iter(hosts.filter_map(|(host, it)| {
+            let (leader, genesis) = it.leader.zip(it.genesis)?;
+            let is_ours = self.genesis.is_none_or(|own| own == genesis);
+            let is_able = (self.directory).has(host.peer, Capabilities::REPLICATION_TREE);
+            let is_unreached = leader.peer != self.me.peer && !self.is_linked(leader.peer);
+            let is_usable = is_ours && is_able && !self.split_brain.is_dissolved(genesis);
+            (is_usable && is_unreached).then_some((host, leader, genesis))
+        }));
+        let before = self.tunnels.unreached.take();
+        let before = before.filter(|it| hosts.iter().any(|host| host.1 == it.0));
+        let Some((leader, since)) = before.or(hosts.first().map(|it| (it.1, now))) else {
+            return;
+        };
+        self.tunnels.unreached = Some((leader, since));
+        let Some(turn) = (now.since(since).as_millis() / TRIAL.as_millis()).checked_sub(1) else {
+            return;
+        };
+        // This log may be old, so the peers that it does not list as voters get their turns too.
+        let members = self.raft.as_ref().map(|it| it.configuration().1);
+        hosts.sort_by_key(|it| !members.is_some_and(|members| members.is_voter(it.0)));
+        let (via, leader, genesis) = hosts[(turn % hosts.len() as u128) as usize];
+        if self.tunnels.via(leader) != Some(via) {
+            out.mark("tunnel.tried");
+            self.close_tunnels(|_, _| true);
+            self.tunnels.routes.insert(leader, via);
+            self.link_needs.reviewed = None;
+        }
+        self.has_asked = true;
+        out.send_to_history(leader, genesis, Message::Join { member: self.me });
+        self.announce_profile(leader, out);
+    }
+
+    /// Returns whether this peer, as a voter, trusts `from`, if it may pass a frame on to `to`.
+    pub(crate) fn passes_on(&self, from: Member, to: Member) -> Option<bool> {
+        let raft = self.raft.as_ref()?;
+        let is_allowed = raft.configuration().1.is_voter(self.me)
+            && raft.leader().is_some_and(|it| it == from || it == to);
+        is_allowed.then(|| !self.untrusted.contains(&from.peer))
+    }
+
+    /// Returns true if the frames that `via` passes on from `remote` count. On the leader, the
+    /// first such frame opens the tunnel.
+    pub(crate) fn accepts_tunneled(
+        &mut self,
+        now: Time,
+        (remote, via): (Member, Member),
+        origin: Origin,
+        out: &mut Outbox,
+    ) -> bool {
+        let leading = self.raft.as_ref().filter(|it| it.is_leader());
+        let Some(members) = leading.map(|it| it.configuration().1.clone()) else {
+            let is_own = !self.tunnels.leads && self.tunnels.via(remote).is_some();
+            if is_own {
+                self.note_capabilities(remote.peer, origin.capabilities);
+            }
+            return is_own;
+        };
+        if !members.is_voter(via) || members.is_voter(remote) || self.is_linked(remote.peer) {
+            return false;
+        }
+        if self.tunnels.leads && self.tunnels.via(remote) == Some(via) {
+            return true;
+        }
+        let is_stale = !self.tunnels.leads;
+        let is_full = self.tunnels.routes.len() >= limits::PEERS;
+        self.close_tunnels(|it, _| {
+            is_stale || it.peer == remote.peer || (is_full && !members.contains(it))
+        });
+        out.mark("tunnel.opened");
+        self.tunnels.leads = true;
+        self.tunnels.routes.insert(remote, via);
+        self.untrusted
+            .extend((!origin.is_trusted).then_some(remote.peer));
+        self.note_capabilities(remote.peer, origin.capabilities);
+        self.announce_profile(remote, out);
+        self.publish_tunnels();
+        if let Some(raft) = &mut self.raft {
+            raft.on_link(now, remote);
+        }
+        true
+    }
+
+    /// Closes the tunnels to and through `peer`, because a link to it has opened or closed.
+    pub(super) fn on_tunnel_link(&mut self, peer: PeerId) {
+        self.tunnels.unreached.take_if(|it| it.0.peer == peer);
+        self.close_tunnels(|remote, via| remote.peer == peer || via.peer == peer);
+    }
+
+    /// Closes the tunnels that belong to a role which this peer no longer has.
+    #[inline]
+    pub(super) fn review_tunnels(&mut self) {
+        if self.tunnels.is_empty() {
+            return;
+        }
+        let (leader, led) = (self.leader(), self.tunnels.leads);
+        let leads = leader == Some(self.me);
+        self.close_tunnels(|remote, _| match led {
+            true => !leads,
+            false => leader.is_some_and(|it| it != remote),
+        });
+    }
+
+    fn close_tunnels(&mut self, is_closed: impl Fn(Member, Member) -> bool) {
+        let routes = &mut self.tunnels.routes;
+        let closed = Vec::from_iter(routes.extract_if(.., |remote, via| is_closed(*remote, *via)));
+        self.tunnels.leads &= !routes.is_empty();
+        if !closed.is_empty() {
+            for (remote, _) in closed {
+                self.untrusted.remove(&remote.peer);
+            }
+            self.link_needs.reviewed = None;
+            self.publish_tunnels();
+        }
+    }
+
+    fn publish_tunnels(&mut self) {
+        if let Some(raft) = &mut self.raft {
+            raft.is_among(&self.peers, &self.untrusted);
+            raft.tunnels.clone_from(&self.tunnels.routes);
+        }
+    }
+}

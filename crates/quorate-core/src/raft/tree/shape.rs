@@ -1,0 +1,220 @@
+//! The choice of parents, as a pure function of what the leader knows.
+//!
+//! A member keeps its parent unless that parent fails, so a steady tree does not change. A member
+//! without a parent gets its entries from the leader, and has depth 1.
+
+use crate::{
+    canary::{Bug, Planted},
+    limits,
+};
+
+/// The most links that an entry passes, which bounds the delay and ends every cycle.
+const MAX_DEPTH: usize = 10;
+
+/// One follower. Nodes name each other by their positions.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Node<'a> {
+    pub(super) parent: Option<usize>,
+    pub(super) zone: Option<&'a str>,
+    /// Whether the member may keep its children.
+    pub(super) keeps_children: bool,
+    /// Whether the member may get more children.
+    pub(super) takes_children: bool,
+    pub(super) is_late: bool,
+    /// Whether the member may get a new parent now.
+    pub(super) may_move: bool,
+    /// The parents that have failed this member.
+    pub(super) avoided: Vec<usize>,
+    /// The members to which this member has a link.
+    pub(super) linked: Vec<usize>,
+}
+
+/// The followers, and the number of children that each may have.
+#[derive(Debug)]
+pub(super) struct Shape<'a> {
+    pub(super) nodes: Vec<Node<'a>>,
+    pub(super) fan_out: usize,
+    pub(super) planted: Planted,
+}
+
+/// Returns the fan-out at which no parent sends more than the leader does, within fixed bounds.
+pub(super) fn fan_out(voters: usize) -> usize {
+    voters.saturating_sub(1).clamp(2, limits::FAN_OUT)
+}
+
+impl Shape<'_> {
+    /// Removes the parents that cannot stay, and gives a parent to each member that needs one.
+    pub(super) fn improve(&mut self) {
+        let mut children = self.prune();
+        let mut waiting = Vec::from_iter((0..self.nodes.len()).map(|it| self.needs_parent(it)));
+        for child in 0..self.nodes.len() {
+            if !waiting[child] {
+                continue;
+            }
+            if let Some(parent) = self.best_parent(child, &children, &waiting) {
+                if let Some(old) = self.nodes[child].parent.replace(parent) {
+                    children[old] -= 1;
+                }
+                children[parent] += 1;
+            }
+            waiting[child] = false;
+        }
+    }
+
+    /// Returns true if `parent` is current itself, has several children, and all of them are late.
+    pub(super) fn is_bottleneck(&self, parent: usize) -> bool {
+        !self.nodes[parent].is_late
+            && self.children(parent).count() > 1
+            && self.children(parent).all(|it| it.is_late)
+    }
+
+    fn children(&self, parent: usize) -> impl Iterator<Item = &Node<'_>> {
+        self.nodes
+            .iter()
+            .filter(move |it| it.parent == Some(parent))
+    }
+
+    /// Returns `node` and its ancestors, but no more than one beyond the deepest allowed path.
+    fn path(&self, node: usize) -> impl Iterator<Item = usize> {
+        std::iter::successors(Some(node), |it| self.nodes[*it].parent).take(MAX_DEPTH + 1)
+    }
+
+    /// Enforces the bounds. Returns the number of each node's children.
+    fn prune(&mut self) -> Vec<usize> {
+        let mut children = vec![0; self.nodes.len()];
+        for child in 0..self.nodes.len() {
+            let Some(parent) = self.nodes[child].parent else {
+                continue;
+            };
+            if self.nodes[parent].keeps_children
+                && children[parent] < self.fan_out
+                && self.path(child).count() <= MAX_DEPTH
+            {
+                children[parent] += 1;
+            } else {
+                self.nodes[child].parent = None;
+            }
+        }
+        children
+    }
+
+    /// Returns true if `child` has no parent, or one that makes it late. The descendants of a late
+    /// member are late too, so only the first level below the cause moves.
+    fn needs_parent(&self, child: usize) -> bool {
+        let node = &self.nodes[child];
+        let is_late = |it: usize| self.nodes[it].is_late;
+        let is_cause = |parent: usize| match is_late(parent) {
+            true => !self.nodes[parent].parent.is_some_and(is_late),
+            false => self.children(parent).all(|it| it.is_late),
+        };
+        node.may_move && node.parent.is_none_or(|it| node.is_late && is_cause(it))
+    }
+
+    /// Returns the best parent that is neither below `child` nor below a member that is `waiting`.
+    fn best_parent(&self, child: usize, children: &[usize], waiting: &[bool]) -> Option<usize> {
+        let node = &self.nodes[child];
+        let is_checked = !self.planted.has_bug(Bug::ParentCycle);
+        let rank = |at: usize| {
+            let parent = &self.nodes[at];
+            let is_able = parent.takes_children
+                && !parent.is_late
+                && children[at] < self.fan_out
+                && node.parent != Some(at)
+                && !node.avoided.contains(&at)
+                && at != child
+                && !(is_checked && self.path(at).any(|it| waiting[it]));
+            let depth = Some(at).filter(|_| is_able).map(|it| self.path(it).count());
+            let depth = depth.filter(|it| *it < MAX_DEPTH)?;
+            let is_new = !node.linked.contains(&at);
+            Some((parent.zone != node.zone, depth, is_new, children[at], at))
+        };
+        let best = (0..self.nodes.len()).filter_map(rank).min();
+        best.map(|(.., at)| at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn shape(voters: usize, learners: usize) -> Shape<'static> {
+        let node = |at: usize| Node {
+            keeps_children: true,
+            takes_children: true,
+            may_move: at >= voters - 1,
+            ..Node::default()
+        };
+        let mut shape = Shape {
+            nodes: (0..voters - 1 + learners).map(node).collect(),
+            fan_out: fan_out(voters),
+            planted: Planted::default(),
+        };
+        shape.improve();
+        shape
+    }
+
+    fn parents(shape: &Shape<'_>) -> Vec<Option<usize>> {
+        shape.nodes.iter().map(|it| it.parent).collect()
+    }
+
+    #[test]
+    fn the_largest_group_is_shallow_and_the_leader_feeds_only_voters_or_one_learner() {
+        for (voters, direct, depth) in [(1, 1, 9), (3, 2, 8), (5, 4, 4)] {
+            let shape = shape(voters, limits::LEARNERS);
+            let depths = (0..shape.nodes.len()).map(|it| shape.path(it).count());
+            assert_eq!(depths.clone().filter(|it| *it == 1).count(), direct);
+            assert_eq!(depths.max(), Some(depth));
+        }
+    }
+
+    #[test]
+    fn entries_enter_each_zone_once() {
+        let mut shape = shape(3, 30);
+        for (at, node) in shape.nodes.iter_mut().enumerate() {
+            (node.parent, node.zone) = (None, Some(["a", "b", "c"][at % 3]));
+        }
+        shape.improve();
+        let crosses = |it: &&Node<'_>| it.parent.is_some_and(|at| shape.nodes[at].zone != it.zone);
+        assert_eq!(shape.nodes.iter().filter(crosses).count(), 1);
+    }
+
+    #[test]
+    fn only_the_children_of_a_slow_learner_move_and_nobody_moves_if_all_are_late() {
+        let mut shape = shape(3, 28);
+        let before = parents(&shape);
+        for at in 0..shape.nodes.len() {
+            let is_below = shape.path(at).any(|it| it == 2);
+            shape.nodes[at].is_late = is_below;
+        }
+        shape.improve();
+        let moved = (0..before.len()).filter(|at| shape.nodes[*at].parent != before[*at]);
+        assert_eq!(Vec::from_iter(moved.map(|at| before[at])), [Some(2); 2]);
+        let before = parents(&shape);
+        shape.nodes.iter_mut().for_each(|it| it.is_late = true);
+        shape.improve();
+        assert_eq!(parents(&shape), before);
+    }
+
+    proptest! {
+        #[test]
+        fn any_inherited_parents_become_a_tree_that_stays(
+            inherited in prop::collection::vec((0..60_usize, prop::bool::weighted(0.8)), 40),
+        ) {
+            let mut shape = shape(3, 38);
+            for (node, (parent, serves)) in shape.nodes.iter_mut().zip(inherited).skip(2) {
+                node.parent = (parent < 40).then_some(parent);
+                (node.keeps_children, node.takes_children) = (serves, serves);
+            }
+            (0..20).for_each(|_| shape.improve());
+            let settled = parents(&shape);
+            for (at, node) in shape.nodes.iter().enumerate() {
+                prop_assert!(shape.path(at).count() <= MAX_DEPTH);
+                prop_assert!(shape.children(at).count() <= 2 * usize::from(node.keeps_children));
+            }
+            shape.improve();
+            prop_assert_eq!(parents(&shape), settled);
+        }
+    }
+}
