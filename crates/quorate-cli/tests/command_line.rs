@@ -47,5 +47,6 @@ mod simulate;
 mod streams;
 mod subprocesses;
 mod token_commands;
+mod tree;
 mod usage;
 mod zones;

@@ -57,6 +57,12 @@ export function Members({ api, peers, survival, actions }: MembersProps): JSX.El
   const { admin } = useCaller();
   const hasZones = peers.some((peer) => peer.member?.zone);
   if (hasZones) columns.push("Zone");
+  const hasParents = peers.some((peer) => peer.member?.parent);
+  if (hasParents) columns.push("Parent");
+  const parent = ({ member, role }: Peer) => {
+    if (role === "leader" || member?.lag == null) return NONE;
+    return peers.find((it) => it.id === member.parent)?.name ?? "(leader)";
+  };
   if (admin) columns.push(">Actions");
   const row = (peer: Peer) => (
     <tr key={peer.id} data-testid="member" data-name={peer.name} data-role={peer.role}>
@@ -72,6 +78,7 @@ export function Members({ api, peers, survival, actions }: MembersProps): JSX.El
       <td class="link-state">{link(peer)}</td>
       <td class="mono muted address">{peer.member?.address ?? NONE}</td>
       {hasZones && <td>{visible(peer.member?.zone ?? NONE)}</td>}
+      {hasParents && <td class="name">{parent(peer)}</td>}
       {admin && (
         <td class="number">
           {actions(peer)}

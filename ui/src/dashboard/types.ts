@@ -57,6 +57,7 @@ export interface Member {
   link: string | null;
   idle?: boolean;
   zone?: string;
+  parent?: string;
   why: string | null;
   address: string | null;
   path: "direct" | "relayed" | null;

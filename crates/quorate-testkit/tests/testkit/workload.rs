@@ -12,6 +12,7 @@ use std::{
     env,
     process::{Command, Stdio},
     rc::Rc,
+    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -112,13 +113,26 @@ fn with<F>(ledger: &Shared, program: fn(App) -> F) -> impl Fn(Host) -> F + use<F
 fn workload(sim: &mut Sim) {
     let ledger = Shared::default();
     sim.hosts("peer", 3, with(&ledger, members::voter));
-    sim.host("laptop", with(&ledger, members::reader));
-    sim.host("phone", with(&ledger, devices::editor));
-    sim.host("remote", with(&ledger, devices::editor));
-    sim.host("viewer", with(&ledger, devices::viewer));
-    sim.host("shop", with(&ledger, clients::shop));
-    sim.host("watcher", with(&ledger, clients::watcher));
-    sim.client("auditor", with(&ledger, audit));
+    add_users(sim, &ledger);
+}
+
+/// The workload with the clients at learners, whose parents are learners too.
+fn workload_in_a_tree(sim: &mut Sim) {
+    let ledger = Shared::default();
+    sim.hosts("voter", 3, with(&ledger, members::voter));
+    sim.hosts("parent", 4, with(&ledger, members::parent));
+    sim.hosts("peer", 3, with(&ledger, members::leaf));
+    add_users(sim, &ledger);
+}
+
+fn add_users(sim: &mut Sim, ledger: &Shared) {
+    sim.host("laptop", with(ledger, members::reader));
+    sim.host("phone", with(ledger, devices::editor));
+    sim.host("remote", with(ledger, devices::editor));
+    sim.host("viewer", with(ledger, devices::viewer));
+    sim.host("shop", with(ledger, clients::shop));
+    sim.host("watcher", with(ledger, clients::watcher));
+    sim.client("auditor", with(ledger, audit));
     sim.script(secs(0)..BUSY + SETTLE, Fault::thin_link("remote", 512_000));
     sim.random_faults(FaultKind::ALL, BUSY);
 }
@@ -169,6 +183,12 @@ async fn audit(app: App) -> Result {
 #[test]
 fn the_promises_of_the_book_hold_under_random_faults() {
     check(0..2, workload);
+}
+
+#[test]
+fn the_promises_hold_at_learners_that_are_two_levels_deep() {
+    check(0..1, workload_in_a_tree);
+    assert!(members::WAS_DEEP.load(Ordering::Relaxed));
 }
 
 #[test]

@@ -242,6 +242,23 @@ impl<M> GroupBuilder<M> {
         self
     }
 
+    /// Keeps this peer from sending entries to other learners, as on a metered link.
+    ///
+    /// In a group with more than four learners, a member otherwise passes each entry on to as many
+    /// as four others. A leader always sends its entries.
+    pub fn without_children(mut self) -> Self {
+        self.member.declines_children = true;
+        self
+    }
+
+    /// Turns the replication tree off, so that the leader sends each entry to every member itself.
+    ///
+    /// On a voter, this applies to the whole group. On a learner, it applies only to that learner.
+    pub fn without_replication_tree(mut self) -> Self {
+        self.member.disables_tree = true;
+        self
+    }
+
     /// Limits the state to `bytes` of keys and values, as [`crate::GroupStatus::data_bytes`]
     /// counts them. By default there is no limit, and a peer aborts if it runs out of memory.
     ///

@@ -21,7 +21,8 @@ use super::{
 #[derive(Debug, Args)]
 #[command(after_help = "\
 PATH is direct or relayed. RTT is measured from the peer that answers. LAG is the number of the
-leader's entries that a member has not acknowledged.
+leader's entries that a member has not acknowledged. PARENT is the member that passes them on to a
+learner in a large group.
 
 Examples:
   quorate members
@@ -48,7 +49,7 @@ pub(crate) fn members(args: MembersArgs) -> Outcome {
     })
 }
 
-async fn fetch(peer: &Peer, target: &Target) -> Result<MembersBody, Failure> {
+pub(super) async fn fetch(peer: &Peer, target: &Target) -> Result<MembersBody, Failure> {
     let request = ApiRequest::get("/v1/members", target.timeout_ms);
     let answer = peer.ask_unjudged(request).await?;
     // A peer of release 0.1.0 lacks the route.
@@ -64,6 +65,7 @@ fn table(members: &[MemberBody], full: bool) -> String {
     ];
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let has_zones = members.iter().any(|it| it.zone.is_some());
+    let has_parents = members.iter().any(|it| it.parent.is_some());
     let rows = members.iter().map(|member| {
         let link = match member.asked {
             true => Some("(this peer)".to_owned()),
@@ -85,9 +87,35 @@ fn table(members: &[MemberBody], full: bool) -> String {
             cell(member.since.as_deref().map(words::time)),
         ];
         row.extend(has_zones.then(|| cell(member.zone.clone())));
+        row.extend(has_parents.then(|| parent(member, full)));
         row
     });
     let head = head.into_iter().chain(has_zones.then_some("ZONE"));
+    let head = head.chain(has_parents.then_some("PARENT"));
     let head = head.map(str::to_owned).collect();
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
+}
+
+/// Returns a table of each member's parent and lag, if any member has a parent.
+pub(super) fn tree_table(members: &[MemberBody], full: bool) -> Option<String> {
+    let row = |member: &MemberBody| {
+        let lag = member.lag.map_or("-".to_owned(), |lag| lag.to_string());
+        vec![
+            words::id(&member.peer, full).to_owned(),
+            parent(member, full),
+            lag,
+        ]
+    };
+    let head = ["MEMBER", "PARENT", "LAG"].map(str::to_owned).to_vec();
+    let rows = Vec::from_iter(std::iter::once(head).chain(members.iter().map(row)));
+    let has_parents = members.iter().any(|it| it.parent.is_some());
+    has_parents.then(|| columns(&rows))
+}
+
+fn parent(member: &MemberBody, full: bool) -> String {
+    match &member.parent {
+        Some(parent) => words::id(parent, full).to_owned(),
+        None if member.leads || member.lag.is_none() => "-".to_owned(),
+        None => "(leader)".to_owned(),
+    }
 }

@@ -24,7 +24,7 @@ use crate::{
     platform::terminal,
 };
 
-use super::Target;
+use super::{Target, member_list};
 
 /// Options of `quorate status`.
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ pub(crate) fn status(args: StatusArgs) -> Outcome {
             return watch(peer, &args).await;
         }
         let status = ask(&peer, &args.target).await?;
-        print(&shown(&status, args.output)).map(drop)
+        print(&shown(&peer, &status, &args).await).map(drop)
     })
 }
 
@@ -90,7 +90,7 @@ async fn watch(mut peer: Peer, args: &StatusArgs) -> Result<(), Failure> {
                 ask(&peer, &args.target).await?
             }
         };
-        let text = shown(&status, args.output);
+        let text = shown(&peer, &status, args).await;
         if text != last {
             let text = match (in_place, last.is_empty()) {
                 // Clears the screen and goes to its first line.
@@ -107,11 +107,20 @@ async fn watch(mut peer: Peer, args: &StatusArgs) -> Result<(), Failure> {
     }
 }
 
-fn shown(status: &StatusBody, output: OutputArgs) -> String {
-    match output.format() {
-        Format::Table => table(status, output.full_ids),
-        Format::Json | Format::Jsonl => output::line(status),
+async fn shown(peer: &Peer, status: &StatusBody, args: &StatusArgs) -> String {
+    if args.output.format() != Format::Table {
+        return output::line(status);
     }
+    let mut text = table(status, args.output.full_ids);
+    // Only the leader knows the parents. The rest of the status must not depend on its answer.
+    if !status.learners.is_empty()
+        && status.leader.is_some()
+        && let Ok(body) = member_list::fetch(peer, &args.target).await
+        && let Some(tree) = member_list::tree_table(&body.members, args.output.full_ids)
+    {
+        text += &format!("\n{tree}");
+    }
+    text
 }
 
 fn table(status: &StatusBody, full: bool) -> String {

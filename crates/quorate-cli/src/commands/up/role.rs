@@ -40,6 +40,14 @@ pub(crate) struct RoleArgs {
     /// [default: 0]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = priority)]
     pub(crate) voter_priority: Option<u32>,
+    /// Pass no entries on to other learners, as on a metered link.
+    #[arg(long)]
+    pub(crate) no_children: bool,
+    /// Have the leader send each entry to every member itself, also in a large group.
+    ///
+    /// On a voter, this applies to the whole group. On a learner, it applies only to that learner.
+    #[arg(long)]
+    pub(crate) no_replication_tree: bool,
 }
 
 impl RoleArgs {
@@ -67,6 +75,12 @@ impl RoleArgs {
         }
         if let Some(zone) = &self.zone {
             builder = builder.zone(zone.as_str());
+        }
+        if self.no_children {
+            builder = builder.without_children();
+        }
+        if self.no_replication_tree {
+            builder = builder.without_replication_tree();
         }
         builder
             .voter_priority(self.voter_priority.unwrap_or(0))

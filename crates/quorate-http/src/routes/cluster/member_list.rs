@@ -43,6 +43,7 @@ pub(crate) async fn list(
         };
         line.name = member.name.as_ref().map(|name| name.as_str().to_owned());
         line.lag = member.lag;
+        line.parent = member.parent.map(|it| it.to_string());
         line.zone.clone_from(&member.zone);
         line.voter_priority = Some(member.voter_priority).filter(|it| *it > 0);
         line.why = learner_reason(member).map(str::to_owned);

@@ -1,5 +1,7 @@
 //! The programs of the members: tokens, a worker, a lock, and a reader with an outbox.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use quorate::{
     Cbor,
     access::Grant,
@@ -18,6 +20,37 @@ pub(super) async fn voter(app: App) -> Result {
     tokio::select! {
         result = peer.serve() => result,
         _ = tasks => Ok(()),
+    }
+}
+
+/// Whether any leaf has had a learner as its parent.
+pub(super) static WAS_DEEP: AtomicBool = AtomicBool::new(false);
+
+/// A reader that starts early, and so becomes the child of a voter.
+pub(super) async fn parent(app: App) -> Result {
+    let peer = Peer::with(&app.host, |it| it.reader().bootstrap(Bootstrap::Join)).await?;
+    peer.serve().await
+}
+
+/// A reader that serves the clients, and joins when the voters have all their children.
+pub(super) async fn leaf(app: App) -> Result {
+    tokio::time::sleep(secs(3).saturating_sub(app.host.elapsed())).await;
+    let options = |it: quorate::GroupBuilder| it.reader().without_children();
+    let peer = Peer::with(&app.host, |it| options(it).bootstrap(Bootstrap::Join)).await?;
+    let (group, me) = (peer.group.clone(), peer.group.status().peer);
+    let is_deep = async || {
+        let members = group.members().await.ok()?.members;
+        let row = |peer| members.iter().find(|it| it.member.peer == peer);
+        (!row(row(me)?.parent?)?.voter).then_some(())
+    };
+    let note_depth = async {
+        until(is_deep).await;
+        WAS_DEEP.store(true, Ordering::Relaxed);
+        std::future::pending().await
+    };
+    tokio::select! {
+        result = peer.serve() => result,
+        result = note_depth => result,
     }
 }
 

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use quorate_core::{
     GroupView, MemberView, PeerId, Time,
     access::{Admission, Policy, Progress},
-    unstable::leader_commit,
+    unstable::{leader_commit, tunnel},
 };
 use tokio::time::Instant;
 
 use super::{Host, last_known::heard};
 use crate::{
-    limits::CONFIRMATION_STEP,
+    limits::{CONFIRMATION_STEP, TOKEN_CONTACT},
     model::access::{Confirmation, Contact},
 };
 
@@ -68,8 +68,17 @@ impl Host {
         members: &[MemberView],
         now: Time,
     ) {
-        let is_linked = |leader| members.iter().any(|it| it.member == leader && it.linked);
+        let (commit, applied) = (leader_commit(view), view.applied.index);
+        let heard_at = heard(view, members, now);
+        let at = self.confirmations.observe(heard_at, commit, applied);
+        // The leader's heartbeats reach a learner also while its parent sends nothing.
+        let is_stale = heard_at.since(at) >= TOKEN_CONTACT && !view.configuration.is_voter(view.me);
+        let is_linked = |leader| {
+            let is_direct = members.iter().any(|it| it.member == leader && it.linked);
+            is_direct || tunnel(view, leader).is_some()
+        };
         let follows = view.leader.is_some_and(|it| it == view.me || is_linked(it))
+            && !is_stale
             && self.readiness.is_ready()
             && self.state.read_refusal().is_none()
             && view.session().is_none()
@@ -77,8 +86,6 @@ impl Host {
             && !view.has_left()
             && !view.lacks_space();
         let is_sole_voter = view.configuration.quorum(|it| it == view.me);
-        let (commit, applied) = (leader_commit(view), view.applied.index);
-        let at = (self.confirmations).observe(heard(view, members, now), commit, applied);
         // Such a group has no further turn until something changes.
         let stays_current = is_sole_voter || (view.is_quiescent() && applied >= commit);
         self.confirmations.stays_current = stays_current;

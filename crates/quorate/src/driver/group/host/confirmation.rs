@@ -15,7 +15,8 @@ use crate::limits::{CONFIRMATION_STEP, TOKEN_CONTACT};
 pub(super) struct Confirmations {
     /// The commit indexes that the state has not reached, oldest first.
     pending: VecDeque<(Index, Time)>,
-    reached: Time,
+    /// The time of the latest confirmation that the state has reached.
+    pub(super) reached: Time,
     /// Whether the state stays current until the next observation, however late that is.
     pub(super) stays_current: bool,
 }

@@ -134,7 +134,12 @@ impl Host {
         if let Some(term) = view.term_at(index).filter(|_| index > record.durable.index) {
             record.durable = Cursor::new(term, index);
         }
-        let heard = (in_contact || was_in_contact).then(|| heard(view, members, now.time));
+        let heard = match view.configuration.is_voter(view.me) {
+            true => heard(view, members, now.time),
+            // A learner's state may be older than the leader's last message, if its parent lags.
+            false => self.confirmations.reached,
+        };
+        let heard = (in_contact || was_in_contact).then_some(heard);
         if let Some(heard) = heard.filter(|it| *it > state.heard) {
             (state.heard, record.age) = (heard, Age::of_message(heard, previous, now));
         }
