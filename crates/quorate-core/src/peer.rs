@@ -430,14 +430,15 @@ impl Peer {
         Some(self.links.get(self.links.route_of(peer)?)?.capabilities)
     }
 
-    /// Like [`Self::capabilities`], but also for a member to which only a leader has a link. The
-    /// method has no stable API.
+    /// Like [`Self::capabilities`], but also for a member that only a leader or a tunnel reaches.
+    /// The method has no stable API.
     #[doc(hidden)]
     pub fn member_capabilities(&self, peer: PeerId) -> Option<Capabilities> {
         let groups = self.groups.values().filter(|it| it.is_idle_member(peer));
         let mut relayed = groups.flat_map(Group::relayed_contacts);
         let relayed = || Some(relayed.find(|it| it.0 == peer)?.1.capabilities);
-        self.capabilities(peer).or_else(relayed)
+        let tunneled = || (self.groups.values()).find_map(|it| it.tunneled_capabilities(peer));
+        self.capabilities(peer).or_else(relayed).or_else(tunneled)
     }
 
     /// Returns the groups opened here, in order.

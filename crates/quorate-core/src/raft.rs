@@ -162,6 +162,8 @@ pub(crate) struct Raft {
     election_wait: u64,
     /// The id of the current leader's replication stream to this peer; 0 if there is none.
     stream_id: u64,
+    /// The leader that has started that stream, even if it has been silent since.
+    stream_leader: Option<Member>,
     /// The last index that is known to match the leader's log in this stream.
     matched: Index,
     /// The leader's commit index at the start of this stream, or in its latest `Behind`.
@@ -184,7 +186,7 @@ pub(crate) struct Raft {
     leaves: BTreeMap<PeerId, Leaver>,
     /// The incarnations that have a link to this peer.
     linked: Vec<Member>,
-    /// On the leader: the members without a link, each with the voter that passes its frames on.
+    /// The other ends of this peer's tunnels, each with the voter that passes its frames on.
     pub(crate) tunnels: BTreeMap<Member, Member>,
     /// The linked peers that may be learners but not voters.
     untrusted: BTreeSet<PeerId>,
@@ -272,6 +274,7 @@ impl Raft {
             election_at: Time::NEVER,
             election_wait: 0,
             stream_id: 0,
+            stream_leader: None,
             matched: Index(0),
             catch_up_target: None,
             reported_commit: Index(0),
@@ -485,6 +488,12 @@ impl Raft {
     /// Returns the current leader, which may be this peer.
     pub(crate) fn leader(&self) -> Option<Member> {
         self.leader
+    }
+
+    /// Returns true if `member` leads this peer's stream. A learner with slow heartbeats may have
+    /// timed out, and must still take what its leader sends only once per stream.
+    pub(crate) fn is_stream_leader(&self, member: Member) -> bool {
+        self.stream_id != 0 && self.stream_leader == Some(member)
     }
 
     pub(crate) fn hard_state(&self) -> HardState {

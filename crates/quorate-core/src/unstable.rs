@@ -3,8 +3,11 @@
 use bytes::Bytes;
 
 pub use crate::group::view::{has_unchecked_entries, leader_commit, parent, tunnel};
+use crate::id::Member;
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
-use crate::wire::{Address, Append, Encoder, EntriesFrame, Malformed, decode_entries_frame};
+use crate::wire::{
+    Address, Append, Encoder, EntriesFrame, Extension, Malformed, decode_entries_frame,
+};
 
 /// Decodes any frame of an entries lane, and returns a parent's entries if it has them.
 ///
@@ -20,4 +23,13 @@ pub fn decode_relayed(frame: Bytes) -> Result<Option<(Address, Append)>, Malform
 /// Encodes a parent's entries.
 pub fn encode_relayed(address: &Address, append: Append) -> Bytes {
     Encoder::default().relayed(address, append)
+}
+
+/// Returns the final receiver and the inner frame, if `frame` is a control frame that enters a
+/// tunnel.
+pub fn decode_tunneled(frame: &[u8]) -> Option<(Member, Bytes)> {
+    match Extension::is_frame(frame).then(|| Extension::decode(frame))? {
+        Ok(Some(Extension::Tunnel(_, it))) if it.origin.is_none() => Some((it.remote, it.frame)),
+        _ => None,
+    }
 }

@@ -11,11 +11,12 @@
 //!                 before it only if no later one finds the bug
 //!   part=0/1      the share of the bugs to search, so that processes can split the work
 //!   clean=0       instead, runs this many seeds of each family with no bug planted
+//!   from=0        the first of those seeds
 //! ```
 //!
 //! A search runs short seeds (5 peers, 20 simulated seconds) until one exposes the bug.
 #![allow(clippy::print_stdout, reason = "an example is for people")]
-use std::{collections::BTreeMap, process::ExitCode};
+use std::{collections::BTreeMap, ops::Range, process::ExitCode};
 
 use quorate_sim::{
     AnyFamily, BUDGET, Bug, Family, Keep, Report, SHORT, Scenario, Violation, find_bug,
@@ -51,7 +52,8 @@ fn main() -> ExitCode {
     };
     let names: Vec<&String> = words.iter().filter(|word| !word.contains('=')).collect();
     if clean > 0 {
-        return run_clean(clean, &names);
+        let from = number("from", 0).unwrap_or_default();
+        return run_clean(from..from.saturating_add(clean), &names);
     }
     if let Some(unknown) = names.iter().find(|name| Bug::named(name).is_none()) {
         println!("canaries: no bug is called {unknown}");
@@ -189,13 +191,13 @@ fn shrunk_size(bug: Bug, seed: u64, violation: &Violation, trials: u64) -> Strin
 }
 
 /// Runs seeds of the families named, or of all, with nothing planted: nothing may be found.
-fn run_clean(seeds: u64, names: &[&String]) -> ExitCode {
+fn run_clean(seeds: Range<u64>, names: &[&String]) -> ExitCode {
     let mut found = 0;
     for family in AnyFamily::all() {
         if !names.is_empty() && names.iter().all(|name| *name != family.name()) {
             continue;
         }
-        for seed in 0..seeds {
+        for seed in seeds.clone() {
             let report = run_scenario(family.draw(seed, SHORT.0, SHORT.1), SHORT.1, Keep::Nothing);
             for violation in report.violations {
                 let (name, invariant) = (family.name(), violation.invariant);
@@ -203,7 +205,7 @@ fn run_clean(seeds: u64, names: &[&String]) -> ExitCode {
                 found += 1;
             }
         }
-        println!("{}: {seeds} seeds", family.name());
+        println!("{}: seeds {seeds:?}", family.name());
     }
     if found == 0 {
         ExitCode::SUCCESS

@@ -5,6 +5,7 @@ use crate::{
     cursor::Cursor,
     disk_op::{DiskWrite, HardState},
     entry::Genesis,
+    event::Refusal,
     id::{GenesisId, Member},
     outbox::Outbox,
     raft::RaftStart,
@@ -69,6 +70,18 @@ impl Group {
     /// Passes a message of the local history to state sync, the session or Raft.
     fn dispatch(&mut self, now: Now, from: Member, message: Message, out: &mut Outbox) {
         match message {
+            // Chunks do not use a tunnel. The leader's offer only vouches for a voter's snapshot.
+            Message::Fetch { session, fetch, .. } if self.tunnels.via(from).is_some() => {
+                let reason = Refusal::Busy;
+                out.send(
+                    from,
+                    Message::FetchRefused {
+                        session,
+                        fetch,
+                        reason,
+                    },
+                );
+            }
             Message::SnapshotRequest { .. }
             | Message::Authorize { .. }
             | Message::Digests { .. }

@@ -89,7 +89,7 @@ impl Group {
             }
             _ if self.genesis != Some(address.genesis) => {}
             (MemberMessage::Placement(PlacementMessage::Directory(entries)), _) => {
-                if self.leader() == Some(from) {
+                if (self.raft.as_ref()).is_some_and(|it| it.is_stream_leader(from)) {
                     self.on_directory(entries);
                 }
             }

@@ -18,6 +18,9 @@ use crate::{
 /// How long a learner dials the leader before it uses a tunnel, and how long it tries each voter.
 const TRIAL: Duration = Duration::from_secs(3);
 
+/// The round trips that a long path adds to that time: a dial, a handshake and a retry of both.
+const TRIAL_ROUND_TRIPS: u32 = 8;
+
 /// The tunnels that end at this peer.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Tunnels {
@@ -64,22 +67,44 @@ impl Group {
             return;
         };
         self.tunnels.unreached = Some((leader, since));
-        let Some(turn) = (now.since(since).as_millis() / TRIAL.as_millis()).checked_sub(1) else {
+        let round_trips = hosts
+            .iter()
+            .filter_map(|it| self.round_trips.get(&it.0.peer));
+        let trial = TRIAL + round_trips.max().copied().unwrap_or_default() * TRIAL_ROUND_TRIPS;
+        let Some(turn) = (now.since(since).as_millis() / trial.as_millis()).checked_sub(1) else {
             return;
         };
         // This log may be old, so the peers that it does not list as voters get their turns too.
         let members = self.raft.as_ref().map(|it| it.configuration().1);
-        hosts.sort_by_key(|it| !members.is_some_and(|members| members.is_voter(it.0)));
+        hosts.sort_by_key(|(host, ..)| {
+            let contact = self.directory.others.get(&host.peer);
+            let declines = contact.is_some_and(|it| it.profile.declines_children);
+            // The last key spreads the learners over the voters.
+            let distance = host.peer.0[0] ^ self.me.peer.0[0];
+            (
+                !members.is_some_and(|it| it.is_voter(*host)),
+                declines,
+                distance,
+            )
+        });
         let (via, leader, genesis) = hosts[(turn % hosts.len() as u128) as usize];
         if self.tunnels.via(leader) != Some(via) {
             out.mark("tunnel.tried");
             self.close_tunnels(|_, _| true);
             self.tunnels.routes.insert(leader, via);
+            self.publish_tunnels();
             self.link_needs.reviewed = None;
         }
         self.has_asked = true;
         out.send_to_history(leader, genesis, Message::Join { member: self.me });
         self.announce_profile(leader, out);
+    }
+
+    /// Returns the capabilities of `peer`, if a tunnel leads to it.
+    pub(crate) fn tunneled_capabilities(&self, peer: PeerId) -> Option<Capabilities> {
+        let is_tunneled = self.tunnels.routes.keys().any(|it| it.peer == peer);
+        let contact = self.directory.others.get(&peer).filter(|_| is_tunneled);
+        contact.map(|it| it.capabilities)
     }
 
     /// Returns whether this peer, as a voter, trusts `from`, if it may pass a frame on to `to`.
@@ -99,8 +124,24 @@ impl Group {
         origin: Origin,
         out: &mut Outbox,
     ) -> bool {
+        let is_accepted = self.open_tunnel(now, (remote, via), origin, out);
+        let round_trip = |it: Member| self.round_trips.get(&it.peer).copied().unwrap_or_default();
+        let total = round_trip(via) + origin.round_trip;
+        if is_accepted && round_trip(remote) != total {
+            self.set_round_trip(remote.peer, total);
+        }
+        is_accepted
+    }
+
+    fn open_tunnel(
+        &mut self,
+        now: Time,
+        (remote, via): (Member, Member),
+        origin: Origin,
+        out: &mut Outbox,
+    ) -> bool {
         let leading = self.raft.as_ref().filter(|it| it.is_leader());
-        let Some(members) = leading.map(|it| it.configuration().1.clone()) else {
+        let Some(members) = leading.map(|it| it.configuration().1) else {
             let is_own = !self.tunnels.leads && self.tunnels.via(remote).is_some();
             if is_own {
                 self.note_capabilities(remote.peer, origin.capabilities);
@@ -113,7 +154,7 @@ impl Group {
         if self.tunnels.leads && self.tunnels.via(remote) == Some(via) {
             return true;
         }
-        let is_stale = !self.tunnels.leads;
+        let (members, is_stale) = (members.clone(), !self.tunnels.leads);
         let is_full = self.tunnels.routes.len() >= limits::PEERS;
         self.close_tunnels(|it, _| {
             is_stale || it.peer == remote.peer || (is_full && !members.contains(it))
@@ -135,7 +176,10 @@ impl Group {
     /// Closes the tunnels to and through `peer`, because a link to it has opened or closed.
     pub(super) fn on_tunnel_link(&mut self, peer: PeerId) {
         self.tunnels.unreached.take_if(|it| it.0.peer == peer);
+        // The round trip of a new link is already in place of the tunnel's.
+        let round_trip = self.round_trips.get(&peer).copied();
         self.close_tunnels(|remote, via| remote.peer == peer || via.peer == peer);
+        self.set_round_trip(peer, round_trip.unwrap_or_default());
     }
 
     /// Closes the tunnels that belong to a role which this peer no longer has.
@@ -159,6 +203,7 @@ impl Group {
         if !closed.is_empty() {
             for (remote, _) in closed {
                 self.untrusted.remove(&remote.peer);
+                self.set_round_trip(remote.peer, Duration::ZERO);
             }
             self.link_needs.reviewed = None;
             self.publish_tunnels();

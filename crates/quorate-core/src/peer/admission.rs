@@ -69,19 +69,31 @@ impl Peer {
         let Some(peer) = from.map(|it| it.peer) else {
             return;
         };
+        self.note_progress(now, group, peer, message.saved, effects);
+        let secrets = Admission::new(None, Default::default(), message.secrets);
+        self.merge_admission(now, group, (secrets, false), effects);
+    }
+
+    /// Records the part of a group's admission that `peer` has stored.
+    pub(super) fn note_progress(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        peer: PeerId,
+        saved: Progress,
+        effects: &mut Effects,
+    ) {
         let others = &mut self.keys.admissions.entry(group).or_default().others;
         if others.len() >= limits::PEERS {
             others.retain(|peer, _| self.links.route_of(*peer).is_some());
         }
-        if others.insert(peer, message.saved) != Some(message.saved) {
+        if others.insert(peer, saved) != Some(saved) {
             self.changed_admissions.push(group);
             // The leader of a large group passes the progress on at its next heartbeat.
             self.with_group(now, group, effects, |group, _| {
-                group.note_admission(peer, message.saved);
+                group.note_admission(peer, saved);
             });
         }
-        let secrets = Admission::new(None, Default::default(), message.secrets);
-        self.merge_admission(now, group, (secrets, false), effects);
     }
 
     /// Takes the progress of the members to which only the leader has a link.

@@ -8,13 +8,14 @@ use bytes::Bytes;
 
 use super::Peer;
 use crate::{
+    access::Progress,
     effect::{Effect, Effects, Lane},
     id::{GenesisId, GroupId, LinkId, Member, PeerId},
     limits,
     time::Now,
     wire::{
-        Address, Capabilities, Control, Envelope, Extension, Message, Origin, Tunneled,
-        decode_control, decode_replication, encode_control, encode_replication, encode_tunneled,
+        Address, Capabilities, Control, Envelope, Extension, Origin, Tunneled, decode_control,
+        decode_replication, encode_control, encode_replication, encode_tunneled,
     },
 };
 
@@ -32,12 +33,9 @@ impl Peer {
             to: to.incarnation,
         };
         for (to, history, message) in out.messages.extract_if(.., |it| is_far(it.0)) {
-            // Chunks do not use a tunnel, so the learner must restore from the voters it reaches.
-            if !matches!(message, Message::Offer { .. }) {
-                let address = address(to, history);
-                let message = Control::Group(Envelope { address, message });
-                encode_control(&[message], |it| frames.push((to, Lane::Control, it)));
-            }
+            let address = address(to, history);
+            let message = Control::Group(Envelope { address, message });
+            encode_control(&[message], |it| frames.push((to, Lane::Control, it)));
         }
         for (to, message) in out.member_messages.extract_if(.., |it| is_far(it.0)) {
             let frame = Extension::Member(address(to, None), message).encode();
@@ -113,11 +111,16 @@ impl Peer {
                 return;
             };
             let capabilities = self.capabilities(sender.peer).unwrap_or_default();
+            let round_trip = self.links.get(link).map(|it| it.round_trip.get());
+            let known = self.keys.admissions.get(&id).map(|it| &it.others);
+            let admission = known.and_then(|it| it.get(&sender.peer).copied());
             let tunneled = Tunneled {
                 remote: sender,
                 origin: Some(Origin {
                     capabilities,
                     is_trusted,
+                    admission: admission.unwrap_or_default(),
+                    round_trip: round_trip.unwrap_or_default(),
                 }),
                 frame: tunneled.frame,
             };
@@ -130,6 +133,9 @@ impl Peer {
             });
         }
         if is_accepted {
+            if origin.admission != Progress::default() {
+                self.note_progress(now, id, remote.peer, origin.admission, effects);
+            }
             self.on_inner_frame(now, (id, remote), lane, tunneled.frame, effects);
         }
     }

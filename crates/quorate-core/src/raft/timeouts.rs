@@ -87,10 +87,12 @@ impl Raft {
         time * ROUND_TRIPS > self.timeouts.configured.0
     }
 
-    /// Postpones the election if `peer` is the leader and its data was arriving at `at`.
+    /// Postpones the election if the data of `peer` was arriving at `at`, and `peer` is the leader
+    /// or passes its frames on.
     pub(crate) fn on_bulk_traffic(&mut self, peer: PeerId, at: Time) {
         self.on_parent_traffic(peer);
-        let from_leader = self.leader.is_some_and(|leader| leader.peer == peer);
+        let path = (self.leader).map(|leader| *self.tunnels.get(&leader).unwrap_or(&leader));
+        let from_leader = path.is_some_and(|it| it.peer == peer);
         let limit = self.profile.election_max.saturating_mul(BULK_TIMEOUTS);
         if from_leader && at > self.last_leader_contact() && at.since(self.leader_contact) < limit {
             self.timeouts.leader_traffic = at;

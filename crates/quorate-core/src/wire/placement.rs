@@ -69,7 +69,7 @@ pub(crate) struct DirectoryEntry {
     pub(crate) peer: PeerId,
     pub(crate) capabilities: Capabilities,
     pub(crate) admission: Progress,
-    /// Whether the leader has a link to the member.
+    /// Whether the leader has a link or a tunnel to the member.
     pub(crate) is_linked: bool,
     pub(crate) profile: MemberProfile,
 }

@@ -101,8 +101,8 @@ impl Node {
     }
 }
 
-fn forge(frame: &Bytes) -> Option<Bytes> {
-    let (address, mut append) = decode_relayed(frame.clone()).ok()??;
+fn forge(frame: &Bytes, is_forger: bool) -> Option<Bytes> {
+    let (address, mut append) = is_forger.then(|| decode_relayed(frame.clone()))?.ok()??;
     let mut entries = append.entries.to_vec();
     for entry in &mut entries {
         if let Body::Command(command) = &mut entry.body {
@@ -374,8 +374,7 @@ impl Wire {
             }
             Effect::Send { link, .. } if self.is_blocked(number, link) => {}
             Effect::Send { link, lane, frame } => {
-                let forged = (self.forger == Some(number)).then(|| forge(&frame));
-                let frame = forged.flatten().unwrap_or(frame);
+                let frame = forge(&frame, self.forger == Some(number)).unwrap_or(frame);
                 let lost = matches!(lane, Lane::Entries(_))
                     && decode_replication(frame.clone()).is_ok_and(|(_, m)| (self.lost)(&m));
                 if lane == Lane::Control {

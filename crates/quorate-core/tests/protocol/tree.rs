@@ -128,4 +128,27 @@ fn an_uninvited_learner_stays_untrusted_in_a_tunnel() {
     write_everywhere(&mut wire, "far");
     let refusal = ask(&mut wire, learner, MemberChange::Remove, 3);
     assert_eq!(refusal, Err(MemberError::Untrusted));
+    for at in [leader, 3] {
+        let known = wire.nodes[at]
+            .peer
+            .member_capabilities(member(learner as u8).peer);
+        assert!(known.is_some(), "{at}");
+    }
+}
+
+#[test]
+fn a_tunnel_avoids_a_voter_that_declines_children() {
+    for turn in 1..3 {
+        let (mut wire, learner) = (group(|_| {}), PEERS - 1);
+        let leader = wire.leader().unwrap();
+        set(&mut wire, (leader + turn) % 3, |it| {
+            it.declines_children = true
+        });
+        wire.apart = Some((leader, learner));
+        wire.cut(learner);
+        wire.run(LONG * 2, |_| false);
+        let view = wire.nodes[learner].peer.view(wire.group).unwrap();
+        let other = member(((leader + 3 - turn) % 3) as u8);
+        assert_eq!(tunnel(&view, member(leader as u8)), Some(other));
+    }
 }

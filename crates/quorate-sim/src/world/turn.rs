@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Effect, Effects, Input, Lane, LinkId, PeerInput, PeerOutput, Reply, RequestId};
+use quorate_core::{
+    Effect, Effects, Input, Lane, LinkId, PeerInput, PeerOutput, Reply, RequestId,
+    unstable::decode_tunneled,
+};
 use quorate_store::DiskCompletion;
 
 use super::{
@@ -425,6 +428,14 @@ impl World {
             self.checkers.sent(spot, to, lane, &frame);
             self.judge_receiver(number, to, lane, &frame);
             self.each_extra_group(|checkers| checkers.sent(spot, to, lane, &frame));
+        }
+        if let Some((to, inner)) = (lane == Lane::Control)
+            .then(|| decode_tunneled(&frame))
+            .flatten()
+        {
+            self.checkers.sent(spot, to.peer, lane, &inner);
+            self.judge_receiver(number, to.peer, lane, &inner);
+            self.each_extra_group(|checkers| checkers.sent(spot, to.peer, lane, &inner));
         }
         if let Some(sent) = self.as_sent(number, link, side, lane, frame) {
             let at = self.at;

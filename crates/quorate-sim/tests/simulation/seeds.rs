@@ -60,7 +60,7 @@ fn the_first_batch_of_seeds_has_no_violation() {
 
 #[test]
 fn the_second_batch_of_seeds_has_no_violation() {
-    assert_no_violations(120..scaled(160, 240));
+    assert_no_violations(scaled(160..200, 120..240));
 }
 
 /// Regression: a late append made a follower abandon a restore that its leader still waited for.

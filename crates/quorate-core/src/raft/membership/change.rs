@@ -334,6 +334,10 @@ impl Raft {
             let why = if self.is_held(learner.peer) {
                 LearnerReason::Reader
             } else if let Some(obstacle) = self.promotion_obstacle(now, *learner) {
+                let is_tunneled = self.tunnels.contains_key(learner) && self.reaches(now, *learner);
+                if is_tunneled && obstacle == LearnerReason::NotSteady {
+                    return Some((*learner, None));
+                }
                 obstacle
             } else if self.would_ignore_holds(learner.peer) {
                 LearnerReason::OtherVersion

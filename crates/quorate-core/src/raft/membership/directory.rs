@@ -75,7 +75,7 @@ impl Raft {
         };
         let shared = &mut leader.directory;
         let mut before = std::mem::take(&mut shared.entries);
-        for &Member { peer, .. } in leader.followers.keys() {
+        for member @ &Member { peer, .. } in leader.followers.keys() {
             let Some(contact) = self.directory.others.get(&peer) else {
                 continue;
             };
@@ -86,7 +86,8 @@ impl Raft {
                 is_linked: self
                     .linked
                     .binary_search_by_key(&peer, |it| it.peer)
-                    .is_ok(),
+                    .is_ok()
+                    || self.tunnels.contains_key(member),
                 profile: contact.profile.clone(),
             };
             // Two incarnations of a peer share one entry.

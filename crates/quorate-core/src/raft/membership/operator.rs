@@ -175,6 +175,9 @@ impl Raft {
             .retain(|it| now.since(it.repeated) < grace.saturating_mul(4));
         let (mut removes_leader, mut undecided) = (false, false);
         for request in queue.waiting.clone() {
+            // Waiting would not give a learner behind a tunnel the link that it needs.
+            let is_far = request.change == MemberChange::Promote
+                && self.tunnels.keys().any(|it| it.peer == request.peer);
             let is_checking = self.awaits_check(now, request);
             match self.plan_change(now, request) {
                 Ok(_) if is_checking => undecided = true,
@@ -186,7 +189,7 @@ impl Raft {
                     queue.proposed = Some(request.key);
                     return Some(next);
                 }
-                Err(error) if may_pass(error) && now.since(request.arrived) < grace => {
+                Err(error) if may_pass(error) && now.since(request.arrived) < grace && !is_far => {
                     undecided = true;
                 }
                 Err(error) => {

@@ -222,10 +222,11 @@ impl Raft {
             MemberMessage::Tree(message) => self.on_tree_message(now, from, message, out),
             MemberMessage::Placement(message) => match message {
                 PlacementMessage::Links(peers) => self.on_links(from, peers),
-                _ if self.leader != Some(from) => {}
-                PlacementMessage::Connect(requested) => self.on_connect(requested),
-                PlacementMessage::Tolerance(term, it) => self.tolerance = Some((term, it)),
-                PlacementMessage::Directory(_) | PlacementMessage::Full => {}
+                PlacementMessage::Connect(it) if self.leader == Some(from) => self.on_connect(it),
+                PlacementMessage::Tolerance(term, it) if self.is_stream_leader(from) => {
+                    self.tolerance = Some((term, it));
+                }
+                _ => {}
             },
             _ => {}
         }

@@ -76,7 +76,7 @@ impl Raft {
         self.counted = false;
         self.put_off_election(now);
         if stream_id != self.stream_id {
-            self.stream_id = stream_id;
+            (self.stream_id, self.stream_leader) = (stream_id, Some(from));
             self.matched = Index(0);
             self.catch_up_target = None;
             self.read_seen = 0;

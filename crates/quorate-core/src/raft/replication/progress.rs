@@ -205,6 +205,8 @@ impl Progress {
         self.versions = None;
         self.links = FollowerLinks::default();
         self.branch.relink();
+        // A delegation that ends with its link has not failed.
+        self.delegated_upto = Index(0);
         (self.known_directory, self.knows_tolerance) = (0, false);
         self.inflights.relink(now);
     }

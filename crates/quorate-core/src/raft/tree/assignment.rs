@@ -314,7 +314,7 @@ impl Raft {
             || self.planted.has_bug(Bug::UntrustedParent);
         let serves = follows
             && is_trusted
-            && self.linked.binary_search(&member).is_ok()
+            && (self.linked.binary_search(&member).is_ok() || self.tunnels.contains_key(&member))
             && profile.is_some_and(MemberProfile::takes_children)
             && !self.leaves.contains_key(&member.peer);
         let is_child = follows

@@ -138,7 +138,7 @@ impl Raft {
         };
         (subscription.is_accepted, subscription.asked) = (true, None);
         if let Some(new_id) = new_id {
-            subscription.id = new_id;
+            (subscription.id, subscription.asked) = (new_id, Some(now));
             subscription.ask_at = Some(if has_room { now } else { now.after(ASK_AFTER) });
             return out.mark("tree.entries_lost");
         }
@@ -195,7 +195,11 @@ impl Raft {
         if std::mem::take(&mut it.is_ack_due) {
             out.tree(parent, TreeMessage::Received { id, upto: after });
         }
+        if it.is_accepted && !lags && it.asked.is_none() {
+            it.ask_at = None;
+        }
         if is_linked && it.ask_at.take_if(|at| *at <= now).is_some() {
+            out.mark("tree.parent_asked");
             it.asked.get_or_insert(now);
             out.tree(parent, TreeMessage::Subscribe { id, after });
         }

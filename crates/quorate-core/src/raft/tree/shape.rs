@@ -1,7 +1,9 @@
 //! The choice of parents, as a pure function of what the leader knows.
 //!
-//! A member keeps its parent unless that parent fails, so a steady tree does not change. A member
-//! without a parent gets its entries from the leader, and has depth 1.
+//! A member keeps its parent unless that parent fails, or another one is much closer to the leader.
+//! So a steady tree does not change. A member without a parent gets its entries from the leader, and has depth 1.
+
+use std::collections::BTreeMap;
 
 use crate::{
     canary::{Bug, Planted},
@@ -58,6 +60,33 @@ impl Shape<'_> {
                 children[parent] += 1;
             }
             waiting[child] = false;
+        }
+        self.lift(&children, &mut waiting);
+    }
+
+    /// Moves one member up, if a parent of its zone has room at least two levels higher. Failures
+    /// would otherwise leave the tree deeper each time.
+    fn lift(&mut self, children: &[usize], waiting: &mut [bool]) {
+        let depths = Vec::from_iter((0..self.nodes.len()).map(|it| self.path(it).count()));
+        let mut highest = BTreeMap::new();
+        for (at, node) in self.nodes.iter().enumerate() {
+            if node.takes_children && !node.is_late && children[at] < self.fan_out {
+                let depth = highest.entry(node.zone).or_insert(depths[at]);
+                *depth = depths[at].min(*depth);
+            }
+        }
+        let is_deep = |at: &usize| {
+            let node = &self.nodes[*at];
+            let has_room = highest
+                .get(&node.zone)
+                .is_some_and(|it| it + 3 <= depths[*at]);
+            has_room && node.may_move && !node.is_late && node.avoided.is_empty()
+        };
+        let deep = (0..self.nodes.len()).filter(is_deep);
+        if let Some(child) = deep.min_by_key(|it| depths[*it]) {
+            waiting[child] = true;
+            let parent = self.best_parent(child, children, waiting);
+            self.nodes[child].parent = parent.or(self.nodes[child].parent);
         }
     }
 
@@ -197,6 +226,16 @@ mod tests {
         assert_eq!(parents(&shape), before);
     }
 
+    #[test]
+    fn a_chain_becomes_shallow() {
+        let mut shape = shape(3, 8);
+        for at in 2..10 {
+            shape.nodes[at].parent = Some(at - 1);
+        }
+        (0..8).for_each(|_| shape.improve());
+        assert!((0..10).all(|it| shape.path(it).count() <= 4));
+    }
+
     proptest! {
         #[test]
         fn any_inherited_parents_become_a_tree_that_stays(
@@ -207,7 +246,7 @@ mod tests {
                 node.parent = (parent < 40).then_some(parent);
                 (node.keeps_children, node.takes_children) = (serves, serves);
             }
-            (0..20).for_each(|_| shape.improve());
+            (0..200).for_each(|_| shape.improve());
             let settled = parents(&shape);
             for (at, node) in shape.nodes.iter().enumerate() {
                 prop_assert!(shape.path(at).count() <= MAX_DEPTH);

@@ -299,16 +299,11 @@ fn a_replay_over_a_thin_link_receives_each_entry_once() {
         for first in (10_000..10_150).step_by(30) {
             write(&mut world, 0, first..first + 30, 10_000);
         }
-        // The other members must be linked before the leader delegates to them.
+        // The other members must be linked before the leader delegates to them. They are if the
+        // learner reaches the leader only through one of them.
         let leader = world.leader().expect("a leader");
-        let (last, first): (Vec<_>, Vec<_>) =
-            (paths.iter()).partition(|(from, to)| *from == leader || *to == leader);
-        world.mend(&first);
-        wait(&mut world, 10, "links to the followers", |world| {
-            let members = world.view(5).unwrap().members();
-            members.iter().filter(|it| it.linked).count() == 4
-        });
-        world.mend(&last);
+        let others = paths.iter().filter(|it| it.0 != leader && it.1 != leader);
+        world.mend(&Vec::from_iter(others.copied()));
         let join = setup.catch_up(&mut world, kbit * MBIT / 1_000, |_| ());
         eprintln!("{kbit} kbit/s: {join:.2?}");
         let from_members = events(&world, 5, |event| match event {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, MemberChange};
+use quorate_core::{Bootstrap, GroupProfile, MemberChange};
 use quorate_sim::{
     Action, AnyFamily, ClientResult, DurationRange, FaultKind, Keep, Scenario, World, run_scenario,
 };
@@ -111,6 +111,32 @@ fn no_member_sends_a_write_more_often_than_the_leader() {
 }
 
 #[test]
+fn an_idle_tree_stays_quiescent_with_slow_heartbeats() {
+    let mut world = group(8, 20, |it| it.profile = GroupProfile::wan());
+    world.run_for(Duration::from_secs(30));
+    assert!(world.parent(19).is_some() || world.parent(18).is_some());
+    let before = world.marks().clone();
+    assert!(
+        world.view(world.leader().unwrap()).unwrap().is_quiescent(),
+        "{before:?}"
+    );
+    world.run_for(Duration::from_secs(60));
+    assert_eq!(*world.marks(), before);
+}
+
+#[test]
+fn a_current_child_sends_its_parent_nothing() {
+    let mut world = tree(9, 12, |_| {});
+    let before = world.marks()["tree.parent_asked"];
+    for _ in 0..50 {
+        let (key, linearizable) = (0, true);
+        world.ask(0, Action::Read { key, linearizable }, PATIENCE);
+        world.run_for(Duration::from_millis(100));
+    }
+    assert_eq!(world.marks()["tree.parent_asked"], before);
+}
+
+#[test]
 fn a_group_with_four_learners_has_no_tree() {
     let mut world = group(2, 7, |_| {});
     write(&mut world, 6, 0..10, 100);
@@ -178,7 +204,9 @@ fn the_tree_outlives_its_leader() {
     world.run_for(Duration::from_secs(5));
     let moved = (0..20).filter(|it| world.parent(*it) != before[*it]);
     let leader = world.leader();
-    assert!({ moved }.all(|it| before[it] == leader));
+    // A leader has no children, so its former descendants find other places.
+    let ancestors = |peer: usize| std::iter::successors(before[peer], |it| before[*it]);
+    assert!({ moved }.all(|it| ancestors(it).any(|it| Some(it) == leader)));
 }
 
 #[test]
@@ -232,6 +260,29 @@ fn a_learner_without_a_path_to_the_leader_writes_reads_restores_and_never_votes(
         world.mend(&ways);
         wait(&mut world, 20, "promotion over a link", votes);
     }
+}
+
+#[test]
+fn a_learner_that_reaches_one_follower_restores_from_it() {
+    let mut world = group(10, 4, |it| it.profile.reserve_entries = 8);
+    let leader = world.leader().unwrap();
+    write(&mut world, leader, 0..200, 100);
+    let other = (leader + 1) % 3;
+    world.cut(&[(leader, 3), (3, leader), (other, 3), (3, other)]);
+    assert!(world.crash(3, Duration::from_millis(100)));
+    wait(&mut world, 10, "restore", |world| restores(world, 3) == 1);
+    write(&mut world, 3, 0..10, 100);
+}
+
+#[test]
+fn learners_without_a_path_to_the_leader_feed_each_other() {
+    let mut world = group(11, 11, |_| {});
+    let leader = world.leader().unwrap();
+    (3..11).for_each(|it| world.cut(&[(leader, it), (it, leader)]));
+    world.run_for(Duration::from_secs(15));
+    assert!((3..11).all(|it| world.parent(it).is_some()));
+    let all = all_but(&world, &[]);
+    assert!(worst(&mut world, &all, 1, 100) < Duration::from_millis(100));
 }
 
 #[test]
