@@ -3,7 +3,7 @@
 //! A member keeps its parent unless that parent fails, or another one is much closer to the leader.
 //! So a steady tree does not change. A member without a parent gets its entries from the leader, and has depth 1.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use crate::{
     canary::{Bug, Planted},
@@ -49,10 +49,10 @@ impl Shape<'_> {
     pub(super) fn improve(&mut self) {
         let mut children = self.prune();
         let mut waiting = Vec::from_iter((0..self.nodes.len()).map(|it| self.needs_parent(it)));
-        for child in 0..self.nodes.len() {
-            if !waiting[child] {
-                continue;
-            }
+        // A member that finds no parent stays with the leader, and is then a parent for the rest.
+        let mut order = Vec::from_iter((0..waiting.len()).filter(|it| waiting[*it]));
+        order.sort_by_key(|it| Reverse((children[*it], self.nodes[*it].takes_children)));
+        for child in order {
             if let Some(parent) = self.best_parent(child, &children, &waiting) {
                 if let Some(old) = self.nodes[child].parent.replace(parent) {
                     children[old] -= 1;
@@ -224,6 +224,19 @@ mod tests {
         shape.nodes.iter_mut().for_each(|it| it.is_late = true);
         shape.improve();
         assert_eq!(parents(&shape), before);
+    }
+
+    #[test]
+    fn a_newcomer_joins_below_the_learner_that_a_single_voter_feeds() {
+        for takes_children in [true, false] {
+            let mut shape = shape(1, 4);
+            for (node, parent) in shape.nodes.iter_mut().zip([None, None, Some(1), Some(1)]) {
+                node.parent = parent;
+            }
+            shape.nodes[0].takes_children = takes_children;
+            shape.improve();
+            assert_eq!(parents(&shape), [Some(2), None, Some(1), Some(1)]);
+        }
     }
 
     #[test]
