@@ -87,6 +87,7 @@ pub(super) struct Situation {
     configuration: Option<Index>,
     leader: Option<Member>,
     parent: Option<Member>,
+    seeks_other_voter: bool,
     is_catching_up: bool,
     may_bootstrap: bool,
 }
@@ -163,6 +164,7 @@ impl Group {
             configuration: self.raft.as_ref().map(|raft| raft.configuration().0),
             leader: self.leader(),
             parent: self.parent(),
+            seeks_other_voter: self.seeks_other_voter(),
             is_catching_up: self.is_catching_up(),
             may_bootstrap: self.may_bootstrap(),
         };
@@ -250,7 +252,7 @@ impl Group {
             let has_voter = self.peers.iter().any(announces);
             if leads || !is_sparse || members.is_voter(self.me) || self.is_catching_up() {
                 return Need::Now;
-            } else if has_waited(1) || (has_waited(0) && !has_voter) {
+            } else if has_waited(1) || (has_waited(0) && !has_voter) || self.seeks_other_voter() {
                 return Need::Soon;
             }
         }

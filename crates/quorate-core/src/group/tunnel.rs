@@ -77,8 +77,7 @@ impl Group {
         // This log may be old, so the peers that it does not list as voters get their turns too.
         let members = self.raft.as_ref().map(|it| it.configuration().1);
         hosts.sort_by_key(|(host, ..)| {
-            let contact = self.directory.others.get(&host.peer);
-            let declines = contact.is_some_and(|it| it.profile.declines_children);
+            let declines = self.declines_children(*host);
             // The last key spreads the learners over the voters.
             let distance = host.peer.0[0] ^ self.me.peer.0[0];
             (
@@ -98,6 +97,34 @@ impl Group {
         self.has_asked = true;
         out.send_to_history(leader, genesis, Message::Join { member: self.me });
         self.announce_profile(leader, out);
+    }
+
+    fn declines_children(&self, member: Member) -> bool {
+        let contact = self.directory.others.get(&member.peer);
+        contact.is_some_and(|it| it.profile.declines_children)
+    }
+
+    /// Returns true if this learner's tunnel passes a voter that declines children. A joiner may
+    /// have known no other one.
+    pub(super) fn seeks_other_voter(&self) -> bool {
+        let mut voters = self.tunnels.routes.values();
+        !self.tunnels.leads && voters.any(|it| self.declines_children(*it))
+    }
+
+    /// Moves the tunnel to a voter that follows the same leader and does not decline children.
+    fn move_tunnel(&mut self, leader: Member) {
+        let members = self.raft.as_ref().map(|it| it.configuration().1);
+        let other = self.formation.established_peers().find(|(host, it)| {
+            it.leader == Some(leader)
+                && members.is_some_and(|it| it.is_voter(*host))
+                && (self.directory).has(host.peer, Capabilities::REPLICATION_TREE)
+                && !self.declines_children(*host)
+        });
+        if let Some((via, _)) = other {
+            self.tunnels.routes.insert(leader, via);
+            self.link_needs.reviewed = None;
+            self.publish_tunnels();
+        }
     }
 
     /// Returns the capabilities of `peer`, if a tunnel leads to it.
@@ -182,7 +209,8 @@ impl Group {
         self.set_round_trip(peer, round_trip.unwrap_or_default());
     }
 
-    /// Closes the tunnels that belong to a role which this peer no longer has.
+    /// Closes the tunnels that belong to a role which this peer no longer has, and looks for a
+    /// better voter.
     #[inline]
     pub(super) fn review_tunnels(&mut self) {
         if self.tunnels.is_empty() {
@@ -194,6 +222,9 @@ impl Group {
             true => !leads,
             false => leader.is_some_and(|it| it != remote),
         });
+        if let Some(leader) = leader.filter(|_| self.seeks_other_voter()) {
+            self.move_tunnel(leader);
+        }
     }
 
     fn close_tunnels(&mut self, is_closed: impl Fn(Member, Member) -> bool) {

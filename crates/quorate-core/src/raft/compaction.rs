@@ -170,7 +170,7 @@ impl Raft {
         index
     }
 
-    /// Returns the index before the first entry that the slowest responsive follower or child needs.
+    /// Returns the index before the first entry that a responsive follower or a child still needs.
     fn needed_by_followers(&self) -> Option<Index> {
         let RoleState::Leader(leader) = &self.role else {
             return self.received_by_children();

@@ -150,5 +150,15 @@ fn a_tunnel_avoids_a_voter_that_declines_children() {
         let view = wire.nodes[learner].peer.view(wire.group).unwrap();
         let other = member(((leader + 3 - turn) % 3) as u8);
         assert_eq!(tunnel(&view, member(leader as u8)), Some(other));
+
+        let (first, second) = ((leader + turn) % 3, (leader + 3 - turn) % 3);
+        set(&mut wire, first, |_| {});
+        set(&mut wire, second, |it| it.declines_children = true);
+        write_everywhere(&mut wire, "moved");
+        let view = wire.nodes[learner].peer.view(wire.group).unwrap();
+        assert_eq!(
+            tunnel(&view, member(leader as u8)),
+            Some(member(first as u8))
+        );
     }
 }

@@ -3,7 +3,7 @@
 //! - `relays-only-committed`: a parent sends no entry beyond its commit index.
 //! - `parent-is-trusted`: an uninvited learner sends no entries to a child.
 //! - `promoted-after-check`: a promoted learner has no parent, and no unchecked relayed entry.
-//! - `tree-is-steady`: without faults the parents stop changing, and form a tree of bounded fan-out.
+//! - `tree-is-steady`: without faults the parents stop changing, and form a bounded tree.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -162,7 +162,7 @@ impl Raft {
         failed.map(|(pair, _)| *pair).collect()
     }
 
-    /// Returns true if the learners of `change` have links to the voters that stay, and checked logs.
+    /// Returns true if the learners of `change` have checked logs and links to the staying voters.
     pub(super) fn has_links(&self, change: &VoterChange) -> bool {
         // An idle learner of a large group is heard rarely, so it must have answered a request.
         let has_answered = |new: &Member| {

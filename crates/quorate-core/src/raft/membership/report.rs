@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Raft {
-    /// Returns true if this leader has a link or a tunnel to `member`, and has heard from it recently.
+    /// Returns true if this leader has a link or a tunnel to `member`, and heard it recently.
     pub(super) fn reaches(&self, now: Time, member: Member) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;

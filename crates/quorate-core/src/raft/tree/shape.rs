@@ -1,7 +1,8 @@
 //! The choice of parents, as a pure function of what the leader knows.
 //!
 //! A member keeps its parent unless that parent fails, or another one is much closer to the leader.
-//! So a steady tree does not change. A member without a parent gets its entries from the leader, and has depth 1.
+//! So a steady tree does not change. A member without a parent gets its entries from the leader,
+//! and has depth 1.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
