@@ -135,6 +135,15 @@ pub const SUBSCRIBER_CHANGES: usize = 65_536;
 /// Bytes of keys and values in one subscriber's queue of changes.
 pub const SUBSCRIBER_BYTES: usize = 32 << 20;
 
+/// Bytes in the queues of all subscribers of a group. Beyond it, the longest queues are emptied.
+pub(crate) const ALL_SUBSCRIBERS_BYTES: usize = 4 * SUBSCRIBER_BYTES;
+
+/// Entries in one item of a subscriber's queue. A burst of writes then visits each queue once.
+pub(crate) const NOTIFIED_ENTRIES: usize = 256;
+
+/// Bytes of such entries, unless there is only one. A subscriber holds one item beside its queue.
+pub(crate) const NOTIFIED_BYTES: usize = 64 << 10;
+
 /// Changes that a group buffers for subscribers that resume from a cursor. Equals the default log
 /// retention.
 pub const BUFFERED_CHANGES: usize = 8_192;
@@ -149,12 +158,12 @@ pub(crate) const EVICTED_CHANGE_BYTES: usize = 1 << 20;
 /// more of them would multiply a peer's memory.
 pub const RUNNING_REPLAYS: usize = 2;
 
-/// Replays that run or are queued, per group, and as many subscriptions that wait for a restarted
-/// peer to apply its log: enough for all watchers of a peer to reconnect together.
-pub const QUEUED_REPLAYS: usize = 1_024;
+/// Subscribers that share a replay or wait for one, per group, and as many that wait for a
+/// restarted peer to apply its log: enough for all watchers of a peer to reconnect together.
+pub const QUEUED_REPLAYS: usize = 16_384;
 
-/// How long a replay waits for its subscriber before a queued replay may take its place: long for a
-/// subscriber that reads, short for the subscribers in the queue.
+/// How long a replay waits for a subscriber before it goes on without it, or makes way for a queued
+/// replay: long for a subscriber that reads, and short for the others.
 pub const REPLAY_STALL: Duration = Duration::from_secs(1);
 
 /// Differences between two states that are computed in one slice. Each slice costs a seek, and

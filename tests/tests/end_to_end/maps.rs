@@ -229,6 +229,7 @@ async fn a_slow_stream_reports_missed_changes() {
     // The state has the missed changes, and the stream continues directly after them.
     let iter = map.iter(Read::AtLeast(lagged)).await.unwrap();
     assert!(iter.cursor() >= lagged);
+    fill(&map, many..many + 5).await;
     let mut last = lagged;
     for _ in 0..5 {
         let change = soon(slow.next()).await.unwrap().unwrap();

@@ -2,6 +2,7 @@
 //! submodules cover reads and watches on a peer with a data directory.
 
 mod reads;
+mod shared_replays;
 mod watches;
 
 use crate::common::{assert_equal, fill, short_log, soon};

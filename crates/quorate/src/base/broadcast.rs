@@ -11,7 +11,7 @@ use std::{
 };
 
 /// Slots that an empty queue keeps, so that the memory of a burst is returned.
-const IDLE_CAPACITY: usize = 1_024;
+const IDLE_CAPACITY: usize = 8;
 
 /// The head of a subscriber's queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,11 +46,34 @@ pub(crate) struct Limit {
     pub(crate) bytes: usize,
 }
 
+/// What a queued value counts for.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Size {
+    /// Its share of [`Limit::items`].
+    pub(crate) items: usize,
+    /// Its share of [`Limit::bytes`]. The subscribers of a channel share this memory.
+    pub(crate) bytes: usize,
+    /// The memory that it takes again for each subscriber.
+    pub(crate) unshared: usize,
+}
+
+impl Size {
+    /// Returns the size of a `T` whose only unshared memory is its slot in a growing queue.
+    pub(crate) const fn of<T>(items: usize, bytes: usize) -> Self {
+        Self {
+            items,
+            bytes,
+            unshared: 2 * size_of::<(T, Self)>(),
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Queue<T, L> {
     lagged: Option<L>,
-    items: VecDeque<(T, usize)>,
-    bytes: usize,
+    items: VecDeque<(T, Size)>,
+    /// The sum of the sizes in `items`.
+    total: Size,
     ended: bool,
     subscriber: Option<Waker>,
 }
@@ -76,29 +99,57 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
         let queue = Arc::new(Mutex::new(Queue {
             lagged: None,
             items: VecDeque::new(),
-            bytes: 0,
+            total: Size::default(),
             ended: false,
             subscriber: None,
         }));
-        // Prune dropped subscribers here too, or many could accumulate before the next item.
-        self.subscribers
-            .retain(|subscriber| subscriber.strong_count() > 0);
+        // Dropped subscribers could accumulate before the next item. Removing them only when the
+        // vector is full keeps the cost per subscriber constant.
+        if self.subscribers.len() == self.subscribers.capacity() {
+            self.prune();
+            self.subscribers.reserve(self.subscribers.len());
+        }
         self.subscribers.push(Arc::downgrade(&queue));
         Subscriber { queue }
+    }
+
+    /// Forgets the subscribers that were dropped.
+    pub(crate) fn prune(&mut self) {
+        self.subscribers
+            .retain(|subscriber| subscriber.strong_count() > 0);
+    }
+
+    /// Returns the number of subscribers, which may include dropped ones.
+    pub(crate) fn subscribers(&self) -> usize {
+        self.subscribers.len()
+    }
+
+    /// Returns the memory of all queues. Each queue is a suffix of the longest one.
+    pub(crate) fn memory(&self) -> usize {
+        let (mut shared, mut unshared) = (0, 0);
+        for queue in self.subscribers.iter().filter_map(Weak::upgrade) {
+            let total = lock(&queue).total;
+            (shared, unshared) = (total.bytes.max(shared), unshared + total.unshared);
+        }
+        shared + unshared
     }
 
     /// Sends an item of `bytes` to every subscriber. A subscriber with a full queue loses its
     /// queued items and receives `lag` instead.
     pub(crate) fn push(&mut self, item: &T, bytes: usize, lag: &L) {
+        self.push_sized(item, Size::of::<T>(1, bytes), lag);
+    }
+
+    /// As [`Self::push`], for a value that may count as several items.
+    pub(crate) fn push_sized(&mut self, item: &T, size: Size, lag: &L) {
         let limit = self.limit;
         self.for_each(|queue| {
-            let full =
-                queue.items.len() >= limit.items || queue.bytes.saturating_add(bytes) > limit.bytes;
+            let full = queue.total.items + size.items > limit.items
+                || queue.total.bytes + size.bytes > limit.bytes;
             if full && !queue.items.is_empty() {
                 queue.lose(lag.clone());
             } else {
-                queue.bytes = queue.bytes.saturating_add(bytes);
-                queue.items.push_back((item.clone(), bytes));
+                queue.push(item.clone(), size);
             }
         });
     }
@@ -108,6 +159,15 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
         self.for_each(|queue| queue.lose(lag.clone()));
     }
 
+    /// As [`Self::break_off`], for the queues that take more than `bytes` of memory.
+    pub(crate) fn break_off_above(&mut self, bytes: usize, lag: &L) {
+        self.for_each(|queue| {
+            if queue.total.bytes + queue.total.unshared > bytes {
+                queue.lose(lag.clone());
+            }
+        });
+    }
+
     /// Sends an item that counts as zero bytes to every subscriber. If `merge` returns a value for
     /// a queued item, that value is sent instead, and replaces that item and all later ones.
     pub(crate) fn push_over(&mut self, item: &T, merge: impl Fn(&T) -> Option<T>) {
@@ -115,10 +175,10 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
             let mut waiting = queue.items.iter().enumerate();
             let merged = waiting.find_map(|(at, (waiting, _))| Some((at, merge(waiting)?)));
             let (at, item) = merged.unwrap_or_else(|| (queue.items.len(), item.clone()));
-            for (_, bytes) in queue.items.drain(at..) {
-                queue.bytes -= bytes;
+            for (_, size) in queue.items.split_off(at) {
+                queue.release(size);
             }
-            queue.items.push_back((item, 0));
+            queue.push(item, Size::of::<T>(1, 0));
         });
     }
 
@@ -129,7 +189,8 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
             };
             let mut queue = lock(&subscriber);
             act(&mut queue);
-            let subscriber = queue.subscriber.take();
+            let has_news = queue.lagged.is_some() || !queue.items.is_empty();
+            let subscriber = queue.subscriber.take_if(|_| has_news);
             drop(queue);
             if let Some(subscriber) = subscriber {
                 subscriber.wake();
@@ -164,8 +225,8 @@ impl<T, L> Subscriber<T, L> {
         if let Some(lag) = queue.lagged.take() {
             return Poll::Ready(Taken::Lagged(lag));
         }
-        if let Some((item, bytes)) = queue.items.pop_front() {
-            queue.bytes -= bytes;
+        if let Some((item, size)) = queue.items.pop_front() {
+            queue.release(size);
             return Poll::Ready(Taken::Item(item));
         }
         queue.items.shrink_to(IDLE_CAPACITY);
@@ -179,22 +240,31 @@ impl<T, L> Subscriber<T, L> {
         Poll::Pending
     }
 
-    /// Queues the past items that a new subscriber has asked for, regardless of the limits. Must be
+    /// Queues a past item that a new subscriber has asked for, regardless of the limits. Must be
     /// called before any item is pushed.
-    pub(crate) fn preload(&self, items: impl IntoIterator<Item = (T, usize)>) {
-        let mut queue = lock(&self.queue);
-        for (item, bytes) in items {
-            queue.bytes = queue.bytes.saturating_add(bytes);
-            queue.items.push_back((item, bytes));
-        }
+    pub(crate) fn preload(&self, item: T, size: Size) {
+        lock(&self.queue).push(item, size);
     }
 }
 
 impl<T, L> Queue<T, L> {
+    fn push(&mut self, item: T, size: Size) {
+        self.total.items += size.items;
+        self.total.bytes += size.bytes;
+        self.total.unshared += size.unshared;
+        self.items.push_back((item, size));
+    }
+
+    fn release(&mut self, size: Size) {
+        self.total.items -= size.items;
+        self.total.bytes -= size.bytes;
+        self.total.unshared -= size.unshared;
+    }
+
     fn lose(&mut self, lag: L) {
         self.items.clear();
         self.items.shrink_to(IDLE_CAPACITY);
-        self.bytes = 0;
+        self.total = Size::default();
         self.lagged = Some(lag);
     }
 }
@@ -308,10 +378,10 @@ mod tests {
     #[test]
     fn a_subscriber_that_left_costs_nothing() {
         let mut broadcast = Broadcast::<u32, u32>::new(LIMIT);
-        for _ in 0..10 {
+        for _ in 0..100 {
             drop(broadcast.subscribe());
         }
-        assert_eq!(broadcast.subscribers.len(), 1);
+        assert!(broadcast.subscribers() <= 4);
         broadcast.push(&1, 1, &1);
         assert!(broadcast.is_idle());
     }

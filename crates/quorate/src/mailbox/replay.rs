@@ -16,8 +16,9 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub(crate) struct Resume {
     pub(crate) group: GroupId,
-    pub(crate) prefix: Bytes,
-    /// The subscriber has every change up to this position.
+    /// The prefix of each subscriber.
+    pub(crate) prefixes: Vec<Bytes>,
+    /// The subscribers have every change up to this position.
     pub(crate) after: Position,
     /// Whether the replay still holds the state at `after`.
     pub(crate) has_state: bool,
@@ -29,8 +30,8 @@ pub(crate) struct Resume {
 /// A replay's next step.
 #[derive(Debug)]
 pub(crate) enum Resumed {
-    /// The replay is complete, and this queue has everything after it.
-    Live(ChangesSubscriber),
+    /// The replay is complete, and these queues, one for each prefix, have everything after it.
+    Live(Vec<ChangesSubscriber>),
     /// The replay applies the log to this starting state.
     Log(Start, Segment),
 }

@@ -47,16 +47,16 @@ use crate::{
         position::Position,
         replacement::{Replacement, Slice},
     },
-    limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
+    limits::{ALL_SUBSCRIBERS_BYTES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
 };
 
-/// The changes that one entry made to one collection.
+/// The changes that whole entries made under one prefix.
 pub(crate) type Batch = Arc<[RawChange]>;
 
 /// An item in a subscriber's queue.
 #[derive(Clone, Debug)]
 pub(crate) enum Notification {
-    /// The changes of one entry.
+    /// The changes of one or more entries.
     Changes(Batch),
     /// Another state has replaced the one that the subscriber followed.
     Replaced(Arc<Replacement>),
@@ -126,8 +126,9 @@ pub enum ChangesError {
     /// [`crate::limits::REPORTED_REMOVALS`] keys.
     #[error(
         "changes up to cursor {0} are missing (a subscriber may fall behind by at most {entries} \
-         entries or {mib} MiB, a snapshot may replace entries, and a large range of keys may be \
-         removed at once): read the state at this cursor or later",
+         entries or {mib} MiB, and all together by {all} MiB; a snapshot may replace entries, and \
+         a large range of keys may be removed at once): read the state at this cursor or later",
+        all = ALL_SUBSCRIBERS_BYTES >> 20,
         entries = SUBSCRIBER_CHANGES,
         mib = SUBSCRIBER_BYTES >> 20
     )]
@@ -196,7 +197,8 @@ fn present(here: &Option<GenesisId>) -> String {
 /// such differences are pending, the stream keeps the old and the new state in memory.
 ///
 /// A peer with a data directory resumes from any cursor that its checkpoints and its log can
-/// reproduce, also after a restart. Such a replay loads a second copy of the state; see
+/// reproduce, also after a restart. Such a replay loads a second copy of the state, which
+/// the subscribers that resume at about the same time share; see
 /// [`crate::limits::RUNNING_REPLAYS`]. Dropping the stream frees its queue and cancels its replay.
 ///
 /// The stream stays open and silent while this peer has no quorum. To notice that, wait for
@@ -315,6 +317,11 @@ impl Feed {
         }
     }
 
+    fn refill(&mut self, batch: Batch) {
+        self.at = batch.partition_point(|it| it.cursor.index <= self.after);
+        self.batch = batch;
+    }
+
     fn poll_replay(
         &mut self,
         cx: &mut Context<'_>,
@@ -324,7 +331,12 @@ impl Feed {
         self.source = Source::Replaying(replay);
         Poll::Ready(ready!(received).map(|replayed| {
             match replayed {
-                Replayed::Changes(batch) => (self.at, self.batch) = (0, batch),
+                Replayed::Changes(batch) => {
+                    // A shared replay may start before this subscriber's cursor, also after a stall.
+                    let last = batch.last().map_or(self.after, |it| it.cursor.index);
+                    self.refill(batch);
+                    self.after = self.after.max(last);
+                }
                 Replayed::Live(subscriber, after) => {
                     (self.source, self.after) = (Source::Live(subscriber), after);
                 }
@@ -346,8 +358,7 @@ impl Feed {
         self.source = Source::Live(subscriber);
         Poll::Ready(match ready!(taken) {
             Taken::Item(Notification::Changes(batch)) => {
-                let wanted = batch.first().is_some_and(|c| c.cursor.index > self.after);
-                (self.at, self.batch) = (if wanted { 0 } else { batch.len() }, batch);
+                self.refill(batch);
                 Some(Ok(()))
             }
             Taken::Item(Notification::Replaced(replacement)) => self.replaced(replacement),

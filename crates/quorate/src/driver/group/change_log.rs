@@ -3,21 +3,19 @@
 mod buffer;
 mod replay;
 mod resume;
+mod routing;
+mod subscribers;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId};
-use quorate_state::{Change, PackedChanges, collections::concerns};
+use quorate_state::{Change, PackedChanges};
 
-use self::buffer::ChangeBuffer;
+use self::{buffer::ChangeBuffer, subscribers::Subscribers};
 use crate::{
-    base::{
-        broadcast::{Broadcast, Limit},
-        replacement::Replacement,
-    },
-    limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
-    model::changes::{Batch, ChangesError, ChangesSubscriber, Notification, Since},
+    base::replacement::Replacement,
+    model::changes::{ChangesError, ChangesSubscriber, Notification, Since},
 };
 #[cfg(feature = "backup")]
 pub(crate) use replay::load as load_checkpoint;
@@ -25,9 +23,6 @@ pub(crate) use resume::{Pending, Recovery, Replays};
 
 /// The bytes that one change counts in addition to its key and value.
 const OVERHEAD: usize = 64;
-
-/// The beginning of the key of a note, which describes a change beyond its key and value.
-const NOTE: &[u8] = &[0xff];
 
 /// A group's changes.
 #[derive(Debug, Default)]
@@ -38,16 +33,15 @@ pub(crate) struct ChangeLog {
     past: ChangeBuffer,
     /// The cursor up to which subscribers have all changes. Set while a lost state is rebuilt.
     known: Option<Cursor>,
-    /// Subscribers, by the key prefix that they watch.
-    broadcasts: BTreeMap<Bytes, Broadcast<Notification, Cursor>>,
+    /// The cursor of the last change, or of the state that has replaced it.
+    latest: Cursor,
+    subscribers: Subscribers,
 }
 
 impl ChangeLog {
     /// Returns true if there is a subscriber, which must be told when the state is replaced.
     pub(in crate::driver) fn is_watched(&self) -> bool {
-        self.broadcasts
-            .values()
-            .any(|broadcast| !broadcast.is_idle())
+        !self.subscribers.is_empty()
     }
 
     /// Records and publishes the changes that the state has just made, in order.
@@ -58,13 +52,12 @@ impl ChangeLog {
             changes = changes.iter().filter(is_new).collect();
             self.known = self.known.filter(|_| changes.is_empty());
         }
-        self.broadcasts.retain(|_, broadcast| !broadcast.is_idle());
-        if !self.broadcasts.is_empty() {
-            let changes = Vec::from_iter(changes.iter());
-            for entry in changes.chunk_by(|a, b| a.cursor == b.cursor) {
-                self.publish(entry);
-            }
-        }
+        let Some(last) = changes.len().checked_sub(1) else {
+            return;
+        };
+        self.latest = changes.cursor(last);
+        self.subscribers.publish(&changes);
+        self.subscribers.enforce_limit(self.latest);
         if let Some(evicted) = self.past.push(changes) {
             self.from = evicted;
         }
@@ -100,10 +93,10 @@ impl ChangeLog {
     /// unknown. `replaced` is sent to the subscribers, and is `None` if there are none.
     pub(in crate::driver) fn replace(&mut self, anchor: Cursor, replaced: Option<Replacement>) {
         self.past = ChangeBuffer::default();
-        self.from = anchor;
+        (self.from, self.latest) = (anchor, anchor);
         if self.known.take().is_some() {
             // The state that the subscribers know is lost, so no differences can be computed.
-            for broadcast in self.broadcasts.values_mut() {
+            for broadcast in self.subscribers.broadcasts() {
                 broadcast.break_off(&anchor);
             }
             return;
@@ -119,7 +112,7 @@ impl ChangeLog {
             }
             Notification::Changes(_) => None,
         };
-        for broadcast in self.broadcasts.values_mut() {
+        for broadcast in self.subscribers.broadcasts() {
             broadcast.push_over(&Notification::Replaced(Arc::clone(&replaced)), merge);
         }
     }
@@ -130,20 +123,19 @@ impl ChangeLog {
         prefix: Bytes,
         since: Since,
     ) -> Result<ChangesSubscriber, ChangesError> {
-        let after = self.begins(since)?;
-        let limit = Limit {
-            items: SUBSCRIBER_CHANGES,
-            bytes: SUBSCRIBER_BYTES,
-        };
-        self.broadcasts.retain(|_, broadcast| !broadcast.is_idle());
-        let broadcast = self.broadcasts.entry(prefix.clone());
-        let subscriber = broadcast
-            .or_insert_with(|| Broadcast::new(limit))
-            .subscribe();
-        if let Some(after) = after {
-            self.preload(&subscriber, &prefix, after);
-        }
-        Ok(subscriber)
+        Ok(self.subscribe_all(&[prefix], since)?.swap_remove(0))
+    }
+
+    /// Subscribes to each of the prefixes, with one pass over the buffer.
+    fn subscribe_all(
+        &mut self,
+        prefixes: &[Bytes],
+        since: Since,
+    ) -> Result<Vec<ChangesSubscriber>, ChangesError> {
+        let past = self.begins(since)?.map(|after| (&self.past, after));
+        // The new subscribers have had no time to read, so only earlier ones can be slow.
+        self.subscribers.enforce_limit(self.latest);
+        Ok(self.subscribers.add(prefixes, past))
     }
 
     /// Returns the cursor after which a stream starts, or `None` for [`Since::Now`]. Fails if the
@@ -166,33 +158,6 @@ impl ChangeLog {
         }
         Ok(Some(asked))
     }
-
-    /// Queues the buffered changes after `after` for a new subscriber.
-    fn preload(&self, subscriber: &ChangesSubscriber, prefix: &Bytes, after: Cursor) {
-        let may_concern = |key: &[u8]| key.starts_with(prefix) || key.starts_with(NOTE);
-        let late = self.past.after(after.index, may_concern);
-        let late = Vec::from_iter(late.filter(|change| concerns(change, prefix)));
-        subscriber.preload(late.chunk_by(|a, b| a.cursor == b.cursor).map(|entry| {
-            let bytes = entry.iter().map(cost).sum();
-            (Notification::Changes(Batch::from(entry)), bytes)
-        }));
-    }
-
-    /// Sends the changes of one entry to the subscribers.
-    fn publish(&mut self, entry: &[Change]) {
-        for (prefix, broadcast) in &mut self.broadcasts {
-            let theirs = |change: &&Change| concerns(change, prefix);
-            let batch: Batch = entry.iter().filter(theirs).cloned().collect();
-            if let Some(last) = batch.last() {
-                let (bytes, cursor) = (batch.iter().map(cost).sum(), last.cursor);
-                broadcast.push(&Notification::Changes(batch), bytes, &cursor);
-            }
-        }
-    }
-}
-
-fn cost(change: &Change) -> usize {
-    change.key.len() + change.value.as_ref().map_or(0, Bytes::len) + OVERHEAD
 }
 
 #[cfg(test)]
@@ -213,7 +178,7 @@ mod tests {
     use super::*;
     use crate::{
         base::{broadcast::Taken, position::Position},
-        limits::{BUFFERED_CHANGES, SLICE_DIFFERENCES},
+        limits::{ALL_SUBSCRIBERS_BYTES, BUFFERED_CHANGES, SLICE_DIFFERENCES, SUBSCRIBER_CHANGES},
         model::changes::{Changes, Feed, Subscription},
     };
 
@@ -236,14 +201,15 @@ mod tests {
     fn drain(subscriber: &ChangesSubscriber) -> Vec<Result<(u64, usize), u64>> {
         let mut taken = Vec::new();
         while let Poll::Ready(next) = subscriber.poll_take(&Context::from_waker(Waker::noop())) {
-            taken.push(match next {
+            match next {
                 Taken::Item(Notification::Changes(batch)) => {
-                    Ok((batch[0].cursor.index.0, batch.len()))
+                    let entries = batch.chunk_by(|a, b| a.cursor == b.cursor);
+                    taken.extend(entries.map(|it| Ok((it[0].cursor.index.0, it.len()))));
                 }
-                Taken::Item(Notification::Replaced(with)) => Err(with.anchor().index.0),
-                Taken::Lagged(cursor) => Err(cursor.index.0),
+                Taken::Item(Notification::Replaced(with)) => taken.push(Err(with.anchor().index.0)),
+                Taken::Lagged(cursor) => taken.push(Err(cursor.index.0)),
                 Taken::End => return taken,
-            });
+            }
         }
         taken
     }
@@ -302,6 +268,40 @@ mod tests {
                 panic!("every subscriber gets the change");
             };
             assert_eq!(addresses(&batch[0]), addresses(&large));
+        }
+    }
+
+    #[test]
+    fn slow_subscribers_share_one_limit_and_a_quick_one_loses_nothing() {
+        let mut history = ChangeLog::default();
+        let key = |number: u64| Bytes::from(format!("{number:02}"));
+        let slow =
+            Vec::from_iter((0..20).map(|it| history.subscribe(key(it), Since::Now).unwrap()));
+        let quick = history.subscribe(Bytes::new(), Since::Now).unwrap();
+        let value = Some(Bytes::from(vec![7; 1 << 20]));
+        // Each slow subscriber stays far below its own limit.
+        for index in 1..=200 {
+            let (cursor, key, value) = (cursor(index), key(index % 20), value.clone());
+            history.record(vec![Change { cursor, key, value }]);
+            assert_eq!(drain(&quick), [Ok((index, 1))]);
+        }
+        let (held, lost): (Vec<_>, _) = slow.iter().flat_map(drain).partition(Result::is_ok);
+        assert!(held.len() << 20 <= ALL_SUBSCRIBERS_BYTES && !lost.is_empty());
+    }
+
+    #[test]
+    fn a_value_counts_once_for_all_subscribers_of_a_prefix() {
+        let mut history = ChangeLog::default();
+        let large = |index| Change {
+            value: Some(Bytes::from(vec![7; 1 << 20])),
+            ..change(index, "a1")
+        };
+        history.record(vec![large(1)]);
+        let resumed = (0..1_000).map(|_| subscribe(&mut history, Since::Cursor(cursor(0))));
+        let resumed = Vec::from_iter(resumed);
+        history.record(vec![large(2)]);
+        for subscriber in &resumed {
+            assert_eq!(drain(subscriber), [Ok((1, 1)), Ok((2, 1))]);
         }
     }
 

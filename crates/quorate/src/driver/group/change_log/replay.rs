@@ -1,38 +1,43 @@
-//! A task that reproduces old changes for one subscriber, from a checkpoint and the log.
+//! A task that reproduces old changes from a checkpoint and the log, for any number of readers.
 //!
 //! The log holds commands, and the changes that a command makes depend on the state. A replay
 //! therefore loads its own copy of the state and applies the log to it on blocking threads, one
-//! slice at a time and no faster than the subscriber reads.
+//! slice at a time and no faster than its readers take the changes.
 //!
-//! Invariant: the subscriber has been sent exactly the changes up to `after`. Each step asks the
-//! driver how to continue from `after`. Once the driver's buffer covers that position, the driver
-//! returns a live queue that starts there, so the switch has no gap and no duplicate.
+//! A replay needs one of the group's slots to hold a state. When it gets the slot, it takes all
+//! queued readers, so the watchers of a dead peer share a few replays. A stalled reader leaves its
+//! replay, and is queued again once it reads. A replay that has only stalled readers keeps its slot
+//! until another replay needs it.
 //!
-//! A replay needs one of the group's slots to hold a state. A replay that is stalled while another
-//! replay is queued frees its state and its slot, and later starts again from a checkpoint.
+//! Invariant: a reader has been sent all changes up to its `after`, and skips those that it gets
+//! again. Each step asks the driver how to continue from the lowest `after`. Once the driver's
+//! buffer covers that position, the driver returns live queues that start there, so the switch has
+//! no gap.
 //!
 //! Rejected alternative: subscribing to the live feed first. A long replay under heavy writes
 //! would overflow that queue.
 
 use std::{
+    collections::BTreeMap,
     future::Future,
-    ops::ControlFlow,
+    mem,
     path::{Path, PathBuf},
     pin::pin,
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use bytes::Bytes;
-use quorate_core::{Digest, GenesisId, GroupId, Index};
+use quorate_core::{Cursor, Digest, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
-use quorate_state::{Change, Fork, Machine, collections::concerns};
+use quorate_state::{Fork, Machine};
 use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
-    task::spawn_blocking,
+    task::{JoinSet, spawn_blocking},
     time::timeout,
 };
 
+use super::routing::route;
 use crate::{
     base::position::Position,
     base::stored_tree,
@@ -43,7 +48,7 @@ use crate::{
         shared::Shared,
     },
     model::{
-        changes::{ChangesError, Replayed},
+        changes::{Batch, ChangesError, Replayed},
         log_segment::Segment,
         replay::Replayer,
     },
@@ -57,14 +62,21 @@ pub(super) struct ReplayContext {
     /// The directory that has one vault for each history.
     pub(super) vaults: PathBuf,
     pub(super) slots: Arc<Semaphore>,
+    /// The readers of the next replay, which waits for a slot.
+    pub(super) queued: Mutex<Vec<Reader>>,
 }
 
-/// One subscriber's replay.
-pub(super) struct Replay {
-    context: Arc<ReplayContext>,
+/// A subscriber of old changes.
+pub(super) struct Reader {
     prefix: Bytes,
     after: Position,
-    subscriber: mpsc::Sender<Replayed>,
+    sender: mpsc::Sender<Replayed>,
+    admitted: OwnedSemaphorePermit,
+}
+
+struct Replay {
+    context: Arc<ReplayContext>,
+    readers: Vec<Reader>,
     slot: Option<OwnedSemaphorePermit>,
     /// The replay's own state and the log that it applies; present only together with a slot.
     work: Option<Box<Work>>,
@@ -77,72 +89,133 @@ struct Work {
     log: Segment,
 }
 
-/// `Break` ends the replay with a last message, or with none if the network is closed.
-type Flow = ControlFlow<Option<Replayed>>;
-
-impl Replay {
-    /// Starts a replay of the changes under `prefix`. Dropping the receiver cancels the replay.
-    pub(super) fn spawn(
-        context: Arc<ReplayContext>,
-        prefix: Bytes,
-        after: Position,
-        admitted: OwnedSemaphorePermit,
-    ) -> mpsc::Receiver<Replayed> {
-        // One slice waits for the subscriber while the replay computes the next.
-        let (subscriber, replayed) = mpsc::channel(1);
-        let mut replay = Self {
-            context,
-            prefix,
-            after,
-            subscriber: subscriber.clone(),
+impl ReplayContext {
+    /// Adds a reader to the next replay.
+    pub(super) fn enqueue(self: &Arc<Self>, reader: Reader) {
+        let mut queued = self.queued();
+        queued.push(reader);
+        if queued.len() > 1 {
+            return;
+        }
+        drop(queued);
+        let mut replay = Replay {
+            context: Arc::clone(self),
+            readers: Vec::new(),
             slot: None,
             work: None,
             unusable: None,
         };
         tokio::spawn(async move {
-            let last = tokio::select! {
-                () = subscriber.closed() => None,
-                last = replay.run() => last,
-            };
+            replay.run().await;
             replay.release();
-            drop(admitted);
-            if let Some(last) = last {
-                // A subscriber that has gone needs no last message.
-                drop(subscriber.send(last).await);
-            }
         });
-        replayed
     }
 
-    async fn run(&mut self) -> Option<Replayed> {
+    /// Removes the queued readers whose subscribers have gone.
+    pub(super) fn prune(&self) {
+        self.queued().retain(Reader::is_open);
+    }
+
+    fn queued(&self) -> MutexGuard<'_, Vec<Reader>> {
+        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Reader {
+    /// Returns a reader of the changes under `prefix`. Dropping the receiver cancels it.
+    pub(super) fn new(
+        prefix: Bytes,
+        after: Position,
+        admitted: OwnedSemaphorePermit,
+    ) -> (Self, mpsc::Receiver<Replayed>) {
+        // One slice waits for the subscriber while the replay computes the next.
+        let (sender, replayed) = mpsc::channel(1);
+        let reader = Self {
+            prefix,
+            after,
+            sender,
+            admitted,
+        };
+        (reader, replayed)
+    }
+
+    fn is_open(&self) -> bool {
+        !self.sender.is_closed()
+    }
+
+    /// Sends the last message, without waiting for the subscriber.
+    fn finish(self, last: Replayed) {
+        drop(self.admitted);
+        if let Err(mpsc::error::TrySendError::Full(last)) = self.sender.try_send(last) {
+            tokio::spawn(async move { drop(self.sender.send(last).await) });
+        }
+    }
+}
+
+impl Replay {
+    /// Serves the queued readers. Returns when none is left, or when the network has closed.
+    async fn run(&mut self) -> Option<()> {
+        self.slot = Arc::clone(&self.context.slots).acquire_owned().await.ok();
+        self.readers = mem::take(&mut self.context.queued());
+        let genesis = self.readers.first()?.after.genesis;
+        for other in (self.readers).extract_if(.., |it| it.after.genesis != genesis) {
+            self.context.enqueue(other);
+        }
         loop {
-            if self.slot.is_none() {
-                self.slot = Some(Arc::clone(&self.context.slots).acquire_owned().await.ok()?);
-            }
-            let (start, log) = match self.ask_driver().await? {
-                Ok(Resumed::Live(subscriber)) => {
-                    return Some(Replayed::Live(subscriber, self.after.cursor.index));
+            self.readers.retain(Reader::is_open);
+            let after = self.after()?;
+            match self.ask_driver(after).await? {
+                Ok(Resumed::Live(queues)) => {
+                    for (reader, queue) in self.readers.drain(..).zip(queues) {
+                        let after = reader.after.cursor.index;
+                        reader.finish(Replayed::Live(queue, after));
+                    }
                 }
-                Ok(Resumed::Log(start, log)) => (start, log),
-                Err(error) => return Some(Replayed::Failed(error)),
-            };
-            if self.slot.is_none() {
-                continue;
+                Ok(Resumed::Log(..)) if self.slot.is_none() => {
+                    for reader in self.readers.drain(..) {
+                        self.context.enqueue(reader);
+                    }
+                }
+                Ok(Resumed::Log(start, log)) => {
+                    self.prepare(genesis, start, log).await;
+                    self.play().await?;
+                }
+                Err(error) => self.fail(&error),
             }
-            self.prepare(start, log).await;
-            if let ControlFlow::Break(last) = self.play().await {
-                return last;
+        }
+    }
+
+    /// Returns the lowest position of the readers, or `None` if there is no reader.
+    fn after(&self) -> Option<Position> {
+        let positions = self.readers.iter().map(|reader| reader.after);
+        positions.min_by_key(|after| after.cursor.index)
+    }
+
+    /// Ends the readers that `error`, which concerns the lowest position, is true of.
+    fn fail(&mut self, error: &ChangesError) {
+        for reader in mem::take(&mut self.readers) {
+            let own = reader.after.cursor;
+            match *error {
+                ChangesError::Forgotten { asked, first } => {
+                    if own.index > asked.index && own.index >= first.index {
+                        self.readers.push(reader);
+                    } else {
+                        let error = ChangesError::Forgotten { asked: own, first };
+                        reader.finish(Replayed::Failed(error));
+                    }
+                }
+                _ => reader.finish(Replayed::Failed(error.clone())),
             }
         }
     }
 
     /// Asks how to continue; returns `None` if the network is closed.
-    async fn ask_driver(&mut self) -> Option<Result<Resumed, ChangesError>> {
+    async fn ask_driver(&mut self, after: Position) -> Option<Result<Resumed, ChangesError>> {
         let (reply, answer) = oneshot::channel();
         let request = Request::Resume(Box::new(Resume {
             group: self.context.group,
-            prefix: self.prefix.clone(),
-            after: self.after,
+            prefixes: self.readers.iter().map(|it| it.prefix.clone()).collect(),
+            after,
             has_state: self.work.is_some(),
             unusable: self.unusable.take(),
             reply,
@@ -152,7 +225,7 @@ impl Replay {
     }
 
     /// Sets up the state and the log, or records that the checkpoint cannot be loaded.
-    async fn prepare(&mut self, start: Start, log: Segment) {
+    async fn prepare(&mut self, genesis: GenesisId, start: Start, log: Segment) {
         let checkpoint = match (start, &mut self.work) {
             (Start::Held, Some(work)) => return work.log = log,
             (Start::Held, None) => return,
@@ -163,7 +236,6 @@ impl Replay {
             // One slot pays for one state. A failure means that the runtime is shutting down.
             drop(spawn_blocking(move || drop(old)).await);
         }
-        let genesis = self.after.genesis;
         let machine = Arc::clone(&self.context.machine);
         let replayer = match &checkpoint {
             None => Replayer::new(machine, genesis, None),
@@ -186,36 +258,73 @@ impl Replay {
         });
     }
 
-    /// Sends the segment's changes, until the segment ends or the replay loses its slot.
-    async fn play(&mut self) -> Flow {
-        while let Some(mut work) = self.work.take_if(|work| !work.is_done()) {
-            let (prefix, after) = (self.prefix.clone(), self.after.cursor.index);
-            let applying = spawn_blocking(move || (work.apply_slice(&prefix, after), work));
-            let Ok((changes, work)) = applying.await else {
-                return ControlFlow::Break(None);
+    /// Sends the segment's changes, until the segment ends or no reader is left. Returns `None` in
+    /// that last case, and if the runtime shuts down.
+    async fn play(&mut self) -> Option<()> {
+        let prefixes = self.readers.iter().map(|it| (it.prefix.clone(), ()));
+        let prefixes = Arc::new(BTreeMap::from_iter(prefixes));
+        loop {
+            let (prefixes, after) = (Arc::clone(&prefixes), self.after()?.cursor);
+            let Some(mut work) = self.work.take_if(|work| !work.is_done()) else {
+                return Some(());
             };
-            let (applied, end) = (work.replayer.applied(), work.log.end());
+            let applying = spawn_blocking(move || (work.apply_slice(&prefixes, after.index), work));
+            let (changes, work) = applying.await.ok()?;
+            let (applied, first) = (work.replayer.applied(), work.log.end());
             self.work = Some(work);
             let Some(changes) = changes else {
                 tracing::warn!(
                     target: "quorate::group", %applied, "a watch cannot replay the log further"
                 );
-                let (asked, first) = (self.after.cursor, end);
-                let error = ChangesError::Forgotten { asked, first };
-                return ControlFlow::Break(Some(Replayed::Failed(error)));
+                let asked = after;
+                self.fail(&ChangesError::Forgotten { asked, first });
+                self.release();
+                return Some(());
             };
-            if !changes.is_empty() {
-                let subscriber = self.subscriber.clone();
-                let sending = subscriber.send(Replayed::Changes(changes.into()));
-                if self.wait_for(sending).await.is_err() {
-                    return ControlFlow::Break(None);
-                }
+            self.deliver(&changes, applied).await;
+        }
+    }
+
+    /// Sends a slice that ends at `applied`, and waits until the readers have room for it.
+    async fn deliver(&mut self, changes: &BTreeMap<Bytes, Batch>, applied: Cursor) {
+        let mut stalled = JoinSet::new();
+        for mut reader in mem::take(&mut self.readers) {
+            let is_new = applied.index > reader.after.cursor.index;
+            if is_new {
+                reader.after.cursor = applied;
             }
-            if applied.index > after {
-                self.after.cursor = applied;
+            let batch = changes.get(&reader.prefix).filter(|_| is_new).cloned();
+            match batch.map(|it| reader.sender.try_send(Replayed::Changes(it))) {
+                Some(Err(mpsc::error::TrySendError::Full(batch))) => {
+                    stalled.spawn(async move {
+                        let sent = reader.sender.send(batch).await;
+                        sent.is_ok().then_some(reader)
+                    });
+                }
+                _ => self.readers.extend(Some(reader).filter(Reader::is_open)),
             }
         }
-        ControlFlow::Continue(())
+        loop {
+            let returning = async {
+                while let Some(reader) = stalled.join_next().await {
+                    self.readers.extend(reader.ok().flatten());
+                }
+            };
+            if timeout(REPLAY_STALL, returning).await.is_ok() {
+                return;
+            }
+            if !self.readers.is_empty() || !self.renew_slot() {
+                break;
+            }
+        }
+        let context = Arc::clone(&self.context);
+        tokio::spawn(async move {
+            while let Some(reader) = stalled.join_next().await {
+                if let Ok(Some(reader)) = reader {
+                    context.enqueue(reader);
+                }
+            }
+        });
     }
 
     /// Waits for `future`, and gives up the slot if the wait delays another replay.
@@ -225,12 +334,18 @@ impl Replay {
             if let Ok(output) = timeout(REPLAY_STALL, &mut future).await {
                 return output;
             }
-            // The semaphore is fair: the permit comes back only if no other replay is queued.
-            self.slot = None;
-            self.slot = Arc::clone(&self.context.slots).try_acquire_owned().ok();
+            self.renew_slot();
         }
         self.release();
         future.await
+    }
+
+    /// Gives up the slot if another replay waits for one. Returns true if the slot is kept.
+    fn renew_slot(&mut self) -> bool {
+        // The semaphore is fair: the permit comes back only if no other replay is queued.
+        self.slot = None;
+        self.slot = Arc::clone(&self.context.slots).try_acquire_owned().ok();
+        self.slot.is_some()
     }
 
     /// Frees the state on a blocking thread, because that is O(state size), and then the slot.
@@ -247,14 +362,19 @@ impl Work {
         self.replayer.applied().index >= self.log.end().index
     }
 
-    /// Applies one slice and returns its changes under `prefix` that come after `after`. Returns
-    /// `None` if the log lacks the next entry or the machine cannot apply it.
-    fn apply_slice(&mut self, prefix: &[u8], after: Index) -> Option<Vec<Change>> {
+    /// Applies one slice and returns its changes after `after`, by prefix. Returns `None` if the
+    /// log lacks the next entry or the machine cannot apply it.
+    fn apply_slice(
+        &mut self,
+        prefixes: &BTreeMap<Bytes, ()>,
+        after: Index,
+    ) -> Option<BTreeMap<Bytes, Batch>> {
         let entries = self.log.slice_after(self.replayer.applied().index)?;
         self.replayer.apply(entries, false).ok()?;
         let mut changes = self.replayer.replica.take_changes();
-        changes.retain(|change| change.cursor.index > after && concerns(change, prefix));
-        Some(changes)
+        changes.retain(|change| change.cursor.index > after);
+        let routed = route(prefixes, &changes).into_iter();
+        Some(routed.map(|(prefix, it)| (prefix, it.into())).collect())
     }
 }
 

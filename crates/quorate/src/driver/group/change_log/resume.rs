@@ -3,7 +3,7 @@
 //! [`ChangeLog`] buffers only recent changes, and none from before the checkpoint that the peer
 //! started from. An older cursor is reproducible if the log reaches back to a checkpoint at or
 //! before that cursor, or to the first entry. The driver only selects the starting point and
-//! shares its log; a [`Replay`] task does the work.
+//! shares its log; a task in `replay` does the work.
 //!
 //! A subscription waits while the peer recovers. Before the checkpoint is loaded the driver cannot
 //! tell what is reproducible, and re-applying the log could overflow a live subscriber's queue.
@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::{
     ChangeLog,
-    replay::{Replay, ReplayContext},
+    replay::{Reader, ReplayContext},
 };
 use crate::{
     base::position::Position,
@@ -74,7 +74,7 @@ pub(crate) struct Replays {
     fingerprints: [String; 2],
     /// Checkpoints that a replay could not load; no later replay tries them.
     unusable: BTreeSet<CheckpointId>,
-    /// One permit for each replay that is queued or running.
+    /// One permit for each subscriber that is in a replay or waits for one.
     admitted: Arc<Semaphore>,
     waiting: Vec<Pending>,
 }
@@ -96,6 +96,7 @@ impl Replays {
                 machine,
                 vaults,
                 slots: Arc::new(Semaphore::new(RUNNING_REPLAYS)),
+                queued: Default::default(),
             }),
             checkpoints,
             unusable: BTreeSet::new(),
@@ -149,7 +150,9 @@ impl Replays {
                 }
                 let since = Since::Position(resume.after);
                 let answer = match self.route(since, resume.has_state, history, view, at) {
-                    Route::Memory => history.subscribe(resume.prefix, since).map(Resumed::Live),
+                    Route::Memory => {
+                        (history.subscribe_all(&resume.prefixes, since)).map(Resumed::Live)
+                    }
                     Route::Replay(_, start) => Ok(Resumed::Log(start, Segment::of(view))),
                     Route::Refuse(error) => Err(error),
                     // `admitted` bounds the number of these requests.
@@ -228,9 +231,12 @@ impl Replays {
     }
 
     fn spawn(&self, prefix: Bytes, after: Position) -> Subscribed {
+        if self.admitted.available_permits() == 0 {
+            self.context.prune();
+        }
         let admitted = Arc::clone(&self.admitted).try_acquire_owned();
-        let admitted = admitted.map_err(|_| TOO_MANY)?;
-        let replayed = Replay::spawn(Arc::clone(&self.context), prefix, after, admitted);
+        let (reader, replayed) = Reader::new(prefix, after, admitted.map_err(|_| TOO_MANY)?);
+        self.context.enqueue(reader);
         Ok(Subscription::Replay(replayed))
     }
 }
