@@ -18,7 +18,7 @@ export const ADDRESSES = 64;
 /** How long other peers are awaited once one has sent its status. A hanging peer costs this. */
 export const SURVEY_GRACE = 500;
 
-/** Reads and writes in progress. Each needs a connection, and a peer accepts 1,024. */
+/** Reads and writes in progress. Each needs a connection, and a small peer accepts 1,024. */
 export const CALLS = 64;
 
 /** Calls, and also waits, of a page. A browser opens six connections; one is left to renewals. */

@@ -22,6 +22,7 @@ mod groups;
 mod history;
 mod http_clients;
 mod http_collections;
+mod http_crowd;
 mod http_etag;
 mod http_export;
 mod http_kv;

@@ -10,7 +10,7 @@ pub(crate) const CALL_TIME: Duration = Duration::from_secs(10);
 /// The shortest timeout of a call, which gives each attempt 100 ms.
 pub(crate) const CALL_TIME_LEAST: Duration = Duration::from_millis(300);
 
-/// Idle connections that a client keeps per peer: a sixteenth of what a peer accepts.
+/// Idle connections that a client keeps per peer: a sixteenth of what a small peer accepts.
 pub(crate) const IDLE_CONNECTIONS: usize = 64;
 
 /// How long one long poll for a lock lasts. A hanging peer is noticed after this time.

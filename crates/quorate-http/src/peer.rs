@@ -1,10 +1,12 @@
 //! The state that routes share, and the one path by which they write.
 
 pub(crate) mod any_group;
+pub(crate) mod backlog;
 pub(crate) mod cursors;
 pub(crate) mod data_state;
 pub(crate) mod event_cache;
 pub(crate) mod fingerprint;
+pub(crate) mod idle_watches;
 pub(crate) mod local_peer;
 pub(crate) mod page_snapshots;
 pub(crate) mod slots;

@@ -4,6 +4,7 @@ pub(crate) mod builder;
 pub(crate) mod by_key;
 pub(crate) mod notice;
 pub(crate) mod rendezvous;
+mod run_queue;
 pub(crate) mod service;
 mod simulated;
 pub(crate) mod tcp;

@@ -13,6 +13,7 @@ pub use crate::{
     base::{
         blob::{Blob, KV},
         body::{json as read_json, take as read_body},
+        capacity::{Capacity, Wanted},
         connection::end_of_input,
         error::{ApiError, json},
         response::method,
@@ -30,7 +31,7 @@ pub use crate::{
         notice::{Notice, Notify, trace},
         rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, note_http},
         service::{Service, service},
-        tcp::serve,
+        tcp::{bind, serve},
         tls::{PemFile, Tls},
     },
 };

@@ -36,7 +36,7 @@ from ._survey import Status, Survey
 if TYPE_CHECKING:
     from ._keeper import Keeper
 
-# Reads and writes in progress. Each needs a connection, of which a peer accepts 1,024.
+# Reads and writes in progress. Each needs a connection, of which a small peer accepts 1,024.
 _CALLS = 32
 _CONNECT_TIME = 2.0
 # The least time between the starts of two attempts.

@@ -49,7 +49,7 @@ use crate::{
         given_secret, local_token::LocalToken, no_rendezvous, secret_notes, stored_secret,
         tags::join_as,
     },
-    platform::{resources::raise_open_files, signals::disarm_hangup},
+    platform::{memory::available, resources::raise_open_files, signals::disarm_hangup},
 };
 
 use discovery::JoinPolicy;
@@ -90,10 +90,8 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     args.check()?;
     let invitation = invitation::load(&mut args)?;
     let backup = backup::prepare(&mut args)?;
-    // The usual soft limit is 1,024, which is also the server's limit on connections. The WAL
-    // cannot continue without a free file descriptor.
-    raise_open_files();
-    let (inputs, mut guard, listener) = prepare(&mut args, invitation).await?;
+    let capacity = capacity(&args)?;
+    let (inputs, mut guard, listener) = prepare(&mut args, invitation)?;
     // The files above may be pipes, and a signal must end a process that waits for one.
     let mut signals = Signals::install_for_peer(&[])?;
     let network = build(&args, &inputs).await?;
@@ -113,7 +111,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let mut app = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
     app.join_reason.clone_from(&policy.reason);
     app.backup_warning = backup::check_omitted(&args, &network)?;
-    app.backup = backup;
+    (app.backup, app.capacity) = (backup, capacity);
     let app = Arc::new(app);
     let service = http::service(Arc::clone(&app), Some(group.clone()), guard);
     let grace = STOP_TIME / 2;
@@ -150,7 +148,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
 }
 
 /// Reads the files that the options name, and binds the HTTP port.
-async fn prepare(
+fn prepare(
     args: &mut UpArgs,
     invitation: Option<Invitation>,
 ) -> Result<(Inputs, Guard, TcpListener), Failure> {
@@ -158,7 +156,7 @@ async fn prepare(
     let token = args.http_token_file.as_deref();
     let token = token.map(secret_file::token).transpose()?;
     let tls = args.tls.load()?;
-    let listener = bind(args.http).await?;
+    let listener = http::bind(args.http).map_err(|error| bind_failure::http(args.http, &error))?;
     let http = listener.local_addr();
     let http = http.map_err(|error| bind_failure::http(args.http, &error))?;
     // A missing key file must get the inviter's secret, not a new one.
@@ -262,9 +260,18 @@ fn check_end(network: &Network) -> Result<(), Failure> {
     })
 }
 
-async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
-    let bound = TcpListener::bind(address).await;
-    bound.map_err(|error| bind_failure::http(address, &error))
+/// Raises the limit on open files, and returns the limits on connections and watches.
+fn capacity(args: &UpArgs) -> Result<http::Capacity, Failure> {
+    let wanted = http::Wanted {
+        connections: args.http_max_connections.map(|it| it as usize),
+        watches: args.http_max_watches.map(|it| it as usize),
+    };
+    raise_open_files(wanted.files());
+    wanted.capacity(available()).map_err(|reason| {
+        let hint = "lower --http-max-connections or --http-max-watches, or raise the hard limit on \
+                    open files: `ulimit -Hn`, or LimitNOFILE under systemd";
+        Failure::new(Code::Failed, reason, hint)
+    })
 }
 
 async fn build(args: &UpArgs, inputs: &Inputs) -> Result<Network, Failure> {

@@ -15,16 +15,17 @@ pub(crate) fn with_large_stack(main: fn() -> ExitCode) -> ExitCode {
     main()
 }
 
-/// Raises the soft limit on open files to the hard limit, or to 65,536 if that is lower. After a
-/// failure the current limit stays. Windows has no such limit.
-pub(crate) fn raise_open_files() {
+/// Raises the soft limit on open files to `needed`, and at least to 65,536, as far as the hard limit
+/// allows. After a failure the current limit stays. Windows has no such limit.
+#[cfg_attr(not(unix), allow(unused_variables))]
+pub(crate) fn raise_open_files(needed: u64) {
     #[cfg(unix)]
     {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
         /// Some releases of macOS refuse more than this, although the hard limit is infinite.
         const OPEN_MAX: u64 = 10_240;
         let limit = getrlimit(Resource::Nofile);
-        for enough in [65_536, OPEN_MAX] {
+        for enough in [needed.max(65_536), OPEN_MAX] {
             let most = limit.maximum.map_or(enough, |most| most.min(enough));
             let current = Some(most);
             if limit.current.is_none_or(|now| now >= most)

@@ -110,7 +110,8 @@ fn a_watch_from_a_future_cursor_times_out() {
 #[test]
 fn watchers_are_limited_in_number_and_end_with_the_peer() {
     let world = World::new();
-    let mut up = world.alone();
+    let mut up = world.up(&["--bootstrap=alone", "--http-max-watches=256"]);
+    up.wait_ready();
     let mut streams: Vec<Stream> = (0..256).map(|_| watch(&up, "")).collect();
     let refused = Request::get("/v1/watch").send(up.http).unwrap();
     assert_eq!(refused.error(429), "busy");

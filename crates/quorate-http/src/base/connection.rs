@@ -19,6 +19,7 @@ use futures::future::{BoxFuture, Shared};
 use tokio::{
     io::{AsyncRead, AsyncWrite, Interest, ReadBuf},
     net::TcpStream,
+    sync::Notify,
 };
 
 /// The connection on which a request has arrived. Every request has it as an extension.
@@ -30,6 +31,7 @@ pub(crate) enum Origin {
         source: Option<IpAddr>,
         /// Completes when the client has dropped the stream or is gone.
         ended: Shared<BoxFuture<'static, ()>>,
+        close: Arc<Notify>,
     },
 }
 
@@ -45,6 +47,13 @@ impl Origin {
         match self {
             Self::Tcp(socket) => socket.source,
             Self::Key { source, .. } => *source,
+        }
+    }
+
+    /// Returns the signal at which the server drops the connection.
+    pub(crate) fn close(&self) -> &Arc<Notify> {
+        match self {
+            Self::Tcp(Socket { close, .. }) | Self::Key { close, .. } => close,
         }
     }
 
@@ -81,6 +90,7 @@ pub fn end_of_input(request: &Request) -> impl Future<Output = ()> + Send + use<
 pub(crate) struct Socket {
     stream: Arc<TcpStream>,
     has_tls: bool,
+    pub(crate) close: Arc<Notify>,
     /// The client's address.
     pub(crate) source: Option<IpAddr>,
 }
@@ -94,6 +104,7 @@ impl Socket {
         Self {
             stream,
             has_tls,
+            close: Arc::default(),
             source,
         }
     }

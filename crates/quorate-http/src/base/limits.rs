@@ -20,8 +20,8 @@ pub(crate) const SPARE_LAG: u64 = 8_192;
 pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
 
 /// Requests that wait for a lock or a job at a time, apart from the reserve for other tokens. More
-/// would leave no connections for renewals.
-pub(crate) const LONG_POLLS: usize = CONNECTIONS / 2;
+/// could leave a small server no connections for renewals.
+pub(crate) const LONG_POLLS: usize = FEW_CONNECTIONS / 2;
 
 /// Waiters that are listed per lock, which keeps a response below a client's limit.
 pub(crate) const LISTED_WAITERS: usize = 100;
@@ -46,8 +46,33 @@ pub(crate) const TAKE_TIME: Duration = Duration::from_secs(60);
 /// Bytes of a request's head: a key of the largest size, percent-encoded, and the headers.
 pub(crate) const HEAD_BYTES: usize = 64 << 10;
 
-/// HTTP connections open at a time. Further ones are refused with 429.
-pub(crate) const CONNECTIONS: usize = 1_024;
+/// HTTP connections open at a time, by default. Further ones are refused with 429. Five eighths of
+/// them, which is 10,000, may be watches.
+pub(crate) const CONNECTIONS: usize = 16_000;
+
+/// The lowest default that a small memory leads to.
+pub(crate) const FEW_CONNECTIONS: usize = 1_024;
+
+/// The memory that a connection is assumed to take. Connections get an eighth of the memory.
+pub(crate) const CONNECTION_BYTES: u64 = 32 << 10;
+
+/// Connections that the kernel queues until they are accepted: the clients of a dead peer arrive at
+/// once. The kernel may have a lower limit.
+pub(crate) const LISTEN_BACKLOG: u32 = 16_384;
+
+/// Connections in the runtime's run queue, per worker thread: enough for their writes to share an
+/// fsync, and few enough that the driver waits for milliseconds.
+pub(crate) const RUNNABLE_CONNECTIONS: usize = 128;
+
+/// Bytes of a request's body from which it counts as large, and four times as many for a response.
+pub(crate) const LARGE_BODY: u64 = 16 << 10;
+
+/// Large bodies in transfer over TCP. Further ones are refused with 429, because each can take
+/// about 1 MiB.
+pub(crate) const LARGE_BODIES: usize = 1_024;
+
+/// Bytes of encrypted records that a TLS connection buffers: one record.
+pub(crate) const TLS_BUFFER: usize = 16 << 10;
 
 /// Authenticated streams of all clients that dial by key. Further ones are refused with 429.
 pub(crate) const KEY_STREAMS: usize = 2_048;
@@ -65,9 +90,14 @@ pub(crate) const RESERVED_FILES: usize = 128;
 /// Leases of revoked tokens that one request ends, each with a write of its own.
 pub(crate) const ORPHANED_LEASES: usize = 256;
 
-/// Open watches at a time, apart from the reserve for other tokens. Each watch may hold a queue of
-/// changes.
-pub(crate) const WATCHERS: usize = 256;
+/// Bytes of events that all watches' connections together have not taken yet.
+pub(crate) const UNSENT_EVENT_BYTES: usize = 64 << 20;
+
+/// Bytes of an entry's events from which its watchers send the cached bytes instead of a copy.
+pub(crate) const SHARED_CHUNK_BYTES: usize = 4 << 10;
+
+/// The interval at which idle watches are checked for a revoked token and a lost quorum.
+pub(crate) const WATCH_CHECK: Duration = Duration::from_secs(1);
 
 /// How long a peer may be without a quorum before its watches end: longer than an election.
 pub(crate) const WATCH_STALL: Duration = Duration::from_secs(5);

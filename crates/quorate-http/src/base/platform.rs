@@ -65,3 +65,9 @@ pub(crate) fn open_files() -> Option<u64> {
     #[cfg(not(unix))]
     None
 }
+
+/// Lets a restarted server bind its port at once. On Windows the option would instead let another
+/// process take the port.
+pub(crate) fn reuse_address(socket: &tokio::net::TcpSocket) -> io::Result<()> {
+    socket.set_reuseaddr(cfg!(not(windows)))
+}

@@ -7,18 +7,18 @@ use quorate::{Group, Map};
 use crate::{
     base::{
         blob::{Blob, KV},
-        limits::{EXPORTS, LONG_POLLS, WATCHERS},
+        limits::{EXPORTS, LONG_POLLS},
     },
     peer::{
-        event_cache::SharedEvents, local_peer::LocalPeer, page_snapshots::PageSnapshots,
-        slots::Slots, writer::Writer,
+        backlog::Backlog, event_cache::SharedEvents, idle_watches::IdleWatches,
+        local_peer::LocalPeer, page_snapshots::PageSnapshots, slots::Slots, writer::Writer,
     },
 };
 
 /// The state of the routes for collections, keys, leases and locks.
 #[derive(Debug)]
 pub(crate) struct App {
-    peer: Arc<LocalPeer>,
+    pub(crate) peer: Arc<LocalPeer>,
     /// The group.
     pub(crate) group: Group,
     /// The map `kv` of the group.
@@ -29,6 +29,10 @@ pub(crate) struct App {
     pub(crate) watchers: Arc<Slots>,
     /// The encoded events that watchers share.
     pub(crate) events: SharedEvents,
+    /// The events that watchers have not sent yet.
+    pub(crate) backlog: Arc<Backlog>,
+    /// The timers of the watches.
+    pub(crate) idle_watches: Arc<IdleWatches>,
     /// The states of the listings in progress.
     pub(crate) pages: PageSnapshots,
     /// Limits the number of running exports.
@@ -41,15 +45,17 @@ pub(crate) struct App {
 impl App {
     pub(crate) fn new(peer: Arc<LocalPeer>, group: Group) -> Self {
         Self {
-            peer,
             kv: group.map(KV),
             group,
             writer: Writer::default(),
-            watchers: Slots::new(WATCHERS, "open watches"),
+            watchers: Slots::new(peer.capacity.watches, "open watches"),
             events: SharedEvents::default(),
+            backlog: Arc::default(),
+            idle_watches: Arc::default(),
             pages: PageSnapshots::new(),
             exports: Slots::new(EXPORTS, "running exports"),
             long_polls: Slots::new(LONG_POLLS, "requests that wait for a lock or a job"),
+            peer,
         }
     }
 }

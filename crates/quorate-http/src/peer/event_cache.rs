@@ -1,47 +1,58 @@
-//! Recently encoded watch events, shared by all watchers.
+//! Recently encoded watch events, which the watchers of a prefix share.
 //!
-//! Each watcher has its own subscription, because prefixes and start positions differ. Without this
-//! cache each would also encode and hold its own copy of every value.
+//! Each watcher has its own subscription, because start positions and speeds differ. Without this
+//! cache each would also decode, encode and hold its own copy of every value.
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex, PoisonError, Weak},
 };
 
 use bytes::Bytes;
-use quorate::Index;
-use quorate_api::entry;
+use quorate::Position;
 
-use crate::base::{blob::Blob, limits::SHARED_EVENT_BYTES};
+use crate::base::limits::SHARED_EVENT_BYTES;
 
 /// Hands out the cache of the current watchers. The cache is freed when the last one goes.
 #[derive(Debug, Default)]
 pub(crate) struct SharedEvents(Mutex<Weak<EventCache>>);
 
-/// The most recently encoded events, up to [`SHARED_EVENT_BYTES`].
+/// The events of the most recently encoded entries, up to [`SHARED_EVENT_BYTES`].
 #[derive(Debug, Default)]
 pub(crate) struct EventCache(Mutex<Events>);
 
-/// A log index and a key.
-type Id = (u64, Bytes);
+/// Everything that the events of an entry depend on.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Id {
+    pub(crate) entry: Position,
+    /// The watched prefix of the machine's keys.
+    pub(crate) prefix: Bytes,
+    /// Whether the watcher may learn of keys outside its prefix.
+    pub(crate) sees_all: bool,
+    /// The name of the encoding.
+    pub(crate) encoding: &'static str,
+}
+
+/// The events of one entry, or of one slice of a snapshot's difference.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Encoded {
+    pub(crate) events: Bytes,
+    /// Whether one of the events is `delete_range`.
+    pub(crate) has_key_range: bool,
+    /// Whether the collection was dropped.
+    pub(crate) has_drop: bool,
+}
 
 #[derive(Debug, Default)]
 struct Events {
-    by_id: HashMap<Id, Cached>,
-    /// The oldest event first, each with its size.
+    by_id: HashMap<Id, Encoded>,
+    /// The oldest entry first, each with its size.
     order: VecDeque<(Id, usize)>,
     bytes: usize,
 }
 
-#[derive(Debug)]
-struct Cached {
-    /// One log entry can write a key twice, so the id alone does not identify an event.
-    value: Option<Blob>,
-    event: Bytes,
-}
-
-/// Bytes of bookkeeping for one event.
-const OVERHEAD: usize = 256;
+/// Bytes of bookkeeping for one entry.
+const OVERHEAD: usize = 384;
 
 impl SharedEvents {
     pub(crate) fn join(&self) -> Arc<EventCache> {
@@ -55,34 +66,27 @@ impl SharedEvents {
 }
 
 impl EventCache {
-    /// Returns the event for a write or a deletion, without an `id` line.
-    pub(crate) fn encode(&self, index: Index, key: Vec<u8>, value: Option<Blob>) -> Bytes {
-        let id = (index.0, Bytes::from(key));
-        // The lock is held while encoding, because all watchers ask for an event at the same time.
-        let mut events = self.0.lock().expect("nothing panics under this lock");
-        if let Some(cached) = events.by_id.get(&id).filter(|it| it.value == value) {
-            return cached.event.clone();
+    /// Returns the cached events, or stores and returns those of `encode`.
+    pub(crate) fn get_or_encode<E>(
+        &self,
+        id: Id,
+        encode: impl FnOnce() -> Result<Encoded, E>,
+    ) -> Result<Encoded, E> {
+        // The lock is held while encoding, because all watchers ask for an entry at the same time.
+        // A program's own serializer may panic under it.
+        let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = events.by_id.get(&id) {
+            return Ok(cached.clone());
         }
-        let bytes = value.as_ref().map(|Blob(bytes)| &bytes[..]);
-        let mut event = String::from(match bytes {
-            Some(_) => "event: put\ndata: ",
-            None => "event: delete\ndata: ",
-        });
-        entry::write(&mut event, &id.1, bytes);
-        event.push_str("\n\n");
-        let size = OVERHEAD + id.1.len() + bytes.map_or(0, <[u8]>::len) + event.len();
-        let event = Bytes::from(event);
-        let cached = Cached {
-            value,
-            event: event.clone(),
-        };
-        events.insert(id, cached, size);
-        event
+        let encoded = encode()?;
+        events.insert(id, encoded.clone());
+        Ok(encoded)
     }
 }
 
 impl Events {
-    fn insert(&mut self, id: Id, cached: Cached, size: usize) {
+    fn insert(&mut self, id: Id, encoded: Encoded) {
+        let size = OVERHEAD + id.prefix.len() + encoded.events.len();
         self.bytes += size;
         while self.bytes > SHARED_EVENT_BYTES
             && let Some((oldest, size)) = self.order.pop_front()
@@ -91,17 +95,30 @@ impl Events {
             self.bytes -= size;
         }
         self.order.push_back((id.clone(), size));
-        self.by_id.insert(id, cached);
+        self.by_id.insert(id, encoded);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate::{Cursor, GenesisId, Index, Term};
+
     use super::*;
 
     fn put(cache: &EventCache, index: u64, value: &[u8]) -> Bytes {
-        let value = Blob(Bytes::copy_from_slice(value));
-        cache.encode(Index(index), b"k".to_vec(), Some(value))
+        let id = Id {
+            entry: Position::new(GenesisId([1; 16]), Cursor::new(Term(1), Index(index))),
+            prefix: Bytes::new(),
+            sees_all: true,
+            encoding: "",
+        };
+        let encode = || {
+            Ok::<_, ()>(Encoded {
+                events: Bytes::copy_from_slice(value),
+                ..Encoded::default()
+            })
+        };
+        cache.get_or_encode(id, encode).unwrap().events
     }
 
     #[test]
@@ -110,7 +127,7 @@ mod tests {
         let (one, other) = (shared.join(), shared.join());
         let event = put(&one, 1, b"a");
         assert_eq!(put(&other, 1, b"a").as_ptr(), event.as_ptr());
-        assert_ne!(put(&other, 1, b"b"), event);
+        assert_ne!(put(&other, 2, b"b"), event);
         let cache = Arc::downgrade(&one);
         drop((one, other));
         assert!(cache.upgrade().is_none());
@@ -119,11 +136,11 @@ mod tests {
     #[test]
     fn the_cache_is_bounded() {
         let cache = EventCache::default();
-        for index in 0..12 {
+        for index in 0..20 {
             put(&cache, index, &vec![0; 1 << 20]);
         }
         let events = cache.0.lock().unwrap();
         assert!(events.bytes <= SHARED_EVENT_BYTES);
-        assert!(events.by_id.len() < 12);
+        assert!(events.by_id.len() < 20);
     }
 }

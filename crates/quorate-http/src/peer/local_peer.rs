@@ -12,6 +12,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::{
     base::{
+        capacity::Capacity,
         codec::Codec,
         consistency::{Consistency, note_known},
         error::{ApiError, json},
@@ -41,6 +42,8 @@ pub struct LocalPeer {
     pub backup: Option<Arc<Backup>>,
     /// Set if this peer has had a backup and was started without one.
     pub backup_warning: Option<String>,
+    /// The limits on connections and watches.
+    pub capacity: Capacity,
     /// The collections whose types the program has exposed.
     pub(crate) exposed: Exposed,
 }
@@ -64,6 +67,7 @@ impl LocalPeer {
             join_reason: None,
             backup: None,
             backup_warning: None,
+            capacity: Capacity::default(),
             exposed: Exposed::new(),
         }
     }

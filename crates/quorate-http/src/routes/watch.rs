@@ -29,10 +29,10 @@
 //! watch, sends what it has and then ends it, because an `EventSource` reconnects after a closed
 //! stream but gives up for good after an error status.
 
+pub(crate) mod encoder;
 mod event;
-pub(crate) mod source;
 
-use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::VecDeque, convert::Infallible, mem, sync::Arc};
 
 use axum::{
     body::Body,
@@ -40,20 +40,21 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::Response,
 };
-use bytes::{Bytes, BytesMut};
-use futures::{FutureExt as _, stream};
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate::{
-    ChangesError, Cursor, Position, Since,
+    ChangesError, CollectionKind, Cursor, GroupBatch, Position, Since, Watch,
     limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
 };
 use quorate_api::{
     limits::{TIMEOUT, WATCH_ALIVE},
     wire::PositionEvent,
 };
+use quorate_state::collections::{self, encode_lookup};
 use tokio::{
     sync::watch,
     task::yield_now,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 
 use crate::{
@@ -62,19 +63,23 @@ use crate::{
         blob::KV,
         connection::Origin,
         error::ApiError,
-        limits::{CHUNK_BYTES, WATCH_STALL},
+        limits::{CHUNK_BYTES, SHARED_CHUNK_BYTES, WATCH_CHECK, WATCH_STALL},
         parameter,
         params::{self, Params},
         response::{EVENT_STREAM, mark},
     },
-    peer::{cursors::of_this_history, data_state::App, event_cache::EventCache, slots::Slot},
+    peer::{
+        cursors::of_this_history,
+        data_state::App,
+        event_cache::{Encoded, EventCache, Id},
+        idle_watches::Timer,
+        slots::Slot,
+    },
 };
 
-pub(crate) use event::{Window, format};
-use source::{Changes, Keys, Next, Source};
-
-/// How often an idle watch checks that the peer has a quorum.
-const CHECK: Duration = Duration::from_secs(1);
+use encoder::{Encoder, Events};
+use event::Keys;
+pub(crate) use event::Window;
 
 const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
 
@@ -99,21 +104,34 @@ pub(crate) async fn watch(
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["prefix", "from", "timeout_ms"])?;
-    let (kv, prefix) = (app.kv.clone(), params.bytes("prefix").unwrap_or_default());
-    let window = Window::of(&Caller::of(&request), KV, prefix);
-    let subscribe = |since| Keys {
-        watch: kv.watch_under(prefix, since).in_slices(),
-        window,
+    let keys = params.bytes("prefix").unwrap_or_default();
+    let mut prefix = collections::prefix(CollectionKind::Map, KV).unwrap_or_default();
+    prefix.extend(encode_lookup::<Vec<u8>>(keys));
+    let subject = Subject {
+        prefix: prefix.into(),
+        window: Window::of(&Caller::of(&request), KV, keys),
+        encoder: Keys(app.kv.clone()),
     };
-    serve(app, &params, request, subscribe).await
+    serve(app, &params, request, subject).await
 }
 
-/// Streams the changes of the source that `subscribe` returns for the request's start.
-pub(crate) async fn serve<S: Source>(
+/// The changes that a watch is about, and their encoding.
+pub(crate) struct Subject<E> {
+    /// The prefix of the machine's keys.
+    pub(crate) prefix: Bytes,
+    pub(crate) window: Window,
+    pub(crate) encoder: E,
+}
+
+/// The next changes, or what the subscription reports in their place.
+type Next = Result<GroupBatch, ChangesError>;
+
+/// Streams the changes of `subject` from the request's start.
+pub(crate) async fn serve<E: Encoder>(
     app: Arc<App>,
     params: &Params,
     request: Request,
-    subscribe: impl FnOnce(Since) -> S,
+    subject: Subject<E>,
 ) -> Result<Response, ApiError> {
     let here = app.joined()?;
     app.check_participating()?;
@@ -130,25 +148,21 @@ pub(crate) async fn serve<S: Source>(
         Ok(Err(_)) => return Err(ApiError::stopping()),
         Err(_) => return Err(ApiError::not_here_yet(start.cursor, here.cursor)),
     }
-    let permit = app.watchers.take(Caller::of(&request).guard().owner())?;
-    let mut changes = subscribe(Since::Position(start));
+    let caller = Caller::of(&request);
+    let permit = app.watchers.take(caller.guard().owner())?;
+    let changes = (app.group).watch_encoded(subject.prefix.clone(), Since::Position(start));
     // The driver answers in order, so after this call it has also answered the subscription.
     app.group.events().await.map_err(|_| ApiError::stopping())?;
-    let takes_ranges = takes_ranges(request.headers());
-    let held = match changes.next().now_or_never() {
-        Some(Some(Err(error))) if refuses(&error) => return Err(interrupted(&error)),
-        Some(Some(Ok(first))) if !takes_ranges && S::has_key_range(&first) => {
-            return Err(range_not_taken());
-        }
-        Some(None) => return Err(ApiError::stopping()),
-        first => first.flatten(),
-    };
+    let checked = caller.clone();
+    let is_admitted = move || !checked.is_unconfirmed() && checked.check().is_ok();
     let socket = request.extensions().get::<Origin>();
     let mut watcher = Watcher {
-        changes,
+        changes: changes.in_slices(),
+        subject,
         cache: app.events.join(),
-        takes_ranges,
-        held,
+        takes_ranges: takes_ranges(request.headers()),
+        held: None,
+        timer: app.idle_watches.add(&app.peer, is_admitted),
         output: Output::default(),
         seen: start,
         told: start,
@@ -157,18 +171,18 @@ pub(crate) async fn serve<S: Source>(
         stalled_since: None,
         ended: false,
         socket: socket.expect("the server adds the socket").clone(),
-        caller: Caller::of(&request),
+        caller,
         probed: false,
         stopping: app.stopping.clone(),
         app: Arc::clone(&app),
         _permit: permit,
     };
-    watcher.send_position();
+    watcher.start()?;
     Ok(respond(watcher, start))
 }
 
-fn respond(watcher: Watcher<impl Source>, start: Position) -> Response {
-    let chunks = stream::unfold(watcher, |mut watcher| async {
+fn respond(watcher: Watcher<impl Encoder>, start: Position) -> Response {
+    let chunks = stream::unfold(Box::new(watcher), |mut watcher| async {
         let chunk = watcher.next_chunk().await?;
         Some((Ok::<_, Infallible>(chunk), watcher))
     });
@@ -205,13 +219,15 @@ fn refuses(error: &ChangesError) -> bool {
 }
 
 /// The sending side of one watch.
-struct Watcher<S: Source> {
-    changes: S,
+struct Watcher<E> {
+    changes: Watch<GroupBatch>,
+    subject: Subject<E>,
     /// Whether the client knows the event `delete_range`.
     takes_ranges: bool,
     cache: Arc<EventCache>,
     /// An item that was taken from `changes` and is not in `output` yet.
-    held: Option<Next<S::Change>>,
+    held: Option<Next>,
+    timer: Arc<Timer>,
     output: Output,
     /// Every wanted change up to this position has been sent.
     seen: Position,
@@ -234,19 +250,42 @@ struct Watcher<S: Source> {
 }
 
 /// What woke a watcher.
-enum Wake<C> {
-    Item(Next<C>),
+enum Wake {
+    Item(Next),
     Idle,
     EndOfInput,
     ClientGone,
     Stopping,
 }
 
-impl<S: Source> Watcher<S> {
+impl<E: Encoder> Watcher<E> {
+    /// Queues the first event. Fails if the stream cannot start at its position.
+    fn start(&mut self) -> Result<(), ApiError> {
+        let first = self.changes.next().now_or_never();
+        match &first {
+            Some(Some(Err(error))) if refuses(error) => return Err(interrupted(error)),
+            Some(Some(Ok(first)))
+                if !self.takes_ranges && self.encode(first).is_ok_and(|it| it.has_key_range) =>
+            {
+                return Err(range_not_taken());
+            }
+            Some(None) => return Err(ApiError::stopping()),
+            _ => {}
+        }
+        self.held = first.flatten();
+        self.send_position();
+        Ok(())
+    }
+
     /// Waits for the next bytes of the response. Returns `None` at its end.
     async fn next_chunk(&mut self) -> Option<Bytes> {
         loop {
-            if let Some(chunk) = self.output.pop() {
+            self.output.seal();
+            for chunk in self.output.sealed.drain(..) {
+                let chunk = self.app.backlog.track(chunk, self.socket.close());
+                self.output.ready.push_back(chunk);
+            }
+            if let Some(chunk) = self.output.ready.pop_front() {
                 self.last_sent = Instant::now();
                 return Some(chunk);
             }
@@ -254,14 +293,14 @@ impl<S: Source> Watcher<S> {
                 return None;
             }
             let wake = self.wait().await;
-            // An idle watch wakes every second, so this check is never older than that.
+            // The timer wakes an idle watch within a second once this check would fail.
             if let Err(cause) = self.caller.confirm(WATCH_STALL).await {
                 self.end(&cause);
                 continue;
             }
             match wake {
                 Wake::Item(Ok(changes)) => {
-                    self.changes.prepare(&self.app).await;
+                    self.subject.encoder.prepare(&self.app).await;
                     self.send_changes(changes);
                 }
                 Wake::Item(Err(ChangesError::Lagged(anchor))) => self.send_reset(anchor).await?,
@@ -277,12 +316,17 @@ impl<S: Source> Watcher<S> {
         }
     }
 
-    async fn wait(&mut self) -> Wake<S::Change> {
+    async fn wait(&mut self) -> Wake {
         if let Some(item) = self.held.take() {
             // Working off a backlog must not keep Raft from this thread.
             yield_now().await;
             return Wake::Item(item);
         }
+        // A pending difference and a stall are looked at in every check.
+        let is_waiting = self.reset.is_some() || self.stalled_since.is_some();
+        // The check that follows this time is the last before the client expects a sign of life.
+        let alive = self.last_sent + (WATCH_ALIVE - WATCH_CHECK);
+        let due = if is_waiting { self.last_sent } else { alive };
         tokio::select! {
             change = self.changes.next() => match change {
                 Some(change) => Wake::Item(change),
@@ -291,47 +335,70 @@ impl<S: Source> Watcher<S> {
             _ = self.stopping.wait_for(|stopping| *stopping) => Wake::Stopping,
             () = self.socket.end_of_input(), if !self.probed => Wake::EndOfInput,
             () = self.socket.reset() => Wake::ClientGone,
-            () = sleep(CHECK) => Wake::Idle,
+            () = self.timer.wait(due) => Wake::Idle,
         }
     }
 
-    fn next_without_waiting(&mut self) -> Option<Next<S::Change>> {
+    fn next_without_waiting(&mut self) -> Option<Next> {
         self.changes.next().now_or_never().flatten()
     }
 
     /// Sends the changes of one entry and of those that are ready after it, up to about one chunk.
-    fn send_changes(&mut self, mut changes: Changes<S::Change>) {
+    fn send_changes(&mut self, mut batch: GroupBatch) {
         self.stalled_since = None;
         let mut bytes = 0;
         loop {
-            if !self.takes_ranges && S::has_key_range(&changes) {
-                return self.end(&range_not_taken());
-            }
-            let cursor = changes.cursor;
-            while bytes < CHUNK_BYTES
-                && let Some(change) = changes.unsent.pop_front()
-            {
-                if self.reset != Some(cursor) && changes.unsent.is_empty() {
-                    self.reset = None;
-                    self.seen.cursor = cursor;
-                    self.send_id();
+            let encoded = match self.encode(&batch) {
+                Ok(it) if it.has_key_range && !self.takes_ranges => {
+                    return self.end(&range_not_taken());
                 }
-                let event = self.changes.encode(&self.cache, cursor, change);
-                bytes += event.len();
-                self.output.push(event);
+                Ok(encoded) => encoded,
+                Err(error) => return self.end(&interrupted(&error)),
+            };
+            if encoded.has_drop {
+                self.subject.encoder.note_drop();
             }
-            if !changes.unsent.is_empty() {
-                return self.held = Some(Ok(changes));
+            let is_difference = self.reset == Some(batch.cursor);
+            if !is_difference && !encoded.events.is_empty() {
+                (self.reset, self.seen.cursor) = (None, batch.cursor);
+                self.told = self.seen;
             }
-            if !changes.partial && self.reset.take_if(|anchor| *anchor == cursor).is_some() {
-                self.seen.cursor = cursor;
+            bytes += encoded.events.len();
+            self.output.push(encoded.events);
+            if is_difference && !batch.partial {
+                (self.reset, self.seen.cursor) = (None, batch.cursor);
                 self.send_position();
             }
             match self.next_without_waiting() {
-                Some(Ok(next)) if !self.changes.is_stale() => changes = next,
+                Some(Ok(next)) if bytes < CHUNK_BYTES && !self.subject.encoder.is_stale() => {
+                    batch = next;
+                }
                 next => return self.held = next,
             }
         }
+    }
+
+    /// Returns the events of an entry, or of a slice of a difference, which has no id.
+    fn encode(&self, batch: &GroupBatch) -> Result<Encoded, ChangesError> {
+        let (subject, entry) = (
+            &self.subject,
+            Position::new(self.seen.genesis, batch.cursor),
+        );
+        let encode = |id| {
+            let mut events = Events::default();
+            let encoded = subject.encoder.encode(batch, &subject.window, &mut events);
+            encoded.map(|()| events.finish(id))
+        };
+        if self.reset == Some(batch.cursor) {
+            return encode(None);
+        }
+        let id = Id {
+            entry,
+            prefix: subject.prefix.clone(),
+            sees_all: subject.window.sees_all(),
+            encoding: subject.encoder.name(),
+        };
+        self.cache.get_or_encode(id, || encode(Some(entry)))
     }
 
     /// Announces that a snapshot replaced log entries. Returns `None` if its history is unknown.
@@ -343,7 +410,7 @@ impl<S: Source> Watcher<S> {
             self.seen.genesis = timeout(TIMEOUT, other).await.ok()?.ok()?.genesis?;
         }
         self.reset = Some(anchor);
-        self.send_cursor("reset", Position::new(self.seen.genesis, anchor));
+        self.send_cursor("reset", Position::new(self.seen.genesis, anchor), None);
         Some(())
     }
 
@@ -374,7 +441,7 @@ impl<S: Source> Watcher<S> {
                 }
             }
         }
-        if self.last_sent.elapsed() >= WATCH_ALIVE {
+        if self.last_sent.elapsed() >= WATCH_ALIVE - WATCH_CHECK {
             self.send_progress();
         }
     }
@@ -397,18 +464,14 @@ impl<S: Source> Watcher<S> {
     }
 
     fn send_position(&mut self) {
-        self.send_id();
-        self.send_cursor("position", self.seen);
-    }
-
-    fn send_id(&mut self) {
         self.told = self.seen;
-        self.output.push(format!("id: {}\n", self.seen).into());
+        self.send_cursor("position", self.seen, Some(self.seen));
     }
 
-    fn send_cursor(&mut self, kind: &str, cursor: Position) {
-        let cursor = cursor.to_string();
-        self.output.push(format(kind, &PositionEvent { cursor }));
+    fn send_cursor(&mut self, kind: &str, cursor: Position, id: Option<Position>) {
+        let (mut events, cursor) = (Events::default(), cursor.to_string());
+        events.push(kind, &PositionEvent { cursor });
+        self.output.push(events.finish(id).events);
     }
 
     fn end(&mut self, why: &ApiError) {
@@ -443,7 +506,7 @@ fn interrupted(error: &ChangesError) -> ApiError {
             "too_slow",
             format!(
                 "the watcher fell too far behind: the limit is {SUBSCRIBER_CHANGES} changes or \
-                 {} MiB",
+                 {} MiB, and less while many watchers are slow",
                 SUBSCRIBER_BYTES >> 20
             ),
             "watch again from the last id, and read faster or use a longer prefix",
@@ -460,23 +523,26 @@ fn interrupted(error: &ChangesError) -> ApiError {
 /// Bytes that wait to be sent. Small parts are joined into one chunk, and large ones stay shared.
 #[derive(Default)]
 struct Output {
-    chunks: VecDeque<Bytes>,
-    joined: BytesMut,
+    /// Chunks that count for the backlog.
+    ready: VecDeque<Bytes>,
+    /// The chunks after those.
+    sealed: Vec<Bytes>,
+    joined: Vec<u8>,
 }
 
 impl Output {
     fn push(&mut self, part: Bytes) {
-        if part.len() < CHUNK_BYTES {
+        if part.len() < SHARED_CHUNK_BYTES {
             return self.joined.extend_from_slice(&part);
         }
-        if !self.joined.is_empty() {
-            self.chunks.push_back(self.joined.split().freeze());
-        }
-        self.chunks.push_back(part);
+        self.seal();
+        self.sealed.push(part);
     }
 
-    fn pop(&mut self) -> Option<Bytes> {
-        let joined = || (!self.joined.is_empty()).then(|| self.joined.split().freeze());
-        self.chunks.pop_front().or_else(joined)
+    fn seal(&mut self) {
+        if !self.joined.is_empty() {
+            let joined = mem::take(&mut self.joined).into_boxed_slice();
+            self.sealed.push(joined.into());
+        }
     }
 }

@@ -19,7 +19,10 @@ use crate::{
     auth::{
         admin_token::local_token, audit::Audit, authenticate::Guard, cors, proxy::trusted_proxy,
     },
-    base::limits::SHUTDOWN_TIME,
+    base::{
+        capacity::{Capacity, Wanted},
+        limits::SHUTDOWN_TIME,
+    },
     peer::local_peer::{Exposed, LocalPeer},
     routes::{
         cluster::addresses,
@@ -45,6 +48,7 @@ pub struct Builder {
     origins: Vec<String>,
     proxies: Vec<String>,
     audit_log: Option<PathBuf>,
+    limits: Wanted,
 }
 
 /// A bound port that serves no group yet. Connections wait until [`Self::serve`] is called.
@@ -57,6 +61,7 @@ pub struct Listener {
     has_data_routes: bool,
     exposed: Exposed,
     backup: Option<Arc<Backup>>,
+    capacity: Capacity,
 }
 
 /// A running server. Dropping it stops the server in the background.
@@ -129,6 +134,13 @@ pub enum Error {
         /// The expected form.
         reason: String,
     },
+    /// The limit from [`Builder::max_connections`] or [`Builder::max_watches`] cannot be reached.
+    #[error("{reason}: lower the server's limits, or raise the process's limit on open files")]
+    #[non_exhaustive]
+    Limit {
+        /// The limit and its obstacle.
+        reason: String,
+    },
 }
 
 enum Socket {
@@ -137,9 +149,9 @@ enum Socket {
 }
 
 impl Socket {
-    async fn bind(address: SocketAddr, has_tls: bool) -> io::Result<(Self, SocketAddr)> {
+    fn bind(address: SocketAddr, has_tls: bool) -> io::Result<(Self, SocketAddr)> {
         let Some(host) = env::host() else {
-            let socket = TcpListener::bind(address).await?;
+            let socket = tcp::bind(address)?;
             return socket.local_addr().map(|bound| (Self::Tcp(socket), bound));
         };
         if has_tls {
@@ -233,6 +245,24 @@ impl Builder {
         self
     }
 
+    /// Sets the most open TCP connections. A further one gets a 429 and is closed.
+    ///
+    /// The default is 16,000, or as many as the process's soft limit on open files allows after 192
+    /// files for the peer. That limit is often 1,024, and the server does not raise it.
+    pub fn max_connections(mut self, connections: usize) -> Self {
+        self.limits.connections = Some(connections);
+        self
+    }
+
+    /// Sets the most open watches. A further one gets a 429, unless its token has few: a reserve of
+    /// a quarter keeps one token from locking the others out.
+    ///
+    /// The default is five eighths of the connections, which is 10,000, and at least 256.
+    pub fn max_watches(mut self, watches: usize) -> Self {
+        self.limits.watches = Some(watches);
+        self
+    }
+
     /// Opens the files and binds the address. Cancel-safe.
     ///
     /// # Errors
@@ -247,6 +277,8 @@ impl Builder {
             }
             _ => {}
         }
+        let capacity = self.limits.capacity(None);
+        let capacity = capacity.map_err(|reason| Error::Limit { reason })?;
         let origins = self.origins.into_iter().map(|origin| {
             cors::origin(&origin).map_err(|reason| Error::InvalidOrigin { origin, reason })
         });
@@ -264,7 +296,7 @@ impl Builder {
             .map(|path| Audit::open(&path).map_err(|source| Error::AuditLog { path, source }));
         let audit = audit.transpose()?;
         let failed = |source| Error::Bind { address, source };
-        let (socket, address) = Socket::bind(address, tls.is_some()).await.map_err(failed)?;
+        let (socket, address) = Socket::bind(address, tls.is_some()).map_err(failed)?;
         Ok(Listener {
             address,
             socket,
@@ -279,6 +311,7 @@ impl Builder {
             tls,
             has_data_routes: self.has_data_routes,
             backup: None,
+            capacity,
         })
     }
 }
@@ -309,7 +342,6 @@ impl Listener {
 
     /// Serves `group`, which must be a group of `network`, on tasks of the current tokio runtime.
     ///
-    /// The server takes at most 1,024 connections, and fewer if the limit on open files is low.
     /// Warnings go to `tracing`.
     ///
     /// # Panics
@@ -329,6 +361,7 @@ impl Listener {
         let (stop, stopping) = watch::channel(false);
         let mut peer = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
         (peer.backup, peer.exposed) = (self.backup, self.exposed);
+        peer.capacity = self.capacity;
         let peer = Arc::new(peer);
         let collections = (group as &dyn Any).downcast_ref::<Group>();
         let data = collections.filter(|_| self.has_data_routes).cloned();
@@ -365,6 +398,7 @@ impl Server {
             origins: Vec::new(),
             proxies: Vec::new(),
             audit_log: None,
+            limits: Wanted::default(),
         }
     }
 

@@ -16,7 +16,7 @@ use futures::FutureExt as _;
 use hyper::{Request, body::Incoming, service::service_fn};
 use quorate_net::clients::{Accepted, Stream};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
     task::JoinSet,
     time::{Instant, interval_at, timeout},
 };
@@ -117,7 +117,10 @@ impl Client {
                 _ = stopping.wait_for(|stopping| *stopping) => break,
                 Some(_) = streams.join_next() => used = Instant::now(),
                 stream = self.connection.stream() => match stream {
-                    Some(stream) => drop(streams.spawn(Arc::clone(&self).serve(stream))),
+                    Some(stream) => {
+                        let serving = Arc::clone(&self).serve(stream);
+                        streams.spawn(self.service.run_queue.limit(serving));
+                    }
                     None => break,
                 },
                 _ = checks.tick() => {
@@ -135,9 +138,11 @@ impl Client {
 
     async fn serve(self: Arc<Self>, stream: Stream) {
         let (mut stopping, ended) = (self.peer.stopping.clone(), stream.ended().boxed().shared());
+        let close = Arc::new(Notify::new());
         let origin = Origin::Key {
             source: self.connection.source(),
             ended: ended.clone(),
+            close: Arc::clone(&close),
         };
         let shared = Arc::new(KeyStream {
             client: self,
@@ -162,6 +167,7 @@ impl Client {
         let mut connection = Box::pin(connection);
         let has_ended = tokio::select! {
             _ = &mut connection => true,
+            () = close.notified() => true,
             _ = stopping.wait_for(|stopping| *stopping) => false,
         };
         if !has_ended {

@@ -28,6 +28,7 @@ use crate::{
         rate_limit::Attempts,
     },
     base::{
+        capacity::Capacity,
         error::ApiError,
         event_source::{end_at_outage, is_event_source},
         response::{CURSOR, mark},
@@ -39,7 +40,7 @@ use crate::{
         router::router,
         table::{GET_KEY, PUT_KEY},
     },
-    serve::by_key::KeyStream,
+    serve::{by_key::KeyStream, run_queue::RunQueue},
 };
 
 /// Routes behind a guard.
@@ -52,6 +53,7 @@ pub struct Service {
     peer: Option<Arc<LocalPeer>>,
     /// The state of the data routes, if they are served.
     app: Option<Arc<App>>,
+    pub(super) run_queue: RunQueue,
 }
 
 /// Returns the routes of `peer` behind `guard`. The data routes serve the collections of `data`.
@@ -64,6 +66,7 @@ pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<S
         attempts: Attempts::new(),
         peer: Some(peer),
         app,
+        run_queue: RunQueue::new(),
     })
 }
 
@@ -77,7 +80,12 @@ impl Service {
             attempts: Attempts::new(),
             peer: None,
             app: None,
+            run_queue: RunQueue::new(),
         })
+    }
+
+    pub(super) fn capacity(&self) -> Capacity {
+        (self.peer.as_ref()).map_or_else(Capacity::default, |peer| peer.capacity)
     }
 
     /// Returns the response to a request.

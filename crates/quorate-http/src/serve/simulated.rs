@@ -7,7 +7,10 @@ use futures::FutureExt as _;
 use hyper::{Request, body::Incoming, service::service_fn};
 use hyper_util::server::graceful::GracefulShutdown;
 use quorate_env::unstable::Listener;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
 
 use crate::{
     base::{connection::Origin, limits::SHUTDOWN_TIME},
@@ -31,9 +34,11 @@ pub(super) async fn serve(
             _ = stopping.wait_for(|stopping| *stopping) => break,
             Some(accepted) = listener.connections.recv() => accepted,
         };
+        let close = Arc::new(Notify::new());
         let origin = Origin::Key {
             source: Some(accepted.source),
             ended: accepted.ended.shared(),
+            close: Arc::clone(&close),
         };
         let service = Arc::clone(&service);
         let service = service_fn(move |mut request: Request<Incoming>| {
@@ -41,7 +46,13 @@ pub(super) async fn serve(
             let service = Arc::clone(&service);
             async move { Ok::<_, Infallible>(service.respond(request.map(Body::new)).await) }
         });
-        tokio::spawn(graceful.watch(http.serve_connection(patient(accepted.stream), service)));
+        let connection = graceful.watch(http.serve_connection(patient(accepted.stream), service));
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = connection => {}
+                () = close.notified() => {}
+            }
+        });
     }
     drop(listener);
     drop(timeout(SHUTDOWN_TIME, graceful.shutdown()).await);

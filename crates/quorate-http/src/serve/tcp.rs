@@ -1,12 +1,16 @@
 //! Accepts HTTP connections, refuses those over the limit, and shuts down gracefully.
 
-use std::{collections::VecDeque, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque, convert::Infallible, io, net::SocketAddr, pin::Pin, sync::Arc,
+    time::Duration,
+};
 
 use axum::{
-    body::Body,
-    http::{HeaderValue, StatusCode, header},
-    response::IntoResponse as _,
+    body::{Body, HttpBody as _, to_bytes},
+    http::{HeaderValue, Method, StatusCode, header},
+    response::{IntoResponse as _, Response},
 };
+use bytes::Bytes;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -14,8 +18,8 @@ use hyper_util::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpListener,
-    sync::{Semaphore, watch},
+    net::{TcpListener, TcpSocket},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::{JoinHandle, JoinSet, spawn_blocking},
     time::{Instant, sleep, timeout},
 };
@@ -27,9 +31,10 @@ use crate::{
         connection::{Origin, Socket},
         error::ApiError,
         limits::{
-            CONNECTIONS, DRAIN_TIME, HEAD_BYTES, HEAD_TIME, REFUSALS, RESERVED_FILES, TAKE_TIME,
+            DRAIN_TIME, HEAD_BYTES, HEAD_TIME, LARGE_BODIES, LARGE_BODY, LISTEN_BACKLOG, REFUSALS,
+            TAKE_TIME,
         },
-        platform::open_files,
+        platform::reuse_address,
     },
     serve::{
         notice::{Notice, Notify},
@@ -37,6 +42,20 @@ use crate::{
         tls::{self, Accepted, Stream, Tls},
     },
 };
+
+/// Listens on `address`, with a longer queue of new connections than [`TcpListener::bind`] has.
+///
+/// # Errors
+/// The address cannot be bound.
+pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    reuse_address(&socket)?;
+    socket.bind(address)?;
+    socket.listen(LISTEN_BACKLOG)
+}
 
 /// Serves `service` until `stopping` is true, then waits up to `grace` for responses in flight.
 pub async fn serve(
@@ -51,8 +70,9 @@ pub async fn serve(
     let renewals = tls.clone().map(|tls| tls.follow_renewals(notify));
     let _renewals: JoinSet<()> = renewals.into_iter().collect();
     let graceful = GracefulShutdown::new();
-    let limit = connection_limit(open_files());
-    let room = Arc::new(Semaphore::new(limit));
+    let limit = service.capacity().connections;
+    let room = Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
+    let large_bodies = Arc::new(Semaphore::new(LARGE_BODIES));
     let mut refusals = Refusals::new(limit, notify);
     let http = http1();
     loop {
@@ -71,30 +91,74 @@ pub async fn serve(
             continue;
         };
         let handshake = tls::accept(tls.clone(), socket.clone());
-        let service = Arc::clone(&service);
-        let service = service_fn(move |mut request: Request<Incoming>| {
+        let (routes, large_bodies) = (Arc::clone(&service), Arc::clone(&large_bodies));
+        let close = Arc::clone(&socket.close);
+        let routes = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Origin::Tcp(socket.clone()));
-            let service = Arc::clone(&service);
-            async move { Ok::<_, Infallible>(service.respond(request.map(Body::new)).await) }
+            let (routes, large_bodies) = (Arc::clone(&routes), Arc::clone(&large_bodies));
+            async move { Ok::<_, Infallible>(respond(&routes, request, large_bodies).await) }
         });
         let (http, watcher) = (http.clone(), graceful.watcher());
-        tokio::spawn(async move {
+        tokio::spawn(service.run_queue.limit(async move {
             match handshake.await {
-                Accepted::Ready(stream) => {
-                    let connection = http.serve_connection(patient(stream), service);
-                    // A broken connection affects only its client.
-                    watcher.watch(connection).await.unwrap_or_default();
-                }
+                // A broken connection affects only its client.
+                Accepted::Ready(stream) => tokio::select! {
+                    biased;
+                    _ = watcher.watch(http.serve_connection(patient(stream), routes)) => {}
+                    () = close.notified() => {}
+                },
                 Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
                 Accepted::Failed => {}
             }
             drop(permit);
-        });
+        }));
     }
     drop(listener);
     timeout(grace, graceful.shutdown())
         .await
         .unwrap_or_default();
+}
+
+/// Returns the response to a request. A large body, in either direction, needs a permit of `room`.
+async fn respond(service: &Service, request: Request<Incoming>, room: Arc<Semaphore>) -> Response {
+    let refusal = || {
+        let error = ApiError::at_limit(LARGE_BODIES, "large bodies in transfer");
+        let mut response = error.into_response();
+        add_common_headers(&mut response);
+        response
+    };
+    let (request, mut _permit) = (request.map(Body::new), None);
+    if (request.body().size_hint().upper()).is_none_or(|bytes| bytes > LARGE_BODY) {
+        let Ok(permit) = room.try_acquire() else {
+            tokio::spawn(body::drain(request.into_body()));
+            return refusal();
+        };
+        _permit = Some(permit);
+    }
+    // The response to a write must not be replaced, and a stream has limits of its own.
+    let is_read = request.method() == Method::GET;
+    let response = service.respond(request).await;
+    if !is_read || (response.body().size_hint().exact()).is_none_or(|it| it <= 4 * LARGE_BODY) {
+        return response;
+    }
+    let Ok(_permit) = Arc::clone(&room).try_acquire_owned() else {
+        return refusal();
+    };
+    let (head, body) = response.into_parts();
+    let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
+    Response::from_parts(head, Bytes::from_owner(LargeBody { bytes, _permit }).into())
+}
+
+/// A body that keeps its permit until it has been written.
+struct LargeBody {
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for LargeBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// Returns the options of every HTTP connection.
@@ -131,15 +195,6 @@ fn needs_tls() -> ApiError {
         "this port serves HTTPS, but the request was plain HTTP",
         "put https:// before the address",
     )
-}
-
-/// Returns how many connections to serve, so that clients cannot take the files that the log needs.
-fn connection_limit(open_files: Option<u64>) -> usize {
-    let files = open_files.and_then(|files| usize::try_from(files).ok());
-    files.map_or(CONNECTIONS, |files| {
-        let spare = files.saturating_sub(RESERVED_FILES + REFUSALS);
-        spare.max(files / 8).min(CONNECTIONS)
-    })
 }
 
 /// Connections over the limit. Each gets a 429 for its first request and is closed.
@@ -220,14 +275,6 @@ mod tests {
     };
 
     use super::*;
-
-    #[test]
-    fn connections_leave_files_for_the_log() {
-        assert_eq!(connection_limit(None), CONNECTIONS);
-        assert_eq!(connection_limit(Some(65_536)), CONNECTIONS);
-        assert_eq!(connection_limit(Some(1_024)), 832);
-        assert_eq!(connection_limit(Some(128)), 16);
-    }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_of_its_answer_is_let_go() {

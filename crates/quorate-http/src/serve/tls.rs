@@ -23,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::{
     base::{
         connection::Socket,
-        limits::{CERTIFICATE_POLL, HANDSHAKE_TIME},
+        limits::{CERTIFICATE_POLL, HANDSHAKE_TIME, TLS_BUFFER},
     },
     serve::notice::{Notice, Notify},
 };
@@ -165,7 +165,10 @@ pub(super) async fn accept(tls: Option<Tls>, socket: Socket) -> Accepted {
     let handshake = async {
         match socket.first_byte().await {
             Some(HANDSHAKE) => match tls.acceptor.accept(socket).await {
-                Ok(stream) => Accepted::Ready(Box::new(stream)),
+                Ok(mut stream) => {
+                    stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER));
+                    Accepted::Ready(Box::new(stream))
+                }
                 Err(error) => {
                     tracing::debug!(target: "quorate::http", %error, "a TLS handshake failed");
                     Accepted::Failed

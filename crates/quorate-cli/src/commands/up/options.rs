@@ -145,6 +145,16 @@ pub(crate) struct UpArgs {
     /// on wrong tokens use that address.
     #[arg(long, value_name = "ADDRESS", value_parser = parse::trusted_proxy)]
     pub(crate) http_trusted_proxy: Vec<TrustedProxy>,
+    /// Refuse HTTP connections beyond this number.
+    ///
+    /// [default: 16000, or fewer with less than 4 GiB of memory or a low `ulimit -Hn`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) http_max_connections: Option<u32>,
+    /// Refuse watches beyond this number, apart from a reserve for other tokens.
+    ///
+    /// [default: five eighths of the connections, which is 10000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) http_max_watches: Option<u32>,
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
     /// Read options from a TOML file. Its keys are the flags without their leading dashes.

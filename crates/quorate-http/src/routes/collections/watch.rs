@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use axum::{extract::Request, response::Response};
 use bytes::Bytes;
-use futures::StreamExt as _;
-use quorate::{CollectionKind as Kind, Cursor, GroupBatch, Read, Since, View, Watch};
+use quorate::{ChangesError, CollectionKind as Kind, GroupBatch, Read, View};
 use quorate_api::limits::TIMEOUT;
 use quorate_state::collections::{self, Cause, Event};
 
@@ -16,18 +15,17 @@ use super::{
 use crate::{
     auth::caller::Caller,
     base::{codec::Format, error::ApiError, params::Params},
-    peer::{data_state::App, event_cache::EventCache},
+    peer::data_state::App,
     routes::watch::{
-        self, Window,
-        source::{Changes, Next, Source},
+        self, Subject, Window,
+        encoder::{Encoder, Events},
     },
 };
 
 /// Converts the changes of one collection, which may be created or replaced during the watch.
 #[derive(Debug)]
-struct Encoder {
+struct Collection {
     input: Input,
-    window: Window,
     /// Whether the codec was found for the collection that now has the name.
     is_current: bool,
 }
@@ -42,55 +40,58 @@ pub(super) async fn open(
     prefix.extend_from_slice(&input.key);
     let is_current = input.codec.format != Format::Json;
     let window = Window::of(&Caller::of(&request), &input.name, &input.key);
-    let mut encoder = Encoder {
-        input,
-        window,
-        is_current,
-    };
+    let mut encoder = Collection { input, is_current };
     encoder.refresh(&app).await?;
-    let group = app.group.clone();
-    let subscribe = move |since: Since| {
-        let changes = group.watch_encoded(prefix.into(), since).in_slices();
-        Collection { changes, encoder }
+    let subject = Subject {
+        prefix: prefix.into(),
+        window,
+        encoder,
     };
-    watch::serve(app, params, request, subscribe).await
+    watch::serve(app, params, request, subject).await
 }
 
-struct Collection {
-    changes: Watch<GroupBatch>,
-    encoder: Encoder,
-}
-
-impl Source for Collection {
-    type Change = Item;
-
-    async fn next(&mut self) -> Option<Next<Item>> {
-        Some(self.changes.next().await?.map(|batch| Changes {
-            cursor: batch.cursor,
-            unsent: changes(&batch).into(),
-            partial: batch.partial,
-        }))
+impl Encoder for Collection {
+    fn name(&self) -> &'static str {
+        self.input.codec.format.name()
     }
 
-    fn is_live(&self) -> bool {
-        self.changes.is_live()
+    fn encode(
+        &self,
+        batch: &GroupBatch,
+        window: &Window,
+        events: &mut Events,
+    ) -> Result<(), ChangesError> {
+        for mut change in changes(batch) {
+            match (change.plain.change.as_deref(), change.plain.size) {
+                (Some("remove_range"), Some(count)) => {
+                    let bounds = (change.key.map(Vec::from), change.end.map(Vec::from));
+                    let (start, end, count) = window.clamp(bounds, count);
+                    (change.key, change.end) = (start.map(Bytes::from), end.map(Bytes::from));
+                    change.plain.size = Some(count);
+                }
+                (Some("drop"), _) => events.has_drop = true,
+                _ => {}
+            }
+            events.push("change", &change.show(&self.input.codec));
+        }
+        Ok(())
     }
 
-    fn encode(&mut self, _: &EventCache, _: Cursor, change: Item) -> Bytes {
-        self.encoder.encode(change)
+    fn note_drop(&mut self) {
+        self.is_current = false;
     }
 
     fn is_stale(&self) -> bool {
-        !self.encoder.is_current
+        !self.is_current
     }
 
     async fn prepare(&mut self, app: &App) {
         // If the name now has another kind, the remaining changes keep their codec.
-        self.encoder.refresh(app).await.unwrap_or_default();
+        self.refresh(app).await.unwrap_or_default();
     }
 }
 
-impl Encoder {
+impl Collection {
     /// Looks the codec up, unless it is current. Fails if the name belongs to another kind.
     async fn refresh(&mut self, app: &App) -> Result<(), ApiError> {
         // A peer that cannot read yet tries again at the next change.
@@ -104,20 +105,6 @@ impl Encoder {
             (*codec, self.is_current) = (found.unwrap_or(*codec), found.is_some());
         }
         Ok(())
-    }
-
-    /// Returns the event for a change, without an `id` line.
-    fn encode(&mut self, mut change: Item) -> Bytes {
-        if let (Some("remove_range"), Some(count)) =
-            (change.plain.change.as_deref(), change.plain.size)
-        {
-            let bounds = (change.key.map(Vec::from), change.end.map(Vec::from));
-            let (start, end, count) = self.window.clamp(bounds, count);
-            (change.key, change.end) = (start.map(Bytes::from), end.map(Bytes::from));
-            change.plain.size = Some(count);
-        }
-        self.is_current &= change.plain.change.as_deref() != Some("drop");
-        watch::format("change", &change.show(&self.input.codec))
     }
 }
 

@@ -1,24 +1,19 @@
-//! The data of a watch's events.
+//! The events of the map `kv`.
 
-use bytes::Bytes;
-use quorate::{Cursor, MapEvent};
+use quorate::{ChangesError, GroupBatch, Map, MapEvent};
 use quorate_api::{
-    entry::text_or_base64,
+    entry::{self, text_or_base64},
     wire::{ChangeEvent, RangeEvent},
 };
-use serde::Serialize;
 
+use super::encoder::{Encoder, Events};
 use crate::{
     auth::{
         caller::Caller,
         rights::{Right, Usage},
     },
     base::blob::{Blob, after_prefix},
-    peer::event_cache::EventCache,
 };
-
-/// One change of the served map.
-pub(crate) type Change = MapEvent<Vec<u8>, Blob>;
 
 /// The keys that a watch may name in the removal of a range, which can exceed the watched prefix.
 #[derive(Debug)]
@@ -36,6 +31,10 @@ impl Window {
         Self { prefix }
     }
 
+    pub(super) fn sees_all(&self) -> bool {
+        self.prefix.is_empty()
+    }
+
     /// Cuts a range to the window. The count becomes 0 if it may include other keys.
     pub(crate) fn clamp(&self, (start, end): (Bound, Bound), count: u64) -> (Bound, Bound, u64) {
         let first = Some(self.prefix.clone()).filter(|it| !it.is_empty());
@@ -49,53 +48,56 @@ impl Window {
     }
 }
 
-/// Returns true for the changes that become events. The others only summarize those.
-pub(super) fn is_sent(change: &Change) -> bool {
-    use MapEvent::{Expired, Inserted, Removed};
-    is_range(change) || matches!(change, Inserted { .. } | Removed { .. } | Expired { .. })
-}
+/// Encodes the changes of `kv`.
+pub(super) struct Keys(pub(super) Map<Vec<u8>, Blob>);
 
-pub(super) fn is_range(change: &Change) -> bool {
-    matches!(change, MapEvent::RangeRemoved { .. })
-}
-
-/// Returns the event for a change, without an `id` line.
-pub(super) fn encode(cache: &EventCache, window: &Window, cursor: Cursor, change: Change) -> Bytes {
-    match change {
-        MapEvent::Inserted { key, value, .. } => cache.encode(cursor.index, key, Some(value)),
-        MapEvent::Removed { key, .. } => cache.encode(cursor.index, key, None),
-        MapEvent::Expired { key, .. } => {
-            let (key, key_base64) = text_or_base64(key);
-            let (value, expired) = (None, Some(true));
-            format(
-                "delete",
-                &ChangeEvent {
-                    key,
-                    key_base64,
-                    value,
-                    expired,
-                },
-            )
-        }
-        MapEvent::RangeRemoved { range, count, .. } => {
-            let (start, end, count) = window.clamp(range.byte_bounds(), count);
-            let (start, start_base64) = start.map(text_or_base64).unwrap_or_default();
-            let (end, end_base64) = end.map(text_or_base64).unwrap_or_default();
-            format(
-                "delete_range",
-                &RangeEvent {
-                    start,
-                    start_base64,
-                    end,
-                    end_base64,
-                    count,
-                },
-            )
-        }
-        _ => Bytes::new(),
+impl Encoder for Keys {
+    fn name(&self) -> &'static str {
+        "kv"
     }
-}
 
-pub(crate) fn format(kind: &str, data: &impl Serialize) -> Bytes {
-    format!("event: {kind}\ndata: {}\n", quorate_api::text::line(data)).into()
+    fn encode(
+        &self,
+        batch: &GroupBatch,
+        window: &Window,
+        events: &mut Events,
+    ) -> Result<(), ChangesError> {
+        for change in batch.events(&self.0)? {
+            match change {
+                MapEvent::Inserted { key, value, .. } => {
+                    events.push_with("put", |text| entry::write(text, &key, Some(&value.0)));
+                }
+                MapEvent::Removed { key, .. } => {
+                    events.push_with("delete", |text| entry::write(text, &key, None));
+                }
+                MapEvent::Expired { key, .. } => {
+                    let (key, key_base64) = text_or_base64(key);
+                    let expiry = ChangeEvent {
+                        key,
+                        key_base64,
+                        value: None,
+                        expired: Some(true),
+                    };
+                    events.push("delete", &expiry);
+                }
+                MapEvent::RangeRemoved { range, count, .. } => {
+                    let (start, end, count) = window.clamp(range.byte_bounds(), count);
+                    let (start, start_base64) = start.map(text_or_base64).unwrap_or_default();
+                    let (end, end_base64) = end.map(text_or_base64).unwrap_or_default();
+                    let range = RangeEvent {
+                        start,
+                        start_base64,
+                        end,
+                        end_base64,
+                        count,
+                    };
+                    events.push("delete_range", &range);
+                    events.has_key_range = true;
+                }
+                // The other changes only summarize those above.
+                _ => {}
+            }
+        }
+        Ok(())
+    }
 }

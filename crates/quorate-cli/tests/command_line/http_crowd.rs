@@ -1,0 +1,124 @@
+//! A peer serves thousands of watches, and takes over those of a dead peer.
+
+use std::net::TcpStream;
+
+use quorate_tests::{Request, Stream, Up, World, eventually, rounds};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Lets this process open as many connections as the peer takes.
+fn raise_open_files() {
+    let limit = getrlimit(Resource::Nofile);
+    let current = Some(limit.maximum.map_or(16_384, |it| it.min(16_384))).max(limit.current);
+    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
+}
+
+fn watch(up: &Up, parameters: &str) -> Stream {
+    let request = Request::get(format!("/v1/watch?{parameters}"));
+    let stream = request.open(up.http).unwrap();
+    assert_eq!(stream.status, 200);
+    stream
+}
+
+fn put(up: &Up, key: &str, value: impl Into<Vec<u8>>) -> String {
+    let answer = Request::put(format!("/v1/kv/{key}"), value).send(up.http);
+    answer.unwrap().cursor().to_owned()
+}
+
+#[test]
+fn the_watchers_of_a_dead_peer_resume_from_before_the_buffer() {
+    raise_open_files();
+    let world = World::new();
+    let directory = |n: usize| world.path(&format!("peer{n}")).display().to_string();
+    let start = |n| world.up(&["--expect", "3", "--data-dir", &directory(n)]);
+    let mut peers: Vec<Up> = (0..3).map(start).collect();
+    peers.iter().for_each(Up::wait_ready);
+    let (count, prefix) = (rounds(1_200, 10_000), |n| format!("prefix=team{}/", n % 2));
+    let mut streams = Vec::from_iter((0..count).map(|n| watch(&peers[0], &prefix(n))));
+    let ids = Vec::from_iter(streams.iter_mut().map(|it| it.event().unwrap().id.unwrap()));
+    peers[0].kill();
+    drop(streams);
+
+    let import = |lines: String| {
+        let command = ["import", "-", "--http", &peers[1].http.to_string()];
+        let imported = || world.run_with(&command, lines.as_bytes()).success().ok();
+        eventually("the others take writes", imported);
+    };
+    let line = |key: String| format!("{{\"key\":\"{key}\",\"value\":\"\"}}\n");
+    import(line("team0/missed".to_owned()));
+    import((0..9_000).map(|n| line(format!("other{n}"))).collect());
+    let resume = |(n, id)| watch(&peers[1 + n / 2 % 2], &format!("{}&from={id}", prefix(n)));
+    let streams = Vec::from_iter(ids.iter().enumerate().map(resume));
+    import(line("team1/live".to_owned()));
+    for (n, mut stream) in streams.into_iter().enumerate() {
+        let change = stream.change().unwrap().data.unwrap();
+        assert_eq!(change["key"], ["team0/missed", "team1/live"][n % 2]);
+    }
+}
+
+#[test]
+fn slow_watchers_share_one_limit_and_a_quick_one_loses_nothing() {
+    let world = World::new();
+    let up = world.alone();
+    // Each slow watcher stays far below its own limit of 32 MiB.
+    let slow = Vec::from_iter((0..20).map(|n| watch(&up, &format!("prefix={n}/"))));
+    let (mut quick, large) = (watch(&up, "prefix=quick"), vec![0; 1_000_000]);
+    for n in 0..20 * 15 {
+        put(&up, &format!("{}/k", n % 20), large.clone());
+        let cursor = put(&up, "quick", "v");
+        assert_eq!(quick.change().unwrap().id, Some(cursor));
+    }
+    let is_complete = |mut stream: Stream| {
+        (0..15).all(|_| stream.change().is_some_and(|event| event.kind == "put"))
+    };
+    assert!(!slow.into_iter().all(is_complete));
+}
+
+#[test]
+fn the_soft_limit_on_files_is_raised_and_the_hard_one_is_named() {
+    let world = World::new();
+    let up = [
+        "up",
+        "--memory",
+        "--bootstrap=alone",
+        "--http-max-connections=300",
+    ];
+    let under = |limit| world.under(&["sh", "-c", limit, "sh"], &up);
+    let mut refused = Up::spawn(under("ulimit -n 256 && exec \"$@\""));
+    refused.wait_line(|line| line.contains("need 492 open files, but the limit is 256"));
+    assert_eq!(refused.wait_end().code(), Some(1));
+
+    let up = Up::start(under("ulimit -Sn 256 && exec \"$@\""));
+    up.wait_ready();
+    raise_open_files();
+    let _idle = Vec::from_iter((0..310).map(|_| TcpStream::connect(up.http).unwrap()));
+    let get = world.run(&["get", "k"]);
+    get.fails(1, "limit of 300 open HTTP connections", "try again");
+}
+
+#[test]
+fn large_bodies_are_limited_and_small_requests_go_on() {
+    raise_open_files();
+    let world = World::new();
+    let up = world.up(&["--bootstrap=alone", "--http-max-connections=2000"]);
+    up.wait_ready();
+    put(&up, "large", vec![0; 100_000]);
+    let head = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999\r\n\r\n";
+    let upload = |_| {
+        let mut socket = TcpStream::connect(up.http).unwrap();
+        std::io::Write::write_all(&mut socket, head).unwrap();
+        socket
+    };
+    let get = || Request::get("/v1/kv/large").send(up.http);
+    // A request of this test can take the place of an upload, so there are some more of those.
+    let uploads = Vec::from_iter((0..1_100).map(upload));
+    let refused = eventually("there is no room", || get().filter(|it| it.status != 200));
+    assert_eq!(refused.error(429), "busy");
+    let message = refused.json()["message"].to_string();
+    assert!(message.contains("1024 large bodies"), "{message}");
+    let small = Request::put("/v1/kv/small", "v").send(up.http);
+    assert_eq!(small.unwrap().status, 200);
+    drop(uploads);
+    eventually("there is room again", || {
+        get().filter(|it| it.status == 200)
+    });
+}

@@ -1,0 +1,117 @@
+//! The events that watchers' connections have not taken yet, and the limit on their memory.
+//!
+//! A watch whose socket is full is not polled, so it cannot end itself. Instead, the watch that
+//! exceeds the limit closes the connections whose events have waited longest. Their clients resume
+//! from their last id.
+
+use std::{
+    collections::{BTreeMap, HashMap, hash_map::Entry},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use crate::base::limits::UNSENT_EVENT_BYTES;
+
+#[derive(Debug, Default)]
+pub(crate) struct Backlog(Mutex<Chunks>);
+
+/// The address and the length of a chunk. Watchers share the memory of a large event.
+type Memory = (usize, usize);
+
+#[derive(Debug, Default)]
+struct Chunks {
+    /// The unsent chunks, oldest first, each with the signal that closes its connection.
+    unsent: BTreeMap<u64, (Memory, Arc<Notify>)>,
+    next: u64,
+    /// The number of unsent chunks that use each memory.
+    users: HashMap<Memory, usize>,
+    bytes: usize,
+}
+
+/// A chunk that counts until the connection has written and dropped it.
+struct Unsent {
+    chunk: Bytes,
+    number: u64,
+    backlog: Arc<Backlog>,
+}
+
+impl Backlog {
+    /// Counts `chunk` for as long as the result exists. `close` ends the connection that has it.
+    pub(crate) fn track(self: &Arc<Self>, chunk: Bytes, close: &Arc<Notify>) -> Bytes {
+        let (mut chunks, memory) = (self.chunks(), (chunk.as_ptr().addr(), chunk.len()));
+        if !chunks.users.contains_key(&memory) {
+            chunks.bytes += chunk.len();
+        }
+        *chunks.users.entry(memory).or_default() += 1;
+        while chunks.bytes > UNSENT_EVENT_BYTES
+            && let Some((_, (memory, close))) = chunks.unsent.pop_first()
+        {
+            chunks.release(memory);
+            close.notify_one();
+        }
+        let number = chunks.next;
+        chunks.next += 1;
+        chunks.unsent.insert(number, (memory, Arc::clone(close)));
+        Bytes::from_owner(Unsent {
+            chunk,
+            number,
+            backlog: Arc::clone(self),
+        })
+    }
+
+    fn chunks(&self) -> MutexGuard<'_, Chunks> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Chunks {
+    fn release(&mut self, memory: Memory) {
+        if let Entry::Occupied(mut users) = self.users.entry(memory) {
+            *users.get_mut() -= 1;
+            if *users.get() == 0 {
+                users.remove();
+                self.bytes -= memory.1;
+            }
+        }
+    }
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.chunk
+    }
+}
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        let mut chunks = self.backlog.chunks();
+        if let Some((memory, _)) = chunks.unsent.remove(&self.number) {
+            chunks.release(memory);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn the_oldest_connections_are_closed_and_a_shared_event_counts_once() {
+        let backlog = Arc::new(Backlog::default());
+        let event = || Bytes::from(vec![0; UNSENT_EVENT_BYTES / 2]);
+        let [old, sharing, new] = [(); 3].map(|()| Arc::new(Notify::new()));
+        let is_closed = |it: &Notify| it.notified().now_or_never().is_some();
+        let (mut unsent, shared) = (vec![backlog.track(event(), &old)], event());
+        unsent.extend((0..100).map(|_| backlog.track(shared.clone(), &sharing)));
+        assert!(!is_closed(&old));
+        unsent.push(backlog.track(event(), &new));
+        assert!(is_closed(&old) && !is_closed(&sharing) && !is_closed(&new));
+        drop(unsent);
+        let chunks = backlog.chunks();
+        assert!(chunks.bytes == 0 && chunks.unsent.is_empty() && chunks.users.is_empty());
+    }
+}

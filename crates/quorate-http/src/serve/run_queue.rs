@@ -1,0 +1,197 @@
+//! Limits how many connections wait in the runtime's run queue at a time.
+//!
+//! tokio runs tasks in the order in which they were woken. One write can wake 10,000 watchers, and
+//! the death of a peer as many new connections. The group's driver and its links would wait for all
+//! of them, which takes longer than an election timeout. A connection's wake-up therefore needs one
+//! of [`RUNNABLE_CONNECTIONS`] places per worker thread, and waits here while all are taken.
+
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    pin::pin,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    task::{Context, Poll, Wake, Waker},
+};
+
+use tokio::runtime::Handle;
+
+use crate::base::limits::RUNNABLE_CONNECTIONS;
+
+/// The places of one server. Each worker thread adds a shard, so that no lock is shared by all.
+#[derive(Debug)]
+pub(crate) struct RunQueue {
+    shards: Vec<Arc<Mutex<Shard>>>,
+    next: AtomicUsize,
+}
+
+#[derive(Debug, Default)]
+struct Shard {
+    /// The places that are taken.
+    taken: usize,
+    waiting: VecDeque<Arc<Task>>,
+}
+
+#[derive(Debug)]
+struct Task {
+    shard: Arc<Mutex<Shard>>,
+    /// The runtime's waker.
+    waker: Waker,
+    /// Set from a wake-up to the next poll, and for good once the task has ended.
+    is_woken: AtomicBool,
+    has_place: AtomicBool,
+    /// Only read and written under the shard's lock.
+    has_ended: AtomicBool,
+}
+
+/// Ends a task when it is dropped.
+struct Running(Arc<Task>);
+
+impl RunQueue {
+    pub(crate) fn new() -> Self {
+        let workers = Handle::try_current().map_or(1, |it| it.metrics().num_workers());
+        Self {
+            shards: (0..workers).map(|_| Arc::default()).collect(),
+            next: AtomicUsize::new(0),
+        }
+    }
+
+    /// Returns a future that polls `future` only while it has a place. It must be a task's only
+    /// future, because it keeps the waker of its first poll.
+    pub(crate) fn limit<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+        let at = self.next.fetch_add(1, Ordering::Relaxed) % self.shards.len();
+        let shard = Arc::clone(&self.shards[at]);
+        // An `async` block would hold two copies of a future that is not boxed.
+        let future = Box::pin(future);
+        async move {
+            let running = Running(Arc::new(Task {
+                shard,
+                waker: poll_fn(|cx| Poll::Ready(cx.waker().clone())).await,
+                is_woken: false.into(),
+                has_place: false.into(),
+                has_ended: false.into(),
+            }));
+            let (task, mut future) = (&running.0, pin!(future));
+            let waker = Waker::from(Arc::clone(task));
+            waker.wake_by_ref();
+            poll_fn(|_| {
+                if !task.has_place.swap(false, Ordering::AcqRel) {
+                    return Poll::Pending;
+                }
+                task.is_woken.swap(false, Ordering::AcqRel);
+                pass_on(task.shard());
+                future.as_mut().poll(&mut Context::from_waker(&waker))
+            })
+            .await
+        }
+    }
+}
+
+impl Task {
+    fn shard(&self) -> MutexGuard<'_, Shard> {
+        self.shard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Gives the task a place. The lock keeps the task from ending meanwhile.
+    fn schedule(&self, shard: MutexGuard<'_, Shard>) {
+        self.has_place.store(true, Ordering::Release);
+        drop(shard);
+        self.waker.wake_by_ref();
+    }
+}
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.is_woken.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let mut shard = self.shard();
+        if self.has_ended.load(Ordering::Relaxed) {
+            return;
+        }
+        if shard.taken == RUNNABLE_CONNECTIONS {
+            return shard.waiting.push_back(Arc::clone(self));
+        }
+        shard.taken += 1;
+        self.schedule(shard);
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let shard = self.0.shard();
+        self.0.is_woken.store(true, Ordering::Release);
+        self.0.has_ended.store(true, Ordering::Relaxed);
+        if self.0.has_place.swap(false, Ordering::AcqRel) {
+            pass_on(shard);
+        }
+    }
+}
+
+/// Gives a place to the task that has waited longest, or frees it.
+fn pass_on(mut shard: MutexGuard<'_, Shard>) {
+    while let Some(next) = shard.waiting.pop_front() {
+        if !next.has_ended.load(Ordering::Relaxed) {
+            return next.schedule(shard);
+        }
+    }
+    shard.taken -= 1;
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        sync::{Semaphore, watch},
+        task::{JoinSet, yield_now},
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn another_task_runs_long_before_all_woken_connections_have() {
+        let (queue, start) = (RunQueue::new(), watch::Sender::new(false));
+        let (parked, done) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
+        let mut connections = JoinSet::new();
+        for _ in 0..10_000 {
+            let (mut start, parked, done) = (start.subscribe(), parked.clone(), done.clone());
+            connections.spawn(queue.limit(async move {
+                parked.add_permits(1);
+                start.changed().await.unwrap();
+                done.fetch_add(1, Ordering::Relaxed);
+            }));
+        }
+        drop(parked.acquire_many(10_000).await);
+        start.send_replace(true);
+        let driver = tokio::spawn(async move { done.load(Ordering::Relaxed) });
+        assert_eq!(driver.await.unwrap(), RUNNABLE_CONNECTIONS);
+        assert_eq!(connections.join_all().await.len(), 10_000);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn tasks_that_end_or_are_aborted_return_their_places() {
+        let (queue, mut connections) = (RunQueue::new(), JoinSet::new());
+        for number in 0..5_000 {
+            let connection = connections.spawn(queue.limit(async move {
+                for _ in 0..number % 7 {
+                    yield_now().await;
+                }
+                // This wake-up is pending when the task ends.
+                poll_fn(|cx| Poll::Ready(cx.waker().clone())).await.wake();
+            }));
+            if number % 3 == 0 {
+                connection.abort();
+            }
+        }
+        while connections.join_next().await.is_some() {}
+        for shard in &queue.shards {
+            let shard = shard.lock().unwrap();
+            assert_eq!((shard.taken, shard.waiting.len()), (0, 0));
+        }
+    }
+}
