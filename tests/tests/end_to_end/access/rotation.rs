@@ -6,11 +6,11 @@ use std::{
     task::{Context, Wake, Waker},
 };
 
-use quorate::Event;
+use quorate::{Event, GroupKey, testing::Cluster};
 use tokio::sync::Notify;
 
-use super::{Site, stored};
-use crate::common::soon;
+use super::{SECRET, Site, stored, until};
+use crate::common::{PATIENCE, soon};
 
 struct Woken(Notify);
 
@@ -96,4 +96,26 @@ async fn a_member_returns_to_a_leader_that_it_has_never_listed() {
     let [returned, other] = ["c", "d"].map(|it| stored(&site, it));
     assert_eq!(returned.policy, other.policy);
     assert!(returned.progress().has_secret);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_learns_through_a_voter_that_a_learner_has_the_new_secret() {
+    let key = GroupKey::secret("tunnel", SECRET);
+    let cluster = Cluster::builder(3).memory().key(key).timeout(PATIENCE);
+    let mut cluster = soon(cluster.start()).await.unwrap();
+    // A fourth peer stays a learner.
+    let learner = soon(cluster.add()).await.unwrap();
+    soon(cluster.caught_up(learner)).await.unwrap();
+    let (leader, _) = soon(cluster.leader()).await.unwrap();
+    let access = cluster.peer(leader).group.access();
+    assert!(soon(access.close()).await.unwrap().closed);
+
+    cluster.partition(&[&[leader], &[learner]]);
+    assert!(!soon(access.rotate_secret()).await.unwrap().rotating);
+    let id = cluster.peer(learner).net.peer();
+    until(&access, |access| {
+        let mut peers = access.status().peers.into_iter();
+        peers.find(|it| it.peer == id && it.up_to_date == Some(true))
+    })
+    .await;
 }
