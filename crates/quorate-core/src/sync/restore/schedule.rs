@@ -186,8 +186,10 @@ impl Restore {
         let stripe = self.open_stripe(now, around, sources);
         let swarm = self.swarm.view(now, around.me, sources);
         let are_small = sources.window.fetch_bytes() / NEGLIGIBLE_LEAF < self.leaf_bytes();
-        // Two fetches in one large leaf waste a whole piece, so they keep twice the distance.
-        let long_leaf = LONG_LEAF << u32::from(self.leaf_bytes() >= limits::PIECE);
+        // If a long leaf fills a piece, two fetches in it waste a whole one, so they keep twice the
+        // distance.
+        let fills_piece = self.average().saturating_mul(LONG_LEAF) >= limits::PIECE;
+        let long_leaf = LONG_LEAF << u32::from(fills_piece);
         let reserved = are_small.then(|| self.missing.near(&self.elsewhere(), long_leaf));
         let reserved = reserved.unwrap_or_default();
         let wanted = swarm.as_ref().map(|_| self.missing.wanted(&reserved));

@@ -481,7 +481,7 @@ fn a_slow_provider_does_not_slow_down_the_others() {
 /// joiner's stripe, reach into another fetch, or wait at a provider that serves the whole crowd.
 #[test]
 fn a_crowd_restores_large_leaves_with_one_copy() {
-    for seed in [74, 103, 128, 130, 195, 264, 357] {
+    for seed in [15, 74, 103, 128, 130, 195, 264, 357] {
         let scenario = AnyFamily::Crowd.draw(seed, 5, 20);
         let report = quorate_sim::run_scenario(scenario, 20, Keep::Nothing);
         assert!(report.violations.is_empty(), "{report}");
