@@ -37,6 +37,7 @@ use std::{
     future::poll_fn,
     pin::Pin,
     sync::Arc,
+    task::Poll,
 };
 
 use quorate_core::{
@@ -45,6 +46,7 @@ use quorate_core::{
 use quorate_net::AnyTransport;
 use quorate_store::DiskCompletion;
 use tokio::{
+    runtime::{Handle, RuntimeFlavor},
     sync::{OwnedSemaphorePermit, mpsc, oneshot},
     time::{Instant, Sleep},
 };
@@ -257,14 +259,32 @@ impl Driver {
         }
     }
 
-    /// Yields once, so that the clients that were just answered can queue their next requests.
+    /// Yields once, so that the clients that are ready to run can queue their requests.
     ///
-    /// The first client wakes the driver, and tokio runs the task that was woken last. Without the
-    /// yield, a turn would take one request while the other clients are ready to run.
+    /// The first client wakes the driver, and tokio's multi-threaded runtime runs the task that was
+    /// woken last. Without the yield, each request would get a turn and an AppendEntries of its
+    /// own. A lone client is not delayed: it leaves no other request open.
     async fn yield_to_clients(&mut self) {
-        let answered = std::mem::take(&mut self.answered);
-        if self.shared.mailbox.waiting().0 < answered {
-            tokio::task::yield_now().await;
+        let (answered, queued) = (
+            std::mem::take(&mut self.answered),
+            self.shared.mailbox.waiting().0,
+        );
+        if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+            if queued < answered {
+                tokio::task::yield_now().await;
+            }
+        } else if queued < answered || (queued > 0 && !self.waiters.is_empty()) {
+            // A task that wakes itself goes to the back of the run queue. After `yield_now`, it
+            // would return to the front as soon as the worker polls for I/O.
+            let mut has_yielded = false;
+            poll_fn(|cx| {
+                if std::mem::replace(&mut has_yielded, true) {
+                    return Poll::Ready(());
+                }
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            })
+            .await;
         }
     }
 

@@ -3,8 +3,8 @@
 //! On a small machine a peer runs all its tasks on one thread, and leaves the other CPU to the WAL
 //! thread, checkpoints and the kernel. That runtime is first-in, first-out: every connection that
 //! is ready queues its write before the driver runs, so the writes share an AppendEntries and an
-//! fsync. The multi-threaded runtime runs the driver right after the first of them, and wakes
-//! another thread at most handoffs.
+//! fsync. On the multi-threaded runtime the batches are smaller, and most handoffs wake another
+//! thread.
 //!
 //! A task must never block, and cannot use `block_in_place`, because the runtime may have only one
 //! thread.

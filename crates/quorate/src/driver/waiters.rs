@@ -43,6 +43,10 @@ impl<T> Waiters<T> {
         RequestId(u64::from(slot.used) << 32 | u64::from(place))
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.free.len() == self.places.len()
+    }
+
     /// Returns the waiter of a request, if it still waits.
     pub(crate) fn get_mut(&mut self, request: RequestId) -> Option<&mut T> {
         let place = (request.0 & u64::from(u32::MAX)) as u32;
