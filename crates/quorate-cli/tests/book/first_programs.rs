@@ -92,7 +92,7 @@ fn exit(terminal: Terminal) -> String {
 
 #[test]
 fn the_programs_run_alone_and_as_three_copies() {
-    for (program, result) in [("readme", "1 sold"), ("quick-start", "the stock was None")] {
+    for program in ["readme", "quick-start"] {
         for copies in [&["a"][..], &["a", "b", "c"]] {
             let place = meeting_place();
             let start = |copy: &&str| start(program, copy, place.path());
@@ -100,12 +100,14 @@ fn the_programs_run_alone_and_as_three_copies() {
             for terminal in &mut terminals {
                 terminal.sees("press Enter to exit");
             }
-            // Only one copy is the first, because all share one group.
             let screens: String = terminals.into_iter().map(exit).collect();
-            assert_eq!(screens.matches(result).count(), 1, "{screens}");
             if program == "readme" {
-                let has_sold = |total| screens.contains(&format!("{total} sold"));
-                assert!((1..=copies.len()).all(has_sold), "{screens}");
+                // The last copy to write sees all, because all share one group.
+                let all = format!("copies so far: {}", copies.len());
+                assert!(screens.contains(&all), "{screens}");
+            } else {
+                let firsts = screens.matches("the stock was None").count();
+                assert_eq!(firsts, 1, "{screens}");
             }
         }
     }

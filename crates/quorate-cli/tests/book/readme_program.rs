@@ -16,24 +16,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             eprintln!("waiting: {why}");
         }
     }
-
-    let (stock, sold) = (group.map::<String, u64>("stock"), group.counter("sold"));
-    stock.insert_if_absent("apple".into(), 7).await?; // returns once a quorum has the write
-
-    let guard = group.lock("checkout").lock().await?; // released if this process dies
-    if let Some(apples @ 1..) = stock.get("apple", Read::Linearizable).await? {
-        let sale = group
-            .transaction()
-            .when(guard.is_held())
-            .then((stock.insert("apple".into(), apples - 1), sold.add(1))); // both or neither
-        match sale.commit().await?.outcome {
-            Branch::Then((_, total)) => println!("{total} sold"),
-            Branch::Otherwise(()) => println!("no sale: the lock has expired"),
-        }
-    } else {
-        println!("sold out");
-    }
-    guard.unlock().await?;
+    let copies = group.map::<String, u32>("copies");
+    let (me, pid) = (net.peer().to_string(), std::process::id());
+    copies.insert(me, pid).await?; // returns once a quorum has the write on disk
+    println!("copies so far: {}", copies.len(Read::Linearizable).await?);
 
     println!("press Enter to exit"); // other copies need this peer for their quorum
     std::io::stdin().read_line(&mut String::new())?;
