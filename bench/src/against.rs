@@ -125,7 +125,7 @@ async fn restarts(programs: &[PathBuf; 2]) -> anyhow::Result<[Rounds; 2]> {
 async fn puts_and_gets(programs: [PathBuf; 2]) -> anyhow::Result<Vec<Rounds>> {
     let (mut systems, mut rounds) = (Vec::new(), Vec::new());
     for program in &programs {
-        systems.push(System::start(None, Servers::quorate(program)?, HTTP_KEYS).await?);
+        systems.push(System::start(Servers::quorate(program)?, HTTP_KEYS).await?);
     }
     for method in [Method::Put, Method::Get] {
         let mut rates = [Vec::new(), Vec::new()];

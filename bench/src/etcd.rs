@@ -1,4 +1,4 @@
-//! A cluster of the installed `etcd`, and requests for its HTTP APIs.
+//! A cluster of the installed `etcd`, its gRPC client, and requests for its JSON gateway.
 
 use std::{net::SocketAddr, ops::Range, path::Path, process::Command};
 
@@ -12,15 +12,6 @@ use crate::{
     servers::{Servers, free_addresses},
 };
 
-/// One of etcd's two HTTP APIs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Api {
-    /// The v2 API, which etcd 3.6 has removed.
-    V2,
-    /// The JSON gateway to the v3 gRPC API.
-    Gateway,
-}
-
 /// Returns the version of the `etcd` on the `PATH`, if there is one.
 pub(crate) fn version() -> Option<String> {
     let output = Command::new("etcd").arg("--version").output().ok()?;
@@ -29,23 +20,22 @@ pub(crate) fn version() -> Option<String> {
     Some(version.to_owned())
 }
 
-/// Returns the APIs of the installed etcd.
-pub(crate) fn apis() -> &'static [Api] {
-    match version() {
-        None => &[],
-        Some(it) if it.starts_with("3.4.") || it.starts_with("3.5.") => &[Api::V2, Api::Gateway],
-        Some(_) => &[Api::Gateway],
+/// Returns true if etcd is installed, and says that its rows are left out if it is not.
+pub(crate) fn is_installed() -> bool {
+    let is_installed = version().is_some();
+    if !is_installed {
+        eprintln!("note: etcd is not installed, so its rows are left out (Debian: etcd-server)");
     }
+    is_installed
 }
 
-/// Starts three members with their default options.
-pub(crate) fn start(api: Api) -> anyhow::Result<Servers> {
-    let options = (api == Api::V2).then_some("--enable-v2");
-    Ok(start_with(options.as_slice())?.0)
+/// Opens a gRPC connection.
+pub(crate) async fn connect(member: SocketAddr) -> anyhow::Result<etcd_client::Client> {
+    Ok(etcd_client::Client::connect([member.to_string()], None).await?)
 }
 
 /// Starts three members. Also returns the value of their `--initial-cluster`.
-pub(crate) fn start_with(options: &[&str]) -> anyhow::Result<(Servers, String)> {
+pub(crate) fn start(options: &[&str]) -> anyhow::Result<(Servers, String)> {
     let [a, b, c, d, e, f] = free_addresses()?;
     let members = [(a, d), (b, e), (c, f)].map(|(client, peer)| Member { client, peer });
     let cluster = members.map(Member::entry).join(",");
@@ -112,30 +102,6 @@ pub(crate) async fn leader(servers: &Servers) -> anyhow::Result<SocketAddr> {
     let is_leader =
         |it: &Value| it["leader"].is_string() && it["leader"] == it["header"]["member_id"];
     servers.leader(&status, is_leader).await
-}
-
-impl Api {
-    /// Encodes a write. The key and the value must need no percent-encoding.
-    pub(crate) fn put(self, key: &str, value: &str) -> Vec<u8> {
-        match self {
-            Self::V2 => {
-                let (path, body) = (format!("/v2/keys/{key}"), format!("value={value}"));
-                request("PUT", &path, "application/x-www-form-urlencoded", &body)
-            }
-            Self::Gateway => {
-                let body = json!({"key": base64(key), "value": base64(value)});
-                post("/v3/kv/put", &body)
-            }
-        }
-    }
-
-    /// Encodes a linearizable read.
-    pub(crate) fn get(self, key: &str) -> Vec<u8> {
-        match self {
-            Self::V2 => request("GET", &format!("/v2/keys/{key}?quorum=true"), "", ""),
-            Self::Gateway => post("/v3/kv/range", &json!({"key": base64(key)})),
-        }
-    }
 }
 
 pub(crate) fn base64(text: &str) -> String {

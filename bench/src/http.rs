@@ -1,7 +1,8 @@
-//! Durable writes and linearizable reads over HTTP, beside etcd.
+//! Durable writes and linearizable reads over HTTP, beside etcd over gRPC.
 //!
-//! Each system has three processes with data directories, and the same client loads its leader. The
-//! rounds alternate between the systems. etcd has one cluster per API, and the faster API counts.
+//! Each system has three processes with data directories, and one thread loads its leader with the
+//! same keys and values. The rounds alternate between the systems. A gRPC client can share one
+//! connection among its requests or open one for each, and the faster way counts.
 
 use std::{
     net::SocketAddr,
@@ -43,10 +44,8 @@ pub(crate) enum Method {
     Get,
 }
 
-/// A running cluster, and its encoded requests for every key.
+/// A running Quorate cluster, and its encoded requests for every key.
 pub(crate) struct System {
-    /// `None` for Quorate.
-    api: Option<etcd::Api>,
     servers: Arc<Servers>,
     puts: Vec<Vec<u8>>,
     gets: Vec<Vec<u8>>,
@@ -62,7 +61,7 @@ pub(crate) async fn per_s(keys: u64) -> anyhow::Result<Vec<f64>> {
 pub(crate) async fn tls_put_per_s(keys: u64) -> anyhow::Result<f64> {
     on_one_thread(async move {
         let servers = Servers::quorate_with_tls(&QUORATE.path()?)?;
-        let (system, mut rates) = (System::start(None, servers, keys).await?, Vec::new());
+        let (system, mut rates) = (System::start(servers, keys).await?, Vec::new());
         for _ in 0..ROUNDS {
             rates.push(system.round(Method::Put, 64).await?);
         }
@@ -82,27 +81,88 @@ pub(crate) async fn on_one_thread<T: Send + 'static>(
     tokio::task::spawn_blocking(run).await?
 }
 
+/// Returns the PUT rate of a single voter with two worker threads, relative to one thread.
+pub(crate) async fn two_workers_ratio(keys: u64) -> anyhow::Result<f64> {
+    on_one_thread(async move {
+        let program = QUORATE.path()?;
+        let one = System::start(Servers::single_voter(&program)?, keys).await?;
+        let two = Servers::single_voter_with(&program, &[("TOKIO_WORKER_THREADS", "2")])?;
+        let (two, mut ratios) = (System::start(two, keys).await?, Vec::new());
+        for _ in 0..2 * ROUNDS + 1 {
+            ratios.push(two.round(Method::Put, 64).await? / one.round(Method::Put, 64).await?);
+        }
+        Ok(median(ratios))
+    })
+    .await
+}
+
 async fn measure(keys: u64) -> anyhow::Result<Vec<f64>> {
-    let mut systems = vec![System::start(None, Servers::quorate(&QUORATE.path()?)?, keys).await?];
-    for &api in etcd::apis() {
-        systems.push(System::start(Some(api), etcd::start(api)?, keys).await?);
-    }
-    if systems.len() == 1 {
-        eprintln!("note: etcd is not installed, so its rows are left out (Debian: etcd-server)");
+    let quorate = System::start(Servers::quorate(&QUORATE.path()?)?, keys).await?;
+    let etcd = etcd::is_installed().then(|| etcd::start(&[])).transpose()?;
+    if let Some((servers, _)) = &etcd {
+        let put = |nth| etcd::put_all(nth * 100..keys.min((nth + 1) * 100));
+        keys::send_all(
+            servers,
+            etcd::leader(servers).await?,
+            4,
+            keys.div_ceil(100),
+            put,
+        )
+        .await?;
     }
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-    for (method, connections) in LOADS {
-        let mut rates = vec![Vec::new(); systems.len()];
+    for (method, at_once) in LOADS {
+        let (mut rates, mut etcd_rates) = (Vec::new(), [Vec::new(), Vec::new()]);
         for _ in 0..ROUNDS {
-            for (system, rates) in systems.iter().zip(&mut rates) {
-                rates.push(system.round(method, connections).await?);
+            rates.push(quorate.round(method, at_once).await?);
+            let Some((servers, _)) = &etcd else {
+                continue;
+            };
+            for (connections, rates) in [1, at_once].into_iter().zip(&mut etcd_rates) {
+                rates.push(etcd_round(servers, method, at_once, connections, keys).await?);
             }
         }
-        let mut medians = rates.into_iter().map(median);
-        ours.extend(medians.next());
-        theirs.extend(medians.reduce(f64::max));
+        ours.push(median(rates));
+        let measured = etcd_rates.into_iter().filter(|it| !it.is_empty());
+        theirs.extend(measured.map(median).reduce(f64::max));
     }
     Ok([ours, theirs].concat())
+}
+
+/// Returns etcd's requests per second, with `at_once` of them in flight on these connections.
+async fn etcd_round(
+    servers: &Servers,
+    method: Method,
+    at_once: usize,
+    connections: usize,
+    keys: u64,
+) -> anyhow::Result<f64> {
+    let (leader, mut clients) = (etcd::leader(servers).await?, Vec::new());
+    for _ in 0..connections {
+        let mut client = etcd::connect(leader).await?;
+        // The client connects at its first request.
+        client.status().await?;
+        clients.push(client.kv_client());
+    }
+    let (sent, began) = (Arc::new(AtomicUsize::new(0)), Instant::now());
+    let send = |nth: usize| {
+        let (mut client, sent) = (clients[nth % connections].clone(), Arc::clone(&sent));
+        async move {
+            while began.elapsed() < ROUND {
+                let number = (sent.fetch_add(1, Ordering::Relaxed) * STRIDE) as u64 % keys;
+                let key = keys::key(number);
+                match method {
+                    Method::Put => drop(client.put(key, cluster::value(number), None).await?),
+                    Method::Get => drop(client.get(key, None).await?),
+                }
+            }
+            anyhow::Ok(())
+        }
+    };
+    let ended = JoinSet::from_iter((0..at_once).map(send)).join_all().await;
+    let seconds = began.elapsed().as_secs_f64();
+    ended.into_iter().collect::<anyhow::Result<()>>()?;
+    Ok(sent.load(Ordering::Relaxed) as f64 / seconds)
 }
 
 /// Encodes Quorate's write of the key with this number.
@@ -116,24 +176,13 @@ fn put(number: u64) -> Vec<u8> {
 
 impl System {
     /// Writes every key to a new cluster.
-    pub(crate) async fn start(
-        api: Option<etcd::Api>,
-        servers: Servers,
-        keys: u64,
-    ) -> anyhow::Result<Arc<Self>> {
+    pub(crate) async fn start(servers: Servers, keys: u64) -> anyhow::Result<Arc<Self>> {
         let encode = |number| {
-            let (key, value) = (keys::key(number), cluster::value(number));
-            match api {
-                Some(api) => (api.put(&key, &value), api.get(&key)),
-                None => (
-                    servers.authorize(put(number)),
-                    servers.authorize(request("GET", &format!("/v1/kv/{key}"), "", "")),
-                ),
-            }
+            let get = request("GET", &format!("/v1/kv/{}", keys::key(number)), "", "");
+            (servers.authorize(put(number)), servers.authorize(get))
         };
         let (puts, gets) = (0..keys).map(encode).unzip();
         let system = Arc::new(Self {
-            api,
             servers: Arc::new(servers),
             puts,
             gets,
@@ -148,7 +197,6 @@ impl System {
     pub(crate) fn with_token(&self, token: &str) -> Arc<Self> {
         let puts = (0..self.puts.len() as u64).map(|number| with_bearer(put(number), token));
         Arc::new(Self {
-            api: None,
             servers: Arc::clone(&self.servers),
             puts: puts.collect(),
             gets: Vec::new(),
@@ -166,11 +214,8 @@ impl System {
             .await
     }
 
-    async fn leader(&self) -> anyhow::Result<SocketAddr> {
-        match self.api {
-            Some(_) => etcd::leader(&self.servers).await,
-            None => self.servers.quorate_leader().await,
-        }
+    pub(crate) async fn leader(&self) -> anyhow::Result<SocketAddr> {
+        self.servers.quorate_leader().await
     }
 
     /// Sends requests `until` it is true of their number and the elapsed time. Returns their rate.

@@ -67,11 +67,10 @@ pub(crate) async fn round(servers: &mut Servers, keys: u64) -> anyhow::Result<f6
 /// A learner often misses the result of its first proposal, and serves nothing until it has
 /// repeated it after 7 s. The rounds go on until one is free of that delay.
 pub(crate) async fn etcd_ms(keys: u64) -> anyhow::Result<Option<f64>> {
-    if etcd::version().is_none() {
-        eprintln!("note: etcd is not installed, so its row is left out (Debian: etcd-server)");
+    if !etcd::is_installed() {
         return Ok(None);
     }
-    let (mut servers, voters) = etcd::start_with(&ETCD_OPTIONS)?;
+    let (mut servers, voters) = etcd::start(&ETCD_OPTIONS)?;
     let (leader, count) = (etcd::leader(&servers).await?, keys.div_ceil(TRANSACTION));
     let put = |nth| etcd::put_all(nth * TRANSACTION..keys.min((nth + 1) * TRANSACTION));
     keys::send_all(&servers, leader, 16, count, put).await?;

@@ -7,6 +7,7 @@
 
 mod against;
 mod backup;
+mod book;
 mod by_key;
 mod catch_up;
 mod cluster;
@@ -54,6 +55,7 @@ mod tests;
 mod tls;
 mod tokens;
 mod version;
+mod watch;
 mod write;
 
 use std::path::PathBuf;
@@ -74,6 +76,9 @@ struct Arguments {
     /// Measure only the rows whose names start with this; may be given more than once.
     #[arg(long, value_name = "PREFIX")]
     only: Vec<String>,
+    /// Also write each value into the tables of book/src/benchmarks.md.
+    #[arg(long, conflicts_with = "against")]
+    write_book: bool,
     /// Compare the current `quorate` command with this one on five rows, in alternating rounds.
     #[arg(long, value_name = "BINARY", conflicts_with = "only")]
     against: Option<PathBuf>,
@@ -115,16 +120,16 @@ fn main() -> anyhow::Result<()> {
     runtime.block_on(async { tokio::spawn(measure(arguments)).await })?
 }
 
-async fn measure(arguments: Arguments) -> anyhow::Result<()> {
+async fn measure(mut arguments: Arguments) -> anyhow::Result<()> {
     if arguments.measure_memory {
         println!("{}", memory::measure_here().await?);
         return Ok(());
     }
-    if let Some(ticket) = arguments.restore_from {
+    if let Some(ticket) = arguments.restore_from.take() {
         println!("{}", restore_memory::restore_here(&ticket).await?);
         return Ok(());
     }
-    if let Some(ticket) = arguments.catch_up_from {
+    if let Some(ticket) = arguments.catch_up_from.take() {
         let took = disturbance::catch_up_here(&ticket, arguments.rate).await?;
         println!("{took}");
         return Ok(());
@@ -137,26 +142,29 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
         println!("{}", offline::mirror_here(address).await?);
         return Ok(());
     }
-    if let Some(name) = arguments.measure {
+    if let Some(name) = arguments.measure.take() {
         return deadline::serve((row::benchmark_of(&name)?.measure)()).await;
     }
-    if let Some(other) = arguments.compare_with {
+    if let Some(other) = arguments.compare_with.take() {
         return deadline::serve(against::measure_here(other)).await;
     }
-    tokio::task::spawn_blocking(move || match arguments.against {
-        Some(other) => against::print(&other, arguments.json),
-        None => print_rows(&arguments.only, arguments.json),
+    tokio::task::spawn_blocking(move || match &arguments.against {
+        Some(other) => against::print(other, arguments.json),
+        None => print_rows(&arguments),
     })
     .await?
 }
 
-fn print_rows(prefixes: &[String], json: bool) -> anyhow::Result<()> {
-    let wanted = row::select(prefixes)?;
-    let output = table::Output::new(json);
+fn print_rows(arguments: &Arguments) -> anyhow::Result<()> {
+    let wanted = row::select(&arguments.only)?;
+    let output = table::Output::new(arguments.json);
     let mut measured = measured::Measured::default();
     for row in wanted {
         if let Some(value) = measured.value_of(row.name)? {
             output.print(row, value, measured.bound_of(row)?);
+            if arguments.write_book {
+                book::write(row, value)?;
+            }
         }
     }
     measured.finish()

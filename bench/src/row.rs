@@ -10,7 +10,7 @@ use crate::{
     join, keys, memory, mosaik, offline, order,
     programs::{MOSAIK, Program, QUORATE},
     providers, raw, relay, replica, restart, restore_memory, server_memory, snapshot, start,
-    tokens, write,
+    tokens, watch, write,
 };
 
 /// How long a benchmark may take unless it says otherwise: several times its time on two cores.
@@ -61,29 +61,29 @@ macro_rules! benchmark {
 /// All benchmarks, in the order in which they run.
 pub(crate) const BENCHMARKS: &[Benchmark] = &[
     benchmark!([
-        row("http.put_c1_per_s", "1/s").at_least(1.3).times(&["etcd.put_c1_per_s"]),
-        row("http.put_c64_per_s", "1/s").at_least(3.0).times(&["etcd.put_c64_per_s"]),
-        row("http.put_c512_per_s", "1/s").at_least(3.0).times(&["etcd.put_c512_per_s"]),
-        row("http.get_c64_per_s", "1/s").at_least(6.0).times(&["etcd.get_c64_per_s"]),
-        row("etcd.put_c1_per_s", "1/s").of("etcd"),
-        row("etcd.put_c64_per_s", "1/s").of("etcd"),
-        row("etcd.put_c512_per_s", "1/s").of("etcd"),
-        row("etcd.get_c64_per_s", "1/s").of("etcd"),
+        row("http.put_c1_per_s", "1/s").at_least(1.3).times(&["etcd_grpc.put_c1_per_s"]),
+        row("http.put_c64_per_s", "1/s").at_least(2.0).times(&["etcd_grpc.put_c64_per_s"]),
+        row("http.put_c512_per_s", "1/s").at_least(2.5).times(&["etcd_grpc.put_c512_per_s"]),
+        row("http.get_c64_per_s", "1/s"),
+        row("etcd_grpc.put_c1_per_s", "1/s").of("etcd"),
+        row("etcd_grpc.put_c64_per_s", "1/s").of("etcd"),
+        row("etcd_grpc.put_c512_per_s", "1/s").of("etcd"),
+        row("etcd_grpc.get_c64_per_s", "1/s").of("etcd"),
     ] => http::per_s(10_000).await?)
     .needs(QUORATE)
     .minutes(10),
+    benchmark!([row("http.two_workers_ratio", "x").at_least(0.95)]
+        => [http::two_workers_ratio(10_000).await?])
+    .needs(QUORATE),
     benchmark!([
-        row("http_100k.put_c1_per_s", "1/s").at_least(1.3).times(&["etcd_100k.put_c1_per_s"]),
-        row("http_100k.put_c64_per_s", "1/s").at_least(3.0).times(&["etcd_100k.put_c64_per_s"]),
-        row("http_100k.put_c512_per_s", "1/s").at_least(3.0).times(&["etcd_100k.put_c512_per_s"]),
-        row("http_100k.get_c64_per_s", "1/s").at_least(6.0).times(&["etcd_100k.get_c64_per_s"]),
-        row("etcd_100k.put_c1_per_s", "1/s").of("etcd"),
-        row("etcd_100k.put_c64_per_s", "1/s").of("etcd"),
-        row("etcd_100k.put_c512_per_s", "1/s").of("etcd"),
-        row("etcd_100k.get_c64_per_s", "1/s").of("etcd"),
-    ] => http::per_s(100_000).await?)
-    .needs(QUORATE)
-    .minutes(10),
+        row("watch.10k_ms", "ms").at_most(0.5).times(&["etcd_grpc.watch_10k_ms"]),
+        row("watch.each_kb", "kB").at_most(50.0),
+        row("etcd_grpc.watch_10k_ms", "ms").of("etcd"),
+        row("etcd_grpc.watch_each_kb", "kB").of("etcd"),
+    ] => watch::fan_out(10_000).await?)
+    .needs(QUORATE),
+    benchmark!([row("watch.put_ratio", "x").at_least(0.9)] => [watch::put_ratio(10_000).await?])
+        .needs(QUORATE),
     benchmark!([row("https.put_c64_per_s", "1/s")] => [http::tls_put_per_s(10_000).await?])
         .needs(QUORATE),
     benchmark!([row("tokens.put_ratio", "x").at_least(0.95)] => [tokens::put_ratio(10_000).await?])
@@ -167,7 +167,7 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     }),
     benchmark!([row("memory.4_peers_1m_mb", "MB").at_most(1_000.0)] => [memory::growth_mb()?]),
     benchmark!([
-        row("memory.idle_ratio", "x").at_most(2.2),
+        row("memory.idle_ratio", "x").at_most(2.0),
         row("memory.overwrite_ratio", "x").at_most(3.5),
     ] => server_memory::ratios(1_000_000).await.map(|ratios| [ratios.idle, ratios.overwrite])?)
     .needs(QUORATE),

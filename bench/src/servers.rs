@@ -32,6 +32,8 @@ const POLL: Duration = Duration::from_millis(5);
 /// The administrator's token, which is as long as a stored one.
 const TOKEN: &str = "the-administrator-of-a-benchmark-on-loopback-0123456789";
 
+type Variables = &'static [(&'static str, &'static str)];
+
 /// The processes of one cluster. Dropping it kills them and removes their data.
 #[derive(Debug)]
 pub(crate) struct Servers {
@@ -39,6 +41,7 @@ pub(crate) struct Servers {
     program: PathBuf,
     tls: Option<Arc<ClientConfig>>,
     token: Option<&'static str>,
+    variables: Variables,
     directory: TempDir,
 }
 
@@ -59,6 +62,7 @@ impl Servers {
             program: program.to_owned(),
             tls: None,
             token: None,
+            variables: &[],
             directory: tempfile::Builder::new().permissions(private).tempdir()?,
         })
     }
@@ -92,7 +96,13 @@ impl Servers {
 
     /// Starts one `quorate up` peer, which is the only voter of its group.
     pub(crate) fn single_voter(program: &Path) -> anyhow::Result<Self> {
+        Self::single_voter_with(program, &[])
+    }
+
+    /// Like [`Self::single_voter`], with these environment variables.
+    pub(crate) fn single_voter_with(program: &Path, variables: Variables) -> anyhow::Result<Self> {
         let (mut servers, [address]) = (Self::new(program)?, free_addresses()?);
+        servers.variables = variables;
         servers.add_peer(address, &["--form=alone"])?;
         Ok(servers)
     }
@@ -120,6 +130,7 @@ impl Servers {
         command.env_clear().env("HOME", directory);
         command.env("XDG_RUNTIME_DIR", directory);
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.envs(self.variables.iter().copied());
         command.current_dir(directory);
         command
     }

@@ -21,7 +21,7 @@ pub(crate) async fn put_ratio(tokens: usize) -> anyhow::Result<f64> {
     on_one_thread(async move {
         let servers = Servers::quorate_with_token(&QUORATE.path()?)?;
         let token = create(&servers, tokens).await?;
-        let admin = System::start(None, servers, KEYS).await?;
+        let admin = System::start(servers, KEYS).await?;
         let (systems, mut ratios) = ([admin.with_token(&token), admin], Vec::new());
         for round in 0..3 * ROUNDS {
             let mut rates = [0.0; 2];
