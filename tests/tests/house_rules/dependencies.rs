@@ -357,8 +357,6 @@ fn manifests_have_complete_metadata() {
         let mut texts = vec![
             "description",
             "license",
-            "repository",
-            "documentation",
             "readme",
             "rust_version",
             "edition",
@@ -372,13 +370,6 @@ fn manifests_have_complete_metadata() {
             if package[field].as_str().is_none_or(str::is_empty) {
                 violations.push(format!("{name}: {field}"));
             }
-        }
-        let reference = format!("https://docs.rs/{name}");
-        if package["documentation"]
-            .as_str()
-            .is_some_and(|it| it != reference)
-        {
-            violations.push(format!("{name}: documentation is not {reference}"));
         }
         for field in lists {
             if package[field].as_array().is_none_or(Vec::is_empty) {

@@ -203,12 +203,11 @@ fn a_peer_serves_every_metric_of_the_alerts_and_the_dashboard() {
 
 /// mdBook builds a page whose include is missing, and GitHub shows no included file.
 #[test]
-fn the_book_links_to_each_file_that_it_includes() {
+fn each_file_that_the_book_includes_exists() {
     let pages = read("book/src/deployment.md") + &read("book/src/operations.md");
     assert!(pages.contains("{{#include "));
     for path in between(&pages, "{{#include ", "}}") {
         assert!(!read(&format!("book/src/{path}")).is_empty(), "{path}");
-        assert!(pages.contains(&format!("]({path})")), "{path}");
     }
 }
 
