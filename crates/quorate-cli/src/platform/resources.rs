@@ -15,7 +15,7 @@ pub(crate) fn with_large_stack(main: fn() -> ExitCode) -> ExitCode {
     main()
 }
 
-/// Raises the soft limit on open files to `needed`, and at least to 65,536, as far as the hard limit
+/// Raises the soft limit on open files to `needed` and at least 65,536, as far as the hard limit
 /// allows. After a failure the current limit stays. Windows has no such limit.
 #[cfg_attr(not(unix), allow(unused_variables))]
 pub(crate) fn raise_open_files(needed: u64) {

@@ -332,7 +332,7 @@ impl Feed {
         Poll::Ready(ready!(received).map(|replayed| {
             match replayed {
                 Replayed::Changes(batch) => {
-                    // A shared replay may start before this subscriber's cursor, also after a stall.
+                    // A shared replay may start before the cursor that this feed has reached.
                     let last = batch.last().map_or(self.after, |it| it.cursor.index);
                     self.refill(batch);
                     self.after = self.after.max(last);
