@@ -167,6 +167,8 @@ mod tests {
             }));
         }
         drop(parked.acquire_many(10_000).await);
+        // The first poll of a task can leave it in the run queue, without a place.
+        tokio::spawn(async {}).await.unwrap();
         start.send_replace(true);
         let driver = tokio::spawn(async move { done.load(Ordering::Relaxed) });
         assert_eq!(driver.await.unwrap(), RUNNABLE_CONNECTIONS);

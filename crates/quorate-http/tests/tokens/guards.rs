@@ -133,7 +133,8 @@ async fn only_its_owner_releases_a_client_whose_keys_then_count_as_expired() {
 
 #[tokio::test]
 async fn one_token_cannot_take_the_last_watch() {
-    let (_cluster, peer) = alone().await;
+    let cluster = Cluster::memory(1).await.unwrap();
+    let peer = Peer::serve(&cluster, 0, Server::builder().token(ADMIN).max_watches(256)).await;
     let greedy = peer.token("a", vec![read("kv", "")]).await;
     let mut watches = Vec::new();
     for _ in 0..256 {
