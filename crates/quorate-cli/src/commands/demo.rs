@@ -157,14 +157,17 @@ impl Demo {
             reserve_entries: LOG_RETENTION,
             ..GroupProfile::lan()
         };
-        let cluster = Cluster::builder(n.min(quorate::limits::VOTERS))
+        let voters = n.min(quorate::limits::VOTERS);
+        // Every pair of voters needs a handshake, and all of them share this process's CPU time.
+        let patience = BOOTSTRAP_TIME + Duration::from_secs((voters * (voters - 1) / 2) as u64);
+        let cluster = Cluster::builder(voters)
             .network("demo")
             .seed(self.args.seed)
             .profile(profile)
             .start();
-        let mut cluster = tokio::time::timeout(BOOTSTRAP_TIME, cluster)
+        let mut cluster = tokio::time::timeout(patience, cluster)
             .await
-            .with_context(|| format!("no leader was elected within {}", span(BOOTSTRAP_TIME)))??;
+            .with_context(|| format!("no leader was elected within {}", span(patience)))??;
         let (leader, term) = cluster.leader().await?;
         let status = cluster.peer(leader).group.status();
         self.console.step(format!(
