@@ -159,7 +159,7 @@ async fn an_unreachable_member_or_an_upgrade_hold_refuses_the_first_change() {
     assert!(!site.dir("a").join("access").exists());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_another_machine_a_monitor_token_needs_every_member_connected() {
     let site = Site::in_process();
     let [a, _b, c] = site.group(["a", "b", "c"]).await;
