@@ -5,11 +5,6 @@
 #[derive(Debug)]
 pub struct Readme;
 
-/// The consistency page.
-#[doc = include_str!("../../book/src/consistency.md")]
-#[derive(Debug)]
-pub struct Consistency;
-
 /// The collections page.
 #[doc = include_str!("../../book/src/collections.md")]
 #[derive(Debug)]
