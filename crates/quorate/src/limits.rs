@@ -166,6 +166,9 @@ pub const QUEUED_REPLAYS: usize = 16_384;
 /// replay: long for a subscriber that reads, and short for the others.
 pub const REPLAY_STALL: Duration = Duration::from_secs(1);
 
+/// The same wait once a subscriber of the replay has stalled, counted from the last one that read.
+pub(crate) const REPLAY_SHORT_STALL: Duration = Duration::from_millis(100);
+
 /// Differences between two states that are computed in one slice. Each slice costs a seek, and
 /// small slices deliver the first changes early. A replay applies as many entries at once.
 pub const SLICE_DIFFERENCES: usize = 1_024;

@@ -24,6 +24,7 @@ use std::{
     path::{Path, PathBuf},
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -34,14 +35,14 @@ use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
     task::{JoinSet, spawn_blocking},
-    time::timeout,
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::routing::route;
 use crate::{
     base::position::Position,
     base::stored_tree,
-    limits::REPLAY_STALL,
+    limits::{REPLAY_SHORT_STALL, REPLAY_STALL},
     mailbox::{
         replay::{Resume, Resumed, Start},
         request::Request,
@@ -82,6 +83,8 @@ struct Replay {
     work: Option<Box<Work>>,
     /// The checkpoint that failed to load, until the driver is told.
     unusable: Option<CheckpointId>,
+    /// How long the replay waits while no stalled reader returns.
+    patience: Duration,
 }
 
 struct Work {
@@ -104,6 +107,7 @@ impl ReplayContext {
             slot: None,
             work: None,
             unusable: None,
+            patience: REPLAY_STALL,
         };
         tokio::spawn(async move {
             replay.run().await;
@@ -305,18 +309,15 @@ impl Replay {
             }
         }
         loop {
-            let returning = async {
-                while let Some(reader) = stalled.join_next().await {
-                    self.readers.extend(reader.ok().flatten());
-                }
-            };
-            if timeout(REPLAY_STALL, returning).await.is_ok() {
+            if collect(&mut stalled, &mut self.readers, self.patience).await {
                 return;
             }
             if !self.readers.is_empty() || !self.renew_slot() {
                 break;
             }
         }
+        // Readers at different positions stall at different slices, so their waits add up.
+        self.patience = REPLAY_SHORT_STALL;
         let context = Arc::clone(&self.context);
         tokio::spawn(async move {
             while let Some(reader) = stalled.join_next().await {
@@ -378,6 +379,27 @@ impl Work {
     }
 }
 
+/// Moves the stalled readers that return to `ready`, and returns true if all have. Waits for at
+/// most [`REPLAY_STALL`] in all, and for `patience` at a time while a reader is ready.
+async fn collect<T: 'static>(
+    stalled: &mut JoinSet<Option<T>>,
+    ready: &mut Vec<T>,
+    patience: Duration,
+) -> bool {
+    let last = Instant::now() + REPLAY_STALL;
+    loop {
+        let deadline = match ready.is_empty() {
+            true => last,
+            false => last.min(Instant::now() + patience),
+        };
+        match timeout_at(deadline, stalled.join_next()).await {
+            Ok(Some(reader)) => ready.extend(reader.ok().flatten()),
+            Ok(None) => return true,
+            Err(_) => return false,
+        }
+    }
+}
+
 /// Loads a checkpoint, and verifies it against its digest.
 pub(crate) async fn load(
     machine: Arc<dyn Machine>,
@@ -398,5 +420,37 @@ impl std::fmt::Debug for ReplayContext {
         f.debug_struct("Shared")
             .field("group", &self.group)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the readers that are collected, each named by its delay, and the time in all.
+    async fn collected(millis: &[u64], patience: Duration) -> (Vec<u64>, u128) {
+        let reader = |&millis: &u64| async move {
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+            Some(millis)
+        };
+        let (mut stalled, mut ready) = (millis.iter().map(reader).collect(), Vec::new());
+        let began = Instant::now();
+        let has_all = collect(&mut stalled, &mut ready, patience).await;
+        assert_eq!(has_all, ready == millis);
+        (ready, began.elapsed().as_millis())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_wait_lasts_while_readers_return_or_none_is_ready() {
+        let (short, long) = (REPLAY_SHORT_STALL, REPLAY_STALL);
+        assert_eq!(
+            collected(&[10, 900, 5_000], long).await,
+            (vec![10, 900], 1_000)
+        );
+        assert_eq!(
+            collected(&[10, 90, 170, 900], short).await,
+            (vec![10, 90, 170], 270)
+        );
+        assert_eq!(collected(&[900], short).await, (vec![900], 900));
     }
 }
