@@ -126,6 +126,10 @@ pub(crate) const CLIENT_STREAMS: u32 = 256;
 /// The receive window of an authenticated client, over all streams: the largest command.
 pub(crate) const CLIENT_WINDOW: u32 = 1 << 20;
 
+/// A client's own receive window over all streams. Only the streams' windows bound its memory,
+/// because watches that nobody reads would otherwise block all other requests.
+pub(crate) const DIALER_WINDOW: u32 = 2 * CLIENT_STREAMS * STREAM_WINDOW;
+
 /// The time in which clients earn one more handshake: many times what a handshake costs.
 pub(crate) const CLIENT_HANDSHAKE_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -21,7 +21,7 @@ use crate::{
     address::Address,
     causes::with_causes,
     endpoint::{EndpointOptions, Relay},
-    limits::DIAL_TIME,
+    limits::{DIAL_TIME, DIALER_WINDOW},
     presets::Tuning,
 };
 
@@ -107,6 +107,13 @@ impl Dialer {
         })
     }
 
+    /// Returns true if the connection to `peer` is open.
+    pub fn is_connected(&self, peer: PeerId) -> bool {
+        let dialed = |it: &Member| it.dialed.try_lock().ok()?.clone();
+        let dialed = lock(&self.members).get(&peer).and_then(dialed);
+        dialed.is_some_and(|it| it.connection.close_reason().is_none())
+    }
+
     /// Returns why the last connection to `peer` has closed, if it has.
     pub fn close_reason(&self, peer: PeerId) -> Option<String> {
         let members = lock(&self.members);
@@ -149,7 +156,7 @@ impl Dialer {
                 false => why,
             }
         })?;
-        connection.set_receive_window(bound.options.tuning.link_window.into());
+        connection.set_receive_window(DIALER_WINDOW.into());
         Ok(Arc::new(Dialed {
             connection,
             _bound: bound,

@@ -5,6 +5,7 @@
 
 mod common;
 
+mod clients;
 mod endpoints;
 mod hostile;
 mod lanes;

@@ -60,10 +60,11 @@ impl Member {
     pub(super) async fn connect(&self) -> Result<(Sender, SocketAddr), Failure> {
         // Concurrent requests dial one after another, so each of them needs its own limit.
         let late = |_| {
-            Err(format!(
-                "no answer within {} s{RESTORED}",
-                DIAL_TIME.as_secs()
-            ))
+            let seconds = DIAL_TIME.as_secs();
+            Err(match self.dialer.is_connected(self.peer) {
+                true => format!("all streams of the connection were in use for {seconds} s"),
+                false => format!("no answer within {seconds} s{RESTORED}"),
+            })
         };
         let opened = timeout(DIAL_TIME, self.dialer.open(self.peer)).await;
         let stream = opened.unwrap_or_else(late).map_err(|why| {
