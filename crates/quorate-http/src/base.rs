@@ -8,6 +8,7 @@ pub(crate) mod connection;
 pub(crate) mod consistency;
 pub(crate) mod error;
 pub(crate) mod event_source;
+pub(crate) mod forwarded_stream;
 pub(crate) mod limits;
 pub(crate) mod metadata;
 pub(crate) mod parameter;

@@ -16,6 +16,7 @@ pub use crate::{
         capacity::{Capacity, Wanted},
         connection::end_of_input,
         error::{ApiError, json},
+        forwarded_stream::end_with_client,
         response::method,
     },
     peer::local_peer::LocalPeer,

@@ -1,5 +1,7 @@
 //! How many connections and watches a server takes.
 
+use tokio::sync::Semaphore;
+
 use crate::base::{
     limits::{CONNECTION_BYTES, CONNECTIONS, FEW_CONNECTIONS, REFUSALS, RESERVED_FILES},
     platform::open_files,
@@ -45,10 +47,12 @@ impl Wanted {
                 "{wanted} connections need {} open files, but the limit is {files}",
                 self.files()
             )),
-            (_, Some(watches), _) if watches >= connections => Err(format!(
-                "{watches} watches would leave none of the {connections} connections for other \
-                 requests"
-            )),
+            (_, Some(watches), _) if watches.saturating_add(watches / 4) >= connections => {
+                Err(format!(
+                    "{watches} watches and their reserve of a quarter would leave none of the \
+                 {connections} connections for other requests"
+                ))
+            }
             _ => Ok(capacity),
         }
     }
@@ -63,8 +67,12 @@ impl Wanted {
         let by_memory = size(memory.map(|it| it / 8 / CONNECTION_BYTES)).unwrap_or(usize::MAX);
         let default = by_memory.clamp(FEW_CONNECTIONS, CONNECTIONS);
         let connections = self.or_connections(default).min(by_files);
+        let connections = connections.min(Semaphore::MAX_PERMITS);
         // The reserve for other tokens adds a quarter, and other requests need the rest.
-        let watches = (connections / 8 * 5).max(FEW_CONNECTIONS / 4);
+        let share = connections * 5 / 8;
+        // Every release has served 256 watches, however few files it had.
+        let least = self.connections.map_or(FEW_CONNECTIONS / 4, |_| 0);
+        let watches = share.max(least);
         Capacity {
             connections,
             watches: self.watches.unwrap_or(watches),
@@ -114,5 +122,7 @@ mod tests {
         let refused = limits(wanted(Some(2_000), None), 1_024, 64).unwrap_err();
         assert!(refused.contains("need 2192 open files"), "{refused}");
         assert!(limits(wanted(Some(0), None), 1_024, 64).is_err());
+        assert!(limits(wanted(Some(300), Some(256)), 1_024, 64).is_err());
+        assert_eq!(limits(wanted(Some(300), None), 1_024, 64), Ok((300, 187)));
     }
 }

@@ -22,6 +22,8 @@ use tokio::{
     sync::Notify,
 };
 
+use crate::base::{limits::TAKE_TIME, platform::limit_unacknowledged};
+
 /// The connection on which a request has arrived. Every request has it as an extension.
 #[derive(Clone)]
 pub(crate) enum Origin {
@@ -54,6 +56,14 @@ impl Origin {
     pub(crate) fn close(&self) -> &Arc<Notify> {
         match self {
             Self::Tcp(Socket { close, .. }) | Self::Key { close, .. } => close,
+        }
+    }
+
+    /// Resets the connection if its client vanishes. A watch's keep-alives never fill the socket's
+    /// buffer, so no write would block. QUIC has its own idle timeout.
+    pub(crate) fn expect_acknowledgements(&self) {
+        if let Self::Tcp(socket) = self {
+            limit_unacknowledged(&socket.stream, TAKE_TIME).unwrap_or_default();
         }
     }
 
@@ -183,7 +193,6 @@ impl AsyncWrite for Socket {
         }
     }
 
-    /// Without vectored writes, hyper would copy each shared event into a buffer per connection.
     fn is_write_vectored(&self) -> bool {
         true
     }
@@ -206,6 +215,17 @@ mod tests {
     };
 
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_watch_limits_the_wait_for_an_acknowledgement() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await;
+        let socket = Socket::new(client.unwrap(), false);
+        Origin::Tcp(socket.clone()).expect_acknowledgements();
+        let limit = socket2::SockRef::from(&*socket.stream).tcp_user_timeout();
+        assert_eq!(limit.unwrap(), Some(TAKE_TIME));
+    }
 
     #[tokio::test]
     async fn reads_continue_after_a_full_buffer_and_after_a_short_read() {

@@ -64,6 +64,9 @@ pub(crate) const LISTEN_BACKLOG: u32 = 16_384;
 /// fsync, and few enough that the driver waits for milliseconds.
 pub(crate) const RUNNABLE_CONNECTIONS: usize = 128;
 
+/// TLS handshakes in that queue. With an RSA key, each takes a millisecond or more.
+pub(crate) const RUNNABLE_HANDSHAKES: usize = 4;
+
 /// Bytes of a request's body from which it counts as large, and four times as many for a response.
 pub(crate) const LARGE_BODY: u64 = 16 << 10;
 

@@ -1,6 +1,6 @@
 //! Everything in this crate that differs by operating system.
 
-use std::{fs::File, io, path::Path};
+use std::{fs::File, io, path::Path, time::Duration};
 
 pub(crate) use quorate::platform::warn_if_shared;
 
@@ -70,4 +70,19 @@ pub(crate) fn open_files() -> Option<u64> {
 /// process take the port.
 pub(crate) fn reuse_address(socket: &tokio::net::TcpSocket) -> io::Result<()> {
     socket.set_reuseaddr(cfg!(not(windows)))
+}
+
+/// Makes the kernel reset the connection once sent bytes have gone unacknowledged for `time`. Only
+/// Linux has the option; other systems keep their own, longer time.
+pub(crate) fn limit_unacknowledged(
+    stream: &tokio::net::TcpStream,
+    time: Duration,
+) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    return socket2::SockRef::from(stream).set_tcp_user_timeout(Some(time));
+    #[cfg(not(target_os = "linux"))]
+    {
+        let _ = (stream, time);
+        Ok(())
+    }
 }

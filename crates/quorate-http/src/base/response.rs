@@ -4,6 +4,7 @@ use axum::{
     http::{HeaderName, HeaderValue, header},
     response::Response,
 };
+use bytes::Bytes;
 use quorate::Position;
 
 use crate::base::error::ApiError;
@@ -12,6 +13,9 @@ use crate::base::error::ApiError;
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("quorate-cursor");
 
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
+
+/// A comment in such a stream.
+pub(crate) const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
 
 /// Sets the `Quorate-Cursor` header of `response`, if `position` is known.
 pub(crate) fn mark(response: &mut Response, position: Option<Position>) {

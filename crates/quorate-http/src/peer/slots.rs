@@ -40,6 +40,11 @@ impl Slots {
         Ok(Slot(Arc::clone(self), owner))
     }
 
+    /// Returns the number of taken slots.
+    pub(crate) fn len(&self) -> usize {
+        self.taken().0 as usize
+    }
+
     fn taken(&self) -> MutexGuard<'_, (u64, BTreeMap<Option<Owner>, u64>)> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -66,7 +66,7 @@ use crate::{
         limits::{CHUNK_BYTES, SHARED_CHUNK_BYTES, WATCH_CHECK, WATCH_STALL},
         parameter,
         params::{self, Params},
-        response::{EVENT_STREAM, mark},
+        response::{EVENT_STREAM, KEEP_ALIVE, mark},
     },
     peer::{
         cursors::of_this_history,
@@ -80,8 +80,6 @@ use crate::{
 use encoder::{Encoder, Events};
 use event::Keys;
 pub(crate) use event::Window;
-
-const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
 
 /// Streams changes as server-sent events.
 ///
@@ -156,6 +154,8 @@ pub(crate) async fn serve<E: Encoder>(
     let checked = caller.clone();
     let is_admitted = move || !checked.is_unconfirmed() && checked.check().is_ok();
     let socket = request.extensions().get::<Origin>();
+    let socket = socket.expect("the server adds the socket").clone();
+    socket.expect_acknowledgements();
     let mut watcher = Watcher {
         changes: changes.in_slices(),
         subject,
@@ -170,7 +170,7 @@ pub(crate) async fn serve<E: Encoder>(
         last_sent: Instant::now(),
         stalled_since: None,
         ended: false,
-        socket: socket.expect("the server adds the socket").clone(),
+        socket,
         caller,
         probed: false,
         stopping: app.stopping.clone(),

@@ -3,11 +3,12 @@
 //! tokio runs tasks in the order in which they were woken. One write can wake 10,000 watchers, and
 //! the death of a peer as many new connections. The group's driver and its links would wait for all
 //! of them, which takes longer than an election timeout. A connection's wake-up therefore needs one
-//! of [`RUNNABLE_CONNECTIONS`] places per worker thread, and waits here while all are taken.
+//! of a few places per worker thread, and waits here while all are taken.
 
 use std::{
     collections::VecDeque,
     future::poll_fn,
+    mem,
     pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -18,8 +19,6 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use crate::base::limits::RUNNABLE_CONNECTIONS;
-
 /// The places of one server. Each worker thread adds a shard, so that no lock is shared by all.
 #[derive(Debug)]
 pub(crate) struct RunQueue {
@@ -27,10 +26,10 @@ pub(crate) struct RunQueue {
     next: AtomicUsize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Shard {
-    /// The places that are taken.
-    taken: usize,
+    /// The places that are not taken.
+    free: usize,
     waiting: VecDeque<Arc<Task>>,
 }
 
@@ -50,16 +49,21 @@ struct Task {
 struct Running(Arc<Task>);
 
 impl RunQueue {
-    pub(crate) fn new() -> Self {
+    /// Returns a queue with `places` for each worker thread.
+    pub(crate) fn new(places: usize) -> Self {
         let workers = Handle::try_current().map_or(1, |it| it.metrics().num_workers());
+        let shard = |_| {
+            let (free, waiting) = (places, VecDeque::new());
+            Arc::new(Mutex::new(Shard { free, waiting }))
+        };
         Self {
-            shards: (0..workers).map(|_| Arc::default()).collect(),
+            shards: (0..workers).map(shard).collect(),
             next: AtomicUsize::new(0),
         }
     }
 
-    /// Returns a future that polls `future` only while it has a place. It must be a task's only
-    /// future, because it keeps the waker of its first poll.
+    /// Returns a future that polls `future` only while it has a place. It must stay in one task,
+    /// because it keeps the waker of its first poll.
     pub(crate) fn limit<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         let at = self.next.fetch_add(1, Ordering::Relaxed) % self.shards.len();
         let shard = Arc::clone(&self.shards[at]);
@@ -76,8 +80,10 @@ impl RunQueue {
             let (task, mut future) = (&running.0, pin!(future));
             let waker = Waker::from(Arc::clone(task));
             waker.wake_by_ref();
+            // A place that is used at once would be free again for every other new task.
+            let mut is_first = true;
             poll_fn(|_| {
-                if !task.has_place.swap(false, Ordering::AcqRel) {
+                if mem::take(&mut is_first) || !task.has_place.swap(false, Ordering::AcqRel) {
                     return Poll::Pending;
                 }
                 task.is_woken.swap(false, Ordering::AcqRel);
@@ -115,10 +121,10 @@ impl Wake for Task {
         if self.has_ended.load(Ordering::Relaxed) {
             return;
         }
-        if shard.taken == RUNNABLE_CONNECTIONS {
+        if shard.free == 0 {
             return shard.waiting.push_back(Arc::clone(self));
         }
-        shard.taken += 1;
+        shard.free -= 1;
         self.schedule(shard);
     }
 }
@@ -141,7 +147,7 @@ fn pass_on(mut shard: MutexGuard<'_, Shard>) {
             return next.schedule(shard);
         }
     }
-    shard.taken -= 1;
+    shard.free += 1;
 }
 
 #[cfg(test)]
@@ -153,9 +159,11 @@ mod tests {
 
     use super::*;
 
+    const PLACES: usize = 128;
+
     #[tokio::test]
     async fn another_task_runs_long_before_all_woken_connections_have() {
-        let (queue, start) = (RunQueue::new(), watch::Sender::new(false));
+        let (queue, start) = (RunQueue::new(PLACES), watch::Sender::new(false));
         let (parked, done) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
         let mut connections = JoinSet::new();
         for _ in 0..10_000 {
@@ -167,17 +175,15 @@ mod tests {
             }));
         }
         drop(parked.acquire_many(10_000).await);
-        // The first poll of a task can leave it in the run queue, without a place.
-        tokio::spawn(async {}).await.unwrap();
         start.send_replace(true);
         let driver = tokio::spawn(async move { done.load(Ordering::Relaxed) });
-        assert_eq!(driver.await.unwrap(), RUNNABLE_CONNECTIONS);
+        assert_eq!(driver.await.unwrap(), PLACES);
         assert_eq!(connections.join_all().await.len(), 10_000);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn tasks_that_end_or_are_aborted_return_their_places() {
-        let (queue, mut connections) = (RunQueue::new(), JoinSet::new());
+        let (queue, mut connections) = (RunQueue::new(PLACES), JoinSet::new());
         for number in 0..5_000 {
             let connection = connections.spawn(queue.limit(async move {
                 for _ in 0..number % 7 {
@@ -193,7 +199,7 @@ mod tests {
         while connections.join_next().await.is_some() {}
         for shard in &queue.shards {
             let shard = shard.lock().unwrap();
-            assert_eq!((shard.taken, shard.waiting.len()), (0, 0));
+            assert_eq!((shard.free, shard.waiting.len()), (PLACES, 0));
         }
     }
 }

@@ -15,7 +15,7 @@ use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use quorate::Group;
 use quorate_api::limits::TIMEOUT;
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 
 use crate::{
     auth::{
@@ -31,11 +31,12 @@ use crate::{
         capacity::Capacity,
         error::ApiError,
         event_source::{end_at_outage, is_event_source},
+        limits::RUNNABLE_CONNECTIONS,
         response::{CURSOR, mark},
     },
     peer::{data_state::App, local_peer::LocalPeer},
     routes::{
-        cluster::health,
+        cluster::{health, metrics::Usage},
         dashboard, kv,
         router::router,
         table::{GET_KEY, PUT_KEY},
@@ -54,6 +55,8 @@ pub struct Service {
     /// The state of the data routes, if they are served.
     app: Option<Arc<App>>,
     pub(super) run_queue: RunQueue,
+    /// Each open TCP connection holds a permit.
+    pub(super) connections: Arc<Semaphore>,
 }
 
 /// Returns the routes of `peer` behind `guard`. The data routes serve the collections of `data`.
@@ -64,9 +67,10 @@ pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<S
         routes: TowerToHyperService::new(routes),
         guard,
         attempts: Attempts::new(),
+        connections: Arc::new(Semaphore::new(peer.capacity.connections)),
         peer: Some(peer),
         app,
-        run_queue: RunQueue::new(),
+        run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
     })
 }
 
@@ -80,7 +84,8 @@ impl Service {
             attempts: Attempts::new(),
             peer: None,
             app: None,
-            run_queue: RunQueue::new(),
+            run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
+            connections: Arc::new(Semaphore::new(Capacity::default().connections)),
         })
     }
 
@@ -203,7 +208,13 @@ impl Service {
         Err(failure.into())
     }
 
-    async fn route(&self, peer: &LocalPeer, request: Request) -> Response {
+    async fn route(&self, peer: &LocalPeer, mut request: Request) -> Response {
+        if request.uri().path() == "/metrics" {
+            request.extensions_mut().insert(Usage {
+                connections: peer.capacity.connections - self.connections.available_permits(),
+                watches: self.app.as_ref().map_or(0, |app| app.watchers.len()),
+            });
+        }
         // The router allocates several times per request, so the two busiest routes skip it.
         let key = request.uri().path().strip_prefix("/v1/kv/");
         let app = key.filter(|key| !key.is_empty()).and(self.app.as_ref());

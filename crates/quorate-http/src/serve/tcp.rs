@@ -70,10 +70,8 @@ pub async fn serve(
     let renewals = tls.clone().map(|tls| tls.follow_renewals(notify));
     let _renewals: JoinSet<()> = renewals.into_iter().collect();
     let graceful = GracefulShutdown::new();
-    let limit = service.capacity().connections;
-    let room = Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
     let large_bodies = Arc::new(Semaphore::new(LARGE_BODIES));
-    let mut refusals = Refusals::new(limit, notify);
+    let mut refusals = Refusals::new(service.capacity().connections, notify);
     let http = http1();
     loop {
         let accepted = tokio::select! {
@@ -86,7 +84,7 @@ pub async fn serve(
             continue;
         };
         let socket = Socket::new(stream, tls.is_some());
-        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&service.connections).try_acquire_owned() else {
             refusals.refuse(tls.clone(), socket).await;
             continue;
         };
@@ -98,20 +96,25 @@ pub async fn serve(
             let (routes, large_bodies) = (Arc::clone(&routes), Arc::clone(&large_bodies));
             async move { Ok::<_, Infallible>(respond(&routes, request, large_bodies).await) }
         });
-        let (http, watcher) = (http.clone(), graceful.watcher());
-        tokio::spawn(service.run_queue.limit(async move {
+        let (http, watcher, service) = (http.clone(), graceful.watcher(), Arc::clone(&service));
+        tokio::spawn(async move {
             match handshake.await {
-                // A broken connection affects only its client.
-                Accepted::Ready(stream) => tokio::select! {
-                    biased;
-                    _ = watcher.watch(http.serve_connection(patient(stream), routes)) => {}
-                    () = close.notified() => {}
-                },
+                Accepted::Ready(stream) => {
+                    let serving = service.run_queue.limit(async move {
+                        // A broken connection affects only its client.
+                        tokio::select! {
+                            biased;
+                            _ = watcher.watch(http.serve_connection(patient(stream), routes)) => {}
+                            () = close.notified() => {}
+                        }
+                    });
+                    serving.await;
+                }
                 Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
                 Accepted::Failed => {}
             }
             drop(permit);
-        }));
+        });
     }
     drop(listener);
     timeout(grace, graceful.shutdown())
@@ -167,6 +170,8 @@ pub(crate) fn http1() -> http1::Builder {
     http.timer(TokioTimer::new())
         .half_close(true)
         .header_read_timeout(HEAD_TIME)
+        // Otherwise hyper copies a shared event for each QUIC stream, past the limit on backlogs.
+        .writev(true)
         .max_buf_size(HEAD_BYTES);
     http
 }
@@ -267,6 +272,8 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Poll};
+
     use axum::{Router, routing::get};
     use hyper_util::service::TowerToHyperService;
     use tokio::{
@@ -275,6 +282,42 @@ mod tests {
     };
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_without_vectored_writes_gets_no_copy_of_a_body() {
+        let (mut client, server) = duplex(1 << 10);
+        let request = b"GET / HTTP/1.1\r\nhost: here\r\n\r\n";
+        client.write_all(request).await.unwrap();
+        let body = Bytes::from(vec![0; 1 << 20]);
+        let service =
+            service_fn(|_| async { Ok::<_, Infallible>(Response::new(Body::from(body.clone()))) });
+        let (reader, writer) = tokio::io::split(server);
+        let stream = tokio::io::join(reader, Plain(writer));
+        let mut connection = Box::pin(http1().serve_connection(patient(stream), service));
+        assert!(timeout(TAKE_TIME / 2, &mut connection).await.is_err());
+        assert!(!body.is_unique());
+    }
+
+    /// A writer without vectored writes, as a QUIC stream is.
+    struct Plain<W>(W);
+
+    impl<W: AsyncWrite + Unpin> AsyncWrite for Plain<W> {
+        fn poll_write(
+            mut self: Pin<&mut Self>,
+            cx: &mut Context<'_>,
+            bytes: &[u8],
+        ) -> Poll<io::Result<usize>> {
+            Pin::new(&mut self.0).poll_write(cx, bytes)
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_of_its_answer_is_let_go() {

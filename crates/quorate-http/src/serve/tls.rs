@@ -23,9 +23,12 @@ use tokio_rustls::TlsAcceptor;
 use crate::{
     base::{
         connection::Socket,
-        limits::{CERTIFICATE_POLL, HANDSHAKE_TIME, TLS_BUFFER},
+        limits::{CERTIFICATE_POLL, HANDSHAKE_TIME, RUNNABLE_HANDSHAKES, TLS_BUFFER},
     },
-    serve::notice::{Notice, Notify},
+    serve::{
+        notice::{Notice, Notify},
+        run_queue::RunQueue,
+    },
 };
 
 /// The first byte of a TLS handshake record. No HTTP method starts with it.
@@ -36,6 +39,7 @@ const HANDSHAKE: u8 = 0x16;
 pub struct Tls {
     acceptor: TlsAcceptor,
     certificates: Arc<Certificates>,
+    handshakes: Arc<RunQueue>,
     /// See [`pem::fingerprint`].
     pub(crate) fingerprint: String,
 }
@@ -99,6 +103,7 @@ impl Tls {
         Ok(Self {
             acceptor: Arc::new(config).into(),
             certificates,
+            handshakes: Arc::new(RunQueue::new(RUNNABLE_HANDSHAKES)),
             fingerprint,
         })
     }
@@ -178,7 +183,9 @@ pub(super) async fn accept(tls: Option<Tls>, socket: Socket) -> Accepted {
             None => Accepted::Failed,
         }
     };
-    let accepted = timeout(HANDSHAKE_TIME, Box::pin(handshake)).await;
+    // The timeout is inside, so a handshake that has only waited for its turn can still complete.
+    let handshake = timeout(HANDSHAKE_TIME, Box::pin(handshake));
+    let accepted = tls.handshakes.limit(handshake).await;
     accepted.unwrap_or(Accepted::Failed)
 }
 
@@ -219,21 +226,65 @@ fn unusable(error: &Error, cert: &PemFile, key: &PemFile) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use std::{future::poll_fn, task::Poll};
+
     use tokio::{
         io::AsyncWriteExt as _,
         net::{TcpListener, TcpStream},
+        task::JoinSet,
         time::Instant,
     };
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_handshake_that_stalls_times_out() {
+    fn self_signed() -> Tls {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
         let pem = PemFile::new("the file", file.path());
-        let tls = Tls::load(pem.clone(), pem).unwrap();
+        Tls::load(pem.clone(), pem).unwrap()
+    }
+
+    #[tokio::test]
+    async fn another_task_runs_after_every_few_handshakes() {
+        let (tls, mut handshakes) = (self_signed(), JoinSet::new());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut sockets = Vec::new();
+        for _ in 0..100 {
+            let address = listener.local_addr().unwrap();
+            let mut client = TcpStream::connect(address).await.unwrap();
+            // The server refuses this empty message in its first step.
+            let hello = [HANDSHAKE, 3, 1, 0, 4, 1, 0, 0, 0];
+            client.write_all(&hello).await.unwrap();
+            let socket = Socket::new(listener.accept().await.unwrap().0, true);
+            assert_eq!(socket.first_byte().await, Some(HANDSHAKE));
+            sockets.push(socket);
+        }
+        for socket in sockets {
+            handshakes.spawn(accept(Some(tls.clone()), socket));
+        }
+        let other = tokio::spawn(async move {
+            while !handshakes.is_empty() {
+                let ended = std::iter::from_fn(|| handshakes.try_join_next()).count();
+                assert!(ended <= RUNNABLE_HANDSHAKES, "{ended} ran at once");
+                // Unlike `yield_now`, this goes straight to the back of the run queue.
+                let mut has_yielded = false;
+                poll_fn(|cx| {
+                    cx.waker().wake_by_ref();
+                    match std::mem::replace(&mut has_yielded, true) {
+                        true => Poll::Ready(()),
+                        false => Poll::Pending,
+                    }
+                })
+                .await;
+            }
+        });
+        other.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_handshake_that_stalls_times_out() {
+        let tls = self_signed();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for sent in [&[][..], &[HANDSHAKE, 3, 1]] {
             let address = listener.local_addr().unwrap();

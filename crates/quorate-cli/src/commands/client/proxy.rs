@@ -142,6 +142,7 @@ async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Failure>
 
 async fn forward(State(proxy): State<Arc<Proxy>>, request: Request) -> Result<Response, ApiError> {
     let client_gone = http::end_of_input(&request);
+    let end_with_client = http::end_with_client(&request);
     let (mut head, body) = request.into_parts();
     let mut parameters = head.uri.query().unwrap_or_default().split('&');
     let is_long_poll = parameters.any(|it| it.starts_with("wait="));
@@ -172,7 +173,7 @@ async fn forward(State(proxy): State<Arc<Proxy>>, request: Request) -> Result<Re
         Err(CallError::NoAnswer(it)) => error(StatusCode::GATEWAY_TIMEOUT, "no_answer", it)?,
     };
     strip(response.headers_mut());
-    Ok(response)
+    Ok(end_with_client(response))
 }
 
 fn strip(headers: &mut HeaderMap) {

@@ -1,6 +1,9 @@
 //! `quorate proxy`.
 
-use std::{io::Write as _, net::TcpStream};
+use std::{
+    io::{BufRead as _, BufReader, Write as _},
+    net::{Shutdown, TcpStream},
+};
 
 use quorate_tests::{Request, Up, World, eventually};
 
@@ -99,4 +102,28 @@ fn an_event_source_gets_an_ended_stream_during_an_outage() {
             .body
             .starts_with(b"event: end\ndata: {\"error\":\"no_")
     );
+}
+
+#[test]
+fn a_half_closed_watch_goes_on_and_a_closed_one_ends_on_the_member() {
+    let (home, device) = (World::new(), World::new());
+    let _peer = home.alone();
+    let proxy = start(&device, &create(&home, "--admin"), &[]);
+    let has_watches = |count: usize| {
+        let metrics = Request::get("/metrics").send(proxy.http).unwrap().body;
+        String::from_utf8_lossy(&metrics).contains(&format!("\nquorate_http_watches {count}\n"))
+    };
+    let mut watch = TcpStream::connect(proxy.http).unwrap();
+    write!(watch, "GET /v1/watch HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    watch.shutdown(Shutdown::Write).unwrap();
+    let mut lines = BufReader::new(watch).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line == "event: position"));
+    Request::put("/v1/kv/k", "v").send(proxy.http).unwrap();
+    assert!(lines.any(|line| line == "event: put"));
+    assert!(has_watches(1));
+    drop(lines);
+    eventually("the watch has ended", || {
+        Request::put("/v1/kv/k", "v").send(proxy.http)?;
+        has_watches(0).then_some(())
+    });
 }

@@ -11,9 +11,16 @@ use axum::{
 
 use crate::{
     auth::audit::Health,
-    base::{error::ApiError, params::Params},
+    base::{capacity::Capacity, error::ApiError, params::Params},
     peer::local_peer::LocalPeer,
 };
+
+/// What the server has open. The server adds it to a request for the metrics.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Usage {
+    pub(crate) connections: usize,
+    pub(crate) watches: usize,
+}
 
 /// Returns the metrics of this peer and of its endpoint.
 #[utoipa::path(
@@ -28,12 +35,33 @@ pub(crate) async fn metrics(
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
-    let text = audit_metrics(request.extensions().get()) + &app.net.metrics().openmetrics();
+    let usage = request.extensions().get().copied().unwrap_or_default();
+    let text = audit_metrics(request.extensions().get())
+        + &usage_metrics(usage, app.capacity)
+        + &app.net.metrics().openmetrics();
     let mut response = Response::new(Body::from(text));
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let kind = HeaderValue::from_static(kind);
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
+}
+
+fn usage_metrics(usage: Usage, capacity: Capacity) -> String {
+    let gauges = [
+        ("connections", "Open TCP connections", usage.connections),
+        (
+            "connections_limit",
+            "The limit on TCP connections",
+            capacity.connections,
+        ),
+        ("watches", "Open watches", usage.watches),
+        ("watches_limit", "The limit on watches", capacity.watches),
+    ];
+    let gauge = |(name, help, value)| {
+        let name = format!("quorate_http_{name}");
+        format!("# HELP {name} {help}.\n# TYPE {name} gauge\n{name} {value}\n")
+    };
+    gauges.map(gauge).concat()
 }
 
 /// Both metrics are 0 without an audit log. The peer's registry is closed to other crates.
