@@ -68,6 +68,12 @@ fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
     assert_eq!(get(&peers[2], "colour"), "teal");
     let old = peers[0].status()["genesis"].clone();
     world.run(&["recover", &data[0]]).fails(7, "in use", "stop");
+    // The other two are a quorum, so the acknowledgement does not prove this.
+    eventually("the survivor has stored the write", || {
+        let has_value = |file: &Vec<u8>| file.windows(6).any(|it| it == b"colour");
+        let log = files(&Path::new(&data[0]).join("log"));
+        log.values().any(has_value).then_some(())
+    });
     peers.iter_mut().for_each(Up::kill);
     fs::remove_dir_all(&data[1]).unwrap();
 

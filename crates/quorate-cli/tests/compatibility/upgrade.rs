@@ -10,7 +10,7 @@ mod hold;
 mod mesh;
 mod writers;
 
-use std::thread;
+use std::{fs, path::Path, thread};
 
 use quorate_tests::{Request, Up, World, eventually, settles};
 use serde_json::json;
@@ -141,16 +141,21 @@ fn a_released_peer_gets_a_snapshot_only_if_it_can_read_it() {
 
 #[test]
 fn a_released_directory_is_recovered_and_upgraded() {
+    const VALUE: &[u8] = b"written before the loss";
     let (old, new) = (Program::upgraded_from(), Program::this_build());
     let world = World::new();
     let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
     peers[0].wait_ready();
     eventually("a write", || {
-        let answer = Request::put("/v1/kv/k", "v").send(peers[0].http)?;
+        let answer = Request::put("/v1/kv/k", VALUE).send(peers[0].http)?;
         (answer.status == 200).then_some(())
     });
-    peers.iter_mut().for_each(Up::kill);
     let survivor = world.home().join("peer-0");
+    // The other two are a quorum, so the acknowledgement does not prove this.
+    eventually("the survivor has stored the write", || {
+        any_file_contains(&survivor, VALUE).then_some(())
+    });
+    peers.iter_mut().for_each(Up::kill);
     let recover = ["recover", survivor.to_str().unwrap(), "--accept-data-loss"];
     world.run(&recover).code(0);
 
@@ -162,8 +167,15 @@ fn a_released_directory_is_recovered_and_upgraded() {
     eventually("the new peer has the recovered state", || {
         let read = Request::get("/v1/kv/k").send(joiner.http)?;
         let digest = |peer: &Up| Some(Request::get("/v1/digest").send(peer.http)?.json());
-        (read.body == b"v" && digest(&joiner)? == digest(&survivor)?).then_some(())
+        (read.body == VALUE && digest(&joiner)? == digest(&survivor)?).then_some(())
     });
+}
+
+fn any_file_contains(path: &Path, wanted: &[u8]) -> bool {
+    match fs::read_dir(path) {
+        Ok(entries) => (entries.flatten()).any(|it| any_file_contains(&it.path(), wanted)),
+        Err(_) => fs::read(path).is_ok_and(|all| all.windows(wanted.len()).any(|it| it == wanted)),
+    }
 }
 
 /// Checks that `peer` refuses the request, and names the members that are too old.
