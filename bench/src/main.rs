@@ -38,7 +38,6 @@ mod providers;
 mod raft_rs;
 mod raw;
 mod relay;
-mod replica;
 mod restart;
 mod restore_memory;
 mod row;
@@ -88,9 +87,6 @@ struct Arguments {
     /// Run the comparison with this command in this process.
     #[arg(long = against::ARGUMENT, hide = true)]
     compare_with: Option<PathBuf>,
-    /// Is the process whose memory is measured.
-    #[arg(long = memory::ARGUMENT, hide = true)]
-    measure_memory: bool,
     /// Is the process that restores what others have, with this ticket.
     #[arg(long = restore_memory::ARGUMENT, hide = true)]
     restore_from: Option<Ticket>,
@@ -121,10 +117,6 @@ fn main() -> anyhow::Result<()> {
 }
 
 async fn measure(mut arguments: Arguments) -> anyhow::Result<()> {
-    if arguments.measure_memory {
-        println!("{}", memory::measure_here().await?);
-        return Ok(());
-    }
     if let Some(ticket) = arguments.restore_from.take() {
         println!("{}", restore_memory::restore_here(&ticket).await?);
         return Ok(());

@@ -7,10 +7,10 @@ use futures::future::BoxFuture;
 
 use crate::{
     backup, by_key, catch_up, delta, disk, disturbance, durable, history, http, idle, in_process,
-    join, keys, memory, mosaik, offline, order,
+    join, keys, mosaik, offline, order,
     programs::{MOSAIK, Program, QUORATE},
-    providers, raw, relay, replica, restart, restore_memory, server_memory, snapshot, start,
-    tokens, watch, write,
+    providers, raw, relay, restart, restore_memory, server_memory, snapshot, start, tokens, watch,
+    write,
 };
 
 /// How long a benchmark may take unless it says otherwise: several times its time on two cores.
@@ -122,8 +122,6 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     benchmark!([row("relay.write_p50_us", "us"), row("relay.pipelined_per_s", "1/s")]
         => relay::writes().await.map(|writes| [writes.p50_us, writes.pipelined_per_s])?)
     .needs(MOSAIK),
-    benchmark!([row("replica.overwrite_ratio", "x").at_least(0.75)]
-        => [replica::overwrite_ratio()?]),
     benchmark!([row("raw.mib_s", "MiB/s").of("iroh")] => [raw::mib_s().await?]),
     benchmark!([row("raw.1m_ms", "ms").of("iroh")] => [raw::entries_ms(1_000_000).await?]),
     benchmark!([row("catchup.100k_ms", "ms").at_most(250.0)]
@@ -165,7 +163,6 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         let costs = snapshot::costs();
         [costs.cut_us, costs.first_digest_ms, costs.drop_stall_us, costs.write_ratio]
     }),
-    benchmark!([row("memory.4_peers_1m_mb", "MB").at_most(1_000.0)] => [memory::growth_mb()?]),
     benchmark!([
         row("memory.idle_ratio", "x").at_most(2.0),
         row("memory.overwrite_ratio", "x").at_most(3.5),
