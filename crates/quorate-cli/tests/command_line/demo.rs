@@ -61,7 +61,8 @@ fn the_report_has_exactly_the_documented_fields_with_consistent_values() {
     assert_eq!(number(&report, "peers"), 5);
     assert_eq!(number(&report, "entries"), 3_000);
     assert!(number(&report, "term") >= 2);
-    assert!(number(&report["anchor"], "index") > 3_000);
+    // If a peer lags during the load, the late peer may share that peer's earlier snapshot.
+    let anchor = number(&report["anchor"], "index");
     assert!(number(&report["anchor"], "term") >= 2);
     assert!(number(&report, "formation_ms") > 0);
     assert!(number(&report, "catch_up_ms") > 0);
@@ -75,7 +76,7 @@ fn the_report_has_exactly_the_documented_fields_with_consistent_values() {
             number(provider, "items")
         })
         .sum();
-    assert!(items > 3_000);
+    assert!(anchor > 0 && items > 0, "{report}");
     let digests = report["digests"].as_object().unwrap();
     assert_eq!(digests.len(), 6);
     let leader = report["leader"].as_str().unwrap();
@@ -88,7 +89,7 @@ fn the_report_has_exactly_the_documented_fields_with_consistent_values() {
 }
 
 #[test]
-fn the_seed_determines_the_keys_and_entries() {
+fn the_seed_determines_the_keys_and_the_snapshot_has_the_load() {
     let run = || demo(&["--peers", "1", "--entries", "50", "--seed", "9"]);
     let peers = |report: &Value| -> BTreeSet<String> {
         report["digests"]
@@ -101,6 +102,9 @@ fn the_seed_determines_the_keys_and_entries() {
     let (one, two) = (run(), run());
     assert_eq!(peers(&one), peers(&two));
     assert_eq!(peers(&one).len(), 2);
+    // No other peer can have asked for a snapshot, so this one follows the whole load.
+    assert!(number(&one["anchor"], "index") > 50);
+    assert!(number(&one["providers"][0], "items") > 50);
 }
 
 #[test]

@@ -70,9 +70,10 @@ fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
     world.run(&["recover", &data[0]]).fails(7, "in use", "stop");
     // The other two are a quorum, so the acknowledgement does not prove this.
     eventually("the survivor has stored the write", || {
-        let has_value = |file: &Vec<u8>| file.windows(6).any(|it| it == b"colour");
-        let log = files(&Path::new(&data[0]).join("log"));
-        log.values().any(has_value).then_some(())
+        // The running peer may rename a file meanwhile.
+        let entries = fs::read_dir(Path::new(&data[0]).join("log")).unwrap();
+        let mut log = entries.filter_map(|it| fs::read(it.ok()?.path()).ok());
+        log.find(|file| file.windows(6).any(|it| it == b"colour"))
     });
     peers.iter_mut().for_each(Up::kill);
     fs::remove_dir_all(&data[1]).unwrap();
