@@ -257,7 +257,8 @@ impl Builder {
     /// Sets the most open watches. A further one gets a 429, unless its token has few: a reserve of
     /// a quarter keeps one token from locking the others out.
     ///
-    /// The default is five eighths of the connections, which is 10,000, and at least 256.
+    /// The default is five eighths of the connections, which is 10,000. Unless the connections are
+    /// set, it is at least 256.
     pub fn max_watches(mut self, watches: usize) -> Self {
         self.limits.watches = Some(watches);
         self
