@@ -56,22 +56,26 @@ impl Reader {
             guard.journal.refresh(false).await?;
             guard.journal.view.clone()
         };
-        if !client.exists(HEADER).await? {
-            return Err(client.missing(HEADER));
-        }
+        let has_header = client.exists(HEADER).await?;
         let summaries = client.list(Kind::Summary, None).await?;
         let summary = summaries.last_key_value().map_or(0, |it| it.0.number);
         let records = client.list(Kind::Journal, Some(summary)).await?;
         let is_listed = |number| records.contains_key(&Name::numbered(Kind::Journal, number));
-        if summary < view.floor || !(summary + 1..=view.catalog.head).all(is_listed) {
-            let store = self.location();
-            tracing::warn!(
-                target: "quorate::backup", store,
-                "the store lacks records of its journal; writing a summary in their place"
-            );
-            self.lock().await.journal.summarize().await?;
+        if has_header && summary >= view.floor && (summary + 1..=view.catalog.head).all(is_listed) {
+            return Ok(());
         }
-        Ok(())
+        // The whole store may have been deleted since the first refresh. That needs other advice
+        // than a lost header, and a summary would keep a new backup from starting there.
+        let mut guard = self.lock().await;
+        guard.journal.refresh(false).await?;
+        if !has_header {
+            return Err(client.missing(HEADER));
+        }
+        tracing::warn!(
+            target: "quorate::backup", store = self.location(),
+            "the store lacks records of its journal; writing a summary in their place"
+        );
+        guard.journal.summarize().await.map(drop)
     }
 
     async fn checked(&self, catalog: &Catalog, suspect: Option<&str>) -> Result<Inventory> {

@@ -1,6 +1,8 @@
 //! Stores that lose objects, are emptied, or hold two logs.
 
-use quorate_backup::{Depth, Reader, StoreError, Target};
+use std::time::Duration;
+
+use quorate_backup::{Depth, Reader, StoreError, Target, testing::Faults};
 use quorate_core::{Index, Term};
 
 use crate::model::*;
@@ -73,6 +75,33 @@ async fn a_new_backup_starts_where_a_store_was_emptied_under_its_writer() {
     assert_eq!(memory.names("").await, memory.names("segment/").await);
     fill(&memory.config(), 10).await;
     assert_all_points_restore(&memory.config()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_is_emptied_during_an_audit_is_reported_as_lost_and_stays_empty() {
+    let latency = Duration::from_secs(1);
+    for requests in 0.. {
+        let memory = Memory::new();
+        let (store, config) = memory.faulty(0);
+        let reader = fill(&config, 20).await.reader();
+        store.set(Faults {
+            latency,
+            ..Faults::default()
+        });
+        let empty = async {
+            tokio::time::sleep(latency * requests + latency / 2).await;
+            for name in memory.names("").await {
+                memory.set(&name, None).await;
+            }
+        };
+        let (audited, ()) = tokio::join!(reader.audit(None), empty);
+        assert_eq!(memory.names("").await, [""; 0], "after {requests} requests");
+        match audited {
+            Err(StoreError::Lost { .. }) => {}
+            Ok(problems) if problems.is_empty() && requests > 5 => break,
+            other => panic!("after {requests} requests: {other:?}"),
+        }
+    }
 }
 
 #[tokio::test]
