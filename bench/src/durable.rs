@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use quorate::{Bootstrap, CheckpointPolicy, Group, GroupKey, Map, Network, Read};
+use quorate::{Bootstrap, CheckpointPolicy, Group, GroupKey, Map, Network};
 
 use crate::{
     cluster::{self, Entries},
@@ -27,9 +27,8 @@ use crate::{
 /// What one batch of a lone write takes on the disk, about.
 const BLOCK: usize = 4 << 10;
 const SYNCS: u64 = 1_000;
-/// Entries that a peer reads when it starts.
-const RESTARTED: u64 = 1_000_000;
-const RESTARTS: u64 = 3;
+/// Entries in a checkpoint.
+const CHECKPOINTED: u64 = 1_000_000;
 
 /// How long writes are timed while nothing else goes on: about as long as checkpoints take. A disk
 /// may stand still for a tenth of a second now and then, whatever is asked of it.
@@ -127,27 +126,6 @@ pub(crate) async fn bytes_per_entry() -> anyhow::Result<f64> {
     Ok(bytes as f64 / ENTRIES as f64)
 }
 
-/// Measures a peer that is a group of its own and starts again with a million entries, from making
-/// the peer to its first linearizable read, in milliseconds.
-pub(crate) async fn restart_ms() -> anyhow::Result<f64> {
-    let directory = Directory::make()?;
-    let place = directory.path("data");
-    let peer = Peer::start(&place, &directory.path("meet"), Bootstrap::Alone).await?;
-    cluster::write_all(&peer.map(), 0..RESTARTED).await?;
-    peer.net.close().await;
-    drop(peer);
-    let mut took = Vec::new();
-    for _ in 0..RESTARTS {
-        let began = Instant::now();
-        let peer = Peer::start(&place, &directory.path("meet"), Bootstrap::Alone).await?;
-        let items = peer.map().len(Read::Linearizable).await?;
-        anyhow::ensure!(items == RESTARTED, "{items} of {RESTARTED} came back");
-        took.push(millis(began.elapsed()));
-        peer.net.close().await;
-    }
-    Ok(median(took))
-}
-
 /// Measures by how much the slowest of a hundred writes gets slower while a million entries are
 /// written to a checkpoint, at the leader of three peers that all keep theirs.
 ///
@@ -158,8 +136,8 @@ pub(crate) async fn checkpoint_p99_ratio() -> anyhow::Result<f64> {
     let trio = Trio::keeping(Some(CheckpointPolicy::default())).await?;
     let map = trio.at_leader().await?;
     let began = Instant::now();
-    cluster::write_all(&map, 0..RESTARTED).await?;
-    let per_ms = (RESTARTED as f64 / millis(began.elapsed()) / 2.0) as u64;
+    cluster::write_all(&map, 0..CHECKPOINTED).await?;
+    let per_ms = (CHECKPOINTED as f64 / millis(began.elapsed()) / 2.0) as u64;
     let mut ratios = Vec::new();
     for round in 0..ROUNDS {
         let (mut idle, mut busy) = (Vec::new(), Vec::new());
@@ -172,8 +150,8 @@ pub(crate) async fn checkpoint_p99_ratio() -> anyhow::Result<f64> {
         paced::write(&map, per_ms, async { kept.await.map(drop) }, &mut busy).await?;
         ratios.push(paced::p99(busy) / paced::p99(idle));
         // Other values all over: of what was written for the last checkpoint nothing is used again.
-        let turn = |key: u64| cluster::value(RESTARTED * (round + 1) + key);
-        let all = (0..RESTARTED).map(|key| (key, turn(key)));
+        let turn = |key: u64| cluster::value(CHECKPOINTED * (round + 1) + key);
+        let all = (0..CHECKPOINTED).map(|key| (key, turn(key)));
         cluster::write_entries(&map, all).await?;
     }
     trio.close().await;

@@ -184,9 +184,9 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     ] => [durable::p50_us().await?]),
     benchmark!([row("durable.pipelined_per_s", "1/s").at_least(50_000.0)]
         => [durable::pipelined_per_s().await?]),
-    benchmark!([row("restart.1m_ms", "ms").at_most(2_000.0)] => [durable::restart_ms().await?]),
-    benchmark!([row("restart.process_1m_ms", "ms")] => [restart::process_ms(1_000_000).await?])
-        .needs(QUORATE),
+    benchmark!([row("restart.process_1m_ms", "ms").at_most(2_000.0)]
+        => [restart::process_ms(1_000_000).await?])
+    .needs(QUORATE),
     benchmark!([row("import.keys_per_s", "1/s").at_least(0.7).times(&["durable.pipelined_per_s"])]
         => [keys::import_per_s(1_000_000).await?])
     .needs(QUORATE),

@@ -25,6 +25,16 @@ pub(crate) struct Program {
     pub(crate) flags: Vec<String>,
 }
 
+impl Program {
+    /// Selects the profile `wan`, unless the user has chosen a profile.
+    pub(crate) fn on_wan(mut self) -> Self {
+        if !self.flags.iter().any(|it| it.starts_with("--profile")) {
+            self.flags.push("--profile=wan".to_owned());
+        }
+        self
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Storage {
     Disk,
@@ -78,12 +88,18 @@ impl Group {
     pub(crate) fn load(&self, state: &State) -> anyhow::Result<()> {
         self.import(state)?;
         self.import(state)?;
+        self.flush()?;
+        wait::pause(SETTLE)
+    }
+
+    /// Writes [`LAST_KEY`], and waits until every member has applied it.
+    pub(crate) fn flush(&self) -> anyhow::Result<()> {
         wait::retry("write a key", || self.put(LAST_KEY, b"loaded"))?;
         for member in &self.members {
             let is_loaded = || member.read_local(LAST_KEY).is_some();
             member.0.wait_for("loaded state", is_loaded)?;
         }
-        wait::pause(SETTLE)
+        Ok(())
     }
 
     pub(crate) fn put(&self, key: &str, value: &[u8]) -> anyhow::Result<()> {

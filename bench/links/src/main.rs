@@ -1,4 +1,4 @@
-//! Catch-up of real processes over thin, long and lossy links, beside an etcd learner.
+//! Real processes on emulated links: catch-up beside an etcd learner, and large groups.
 //!
 //! Every process runs in a network namespace that this program made, so no packet leaves the
 //! machine. Processes, namespaces and directories are owned by values that remove them on drop.

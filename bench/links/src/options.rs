@@ -6,7 +6,7 @@ use anyhow::ensure;
 
 use crate::{group::Program, rows::Row};
 
-/// Measures catch-up over emulated links, and prints a Markdown table. Needs root, `ip` and `tc`.
+/// Measures groups on emulated links, and prints a Markdown table. Needs root, `ip` and `tc`.
 #[derive(clap::Parser, Debug)]
 #[command(name = "bench-links")]
 pub(crate) struct Options {
@@ -17,15 +17,11 @@ pub(crate) struct Options {
     /// The rows to run [default: all]
     pub(crate) rows: Vec<Row>,
 
-    /// The `quorate` binary that the loopback row compares with
-    #[arg(long, value_name = "BINARY", value_parser = binary)]
-    baseline: Option<PathBuf>,
-
     /// The `etcd` binary; without it, etcd's column stays empty
     #[arg(long, value_name = "BINARY", value_parser = binary)]
     pub(crate) etcd: Option<PathBuf>,
 
-    /// More options of `quorate up`, separated by spaces, for every peer except the baseline's
+    /// More options of `quorate up`, separated by spaces, for every peer
     #[arg(long, allow_hyphen_values = true)]
     flags: Vec<String>,
 
@@ -41,12 +37,6 @@ impl Options {
             path: self.quorate.clone(),
             flags: flags.map(str::to_owned).collect(),
         }
-    }
-
-    /// The baseline gets no flags, because it may be older than they are.
-    pub(crate) fn baseline(&self) -> Option<Program> {
-        let (path, flags) = (self.baseline.clone()?, Vec::new());
-        Some(Program { path, flags })
     }
 
     /// Applies `--scale` to a number of keys.

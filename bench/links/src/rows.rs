@@ -2,7 +2,7 @@
 
 mod crowd;
 mod fairness;
-mod loopback;
+mod large_group;
 mod received;
 mod wire_time;
 
@@ -38,10 +38,16 @@ pub(crate) enum Row {
     Crowd,
     /// Bytes received for a JSON state, relative to zstd
     Json,
-    /// A join of 1,000,000 keys on loopback, relative to --baseline
-    Loopback,
     /// The share of a link that a restore takes beside a TCP flow
     Fairness,
+    /// The traffic of 35 members, idle and under writes
+    #[value(name = "members-35")]
+    Members35,
+    /// The write rate with eight readers, relative to none
+    Readers,
+    /// The time until 100 peers on one machine serve reads
+    #[value(name = "members-100")]
+    Members100,
 }
 
 const CLEAN: Case = Case {
@@ -88,8 +94,10 @@ impl Row {
             Self::Copies12 => received::copies(options, 12),
             Self::Crowd => return crowd::measure(options),
             Self::Json => received::json(options),
-            Self::Loopback => loopback::measure(options),
             Self::Fairness => fairness::measure(options, CLEAN),
+            Self::Members35 => return large_group::traffic(options),
+            Self::Readers => large_group::readers(options),
+            Self::Members100 => large_group::one_machine(options),
         };
         Ok(vec![line?])
     }

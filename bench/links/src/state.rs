@@ -21,13 +21,6 @@ impl State {
         Self::generate(keys, |random| order(random).into_bytes())
     }
 
-    /// Makes values of 100 letters and digits, which compress by only a quarter.
-    pub(crate) fn small(keys: usize) -> Self {
-        Self::generate(keys, |random| {
-            (0..100).map(|_| random.alphanumeric() as u8).collect()
-        })
-    }
-
     pub(crate) fn entries(&self) -> impl Iterator<Item = (String, &[u8])> {
         let numbered = self.values.iter().enumerate();
         numbered.map(|(number, value)| (format!("k{number:07}"), &value[..]))
