@@ -55,17 +55,21 @@ pub(super) fn in_network(network: &str) -> Result<Vec<LocalPeer>, Failure> {
 
 /// Returns the running peers of a group, sorted by id. Fails if there is none.
 pub(super) fn in_group(network: &str, group: &str) -> Result<Vec<LocalPeer>, Failure> {
-    let mut peers = in_network(network)?;
-    peers.retain(|peer| peer.group == group);
+    let in_group = |peer: &LocalPeer| peer.group == group;
+    let (peers, others): (Vec<_>, Vec<_>) = in_network(network)?.into_iter().partition(in_group);
     if !peers.is_empty() {
         return Ok(peers);
     }
+    // A program can put any text into its record.
+    let other = others.iter().find_map(|it| names::name(&it.group).ok());
+    let other = other.map(|it| format!("use --group {it} for a group that is running, "));
     Err(Failure::new(
         Code::Failed,
         format!("no peer of group {group} in network {network} is running on this machine"),
         format!(
-            "start one with `{}`, or use --http ADDRESS; discovery finds only peers with the same \
-             user and XDG_RUNTIME_DIR",
+            "{}start a peer with `{}`, or use --http ADDRESS; discovery finds only peers with the \
+             same user and XDG_RUNTIME_DIR",
+            other.unwrap_or_default(),
             names::up(network, group)
         ),
     ))

@@ -1,8 +1,11 @@
 //! Hints name a step that works in the situation, in the command's own terms.
 
-use std::net::{TcpListener, UdpSocket};
+use std::{
+    net::{TcpListener, UdpSocket},
+    os::unix::fs::symlink,
+};
 
-use quorate_tests::{Up, World, settles};
+use quorate_tests::{Up, World, finish, settles};
 
 #[test]
 fn the_hint_for_a_port_in_use_keeps_the_interface() {
@@ -16,6 +19,27 @@ fn the_hint_for_a_port_in_use_keeps_the_interface() {
     let http = format!("0.0.0.0:{}", tcp.local_addr().unwrap().port());
     let ran = world.run(&["up", "--http", &http, "--http-token-file", &token]);
     ran.fails(7, "cannot serve HTTP", "--http 0.0.0.0:0");
+}
+
+#[test]
+fn a_command_without_a_peer_names_another_group_that_is_running() {
+    let world = World::new();
+    let up = world.up(&["--group=trial", "--bootstrap=alone"]);
+    up.wait_ready();
+    let ran = world.run(&["put", "k", "v"]);
+    ran.fails(1, "no peer of group kv", "--group trial");
+}
+
+#[test]
+fn a_browser_that_does_not_start_is_a_plain_warning() {
+    let world = World::new();
+    let _up = world.alone();
+    symlink("/bin/false", world.home().join("xdg-open")).unwrap();
+    let mut command = world.command(&["ui", "--open"]);
+    command.env("PATH", world.home());
+    let said = finish(command, b"").code(0).err;
+    let warning = "cannot start a browser: the system's launcher failed\n";
+    assert!(said.contains(warning), "{said}");
 }
 
 #[test]
