@@ -8,20 +8,12 @@
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, stream};
 use quorate::{Group, Map, Read, Write, testing::Cluster};
 use quorate_bench_components::scatter;
-use quorate_core::{Body, Cursor, Entries, Entry, GenesisId, StateOp, Term};
-use quorate_state::{
-    Collections, Replica,
-    collections::{Command, MapOp, Op, Raw},
-};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -99,10 +91,6 @@ async fn main() -> Result<()> {
         println!("| {name} | {rate:.0} | {ratio:.2} | {target} |");
     }
 
-    let ratios = (0..ROUNDS).map(|_| apply_time(1, writes) / apply_time(2, writes));
-    let ratio = median(ratios.collect());
-    println!("\nMap inserts applied per second, version 2 relative to version 1: {ratio:.2}");
-
     println!("\n| Removal of {keys} keys | Time | Slowest write meanwhile |\n|---|--:|--:|");
     remove_many(group, keys).await?;
     cluster.close().await;
@@ -124,41 +112,6 @@ async fn rate(group: &Group, writes: u64, workload: Workload) -> Result<f64> {
         reply?;
     }
     Ok(writes as f64 / start.elapsed().as_secs_f64())
-}
-
-/// Returns the seconds that one replica takes to apply map inserts under a machine version.
-///
-/// A group of current peers cannot stay at version 1. The log and the network cost the same under
-/// both versions, so a group's ratio is closer to 1 than this one.
-fn apply_time(version: u32, writes: u64) -> f64 {
-    let term = Term(1);
-    let insert = |n: u64| {
-        let (key, value) = (scatter(n).to_be_bytes(), n.to_be_bytes());
-        let (key, value) = (Raw(&key), Raw(&value));
-        let op = MapOp::Insert { key, value };
-        Body::Command(Command::One(Op::Map { name: "it", op }).encode())
-    };
-    let upgrade = (version > 1).then_some(Body::Upgrade { version });
-    let bodies = upgrade.into_iter().chain((0..writes).map(insert));
-    let entries = Vec::from_iter(bodies.map(|body| Entry { term, body }));
-    let batches = Vec::from_iter(
-        entries
-            .chunks(IN_FLIGHT)
-            .map(|it| Entries::from(it.to_vec())),
-    );
-    let mut replica = Replica::new(Arc::new(Collections));
-    let genesis = GenesisId([1; 16]);
-    replica.execute(StateOp::Begin { genesis });
-    let start = Instant::now();
-    for entries in batches {
-        replica.execute(StateOp::Apply {
-            first: Cursor::new(term, replica.applied().index.next()),
-            entries,
-            outcomes: true,
-        });
-    }
-    assert_eq!(replica.version(), version);
-    start.elapsed().as_secs_f64()
 }
 
 /// Clears a large map, and then lets as many keys expire at one moment.

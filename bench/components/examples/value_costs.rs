@@ -32,7 +32,6 @@ fn main() {
         active: true,
     };
     println!("| Value | Bytes | Encoding | With the check | Ratio |\n|---|--:|--:|--:|--:|");
-    row("`u64`", &1_815_u64);
     row("struct of 5 fields", &user());
     row("the same in `Cbor`", &Cbor(user()));
     row("`String` of 64 KiB", &"v".repeat(64 << 10));
