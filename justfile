@@ -120,7 +120,7 @@ bench-clients:
 bench-against COMMIT *ARGS:
     .ci/bench-against {{COMMIT}} {{ARGS}}
 
-# Measure catch-up over emulated links (needs root): `just bench-links target/release/quorate`
+# Measure thin links and large groups (needs root): `just bench-links target/release/quorate`
 bench-links QUORATE *ARGS:
     cargo run --release --manifest-path bench/links/Cargo.toml -- {{QUORATE}} {{ARGS}}
 
