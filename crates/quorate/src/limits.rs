@@ -135,14 +135,16 @@ pub const SUBSCRIBER_CHANGES: usize = 65_536;
 /// Bytes of keys and values in one subscriber's queue of changes.
 pub const SUBSCRIBER_BYTES: usize = 32 << 20;
 
-/// Bytes in the queues of all subscribers of a group. Beyond it, the longest queues are emptied.
+/// Bytes in the queues of all subscribers of a group, unless the process has little memory. Beyond
+/// it, the longest queues are emptied.
 pub(crate) const ALL_SUBSCRIBERS_BYTES: usize = 4 * SUBSCRIBER_BYTES;
 
 /// Entries in one item of a subscriber's queue. A burst of writes then visits each queue once.
 pub(crate) const NOTIFIED_ENTRIES: usize = 256;
 
-/// Bytes of such entries, unless there is only one. A subscriber holds one item beside its queue.
-pub(crate) const NOTIFIED_BYTES: usize = 64 << 10;
+/// Bytes of such entries, unless there is only one, and of a slice of differences. Each subscriber
+/// holds that much beside its queue, where no shared limit applies.
+pub(crate) const NOTIFIED_BYTES: usize = 16 << 10;
 
 /// Changes that a group buffers for subscribers that resume from a cursor. Equals the default log
 /// retention.
@@ -155,7 +157,8 @@ pub const BUFFERED_CHANGE_BYTES: usize = 8 << 20;
 pub(crate) const EVICTED_CHANGE_BYTES: usize = 1 << 20;
 
 /// Replays of old changes that run at once, per group. Each holds its own copy of the state, so
-/// more of them would multiply a peer's memory.
+/// more of them would multiply a peer's memory. Only one runs while the state is above a quarter
+/// of its quota.
 pub const RUNNING_REPLAYS: usize = 2;
 
 /// Subscribers that share a replay or wait for one, per group, and as many that wait for a
@@ -169,11 +172,15 @@ pub const REPLAY_STALL: Duration = Duration::from_secs(1);
 /// The same wait once a subscriber of the replay has stalled, counted from the last one that read.
 pub(crate) const REPLAY_SHORT_STALL: Duration = Duration::from_millis(100);
 
-/// Differences between two states that are computed in one slice. Each slice costs a seek, and
-/// small slices deliver the first changes early. A replay applies as many entries at once.
+/// Slices that stay in memory for subscribers that have stalled and left their replay, per group. A
+/// slow subscriber then needs a new replay once per slice instead of after every pause.
+pub(crate) const RETAINED_SLICES: usize = 8;
+
+/// The most differences between two states that are computed in one slice. Each slice costs a seek,
+/// and small slices deliver the first changes early. A replay applies as many entries at once.
 pub const SLICE_DIFFERENCES: usize = 1_024;
 
-/// Bytes of keys and values in one slice of differences or of replayed entries.
+/// Bytes of keys and values in one slice of replayed entries. A slice of differences has fewer.
 pub const SLICE_BYTES: usize = 1 << 20;
 
 /// Requests for entries that wait for other peers, per network: enough for many recoveries from

@@ -21,6 +21,7 @@ pub(crate) mod query;
 pub(crate) mod range;
 pub(crate) mod recovery;
 pub(crate) mod replay;
+pub(crate) mod replay_channel;
 pub(crate) mod snapshot;
 pub(crate) mod stall;
 pub(crate) mod status;

@@ -12,7 +12,9 @@ use quorate_state::{
 use crate::api::{
     collection::handle::Handle,
     group::Group,
+    open::GroupBuilder,
     outbox_batch::{BatchError, Decision},
+    watch::GroupBatch,
     write::{Undecoded, Write},
 };
 
@@ -22,6 +24,17 @@ pub use crate::api::queue::turn::Turn;
 /// Sets the checks of `write` that are decided in the log. Has no effect after the first poll.
 pub fn guarded<I, O>(write: Write<I, O>, guard: Guard) -> Write<I, O> {
     write.guarded(guard)
+}
+
+/// Lowers the limit on the changes that are queued for all subscribers of the group.
+pub fn limit_backlogs<M>(mut builder: GroupBuilder<M>, bytes: usize) -> GroupBuilder<M> {
+    builder.backlog_bytes = Some(bytes);
+    builder
+}
+
+/// Returns the machine's keys that `batch` changes.
+pub fn changed_keys(batch: &GroupBatch) -> Vec<bytes::Bytes> {
+    batch.changes.iter().map(|it| it.key.clone()).collect()
 }
 
 /// As [`Group::submit_outbox`], with a guard around each write.

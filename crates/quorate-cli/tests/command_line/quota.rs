@@ -1,6 +1,6 @@
 //! The limit on the size of the state, and its default under a memory cap.
 
-use quorate_tests::{Request, Response, Up, World, eventually};
+use quorate_tests::{Request, Response, Stream, Up, World, eventually};
 
 /// A write may wait for checkpoints.
 const PATIENCE: &str = "timeout_ms=60000";
@@ -115,4 +115,37 @@ fn a_peer_under_a_memory_cap_stays_up_restarts_and_serves_a_joiner() {
     });
     assert!(joiner.status()["bytes"].as_u64() > Some(49_000_000));
     assert_eq!(fill(&joiner, 900_000).1.error(507), "quota_exceeded");
+}
+
+#[test]
+fn slow_watchers_get_a_share_of_a_memory_cap() {
+    let world = World::new();
+    let up = up_with_cap(&world, "data");
+    let keys = ["a", "b", "c"];
+    let watch = |key| Request::get(format!("/v1/watch?prefix={key}")).open(up.http);
+    let watches = keys.map(|key| watch(key).unwrap());
+    // Each watcher stays below its own limit, and all together below that of a large memory.
+    let writes = 25;
+    for key in keys.repeat(writes) {
+        let put = Request::put(format!("/v1/kv/{key}?{PATIENCE}"), vec![b'x'; 1_000_000]);
+        assert_eq!(put.send(up.http).unwrap().status, 200);
+    }
+    let end = |mut watch: Stream| {
+        let mut events = (0..writes).map_while(|_| watch.change());
+        events.find(|event| event.kind == "end")?.data
+    };
+    let end = watches.into_iter().find_map(end).expect("a watch ends");
+    assert_eq!(end["error"], "too_slow");
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[test]
+fn a_limit_on_the_address_space_causes_a_warning() {
+    let world = World::new();
+    let limited = ["sh", "-c", "ulimit -v 1572864 && exec \"$@\"", "sh"];
+    let mut command = world.under(&limited, &["up", "--json", "--memory"]);
+    command.env("TOKIO_WORKER_THREADS", "2");
+    command.env_remove("MALLOC_ARENA_MAX");
+    let up = Up::start(command);
+    up.wait_line(|line| line.contains("1536 MiB of address space"));
 }

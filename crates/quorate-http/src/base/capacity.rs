@@ -3,7 +3,10 @@
 use tokio::sync::Semaphore;
 
 use crate::base::{
-    limits::{CONNECTION_BYTES, CONNECTIONS, FEW_CONNECTIONS, REFUSALS, RESERVED_FILES},
+    limits::{
+        CONNECTION_BYTES, CONNECTIONS, FEW_CONNECTIONS, REFUSALS, RESERVED_FILES,
+        UNSENT_EVENT_BYTES,
+    },
     platform::open_files,
 };
 
@@ -12,6 +15,8 @@ use crate::base::{
 pub struct Capacity {
     pub(crate) connections: usize,
     pub(crate) watches: usize,
+    /// Bytes of events that the watches' connections have not taken yet.
+    pub(crate) unsent_bytes: usize,
 }
 
 /// The limits that the operator has asked for.
@@ -73,9 +78,11 @@ impl Wanted {
         // Every release has served 256 watches, however few files it had.
         let least = self.connections.map_or(FEW_CONNECTIONS / 4, |_| 0);
         let watches = share.max(least);
+        let unsent = size(memory.map(|it| it / 32)).unwrap_or(usize::MAX);
         Capacity {
             connections,
             watches: self.watches.unwrap_or(watches),
+            unsent_bytes: unsent.clamp(UNSENT_EVENT_BYTES / 8, UNSENT_EVENT_BYTES),
         }
     }
 
@@ -108,6 +115,12 @@ mod tests {
         assert_eq!(default(65_536, 64), (1_024, 640));
         assert_eq!(default(1_024, 4_096), (832, 520));
         assert_eq!(default(128, 4_096), (16, 256));
+    }
+
+    #[test]
+    fn unsent_events_get_a_share_of_a_small_memory() {
+        let unsent = |mib: u64| Wanted::default().clamp(None, Some(mib << 20)).unsent_bytes >> 20;
+        assert_eq!([64, 512, 4_096].map(unsent), [8, 16, 64]);
     }
 
     #[test]

@@ -93,7 +93,8 @@ pub(crate) const RESERVED_FILES: usize = 128;
 /// Leases of revoked tokens that one request ends, each with a write of its own.
 pub(crate) const ORPHANED_LEASES: usize = 256;
 
-/// Bytes of events that all watches' connections together have not taken yet.
+/// Bytes of events that all watches' connections together have not taken yet. A server with little
+/// memory allows a 32nd of it, and at least an eighth of this limit.
 pub(crate) const UNSENT_EVENT_BYTES: usize = 64 << 20;
 
 /// Bytes of an entry's events from which its watchers send the cached bytes instead of a copy.
@@ -105,7 +106,8 @@ pub(crate) const WATCH_CHECK: Duration = Duration::from_secs(1);
 /// How long a peer may be without a quorum before its watches end: longer than an election.
 pub(crate) const WATCH_STALL: Duration = Duration::from_secs(5);
 
-/// Bytes of encoded events that watchers share: several of the largest, with their values.
+/// Bytes of encoded events that watchers share: several of the largest, with their values. A
+/// server with little memory allows half of its limit on unsent events.
 pub(crate) const SHARED_EVENT_BYTES: usize = 16 << 20;
 
 /// Bytes that a watch or an export collects for one write to its socket.

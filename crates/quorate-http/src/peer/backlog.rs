@@ -12,10 +12,11 @@ use std::{
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use crate::base::limits::UNSENT_EVENT_BYTES;
-
-#[derive(Debug, Default)]
-pub(crate) struct Backlog(Mutex<Chunks>);
+#[derive(Debug)]
+pub(crate) struct Backlog {
+    limit: usize,
+    chunks: Mutex<Chunks>,
+}
 
 /// The address and the length of a chunk. Watchers share the memory of a large event.
 type Memory = (usize, usize);
@@ -38,6 +39,12 @@ struct Unsent {
 }
 
 impl Backlog {
+    /// Creates a backlog of at most `limit` bytes.
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
+        let chunks = Mutex::default();
+        Arc::new(Self { limit, chunks })
+    }
+
     /// Counts `chunk` for as long as the result exists. `close` ends the connection that has it.
     pub(crate) fn track(self: &Arc<Self>, chunk: Bytes, close: &Arc<Notify>) -> Bytes {
         let (mut chunks, memory) = (self.chunks(), (chunk.as_ptr().addr(), chunk.len()));
@@ -45,7 +52,7 @@ impl Backlog {
             chunks.bytes += chunk.len();
         }
         *chunks.users.entry(memory).or_default() += 1;
-        while chunks.bytes > UNSENT_EVENT_BYTES
+        while chunks.bytes > self.limit
             && let Some((_, (memory, close))) = chunks.unsent.pop_first()
         {
             chunks.release(memory);
@@ -62,7 +69,7 @@ impl Backlog {
     }
 
     fn chunks(&self) -> MutexGuard<'_, Chunks> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.chunks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -101,8 +108,8 @@ mod tests {
 
     #[test]
     fn the_oldest_connections_are_closed_and_a_shared_event_counts_once() {
-        let backlog = Arc::new(Backlog::default());
-        let event = || Bytes::from(vec![0; UNSENT_EVENT_BYTES / 2]);
+        let backlog = Backlog::new(100);
+        let event = || Bytes::from(vec![0; 50]);
         let [old, sharing, new] = [(); 3].map(|()| Arc::new(Notify::new()));
         let is_closed = |it: &Notify| it.notified().now_or_never().is_some();
         let (mut unsent, shared) = (vec![backlog.track(event(), &old)], event());

@@ -50,7 +50,7 @@ impl App {
             writer: Writer::default(),
             watchers: Slots::new(peer.capacity.watches, "open watches"),
             events: SharedEvents::default(),
-            backlog: Arc::default(),
+            backlog: Backlog::new(peer.capacity.unsent_bytes),
             idle_watches: Arc::default(),
             pages: PageSnapshots::new(),
             exports: Slots::new(EXPORTS, "running exports"),

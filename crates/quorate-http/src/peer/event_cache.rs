@@ -11,20 +11,20 @@ use std::{
 use bytes::Bytes;
 use quorate::Position;
 
-use crate::base::limits::SHARED_EVENT_BYTES;
-
 /// Hands out the cache of the current watchers. The cache is freed when the last one goes.
 #[derive(Debug, Default)]
 pub(crate) struct SharedEvents(Mutex<Weak<EventCache>>);
 
-/// The events of the most recently encoded entries, up to [`SHARED_EVENT_BYTES`].
-#[derive(Debug, Default)]
+/// The events of the most recently encoded entries, up to a limit on their bytes.
+#[derive(Debug)]
 pub(crate) struct EventCache(Mutex<Events>);
 
 /// Everything that the events of an entry depend on.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Id {
     pub(crate) entry: Position,
+    /// The keys in a slice of the differences to the snapshot at `entry`, which has their values.
+    pub(crate) slice: Option<Vec<Bytes>>,
     /// The watched prefix of the machine's keys.
     pub(crate) prefix: Bytes,
     /// Whether the watcher may learn of keys outside its prefix.
@@ -49,16 +49,24 @@ struct Events {
     /// The oldest entry first, each with its size.
     order: VecDeque<(Id, usize)>,
     bytes: usize,
+    limit: usize,
 }
 
 /// Bytes of bookkeeping for one entry.
 const OVERHEAD: usize = 384;
 
+/// The same for each key of a slice.
+const KEY_OVERHEAD: usize = 96;
+
 impl SharedEvents {
-    pub(crate) fn join(&self) -> Arc<EventCache> {
+    /// Returns the cache, or creates one of `limit` bytes.
+    pub(crate) fn join(&self, limit: usize) -> Arc<EventCache> {
         let mut shared = self.0.lock().expect("nothing panics under this lock");
         shared.upgrade().unwrap_or_else(|| {
-            let cache = Arc::default();
+            let cache = Arc::new(EventCache(Mutex::new(Events {
+                limit,
+                ..Events::default()
+            })));
             *shared = Arc::downgrade(&cache);
             cache
         })
@@ -86,9 +94,11 @@ impl EventCache {
 
 impl Events {
     fn insert(&mut self, id: Id, encoded: Encoded) {
-        let size = OVERHEAD + id.prefix.len() + encoded.events.len();
+        let keys = id.slice.iter().flatten();
+        let keys: usize = keys.map(|key| key.len() + KEY_OVERHEAD).sum();
+        let size = OVERHEAD + id.prefix.len() + keys + encoded.events.len();
         self.bytes += size;
-        while self.bytes > SHARED_EVENT_BYTES
+        while self.bytes > self.limit
             && let Some((oldest, size)) = self.order.pop_front()
         {
             self.by_id.remove(&oldest);
@@ -108,6 +118,7 @@ mod tests {
     fn put(cache: &EventCache, index: u64, value: &[u8]) -> Bytes {
         let id = Id {
             entry: Position::new(GenesisId([1; 16]), Cursor::new(Term(1), Index(index))),
+            slice: None,
             prefix: Bytes::new(),
             sees_all: true,
             encoding: "",
@@ -124,7 +135,7 @@ mod tests {
     #[test]
     fn watchers_share_an_event_until_the_last_one_goes() {
         let shared = SharedEvents::default();
-        let (one, other) = (shared.join(), shared.join());
+        let (one, other) = (shared.join(1 << 20), shared.join(1 << 20));
         let event = put(&one, 1, b"a");
         assert_eq!(put(&other, 1, b"a").as_ptr(), event.as_ptr());
         assert_ne!(put(&other, 2, b"b"), event);
@@ -135,12 +146,12 @@ mod tests {
 
     #[test]
     fn the_cache_is_bounded() {
-        let cache = EventCache::default();
+        let cache = SharedEvents::default().join(16 << 20);
         for index in 0..20 {
             put(&cache, index, &vec![0; 1 << 20]);
         }
         let events = cache.0.lock().unwrap();
-        assert!(events.bytes <= SHARED_EVENT_BYTES);
+        assert!(events.bytes <= 16 << 20);
         assert!(events.by_id.len() < 20);
     }
 }

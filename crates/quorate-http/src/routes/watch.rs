@@ -45,6 +45,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate::{
     ChangesError, CollectionKind, Cursor, GroupBatch, Position, Since, Watch,
     limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
+    unstable::changed_keys,
 };
 use quorate_api::{
     limits::{TIMEOUT, WATCH_ALIVE},
@@ -63,7 +64,7 @@ use crate::{
         blob::KV,
         connection::Origin,
         error::ApiError,
-        limits::{CHUNK_BYTES, SHARED_CHUNK_BYTES, WATCH_CHECK, WATCH_STALL},
+        limits::{CHUNK_BYTES, SHARED_CHUNK_BYTES, SHARED_EVENT_BYTES, WATCH_CHECK, WATCH_STALL},
         parameter,
         params::{self, Params},
         response::{EVENT_STREAM, KEEP_ALIVE, mark},
@@ -159,9 +160,12 @@ pub(crate) async fn serve<E: Encoder>(
     let mut watcher = Watcher {
         changes: changes.in_slices(),
         subject,
-        cache: app.events.join(),
+        cache: app
+            .events
+            .join(SHARED_EVENT_BYTES.min(app.capacity.unsent_bytes / 2)),
         takes_ranges: takes_ranges(request.headers()),
         held: None,
+        is_behind: false,
         timer: app.idle_watches.add(&app.peer, is_admitted),
         output: Output::default(),
         seen: start,
@@ -227,6 +231,8 @@ struct Watcher<E> {
     cache: Arc<EventCache>,
     /// An item that was taken from `changes` and is not in `output` yet.
     held: Option<Next>,
+    /// Whether the last chunk was full, so that more changes are likely to be ready.
+    is_behind: bool,
     timer: Arc<Timer>,
     output: Output,
     /// Every wanted change up to this position has been sent.
@@ -317,9 +323,11 @@ impl<E: Encoder> Watcher<E> {
     }
 
     async fn wait(&mut self) -> Wake {
-        if let Some(item) = self.held.take() {
+        if mem::take(&mut self.is_behind) || self.held.is_some() {
             // Working off a backlog must not keep Raft from this thread.
             yield_now().await;
+        }
+        if let Some(item) = self.held.take() {
             return Wake::Item(item);
         }
         // A pending difference and a stall are looked at in every check.
@@ -369,10 +377,12 @@ impl<E: Encoder> Watcher<E> {
                 (self.reset, self.seen.cursor) = (None, batch.cursor);
                 self.send_position();
             }
+            // The next entry stays in its queue, where a limit applies if the client stalls.
+            if bytes >= CHUNK_BYTES {
+                return self.is_behind = true;
+            }
             match self.next_without_waiting() {
-                Some(Ok(next)) if bytes < CHUNK_BYTES && !self.subject.encoder.is_stale() => {
-                    batch = next;
-                }
+                Some(Ok(next)) if !self.subject.encoder.is_stale() => batch = next,
                 next => return self.held = next,
             }
         }
@@ -384,21 +394,19 @@ impl<E: Encoder> Watcher<E> {
             &self.subject,
             Position::new(self.seen.genesis, batch.cursor),
         );
-        let encode = |id| {
-            let mut events = Events::default();
-            let encoded = subject.encoder.encode(batch, &subject.window, &mut events);
-            encoded.map(|()| events.finish(id))
-        };
-        if self.reset == Some(batch.cursor) {
-            return encode(None);
-        }
+        let is_difference = self.reset == Some(batch.cursor);
         let id = Id {
             entry,
+            slice: is_difference.then(|| changed_keys(batch)),
             prefix: subject.prefix.clone(),
             sees_all: subject.window.sees_all(),
             encoding: subject.encoder.name(),
         };
-        self.cache.get_or_encode(id, || encode(Some(entry)))
+        self.cache.get_or_encode(id, || {
+            let mut events = Events::default();
+            let encoded = subject.encoder.encode(batch, &subject.window, &mut events);
+            encoded.map(|()| events.finish((!is_difference).then_some(entry)))
+        })
     }
 
     /// Announces that a snapshot replaced log entries. Returns `None` if its history is unknown.
@@ -513,6 +521,11 @@ fn interrupted(error: &ChangesError) -> ApiError {
         ),
         ChangesError::TooManyReplays { .. } => ApiError::busy(error),
         ChangesError::Decoding { reason, .. } => ApiError::foreign(reason),
+        ChangesError::Forgotten { .. } => params::gone(
+            error.to_string(),
+            "try another peer, which may retain more; or read the state again, then watch from \
+             the Quorate-Cursor of that response",
+        ),
         other => params::gone(
             other.to_string(),
             "read the state again, then watch from the Quorate-Cursor of that response",

@@ -43,6 +43,8 @@ pub struct GroupBuilder<M = Collections> {
     own: bool,
     /// Whether recovery may skip a checkpoint of another kind.
     accept_older: bool,
+    /// A lower limit on the queues of all subscribers.
+    pub(crate) backlog_bytes: Option<usize>,
     /// Whether the application has left the checkpoint policy alone.
     is_default_policy: bool,
 }
@@ -129,6 +131,7 @@ impl GroupBuilder {
             runs: Arc::new(Collections),
             own: true,
             accept_older: false,
+            backlog_bytes: None,
             is_default_policy: true,
         }
     }
@@ -159,6 +162,7 @@ impl<M> GroupBuilder<M> {
             machine,
             own: false,
             accept_older: self.accept_older,
+            backlog_bytes: self.backlog_bytes,
             is_default_policy: self.is_default_policy,
         }
     }
@@ -405,6 +409,7 @@ impl<M> GroupBuilder<M> {
             member: Box::new(member.clone()),
             machine: runs,
             checkpoints,
+            backlog_bytes: self.backlog_bytes,
             reply,
         });
         let most = quorate_core::limits::GROUPS;
@@ -498,6 +503,7 @@ impl<M> Clone for GroupBuilder<M> {
             own: self.own,
             is_default_policy: self.is_default_policy,
             accept_older: self.accept_older,
+            backlog_bytes: self.backlog_bytes,
         }
     }
 }

@@ -65,7 +65,7 @@ pub struct GroupBatch {
     pub cursor: Cursor,
     /// Whether more changes with this cursor follow. Only ever true with [`Watch::in_slices`].
     pub partial: bool,
-    changes: Vec<Change>,
+    pub(crate) changes: Vec<Change>,
     /// The prefix of the subscription.
     prefix: Bytes,
 }

@@ -3,15 +3,25 @@
 //! The driver only clones the two trees, which is O(1). The differences are computed in slices on a
 //! blocking thread when a subscriber needs them. That thread also frees the trees, so neither the
 //! driver nor the subscriber's task does O(state size) work.
+//!
+//! A slice has copies of its values, so the subscribers that wait at the same key share it.
 
-use std::{fmt, sync::Arc};
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use bytes::Bytes;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared, WeakShared},
+};
 use quorate_core::Cursor;
 use quorate_state::{Change, View, tree::Tree};
-use tokio::{runtime::Handle, task::JoinHandle};
+use tokio::runtime::Handle;
 
-use crate::limits::{SLICE_BYTES, SLICE_DIFFERENCES};
+use crate::limits::{NOTIFIED_BYTES, SLICE_DIFFERENCES};
 
 /// The replacement of one state by another.
 pub(crate) struct Replacement {
@@ -22,15 +32,23 @@ pub(crate) struct Replacement {
     /// Whether the new state belongs to another history than the old one.
     new_history: bool,
     runtime: Handle,
+    /// The slices that subscribers wait for or have yet to take, by prefix and first key.
+    pending: Mutex<HashMap<(Bytes, Bytes), WeakShared<Computation>>>,
 }
 
+/// Yields a slice, or `None` if the runtime is shutting down.
+type Computation = BoxFuture<'static, Option<Slice>>;
+
+/// A slice that is being computed.
+pub(crate) type PendingSlice = Shared<Computation>;
+
 /// Some of the differences, in key order.
-#[derive(Debug)]
+#[derive(Clone, Default, Debug)]
 pub(crate) struct Slice {
     /// The differences, as changes made at the anchor.
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Arc<[Change]>,
     /// The key at which the next slice starts, or `None` in the last slice.
-    pub(crate) next: Option<Vec<u8>>,
+    pub(crate) next: Option<Bytes>,
 }
 
 impl Replacement {
@@ -47,6 +65,7 @@ impl Replacement {
             anchor,
             new_history: false,
             runtime,
+            pending: Mutex::default(),
         }
     }
 
@@ -65,6 +84,7 @@ impl Replacement {
             anchor: later.anchor,
             new_history: self.new_history || later.new_history,
             runtime: later.runtime.clone(),
+            pending: Mutex::default(),
         }
     }
 
@@ -84,37 +104,47 @@ impl Replacement {
     }
 
     /// Starts to compute one slice of the differences under `prefix`, beginning at the key `from`.
-    pub(crate) fn compare(self: &Arc<Self>, prefix: Bytes, from: Vec<u8>) -> JoinHandle<Slice> {
+    pub(crate) fn compare(self: &Arc<Self>, prefix: Bytes, from: Bytes) -> PendingSlice {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let id = (prefix.clone(), from.clone());
+        if let Some(shared) = pending.get(&id).and_then(WeakShared::upgrade) {
+            return shared;
+        }
+        // Removing taken slices only when the map is full keeps the cost per slice constant.
+        if pending.len() == pending.capacity() {
+            pending.retain(|_, slice| slice.upgrade().is_some());
+            let kept = pending.len();
+            pending.reserve(kept);
+        }
         let this = Arc::clone(self);
-        self.runtime
-            .spawn_blocking(move || this.slice(&prefix, &from))
+        let task = (self.runtime).spawn_blocking(move || this.slice(&prefix, &from));
+        let slice = task.map(Result::ok).boxed().shared();
+        pending.extend(slice.downgrade().map(|weak| (id, weak)));
+        slice
     }
 
     fn slice(&self, prefix: &[u8], from: &[u8]) -> Slice {
-        let mut slice = Slice {
-            changes: Vec::new(),
-            next: None,
-        };
         let Some((before, after)) = &self.trees else {
-            return slice;
+            return Slice::default();
         };
-        let mut bytes = 0;
+        let (mut changes, mut next, mut bytes) = (Vec::new(), None, 0);
         let differences = View::new(before).differences_from(View::new(after), from);
         for difference in differences.take_while(|item| item.key.starts_with(prefix)) {
             let value = difference.new.map(|value| value.to_bytes());
             bytes += difference.key.len() + value.as_ref().map_or(0, Bytes::len);
-            slice.changes.push(Change {
+            changes.push(Change {
                 cursor: self.anchor,
                 key: Bytes::copy_from_slice(difference.key),
                 value,
             });
-            if slice.changes.len() >= SLICE_DIFFERENCES || bytes >= SLICE_BYTES {
+            if changes.len() >= SLICE_DIFFERENCES || bytes >= NOTIFIED_BYTES {
                 // The smallest key after this one.
-                slice.next = Some([difference.key, &[0]].concat());
+                next = Some([difference.key, &[0]].concat().into());
                 break;
             }
         }
-        slice
+        let changes = changes.into();
+        Slice { changes, next }
     }
 }
 

@@ -340,10 +340,11 @@ impl Driver {
                 member,
                 machine,
                 checkpoints,
+                backlog_bytes,
                 reply,
             } => {
                 let is_new = self.hosts.get(&group).is_none();
-                let group_shared = self.open(now, group, open, machine, checkpoints);
+                let group_shared = self.open(now, group, open, machine, checkpoints, backlog_bytes);
                 if is_new {
                     self.take_member_op(now, group, MemberOp::SetProfile(*member));
                 }
@@ -570,6 +571,7 @@ impl Driver {
         open: Box<OpenGroup>,
         machine: Arc<dyn Machine>,
         choices: CheckpointChoices,
+        backlog_bytes: Option<usize>,
     ) -> Option<Arc<GroupShared>> {
         if let Some(host) = self.hosts.get(&group) {
             return Some(host.group_shared());
@@ -607,7 +609,16 @@ impl Driver {
             told: self.outcomes.0.clone(),
         };
         let known = LastKnownState::new(&self.applied.latest, group, now);
-        let host = Host::new(&self.shared, jobs, &open, machine, checkpoint_task, known);
+        let shared = &self.shared;
+        let host = Host::new(
+            shared,
+            jobs,
+            &open,
+            machine,
+            checkpoint_task,
+            known,
+            backlog_bytes,
+        );
         let group_shared = host.group_shared();
         if let (Bootstrap::Auto { locked: true }, Some(rendezvous)) =
             (open.form, self.discovery.rendezvous())

@@ -53,6 +53,7 @@ impl Stream for Batches {
             if let Some(first) = entry.first() {
                 let (_, changes) = this.open.get_or_insert_with(|| (first.cursor, Vec::new()));
                 changes.extend_from_slice(entry);
+                this.feed.release_taken();
             }
             match &mut this.open {
                 Some(_) if !this.feed.is_comparing() => {

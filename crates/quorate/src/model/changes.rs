@@ -36,18 +36,16 @@ use quorate_state::{
     collections::{Event, Key, RawRange, decode_key, decode_value, event, is_note, split_key},
 };
 use serde::de::DeserializeOwned;
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::JoinHandle,
-};
+use tokio::sync::oneshot;
 
+use super::replay_channel::Receiver;
 use crate::{
     base::{
         broadcast::{Subscriber, Taken},
         position::Position,
-        replacement::{Replacement, Slice},
+        replacement::{PendingSlice, Replacement},
     },
-    limits::{ALL_SUBSCRIBERS_BYTES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
+    limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
 };
 
 /// The changes that whole entries made under one prefix.
@@ -72,7 +70,7 @@ pub(crate) type Subscribed = Result<Subscription, ChangesError>;
 #[derive(Debug)]
 pub(crate) enum Subscription {
     Live(ChangesSubscriber),
-    Replay(mpsc::Receiver<Replayed>),
+    Replay(Receiver),
 }
 
 /// A message from a replay to its subscriber.
@@ -126,9 +124,8 @@ pub enum ChangesError {
     /// [`crate::limits::REPORTED_REMOVALS`] keys.
     #[error(
         "changes up to cursor {0} are missing (a subscriber may fall behind by at most {entries} \
-         entries or {mib} MiB, and all together by {all} MiB; a snapshot may replace entries, and \
-         a large range of keys may be removed at once): read the state at this cursor or later",
-        all = ALL_SUBSCRIBERS_BYTES >> 20,
+         entries or {mib} MiB, and by less while many are slow; a snapshot may replace entries, \
+         and a large range of keys may be removed at once): read the state at this cursor or later",
         entries = SUBSCRIBER_CHANGES,
         mib = SUBSCRIBER_BYTES >> 20
     )]
@@ -223,7 +220,7 @@ enum Source {
     /// Waiting for the driver's reply.
     Asked(oneshot::Receiver<Subscribed>),
     /// A replay sends old changes, and then the live subscription.
-    Replaying(mpsc::Receiver<Replayed>),
+    Replaying(Receiver),
     Live(ChangesSubscriber),
     /// The differences after a snapshot come before the live changes.
     Comparing(ChangesSubscriber, Comparing),
@@ -232,7 +229,7 @@ enum Source {
 
 struct Comparing {
     replacement: Arc<Replacement>,
-    slice: JoinHandle<Slice>,
+    slice: PendingSlice,
 }
 
 impl<K, V> Changes<K, V> {
@@ -283,6 +280,13 @@ impl Feed {
         entry
     }
 
+    /// Drops the batch if all of it was taken, so that a stalled subscriber does not keep it alive.
+    pub(crate) fn release_taken(&mut self) {
+        if self.at > 0 && self.at == self.batch.len() {
+            (self.at, self.batch) = (0, Batch::default());
+        }
+    }
+
     /// Refills the batch, which may stay empty. Returns an error for a gap or a failure, and `None`
     /// at the end of the stream.
     pub(crate) fn poll_refill(
@@ -325,7 +329,7 @@ impl Feed {
     fn poll_replay(
         &mut self,
         cx: &mut Context<'_>,
-        mut replay: mpsc::Receiver<Replayed>,
+        mut replay: Receiver,
     ) -> Poll<Option<Result<(), ChangesError>>> {
         let received = replay.poll_recv(cx);
         self.source = Source::Replaying(replay);
@@ -388,7 +392,7 @@ impl Feed {
             return Some(Err(ChangesError::Missed(anchor)));
         }
         if let Source::Live(subscriber) = std::mem::replace(&mut self.source, Source::End) {
-            let slice = replacement.compare(self.prefix.clone(), self.prefix.to_vec());
+            let slice = replacement.compare(self.prefix.clone(), self.prefix.clone());
             self.source = Source::Comparing(subscriber, Comparing { replacement, slice });
         }
         Some(Err(ChangesError::Lagged(anchor)))
@@ -405,10 +409,10 @@ impl Feed {
             return Poll::Pending;
         };
         // The runtime is being shut down, and with it the network.
-        let Ok(slice) = slice else {
+        let Some(slice) = slice else {
             return Poll::Ready(None);
         };
-        (self.at, self.batch) = (0, slice.changes.into());
+        (self.at, self.batch) = (0, slice.changes);
         self.source = match slice.next {
             Some(from) => {
                 comparing.slice = comparing.replacement.compare(self.prefix.clone(), from);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, ops::Range, path::PathBuf};
 
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, future::join_all};
 use quorate::{
     Bootstrap, Change, Changes, ChangesError, Cursor, Map, Since,
     limits::{BUFFERED_CHANGES, QUEUED_REPLAYS, RUNNING_REPLAYS, SLICE_DIFFERENCES},
@@ -186,6 +186,33 @@ async fn stalled_replays_make_way_and_lose_nothing() {
         assert_keys(changes, 1..end).await;
     }
     one.assert_live(&mut stalled[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subscribers_that_stall_in_more_slices_than_are_retained_lose_nothing() {
+    let one = Single::new().await;
+    let slice = SLICE_DIFFERENCES as u64;
+    let (mut starts, end) = (Vec::new(), 14 * slice);
+    for next in (slice..end).step_by(SLICE_DIFFERENCES) {
+        starts.push((next, one.write(next - slice..next).await));
+    }
+    one.write(end - slice..end).await;
+    one.checkpoint().await;
+
+    let one = one.restart().await;
+    let subscribe = |cursor| one.map.changes(Since::Cursor(cursor));
+    let stalled = starts.into_iter().map(|(next, at)| (next, subscribe(at)));
+    let mut stalled = Vec::from_iter(stalled);
+    // Every second subscriber stops inside its slice, and the others read nothing.
+    let begin = stalled.iter_mut().step_by(2).map(async |(next, changes)| {
+        assert_keys(changes, *next..*next + 300).await;
+        *next += 300;
+    });
+    let mut quick = subscribe(Cursor::ZERO);
+    tokio::join!(join_all(begin), assert_keys(&mut quick, 0..end));
+    let rest = stalled.iter_mut();
+    join_all(rest.map(|(next, changes)| assert_keys(changes, *next..end))).await;
+    one.assert_live(&mut stalled[0].1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

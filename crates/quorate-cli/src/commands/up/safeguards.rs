@@ -23,7 +23,7 @@ use crate::{
         output::log::{Level, event},
         words::parse,
     },
-    platform::memory::available,
+    platform::memory::{address_space_warning, available},
 };
 
 /// The files in a data directory that name the held release. The first one that exists applies.
@@ -114,8 +114,12 @@ impl SafeguardArgs {
             );
             event(Level::Warn, &text);
         }
+        if let Some(warning) = memory.and_then(address_space_warning) {
+            event(Level::Warn, &warning);
+        }
         if let Some(memory) = memory {
             builder = builder.max_log_bytes(memory::log_limit(memory));
+            builder = quorate::unstable::limit_backlogs(builder, memory::backlog_limit(memory));
         }
         builder = match (self.max_state_bytes, memory.map(memory::state_limit)) {
             (Some(Optional(Some(bytes))), _) => builder.max_state_bytes(bytes),

@@ -39,6 +39,14 @@ pub(crate) struct ChangeLog {
 }
 
 impl ChangeLog {
+    /// Creates an empty log. `backlog_bytes` lowers the limit on the queues of all subscribers.
+    pub(in crate::driver) fn new(backlog_bytes: Option<usize>) -> Self {
+        Self {
+            subscribers: Subscribers::new(backlog_bytes),
+            ..Self::default()
+        }
+    }
+
     /// Returns true if there is a subscriber, which must be told when the state is replaced.
     pub(in crate::driver) fn is_watched(&self) -> bool {
         !self.subscribers.is_empty()
@@ -305,6 +313,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn subscribers_that_resume_one_by_one_share_large_values_under_a_small_limit() {
+        let mut history = ChangeLog::new(Some(16 << 20));
+        let large = |index| Change {
+            value: Some(Bytes::from(vec![7; 20_000])),
+            ..change(index, "a1")
+        };
+        history.record(Vec::from_iter((1..=40).map(large)));
+        let resumed = (0..1_000).map(|_| subscribe(&mut history, Since::Cursor(cursor(0))));
+        for subscriber in &Vec::from_iter(resumed) {
+            assert_eq!(drain(subscriber).len(), 40);
+        }
+    }
+
     #[tokio::test]
     async fn an_idle_stream_does_not_hold_its_last_change() {
         let mut history = ChangeLog::default();
@@ -475,6 +497,19 @@ mod tests {
         );
         let mut late = watch(&mut history, Since::Cursor(cursor(50)));
         assert_eq!(take(&mut late, 1).await, [Ok((51, 9, true))]);
+    }
+
+    #[tokio::test]
+    async fn subscribers_at_the_same_key_share_a_slice_of_differences() {
+        let many = 2 * SLICE_DIFFERENCES as u64;
+        let replaced = Arc::new(replacement((state(0..0), 5), (state(0..many), 50)).unwrap());
+        let prefix = Bytes::from_static(PREFIX);
+        let slice = |from: &Bytes| replaced.compare(prefix.clone(), from.clone());
+        let (stalled, first) = (slice(&prefix), slice(&prefix).await.unwrap());
+        let second = slice(first.next.as_ref().unwrap()).await.unwrap();
+        assert!(second.changes[0].key > first.changes.last().unwrap().key);
+        assert!(Arc::ptr_eq(&stalled.await.unwrap().changes, &first.changes));
+        assert_eq!(Arc::strong_count(&first.changes), 1);
     }
 
     #[tokio::test]

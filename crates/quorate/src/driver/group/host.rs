@@ -142,6 +142,7 @@ impl Host {
         machine: Arc<dyn Machine>,
         checkpoint_task: Option<(CheckpointTask, CheckpointHandle)>,
         last_known: LastKnownState,
+        backlog_bytes: Option<usize>,
     ) -> Self {
         let (checkpoint_task, checkpoints) = checkpoint_task.unzip();
         let (label, group) = (open.key.label(), jobs.group);
@@ -185,7 +186,7 @@ impl Host {
             checkpoint_task,
             staging: shared.data_dir().map(|dir| Staging::new(dir.join(STAGING))),
             feed: Broadcast::new(FEED_LIMIT),
-            change_log: ChangeLog::default(),
+            change_log: ChangeLog::new(backlog_bytes),
             replays,
             readiness: Readiness::default(),
             last_known,
@@ -614,6 +615,9 @@ impl Host {
             }
             has_changed
         });
+        if let Some(replays) = &mut self.replays {
+            replays.fit(self.data_bytes, self.enforced_limit);
+        }
     }
 
     /// Marks the group as closed for its handles. Returns the checkpoint task, which may still be

@@ -6,10 +6,10 @@
 //!
 //! A replay needs one of the group's slots to hold a state. When it gets the slot, it takes all
 //! queued readers, so the watchers of a dead peer share a few replays. A stalled reader leaves its
-//! replay, and is queued again once it reads. A replay that has only stalled readers keeps its slot
-//! until another replay needs it.
+//! replay, and is queued again once it reads. The group retains only a few slices for such readers.
+//! A replay that has only stalled readers keeps its slot until another replay needs it.
 //!
-//! Invariant: a reader has been sent all changes up to its `after`, and skips those that it gets
+//! Invariant: a reader has taken all changes up to its `after`, and skips those that it gets
 //! again. Each step asks the driver how to continue from the lowest `after`. Once the driver's
 //! buffer covers that position, the driver returns live queues that start there, so the switch has
 //! no gap.
@@ -33,12 +33,12 @@ use quorate_net::with_causes;
 use quorate_state::{Fork, Machine};
 use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     task::{JoinSet, spawn_blocking},
     time::{Instant, timeout, timeout_at},
 };
 
-use super::routing::route;
+use super::{routing::route, subscribers::batches};
 use crate::{
     base::position::Position,
     base::stored_tree,
@@ -52,6 +52,7 @@ use crate::{
         changes::{Batch, ChangesError, Replayed},
         log_segment::Segment,
         replay::Replayer,
+        replay_channel::{self, Receiver, Sender},
     },
 };
 
@@ -63,6 +64,8 @@ pub(super) struct ReplayContext {
     /// The directory that has one vault for each history.
     pub(super) vaults: PathBuf,
     pub(super) slots: Arc<Semaphore>,
+    /// One permit for each slice that is retained for stalled readers.
+    pub(super) retained: Arc<Semaphore>,
     /// The readers of the next replay, which waits for a slot.
     pub(super) queued: Mutex<Vec<Reader>>,
 }
@@ -71,7 +74,7 @@ pub(super) struct ReplayContext {
 pub(super) struct Reader {
     prefix: Bytes,
     after: Position,
-    sender: mpsc::Sender<Replayed>,
+    sender: Sender,
     admitted: OwnedSemaphorePermit,
 }
 
@@ -90,6 +93,16 @@ struct Replay {
 struct Work {
     replayer: Replayer,
     log: Segment,
+}
+
+/// The changes of one slice of the log, by prefix.
+type Slice = BTreeMap<Bytes, Arc<[Batch]>>;
+
+/// A slice, and the readers that have yet to take it.
+#[derive(Default)]
+struct Offered {
+    slice: Slice,
+    readers: JoinSet<Option<Reader>>,
 }
 
 impl ReplayContext {
@@ -131,9 +144,8 @@ impl Reader {
         prefix: Bytes,
         after: Position,
         admitted: OwnedSemaphorePermit,
-    ) -> (Self, mpsc::Receiver<Replayed>) {
-        // One slice waits for the subscriber while the replay computes the next.
-        let (sender, replayed) = mpsc::channel(1);
+    ) -> (Self, Receiver) {
+        let (sender, replayed) = replay_channel::channel();
         let reader = Self {
             prefix,
             after,
@@ -150,8 +162,12 @@ impl Reader {
     /// Sends the last message, without waiting for the subscriber.
     fn finish(self, last: Replayed) {
         drop(self.admitted);
-        if let Err(mpsc::error::TrySendError::Full(last)) = self.sender.try_send(last) {
-            tokio::spawn(async move { drop(self.sender.send(last).await) });
+        self.sender.finish(last);
+    }
+
+    fn advance(&mut self, to: Cursor) {
+        if to.index > self.after.cursor.index {
+            self.after.cursor = to;
         }
     }
 }
@@ -267,15 +283,16 @@ impl Replay {
     async fn play(&mut self) -> Option<()> {
         let prefixes = self.readers.iter().map(|it| (it.prefix.clone(), ()));
         let prefixes = Arc::new(BTreeMap::from_iter(prefixes));
-        loop {
-            let (prefixes, after) = (Arc::clone(&prefixes), self.after()?.cursor);
-            let Some(mut work) = self.work.take_if(|work| !work.is_done()) else {
-                return Some(());
-            };
+        let (mut after, mut offered) = (self.after()?.cursor, Offered::default());
+        // The readers take one slice while the next is computed.
+        while let Some(mut work) = self.work.take_if(|work| !work.is_done()) {
+            let prefixes = Arc::clone(&prefixes);
             let applying = spawn_blocking(move || (work.apply_slice(&prefixes, after.index), work));
             let (changes, work) = applying.await.ok()?;
             let (applied, first) = (work.replayer.applied(), work.log.end());
             self.work = Some(work);
+            self.wait_for_readers(offered).await;
+            after = self.after()?.cursor;
             let Some(changes) = changes else {
                 tracing::warn!(
                     target: "quorate::group", %applied, "a watch cannot replay the log further"
@@ -285,31 +302,35 @@ impl Replay {
                 self.release();
                 return Some(());
             };
-            self.deliver(&changes, applied).await;
+            offered = self.offer(changes, applied);
         }
+        self.wait_for_readers(offered).await;
+        Some(())
     }
 
-    /// Sends a slice that ends at `applied`, and waits until the readers have room for it.
-    async fn deliver(&mut self, changes: &BTreeMap<Bytes, Batch>, applied: Cursor) {
-        let mut stalled = JoinSet::new();
+    /// Offers a slice that ends at `applied` to the readers for which it has changes.
+    fn offer(&mut self, slice: Slice, applied: Cursor) -> Offered {
+        let mut readers = JoinSet::new();
         for mut reader in mem::take(&mut self.readers) {
             let is_new = applied.index > reader.after.cursor.index;
-            if is_new {
-                reader.after.cursor = applied;
-            }
-            let batch = changes.get(&reader.prefix).filter(|_| is_new).cloned();
-            match batch.map(|it| reader.sender.try_send(Replayed::Changes(it))) {
-                Some(Err(mpsc::error::TrySendError::Full(batch))) => {
-                    stalled.spawn(async move {
-                        let sent = reader.sender.send(batch).await;
-                        sent.is_ok().then_some(reader)
-                    });
-                }
-                _ => self.readers.extend(Some(reader).filter(Reader::is_open)),
+            if let Some(batches) = slice.get(&reader.prefix).filter(|_| is_new) {
+                let reached = reader.sender.offer(batches, applied);
+                readers.spawn(async move {
+                    reader.advance(reached.await.ok()?);
+                    Some(reader)
+                });
+            } else if reader.is_open() {
+                reader.advance(applied);
+                self.readers.push(reader);
             }
         }
+        Offered { slice, readers }
+    }
+
+    /// Waits until the readers have taken the slice. Stalled readers leave the replay.
+    async fn wait_for_readers(&mut self, Offered { slice, mut readers }: Offered) {
         loop {
-            if collect(&mut stalled, &mut self.readers, self.patience).await {
+            if collect(&mut readers, &mut self.readers, self.patience).await {
                 return;
             }
             if !self.readers.is_empty() || !self.renew_slot() {
@@ -319,12 +340,15 @@ impl Replay {
         // Readers at different positions stall at different slices, so their waits add up.
         self.patience = REPLAY_SHORT_STALL;
         let context = Arc::clone(&self.context);
+        let permit = Arc::clone(&context.retained).try_acquire_owned();
+        let retained = permit.ok().zip(Some(slice));
         tokio::spawn(async move {
-            while let Some(reader) = stalled.join_next().await {
+            while let Some(reader) = readers.join_next().await {
                 if let Ok(Some(reader)) = reader {
                     context.enqueue(reader);
                 }
             }
+            drop(retained);
         });
     }
 
@@ -365,17 +389,13 @@ impl Work {
 
     /// Applies one slice and returns its changes after `after`, by prefix. Returns `None` if the
     /// log lacks the next entry or the machine cannot apply it.
-    fn apply_slice(
-        &mut self,
-        prefixes: &BTreeMap<Bytes, ()>,
-        after: Index,
-    ) -> Option<BTreeMap<Bytes, Batch>> {
+    fn apply_slice(&mut self, prefixes: &BTreeMap<Bytes, ()>, after: Index) -> Option<Slice> {
         let entries = self.log.slice_after(self.replayer.applied().index)?;
         self.replayer.apply(entries, false).ok()?;
         let mut changes = self.replayer.replica.take_changes();
         changes.retain(|change| change.cursor.index > after);
         let routed = route(prefixes, &changes).into_iter();
-        Some(routed.map(|(prefix, it)| (prefix, it.into())).collect())
+        Some(routed.map(|(prefix, it)| (prefix, batches(&it))).collect())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The live subscribers of a group, by key prefix, and the memory limit that they share.
 
-use std::{collections::BTreeMap, iter};
+use std::{collections::BTreeMap, iter, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::Cursor;
@@ -30,6 +30,8 @@ const COPIED: usize = (1 << 10) + OVERHEAD;
 
 #[derive(Debug, Default)]
 pub(super) struct Subscribers {
+    /// The limit on the memory of all queues, if it is to be below [`ALL_SUBSCRIBERS_BYTES`].
+    limit: Option<usize>,
     by_prefix: BTreeMap<Bytes, Broadcast<Notification, Cursor>>,
     /// The changes and subscriptions until dropped subscribers are removed. Each removal visits all
     /// subscribers, so as many steps pay for it.
@@ -39,6 +41,13 @@ pub(super) struct Subscribers {
 }
 
 impl Subscribers {
+    pub(super) fn new(limit: Option<usize>) -> Self {
+        Self {
+            limit,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.by_prefix.values().all(Broadcast::is_idle)
     }
@@ -103,14 +112,15 @@ impl Subscribers {
     /// Empties the longest queues if all queues together come near their limit. Their subscribers
     /// learn that they have missed the changes up to `latest`.
     pub(super) fn enforce_limit(&mut self, latest: Cursor) {
-        let step = ALL_SUBSCRIBERS_BYTES / 4;
+        let limit = self.limit.unwrap_or(usize::MAX).min(ALL_SUBSCRIBERS_BYTES);
+        let step = limit / 4;
         if self.growth < step {
             return;
         }
         self.growth = 0;
         let memory = |it: &Self| it.by_prefix.values().map(Broadcast::memory).sum::<usize>();
-        let mut longest = ALL_SUBSCRIBERS_BYTES;
-        while memory(self) > ALL_SUBSCRIBERS_BYTES - step {
+        let mut longest = limit;
+        while memory(self) > limit - step {
             longest = longest * 3 / 4;
             for broadcast in self.by_prefix.values_mut() {
                 broadcast.break_off_above(longest, &latest);
@@ -146,8 +156,14 @@ fn missed<V>(
     route(prefixes, &Vec::from_iter(late))
 }
 
-/// Cuts changes into batches of whole entries. `copied_for` is the number of subscribers for which
-/// alone the changes were copied from the buffer.
+/// Cuts changes into batches of whole entries.
+pub(super) fn batches(changes: &[Change]) -> Arc<[Batch]> {
+    let batches = notifications(changes, None);
+    batches.map(|(batch, _)| batch).collect()
+}
+
+/// As [`batches`], with their sizes. `copied_for` is the number of subscribers for which alone the
+/// changes were copied from the buffer.
 fn notifications(
     mut changes: &[Change],
     copied_for: Option<usize>,
@@ -161,7 +177,7 @@ fn notifications(
                 break;
             }
             (size.items, size.bytes) = (size.items + 1, size.bytes + bytes);
-            copied += entry.iter().map(|it| cost(it).min(COPIED)).sum::<usize>();
+            copied += entry.iter().map(cost_of_copy).sum::<usize>();
             length += entry.len();
         }
         size.unshared += copied_for.map_or(0, |subscribers| copied / subscribers);
@@ -173,4 +189,11 @@ fn notifications(
 
 fn cost(change: &Change) -> usize {
     change.key.len() + change.value.as_ref().map_or(0, Bytes::len) + OVERHEAD
+}
+
+fn cost_of_copy(change: &Change) -> usize {
+    match cost(change) {
+        small if small <= COPIED => small,
+        _ => size_of::<Change>(),
+    }
 }
