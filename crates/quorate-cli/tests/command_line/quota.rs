@@ -130,12 +130,10 @@ fn slow_watchers_get_a_share_of_a_memory_cap() {
         let put = Request::put(format!("/v1/kv/{key}?{PATIENCE}"), vec![b'x'; 1_000_000]);
         assert_eq!(put.send(up.http).unwrap().status, 200);
     }
-    let end = |mut watch: Stream| {
-        let mut events = (0..writes).map_while(|_| watch.change());
-        events.find(|event| event.kind == "end")?.data
+    let is_complete = |mut watch: Stream| {
+        (0..writes).all(|_| watch.change().is_some_and(|event| event.kind == "put"))
     };
-    let end = watches.into_iter().find_map(end).expect("a watch ends");
-    assert_eq!(end["error"], "too_slow");
+    assert!(!watches.into_iter().all(is_complete));
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

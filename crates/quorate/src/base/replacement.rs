@@ -9,17 +9,14 @@
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError, Weak},
 };
 
 use bytes::Bytes;
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, Shared, WeakShared},
-};
 use quorate_core::Cursor;
 use quorate_state::{Change, View, tree::Tree};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::watch};
 
 use crate::limits::{NOTIFIED_BYTES, SLICE_DIFFERENCES};
 
@@ -33,14 +30,14 @@ pub(crate) struct Replacement {
     new_history: bool,
     runtime: Handle,
     /// The slices that subscribers wait for or have yet to take, by prefix and first key.
-    pending: Mutex<HashMap<(Bytes, Bytes), WeakShared<Computation>>>,
+    pending: Mutex<HashMap<(Bytes, Bytes), Weak<Computed>>>,
 }
 
-/// Yields a slice, or `None` if the runtime is shutting down.
-type Computation = BoxFuture<'static, Option<Slice>>;
+/// Has a slice once that is computed.
+type Computed = watch::Receiver<Option<Slice>>;
 
-/// A slice that is being computed.
-pub(crate) type PendingSlice = Shared<Computation>;
+/// Yields a slice, or `None` if the runtime is shutting down.
+pub(crate) type PendingSlice = Pin<Box<dyn Future<Output = Option<Slice>> + Send + Sync>>;
 
 /// Some of the differences, in key order.
 #[derive(Clone, Default, Debug)]
@@ -105,22 +102,31 @@ impl Replacement {
 
     /// Starts to compute one slice of the differences under `prefix`, beginning at the key `from`.
     pub(crate) fn compare(self: &Arc<Self>, prefix: Bytes, from: Bytes) -> PendingSlice {
+        let computed = self.share(prefix, from);
+        Box::pin(async move {
+            let mut own = Computed::clone(&computed);
+            own.wait_for(Option::is_some).await.ok()?.clone()
+        })
+    }
+
+    fn share(self: &Arc<Self>, prefix: Bytes, from: Bytes) -> Arc<Computed> {
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         let id = (prefix.clone(), from.clone());
-        if let Some(shared) = pending.get(&id).and_then(WeakShared::upgrade) {
+        if let Some(shared) = pending.get(&id).and_then(Weak::upgrade) {
             return shared;
         }
         // Removing taken slices only when the map is full keeps the cost per slice constant.
         if pending.len() == pending.capacity() {
-            pending.retain(|_, slice| slice.upgrade().is_some());
+            pending.retain(|_, slice| slice.strong_count() > 0);
             let kept = pending.len();
             pending.reserve(kept);
         }
-        let this = Arc::clone(self);
-        let task = (self.runtime).spawn_blocking(move || this.slice(&prefix, &from));
-        let slice = task.map(Result::ok).boxed().shared();
-        pending.extend(slice.downgrade().map(|weak| (id, weak)));
-        slice
+        let (this, (sender, computed)) = (Arc::clone(self), watch::channel(None));
+        let compute = move || drop(sender.send(Some(this.slice(&prefix, &from))));
+        drop(self.runtime.spawn_blocking(compute));
+        let computed = Arc::new(computed);
+        pending.insert(id, Arc::downgrade(&computed));
+        computed
     }
 
     fn slice(&self, prefix: &[u8], from: &[u8]) -> Slice {

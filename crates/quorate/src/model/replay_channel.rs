@@ -17,7 +17,11 @@ use super::changes::{Batch, Replayed};
 
 /// The replay's end.
 #[derive(Debug)]
-pub(crate) struct Sender(mpsc::Sender<Message>);
+pub(crate) struct Sender {
+    messages: mpsc::Sender<Message>,
+    /// Whether the subscriber came too late for all of the last offer.
+    was_late: bool,
+}
 
 /// The subscriber's end. Dropping it cancels the subscription.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ enum Message {
 #[derive(Debug)]
 struct Offer {
     batches: Weak<[Batch]>,
+    /// Keeps the first batch alive, so that a subscriber that polls only rarely makes progress.
+    first: Option<Batch>,
     taken: usize,
     /// The cursor of the last change that was taken.
     reached: Cursor,
@@ -47,23 +53,25 @@ pub(crate) fn channel() -> (Sender, Receiver) {
     // The sender waits for the reply to an offer, so there is always room for its next message.
     let (sender, messages) = mpsc::channel(1);
     let offer = None;
-    (Sender(sender), Receiver { messages, offer })
+    let sender = Sender {
+        messages: sender,
+        was_late: false,
+    };
+    (sender, Receiver { messages, offer })
 }
 
 impl Sender {
     pub(crate) fn is_closed(&self) -> bool {
-        self.0.is_closed()
+        self.messages.is_closed()
     }
 
     /// Offers the batches of a slice that ends at `end`, for as long as the caller keeps them.
-    ///
-    /// The reply is the cursor up to which the subscriber has taken the slice, or zero. It comes
-    /// when the subscriber takes the last batch or asks for a dropped one, and fails if the
-    /// subscriber has gone. The caller must await it before it sends anything else.
+    /// The caller must pass the result to [`Self::reached`] before it sends anything else.
     pub(crate) fn offer(&self, batches: &Arc<[Batch]>, end: Cursor) -> oneshot::Receiver<Cursor> {
         let (reply, reached) = oneshot::channel();
-        drop(self.0.try_send(Message::Offer(Box::new(Offer {
+        drop(self.messages.try_send(Message::Offer(Box::new(Offer {
             batches: Arc::downgrade(batches),
+            first: batches.first().filter(|_| self.was_late).cloned(),
             taken: 0,
             reached: Cursor::ZERO,
             end,
@@ -72,9 +80,21 @@ impl Sender {
         reached
     }
 
+    /// Waits until the subscriber takes the last batch or asks for a dropped one. Returns the
+    /// cursor up to which it has taken the slice, which may be zero, or `None` if it has gone.
+    pub(crate) async fn reached(&mut self, reply: oneshot::Receiver<Cursor>) -> Option<Cursor> {
+        let reached = tokio::select! {
+            reached = reply => reached.ok()?,
+            // An offer that races with the drop of the receiver can stay in the channel.
+            () = self.messages.closed() => return None,
+        };
+        self.was_late = reached == Cursor::ZERO;
+        Some(reached)
+    }
+
     /// Sends the last message, without waiting for the subscriber.
     pub(crate) fn finish(self, last: Replayed) {
-        drop(self.0.try_send(Message::Last(Box::new(last))));
+        drop(self.messages.try_send(Message::Last(Box::new(last))));
     }
 }
 
@@ -100,9 +120,12 @@ impl Receiver {
 
     fn take_offered(&mut self) -> Option<Batch> {
         let mut offer = self.offer.take()?;
+        let first = offer.first.take();
         let Some(batches) = offer.batches.upgrade() else {
-            offer.reply.send(offer.reached).unwrap_or_default();
-            return None;
+            let last = first.as_ref().and_then(|batch| batch.last());
+            let reached = last.map_or(offer.reached, |it| it.cursor);
+            offer.reply.send(reached).unwrap_or_default();
+            return first;
         };
         let batch = batches.get(offer.taken).cloned();
         offer.taken += 1;
@@ -169,6 +192,16 @@ mod tests {
             assert!(value.is_unique());
             assert!(take(&mut receiver, 1).is_empty());
             assert_eq!(reached.try_recv(), Ok(position));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_subscriber_that_is_always_late_gets_a_batch_of_every_second_offer() {
+        let (mut sender, mut receiver) = channel();
+        for (taken, position) in [(0, Cursor::ZERO), (1, cursor(1)), (0, Cursor::ZERO)] {
+            let reply = sender.offer(&slice(&Bytes::new()), cursor(9));
+            assert_eq!(take(&mut receiver, 3).len(), taken);
+            assert_eq!(sender.reached(reply).await, Some(position));
         }
     }
 }

@@ -19,10 +19,10 @@ pub(super) fn log_limit(memory: u64) -> u64 {
     memory / 8
 }
 
-/// Returns the limit on the changes that wait for slow watchers. The minimum holds the buffer of
-/// changes, which one watcher may get when it resumes.
+/// Returns the limit on the changes that wait for slow watchers. One watcher that resumes may get
+/// the whole buffer of changes, which then counts twice, and queues are emptied at three quarters.
 pub(super) fn backlog_limit(memory: u64) -> usize {
-    usize::try_from(memory / 16).map_or(usize::MAX, |it| it.max(2 * BUFFERED_CHANGE_BYTES))
+    usize::try_from(memory / 16).map_or(usize::MAX, |it| it.max(3 * BUFFERED_CHANGE_BYTES))
 }
 
 #[cfg(test)]
@@ -33,6 +33,6 @@ mod tests {
     fn a_small_memory_still_gets_a_limit() {
         assert_eq!(state_limit(1000 << 20), 200 << 20);
         assert_eq!(state_limit(128 << 20), 4 << 20);
-        assert_eq!(backlog_limit(128 << 20), 16 << 20);
+        assert_eq!(backlog_limit(128 << 20), 24 << 20);
     }
 }

@@ -6,7 +6,7 @@ mod resume;
 mod routing;
 mod subscribers;
 
-use std::sync::Arc;
+use std::{cell::RefCell, collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId};
@@ -113,10 +113,14 @@ impl ChangeLog {
             return;
         };
         // Merge with a replacement that is still queued, so that a queue never holds more than two
-        // states.
+        // states. Subscribers that shared a replacement also share the merged one, and its slices.
+        let merged = RefCell::new(HashMap::new());
         let merge = |waiting: &Notification| match waiting {
             Notification::Replaced(before) => {
-                Some(Notification::Replaced(Arc::new(before.then(&replaced))))
+                let mut merged = merged.borrow_mut();
+                let merged = merged.entry(Arc::as_ptr(before));
+                let merged = merged.or_insert_with(|| Arc::new(before.then(&replaced)));
+                Some(Notification::Replaced(Arc::clone(merged)))
             }
             Notification::Changes(_) => None,
         };
@@ -186,7 +190,10 @@ mod tests {
     use super::*;
     use crate::{
         base::{broadcast::Taken, position::Position},
-        limits::{ALL_SUBSCRIBERS_BYTES, BUFFERED_CHANGES, SLICE_DIFFERENCES, SUBSCRIBER_CHANGES},
+        limits::{
+            ALL_SUBSCRIBERS_BYTES, BUFFERED_CHANGE_BYTES, BUFFERED_CHANGES, SLICE_DIFFERENCES,
+            SUBSCRIBER_CHANGES,
+        },
         model::changes::{Changes, Feed, Subscription},
     };
 
@@ -509,7 +516,36 @@ mod tests {
         let second = slice(first.next.as_ref().unwrap()).await.unwrap();
         assert!(second.changes[0].key > first.changes.last().unwrap().key);
         assert!(Arc::ptr_eq(&stalled.await.unwrap().changes, &first.changes));
-        assert_eq!(Arc::strong_count(&first.changes), 1);
+    }
+
+    #[tokio::test]
+    async fn subscribers_share_a_merged_replacement() {
+        let mut history = ChangeLog::default();
+        let subscribers = [(); 2].map(|()| subscribe(&mut history, Since::Now));
+        for at in [50, 90] {
+            let replaced = replacement((state(0..1), at - 40), (state(0..2), at));
+            history.replace(cursor(at), replaced);
+        }
+        let cx = Context::from_waker(Waker::noop());
+        let [one, other] = subscribers.map(|it| match it.poll_take(&cx) {
+            Poll::Ready(Taken::Item(Notification::Replaced(merged))) => merged,
+            other => panic!("{other:?}"),
+        });
+        assert!(Arc::ptr_eq(&one, &other));
+    }
+
+    #[test]
+    fn the_least_limit_of_the_command_holds_one_subscriber_of_the_whole_buffer() {
+        let mut history = ChangeLog::new(Some(3 * BUFFERED_CHANGE_BYTES));
+        let small = |index| Change {
+            value: Some(Bytes::from(vec![7; 950])),
+            ..change(index, "a1")
+        };
+        let last = BUFFERED_CHANGES as u64;
+        history.record(Vec::from_iter((1..=last).map(small)));
+        let subscriber = subscribe(&mut history, Since::Cursor(cursor(0)));
+        history.record(vec![small(last + 1)]);
+        assert_eq!(drain(&subscriber).len(), BUFFERED_CHANGES + 1);
     }
 
     #[tokio::test]

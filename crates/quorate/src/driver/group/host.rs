@@ -609,15 +609,15 @@ impl Host {
         self.status.send_if_modified(|status| {
             let has_changed = status.refresh(view, &shown);
             self.enforced_limit = status.max_state_bytes.filter(|_| status.enforces_quota);
+            if let Some(replays) = &self.replays {
+                replays.fit(self.data_bytes, status.max_state_bytes);
+            }
             self.alarms.observe(status);
             if let Some(host) = env::host().filter(|_| has_changed) {
                 host.report(status.summary());
             }
             has_changed
         });
-        if let Some(replays) = &mut self.replays {
-            replays.fit(self.data_bytes, self.enforced_limit);
-        }
     }
 
     /// Marks the group as closed for its handles. Returns the checkpoint task, which may still be

@@ -18,12 +18,15 @@
 //! would overflow that queue.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     future::Future,
     mem,
     path::{Path, PathBuf},
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -42,7 +45,7 @@ use super::{routing::route, subscribers::batches};
 use crate::{
     base::position::Position,
     base::stored_tree,
-    limits::{REPLAY_SHORT_STALL, REPLAY_STALL},
+    limits::{REPLAY_SHORT_STALL, REPLAY_STALL, RETAINED_SLICES, RUNNING_REPLAYS},
     mailbox::{
         replay::{Resume, Resumed, Start},
         request::Request,
@@ -64,8 +67,10 @@ pub(super) struct ReplayContext {
     /// The directory that has one vault for each history.
     pub(super) vaults: PathBuf,
     pub(super) slots: Arc<Semaphore>,
-    /// One permit for each slice that is retained for stalled readers.
-    pub(super) retained: Arc<Semaphore>,
+    /// Whether the state is so large that a replay takes all slots.
+    pub(super) is_large: AtomicBool,
+    /// The slices that stalled readers have yet to take, oldest first.
+    pub(super) retained: Mutex<VecDeque<Arc<Slice>>>,
     /// The readers of the next replay, which waits for a slot.
     pub(super) queued: Mutex<Vec<Reader>>,
 }
@@ -96,7 +101,7 @@ struct Work {
 }
 
 /// The changes of one slice of the log, by prefix.
-type Slice = BTreeMap<Bytes, Arc<[Batch]>>;
+pub(super) type Slice = BTreeMap<Bytes, Arc<[Batch]>>;
 
 /// A slice, and the readers that have yet to take it.
 #[derive(Default)]
@@ -131,6 +136,36 @@ impl ReplayContext {
     /// Removes the queued readers whose subscribers have gone.
     pub(super) fn prune(&self) {
         self.queued().retain(Reader::is_open);
+    }
+
+    /// Queues each of the stalled readers once it has taken the slice, or has found it dropped.
+    fn retain(self: &Arc<Self>, Offered { slice, mut readers }: Offered) {
+        let slice = Arc::new(slice);
+        let (context, own) = (Arc::clone(self), Arc::downgrade(&slice));
+        let mut retained = self.retained();
+        if retained.len() == RETAINED_SLICES {
+            retained.pop_front();
+        }
+        retained.push_back(slice);
+        tokio::spawn(async move {
+            while let Some(reader) = readers.join_next().await {
+                if let Ok(Some(reader)) = reader {
+                    context.enqueue(reader);
+                }
+            }
+            (context.retained()).retain(|it| Arc::as_ptr(it) != own.as_ptr());
+        });
+    }
+
+    fn slots_per_replay(&self) -> u32 {
+        match self.is_large.load(Ordering::Relaxed) {
+            true => RUNNING_REPLAYS as u32,
+            false => 1,
+        }
+    }
+
+    fn retained(&self) -> MutexGuard<'_, VecDeque<Arc<Slice>>> {
+        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn queued(&self) -> MutexGuard<'_, Vec<Reader>> {
@@ -175,7 +210,8 @@ impl Reader {
 impl Replay {
     /// Serves the queued readers. Returns when none is left, or when the network has closed.
     async fn run(&mut self) -> Option<()> {
-        self.slot = Arc::clone(&self.context.slots).acquire_owned().await.ok();
+        let (slots, count) = (&self.context.slots, self.context.slots_per_replay());
+        self.slot = Arc::clone(slots).acquire_many_owned(count).await.ok();
         self.readers = mem::take(&mut self.context.queued());
         let genesis = self.readers.first()?.after.genesis;
         for other in (self.readers).extract_if(.., |it| it.after.genesis != genesis) {
@@ -314,9 +350,10 @@ impl Replay {
         for mut reader in mem::take(&mut self.readers) {
             let is_new = applied.index > reader.after.cursor.index;
             if let Some(batches) = slice.get(&reader.prefix).filter(|_| is_new) {
-                let reached = reader.sender.offer(batches, applied);
+                let reply = reader.sender.offer(batches, applied);
                 readers.spawn(async move {
-                    reader.advance(reached.await.ok()?);
+                    let reached = reader.sender.reached(reply).await?;
+                    reader.advance(reached);
                     Some(reader)
                 });
             } else if reader.is_open() {
@@ -328,9 +365,9 @@ impl Replay {
     }
 
     /// Waits until the readers have taken the slice. Stalled readers leave the replay.
-    async fn wait_for_readers(&mut self, Offered { slice, mut readers }: Offered) {
+    async fn wait_for_readers(&mut self, mut offered: Offered) {
         loop {
-            if collect(&mut readers, &mut self.readers, self.patience).await {
+            if collect(&mut offered.readers, &mut self.readers, self.patience).await {
                 return;
             }
             if !self.readers.is_empty() || !self.renew_slot() {
@@ -339,17 +376,7 @@ impl Replay {
         }
         // Readers at different positions stall at different slices, so their waits add up.
         self.patience = REPLAY_SHORT_STALL;
-        let context = Arc::clone(&self.context);
-        let permit = Arc::clone(&context.retained).try_acquire_owned();
-        let retained = permit.ok().zip(Some(slice));
-        tokio::spawn(async move {
-            while let Some(reader) = readers.join_next().await {
-                if let Ok(Some(reader)) = reader {
-                    context.enqueue(reader);
-                }
-            }
-            drop(retained);
-        });
+        self.context.retain(offered);
     }
 
     /// Waits for `future`, and gives up the slot if the wait delays another replay.
@@ -369,7 +396,8 @@ impl Replay {
     fn renew_slot(&mut self) -> bool {
         // The semaphore is fair: the permit comes back only if no other replay is queued.
         self.slot = None;
-        self.slot = Arc::clone(&self.context.slots).try_acquire_owned().ok();
+        let (slots, count) = (&self.context.slots, self.context.slots_per_replay());
+        self.slot = Arc::clone(slots).try_acquire_many_owned(count).ok();
         self.slot.is_some()
     }
 

@@ -8,13 +8,17 @@
 //! A subscription waits while the peer recovers. Before the checkpoint is loaded the driver cannot
 //! tell what is reproducible, and re-applying the log could overflow a live subscriber's queue.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GroupId, GroupView};
 use quorate_state::Machine;
 use quorate_vault::CheckpointId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::{
     ChangeLog,
@@ -23,7 +27,7 @@ use super::{
 use crate::{
     base::position::Position,
     base::stored_tree,
-    limits::{QUEUED_REPLAYS, RETAINED_SLICES, RUNNING_REPLAYS},
+    limits::{QUEUED_REPLAYS, RUNNING_REPLAYS},
     mailbox::{
         replay::{Resume, Resumed, Start},
         shared::Shared,
@@ -77,8 +81,6 @@ pub(crate) struct Replays {
     /// One permit for each subscriber that is in a replay or waits for one.
     admitted: Arc<Semaphore>,
     waiting: Vec<Pending>,
-    /// A slot that no replay gets while the state is large.
-    withheld: Option<OwnedSemaphorePermit>,
 }
 
 impl Replays {
@@ -98,25 +100,22 @@ impl Replays {
                 machine,
                 vaults,
                 slots: Arc::new(Semaphore::new(RUNNING_REPLAYS)),
-                retained: Arc::new(Semaphore::new(RETAINED_SLICES)),
+                is_large: false.into(),
+                retained: Default::default(),
                 queued: Default::default(),
             }),
             checkpoints,
             unusable: BTreeSet::new(),
             admitted: Arc::new(Semaphore::new(QUEUED_REPLAYS)),
             waiting: Vec::new(),
-            withheld: None,
         }
     }
 
-    /// Withholds a slot while the state is above a quarter of its quota. A quota that fits the
-    /// memory leaves room for only one more copy of a large state.
-    pub(crate) fn fit(&mut self, state_bytes: u64, quota: Option<u64>) {
-        if quota.is_none_or(|quota| state_bytes <= quota / 4) {
-            self.withheld = None;
-        } else if self.withheld.is_none() {
-            self.withheld = Arc::clone(&self.context.slots).try_acquire_owned().ok();
-        }
+    /// Lets replays run one at a time while the state is above a quarter of its quota. A quota that
+    /// fits the memory leaves room for only one more copy of a large state.
+    pub(crate) fn fit(&self, state_bytes: u64, quota: Option<u64>) {
+        let is_large = quota.is_some_and(|quota| state_bytes > quota / 4);
+        self.context.is_large.store(is_large, Ordering::Relaxed);
     }
 
     /// Answers the waiting requests that can be answered now.
