@@ -36,17 +36,42 @@ fn packets_fit_a_tunnel_from_the_first_write_on() {
 }
 
 #[test]
-fn large_values_cross_a_slow_link_once() {
-    const WRITES: u64 = 3;
-    const VALUE: u64 = 1_000_000;
+fn voters_commit_large_values_over_a_slow_link() {
     let Some(lan) = Lan::new(1_500) else { return };
     lan.hosts.iter().for_each(|host| host.throttle("10mbit"));
     let _peers = lan.group();
-    for _ in 0..WRITES {
+    for _ in 0..3 {
         let put = ["put", "blob", "-", "--timeout-ms", "50000"];
-        lan.hosts[0].run(&put, &[7; VALUE as usize]).code(0);
+        lan.hosts[0].run(&put, &vec![7; 1_000_000]).code(0);
     }
-    // Two followers need each value, and a forward to the leader may add a third copy.
+}
+
+#[test]
+fn large_values_cross_a_slow_link_once() {
+    const WRITES: u8 = 3;
+    const VALUE: usize = 1_000_000;
+    let Some(lan) = Lan::new(1_500) else { return };
+    lan.hosts.iter().for_each(|host| host.throttle("10mbit"));
+    // A busy machine can cause an election, after which a write is rightly sent again. The
+    // followers are therefore readers.
+    let leader = lan.hosts[0].up("--memory --listen 0.0.0.0:7000");
+    let joining = format!(
+        "--memory --listen 0.0.0.0:7000 --reader --peer {}",
+        lan::ticket(&leader)
+    );
+    let readers = &lan.hosts[1..];
+    let _readers = Vec::from_iter(readers.iter().map(|host| host.up(&joining)));
+    lan.hosts[0].put("start", b"");
+    readers.iter().for_each(|it| it.assert_value("start", b""));
+    for value in (0..WRITES).map(|byte| vec![byte; VALUE]) {
+        let put = ["put", "blob", "-", "--timeout-ms", "50000"];
+        lan.hosts[0].run(&put, &value).code(0);
+        readers
+            .iter()
+            .for_each(|it| it.assert_value("blob", &value));
+    }
+    // Each of the two followers needs one copy.
     let sent: u64 = lan.hosts.iter().map(lan::Host::sent).sum();
-    assert!(sent < WRITES * VALUE * 4, "{sent} bytes");
+    let copies = sent as f64 / (f64::from(WRITES) * VALUE as f64);
+    assert!((2.0..3.0).contains(&copies), "{copies} copies");
 }
