@@ -4,10 +4,10 @@
 //! therefore loads its own copy of the state and applies the log to it on blocking threads, one
 //! slice at a time and no faster than its readers take the changes.
 //!
-//! A replay needs one of the group's slots to hold a state. When it gets the slot, it takes all
-//! queued readers, so the watchers of a dead peer share a few replays. A stalled reader leaves its
-//! replay, and is queued again once it reads. The group retains only a few slices for such readers.
-//! A replay that has only stalled readers keeps its slot until another replay needs it.
+//! A replay needs one of the group's slots to hold a state, or all of them if the state is large.
+//! It then takes all queued readers, so the watchers of a dead peer share a few replays. A stalled
+//! reader leaves its replay, and is queued again once it reads. The group retains only a few slices
+//! for such readers. A replay that has only stalled readers keeps its slot until another needs it.
 //!
 //! Invariant: a reader has taken all changes up to its `after`, and skips those that it gets
 //! again. Each step asks the driver how to continue from the lowest `after`. Once the driver's
