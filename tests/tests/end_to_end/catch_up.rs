@@ -7,8 +7,8 @@ use std::{
 };
 
 use crate::common::{
-    assert_equal, fill, peer_in, preload, rendezvous_dir, short_log, soon, steady, wait_caught_up,
-    wait_for,
+    assert_equal, fill, groups, peer_in, preload, rendezvous_dir, short_log, soon, steady,
+    wait_caught_up, wait_for, wait_ready_to_serve,
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
@@ -74,6 +74,7 @@ async fn a_late_peer_restores_from_several_while_writes_go_on() {
     let cluster = Cluster::builder(3).profile(steady()).start();
     let mut cluster = soon(cluster).await.unwrap();
     preload(&cluster.peer(0).group.map("n"), 20_000).await;
+    wait_ready_to_serve(groups(&cluster)).await;
     let (stops, writers) = write_through(&cluster, &[0, 1, 2]);
     let late = cluster.add().await.unwrap();
     let mut events = cluster.events(late);
@@ -283,12 +284,7 @@ async fn when_all_snapshots_expire_the_late_peer_asks_again() {
     let map = voters[0].1.map::<u64, u64>("n");
     soon(voters[0].1.when().leader_elected()).await.unwrap();
     preload(&map, 30_000).await;
-    // A lagging voter would restore a snapshot instead of cutting one.
-    let applied = voters.iter().map(|(_, group)| group.status().applied);
-    let last = applied.max().unwrap();
-    for (_, group) in &voters {
-        soon(group.when().applied(last)).await.unwrap();
-    }
+    wait_ready_to_serve(voters.iter().map(|(_, group)| group).collect()).await;
     let mut watched = Vec::new();
     for (_, group) in &voters {
         watched.push(group.events().await.unwrap());

@@ -7,8 +7,8 @@ use std::{future::Future, panic::Location, path::Path, time::Duration};
 
 use futures::StreamExt;
 use quorate::{
-    Bootstrap, CloseCode, Event, Events, Group, GroupEvent, GroupKey, GroupProfile, Map, Network,
-    testing::Cluster,
+    Bootstrap, CloseCode, Event, Events, Group, GroupEvent, GroupKey, GroupProfile, GroupStatus,
+    Map, Network, Read, testing::Cluster,
 };
 use tempfile::TempDir;
 
@@ -72,6 +72,27 @@ pub(crate) async fn preload(map: &Map<u64, u64>, keys: u64) {
     let batch = |n| (keys * n / 200..keys * (n + 1) / 200).map(|key| (key, key));
     let writes = (0..200).map(|n| map.insert_many(batch(n)).timeout(PATIENCE));
     soon(futures::future::try_join_all(writes)).await.unwrap();
+}
+
+/// Returns the groups of the running peers.
+pub(crate) fn groups(cluster: &Cluster) -> Vec<&Group> {
+    let living = cluster.living().into_iter();
+    living.map(|i| &cluster.peer(i).group).collect()
+}
+
+/// Waits until every peer will cut the next late peer's snapshot. A peer that lags would restore a
+/// snapshot instead. The late peer would share that snapshot, which the restoring peer never cut.
+pub(crate) async fn wait_ready_to_serve(groups: Vec<&Group>) {
+    for group in &groups {
+        let read = group.snapshot(Read::Linearizable).timeout(PATIENCE);
+        soon(read).await.unwrap();
+    }
+    for group in &groups {
+        // The status follows the reply to a read, so it may lack the latest snapshot.
+        let applied = soon(group.digest()).await.unwrap().cursor;
+        let is_ready = |it: &GroupStatus| it.applied >= applied && it.snapshots.is_empty();
+        soon(group.when().holds(is_ready)).await.unwrap();
+    }
 }
 
 /// Writes `key -> key` for all keys of the range, pipelined through one peer.

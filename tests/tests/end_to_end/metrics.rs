@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::common::{assert_equal, fill, preload, short_log, soon, steady};
-use quorate::{GroupStatus, testing::Cluster};
+use crate::common::{
+    assert_equal, fill, groups, preload, short_log, soon, steady, wait_ready_to_serve,
+};
+use quorate::{GroupProfile, GroupStatus, testing::Cluster};
 
 /// One scrape: the values by name and labels, and the type of each family.
 #[derive(Debug, Default)]
@@ -93,7 +95,12 @@ const GROUP: &[(&str, &str)] = &[("group", "cluster")];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_report_roles_writes_and_links() {
-    let cluster = soon(Cluster::builder(3).profile(steady()).start())
+    // The log retains all writes. A follower that restores a snapshot may never apply an entry.
+    let profile = GroupProfile {
+        reserve_entries: 2_000,
+        ..steady()
+    };
+    let cluster = soon(Cluster::builder(3).profile(profile).start())
         .await
         .unwrap();
     let (leader, term) = soon(cluster.leader()).await.unwrap();
@@ -160,8 +167,7 @@ async fn metrics_report_the_providers_of_a_catch_up() {
     let cluster = Cluster::builder(3).memory().profile(short_log()).start();
     let mut cluster = soon(cluster).await.unwrap();
     preload(&cluster.peer(0).group.map("n"), 20_000).await;
-    // A lagging voter would restore a snapshot instead of cutting one.
-    assert_equal(&cluster).await;
+    wait_ready_to_serve(groups(&cluster)).await;
     let late = cluster.add().await.unwrap();
     soon(cluster.peer(late).group.when().caught_up())
         .await

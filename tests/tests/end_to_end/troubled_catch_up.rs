@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use crate::{
     catch_up::{assert_replicated, write_through},
-    common::{assert_equal, preload, report_bytes, served, soon, steady, wait_restored},
+    common::{
+        assert_equal, groups, preload, report_bytes, served, soon, steady, wait_ready_to_serve,
+        wait_restored,
+    },
     scripted_peer::{Behaviour, HONEST, Lie, ScriptedPeer, Seen},
 };
 use futures::{StreamExt, future::join_all};
@@ -40,8 +43,7 @@ async fn filled(builder: ClusterBuilder, profile: &GroupProfile) -> Cluster {
     let cluster = builder.profile(profile.clone()).start();
     let cluster = soon(cluster).await.unwrap();
     preload(&cluster.peer(0).group.map("n"), ITEMS).await;
-    // A lagging voter would restore a snapshot instead of cutting one.
-    assert_equal(&cluster).await;
+    wait_ready_to_serve(groups(&cluster)).await;
     cluster
 }
 
