@@ -78,7 +78,7 @@ impl Directories {
         nth: usize,
         with: impl FnOnce(GroupBuilder) -> GroupBuilder,
     ) -> Running {
-        // The disk thread of the previous peer may stall hold the lock.
+        // The disk thread of the previous peer may still hold the lock.
         let net = eventually(async || match self.build(nth).await {
             Err(BuildError::DataDir(DataDirError::Locked { .. })) => None,
             built => Some(built.unwrap()),
@@ -202,11 +202,18 @@ async fn a_graceful_stop_keeps_the_membership_and_transfers_leadership() {
 async fn a_torn_tail_is_cut_and_damage_is_fetched_from_the_others() {
     let dirs = Directories::new();
     let peers = dirs.start_all().await;
-    fill(&peers[0].group.map("n"), 0..1_000).await;
+    let target = "the value that gets a flipped bit";
+    fill(&peers[0].group.map("n"), 0..500).await;
+    let texts = peers[0].group.map::<u64, String>("texts");
+    soon(texts.insert(0, target.to_owned())).await.unwrap();
+    fill(&peers[0].group.map("n"), 500..1_000).await;
+    for peer in &peers {
+        assert_eq!(peer.len().await, 1_000);
+    }
     for peer in &peers {
         soon(peer.net.close()).await;
     }
-    drop(peers);
+    drop((peers, texts));
     for nth in 0..3 {
         drop(dirs.hold(nth).await);
     }
@@ -217,15 +224,19 @@ async fn a_torn_tail_is_cut_and_damage_is_fetched_from_the_others() {
     fs::write(&torn, bytes).unwrap();
     let damaged = files(&dirs.directory(2), "log-").remove(0);
     let mut bytes = fs::read(&damaged).unwrap();
-    // The file is padded with zeros, so the middle is that of the written bytes.
-    let whole = data_dir::inspect(&dirs.directory(2)).unwrap().log;
-    bytes[whole.segments[0].bytes as usize / 2] ^= 1;
+    // The bit is in an entry, because a damaged batch header names no group and no index.
+    let mut windows = bytes.windows(target.len());
+    let at = windows.rposition(|it| it == target.as_bytes()).unwrap();
+    bytes[at] ^= 1;
     fs::write(&damaged, bytes).unwrap();
     let bad_copy = files(&dirs.directory(0), "superblock-a").remove(0);
     fs::write(&bad_copy, "nothing of a superblock").unwrap();
 
     let inspected = data_dir::inspect(&dirs.directory(2)).unwrap();
-    assert!(inspected.is_damaged() && inspected.log.damage[0].index.is_some());
+    assert!(
+        inspected.is_damaged() && inspected.log.damage[0].index.is_some(),
+        "{inspected:?}"
+    );
     let inspected = data_dir::inspect(&dirs.directory(1)).unwrap();
     assert!(!inspected.is_damaged() && inspected.log.torn.is_some());
     let inspected = data_dir::inspect(&dirs.directory(0)).unwrap();
