@@ -121,8 +121,7 @@ async fn a_damaged_checkpoint_is_skipped_and_reported() {
     let older = soon(peers[1].group.checkpoint()).await.unwrap();
     let before = chunks(&dirs, 1);
     fill(&peers[0].group.map("n"), 1_500..1_520).await;
-    let last = peers[0].group.status().last;
-    soon(peers[1].group.when().applied(last)).await.unwrap();
+    assert_eq!(peers[1].len().await, 1_520);
     let latest = soon(peers[1].group.checkpoint()).await.unwrap();
     assert!(latest > older);
     drop(peers);

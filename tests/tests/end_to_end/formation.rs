@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, time::Duration};
 use crate::common::{assert_equal, peer_in, poll_until, rendezvous_dir, soon, steady};
 use futures::StreamExt;
 use quorate::{
-    Bootstrap, GroupKey, GroupProfile, MemoryNetwork, Network, OpenError, Read, WriteError,
+    Bootstrap, GroupKey, GroupProfile, GroupStatus, MemoryNetwork, Network, OpenError, Read,
+    WriteError,
     iroh::{
         Endpoint,
         endpoint::Connection,
@@ -209,8 +210,10 @@ async fn peers_are_found_again_after_their_directory_was_removed() {
     // A rename is atomic, so no peer can write into a half-removed directory.
     std::fs::rename(&directory, place.path().join("removed")).unwrap();
     let (third, three) = start().await;
-    soon(three.when().caught_up()).await.unwrap();
-    assert_eq!(three.status().genesis, one.status().genesis);
+    // On a busy machine the third peer bootstraps first, and then discards its empty history.
+    let history = soon(one.when().caught_up()).await.unwrap().genesis;
+    let has_joined = |it: &GroupStatus| it.genesis == history && it.is_caught_up();
+    soon(three.when().holds(has_joined)).await.unwrap();
     let value = soon(three.map::<u64, u64>("n").get(&1, Read::Linearizable)).await;
     assert_eq!(value, Ok(Some(1)));
     let mut peers = [&first, &second, &third].map(Network::peer);

@@ -4,7 +4,11 @@ mod last_known;
 mod model;
 mod outbox;
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::PathBuf,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use quorate::{Cursor, Group, Position, data_dir, offline::LastKnown, testing::Cluster};
 use tempfile::TempDir;
@@ -76,6 +80,19 @@ impl Peers {
         };
         let cursors = self.records(i).into_iter().filter_map(cursor);
         cursors.max().unwrap_or(Cursor::ZERO)
+    }
+
+    /// Returns the age that peer `i` would read from its record now.
+    fn recorded_age(&self, i: usize) -> Option<Duration> {
+        let read = |path| {
+            let text = fs::read_to_string(path).ok()?;
+            let field = |line, nth| text.lines().nth(line)?.split(' ').nth(nth)?.parse().ok();
+            let wall = UNIX_EPOCH + Duration::from_millis(field(2, 4)?);
+            let age = Duration::from_millis(field(2, 5)?) + wall.elapsed().unwrap_or_default();
+            Some((field(1, 1)?, age))
+        };
+        let newest = self.records(i).into_iter().filter_map(read).max();
+        newest.map(|(_, age)| age)
     }
 
     /// Edits the fields of the group's line in both copies of a stopped peer's record.

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use crate::common::{eventually, rendezvous_dir, soon, steady, wait_for};
+use crate::common::{PATIENCE, eventually, rendezvous_dir, soon, steady, wait_for};
 use futures::future::join_all;
 use quorate::{
     ApplyContext, Bootstrap, BuildError, Cursor, Group, GroupEvent, GroupKey, GroupProfile,
@@ -223,7 +223,7 @@ async fn a_peer_that_crashes_during_a_restore_restores_again_and_writes_a_checkp
     let net = durable(&memory, own.path()).await;
     let late = join(&net).await.unwrap();
     soon(late.when().caught_up()).await.unwrap();
-    let kept = soon(late.checkpoint()).await.unwrap();
+    let kept = soon(late.checkpoint().timeout(PATIENCE)).await.unwrap();
     drop((net, late));
 
     let net = durable(&memory, own.path()).await;

@@ -1,8 +1,8 @@
 //! Tickets, rendezvous notes and identities, also between peers in different directories.
 
-use std::time::Duration;
+use std::{net::UdpSocket, time::Duration};
 
-use crate::common::{PATIENCE, rendezvous_dir, soon};
+use crate::common::{PATIENCE, poll_until, rendezvous_dir, soon};
 use quorate::{
     Address, Bootstrap, BuildError, Group, GroupStatus, LinkState, Network, NetworkBuilder, PeerId,
     Read, Ticket, TicketError,
@@ -153,6 +153,9 @@ async fn restarted_peers_reconnect_without_the_issuer_of_their_ticket() {
     // Neither peer has the other's ticket, and the peer that introduced them is gone.
     end(second).await;
     end(third).await;
+    for address in addresses {
+        poll_until(|| UdpSocket::bind(address).is_ok()).await;
+    }
     let second = machines.run(1, |net| net.listen(addresses[0])).await;
     let third = machines.run(2, |net| net.listen(addresses[1])).await;
     assert_quorum([second, third], machines.ticket.peer).await;

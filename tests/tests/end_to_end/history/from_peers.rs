@@ -24,6 +24,7 @@ use super::{
     stored_log::{StoredLog, docs as docs_of_backup, faulty_store, open_writer},
 };
 use crate::common::{
+    PATIENCE,
     bank::{Bank, Order, Refused, bank, deposit_to},
     eventually, fill, preload, short_log, soon, steady,
 };
@@ -454,7 +455,7 @@ async fn a_custom_machine_replays_from_a_local_checkpoint_with_its_outcomes() {
     while group.status().base.index == Index(0) {
         let orders = (0..200).map(|_| group.execute(deposit_to("a", 1)));
         futures::future::try_join_all(orders).await.unwrap();
-        soon(group.checkpoint()).await.unwrap();
+        soon(group.checkpoint().timeout(PATIENCE)).await.unwrap();
         deposits += 200;
     }
     let own = group.snapshot(Read::Linearizable).await.unwrap().cursor();

@@ -8,7 +8,7 @@ use super::{Peers, items};
 use crate::common::{
     PATIENCE,
     bank::{Ask, bank, deposit_to},
-    fill, poll_until, soon,
+    eventually, fill, soon,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,7 +48,12 @@ async fn a_crash_keeps_the_recorded_state_of_a_compacted_log() {
     let cursor = peers.write(0, 400, 400).await;
     let compacted = group.when().holds(|status| status.base > Cursor::ZERO);
     soon(compacted).await.unwrap();
-    poll_until(|| peers.recorded(0) >= cursor).await;
+    // A follower may store its record before its fsync ends, and again only after the next entry.
+    eventually(async || {
+        peers.write(0, 400, 400).await;
+        (peers.recorded(0) >= cursor).then_some(())
+    })
+    .await;
     peers.stop(0, false).await;
     peers.isolate(0);
 

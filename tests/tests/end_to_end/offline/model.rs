@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::{Cursor, Read, offline::LastKnown};
 
 use super::{Peers, items};
-use crate::common::soon;
+use crate::common::{poll_until, soon};
 
 const SEED: u64 = 1;
 const ROUNDS: u64 = 4;
@@ -86,6 +86,8 @@ async fn every_last_known_state_is_a_prefix_of_the_committed_writes() {
             // The contact must have removed the day that a wrong clock has added.
             soon(run.peers.cluster.caught_up(i)).await.unwrap();
             assert!(soon(run.peers.group(i).last_known()).await.unwrap().age < DAY);
+            // A crash must not bring that day back.
+            poll_until(|| run.peers.recorded_age(i).is_none_or(|age| age < DAY)).await;
         }
         run.start_writes();
         run.peers.cluster.partition(&[&[0], &[1], &[2]]);

@@ -166,7 +166,7 @@ impl Rig {
         let (last, filler) = (self.group.status().applied, self.group.counter("filler"));
         eventually(async || {
             futures::future::join_all((0..64).map(|_| filler.add(1))).await;
-            self.group.checkpoint().await.ok()?;
+            self.group.checkpoint().timeout(PATIENCE).await.ok()?;
             (self.group.status().base > last).then_some(())
         })
         .await;
