@@ -157,9 +157,12 @@ fn a_watch_fails_over_to_another_peer() {
     let mut line = || lines.next().unwrap().unwrap();
     put(&peers, 1, "a");
     assert_eq!(line(), "a = 1");
-    // Clients try the peer with the lowest id first.
-    peers.sort_by_key(|peer| peer.status()["peer"].as_str().unwrap().to_owned());
-    peers.remove(0).kill();
+    let serves_the_watch = |peer: &Up| {
+        let metrics = Request::get("/metrics").send(peer.http).unwrap().body;
+        String::from_utf8_lossy(&metrics).contains("\nquorate_http_watches 1\n")
+    };
+    let watched = peers.iter().position(serves_the_watch).unwrap();
+    peers.remove(watched).kill();
     put(&peers, 2, "b");
     assert_eq!(line(), "b = 1");
     put(&peers, 3, "c");

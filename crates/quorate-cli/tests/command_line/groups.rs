@@ -64,12 +64,7 @@ fn a_group_stays_available_after_a_voter_leaves() {
     let left = world.run(&["leave", "--http", &http, "--json"]).code(0);
     assert_eq!(left.json()["left"], true);
     assert_eq!(leaver.wait_end().code(), Some(0));
-    assert!(
-        leaver
-            .lines()
-            .iter()
-            .any(|line| line.contains("left the group"))
-    );
+    leaver.wait_line(|line| line.contains("left the group"));
     for peer in &peers {
         eventually("two voters", || (!voters(peer).contains(&id)).then_some(()));
         peer.wait_ready();
@@ -250,9 +245,8 @@ fn a_second_interrupt_ends_a_peer_at_once() {
 fn a_write_without_an_idempotency_key_survives_the_loss_of_the_leader() {
     let world = World::new();
     let mut peers = world.group(3);
-    let leader = peers[0].status()["leader"].clone();
-    let leads = |peer: &Up| peer.status()["peer"] == leader;
-    let at = peers.iter().position(leads).unwrap();
+    let leads = |peer: &Up| peer.status()["role"] == "leader";
+    let at = eventually("a leader", || peers.iter().position(leads));
     // A follower forwards writes to the dead leader until it detects the failure.
     peers.remove(at).kill();
     for peer in &peers {

@@ -88,7 +88,8 @@ fn the_soft_limit_on_files_is_raised_and_the_hard_one_is_named() {
     assert_eq!(refused.wait_end().code(), Some(1));
 
     let up = Up::start(under("ulimit -Sn 256 && exec \"$@\""));
-    up.wait_ready();
+    // A readiness probe could still count as a connection when the others arrive.
+    up.wait_line(|line| line.contains("ready: "));
     raise_open_files();
     let _idle = Vec::from_iter((0..310).map(|_| TcpStream::connect(up.http).unwrap()));
     let get = world.run(&["get", "k"]);

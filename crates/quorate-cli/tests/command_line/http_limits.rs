@@ -10,7 +10,8 @@ fn connections_over_the_limit_are_refused_at_once() {
     // With 256 open files a peer serves 64 connections, so this test needs few files itself.
     let limited = ["sh", "-c", "ulimit -n 256 && exec \"$@\"", "sh"];
     let up = Up::start(world.under(&limited, &["up", "--memory", "--bootstrap", "alone"]));
-    up.wait_ready();
+    // A readiness probe could still count as a connection when the others arrive.
+    up.wait_line(|line| line.contains("ready: "));
     let connect = |_| TcpStream::connect(up.http).unwrap();
     let idle: Vec<TcpStream> = (0..150).map(connect).collect();
     for request in [

@@ -51,7 +51,10 @@ fn members_are_changed_by_name_and_the_preferred_voter_leads() {
     eventually("b leads", || (b.status()["role"] == "leader").then_some(()));
     change(&world, &reader, "demote", "B");
     wait_for_voters(&b, 2);
-    assert_eq!(b.status()["role"], "learner");
+    // The joint configuration has two voters too, and b is still an outgoing voter in it.
+    eventually("b is a learner", || {
+        (b.status()["role"] == "learner").then_some(())
+    });
     let promote = Request::post("/v1/members/promote", &json!({"member": "b"}));
     let promoted = || promote.send(b.http).filter(|it| it.status == 200);
     let answer = eventually("the promotion", promoted).json();

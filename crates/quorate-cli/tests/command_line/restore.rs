@@ -427,10 +427,12 @@ fn up_refuses_a_misconfigured_backup_and_serves_despite_a_failing_store() {
     up.wait_line(|line| line.contains("backup: working again"));
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_restore_and_a_stranded_device_both_ask_for_a_new_connection_string() {
     let site = Site::new();
-    let mut up = site.up("a", &["--bootstrap=alone"]);
+    // No other test has this address, so the port stays free.
+    let mut up = site.up("a", &["--bootstrap=alone", "--listen=127.0.53.1:0"]);
     wait_stored(&up, &Written::new());
     let create = ["token", "create", "phone", "--admin", "--connection-string"];
     let string = site.world.run(&create).code(0).out;

@@ -29,7 +29,10 @@ fn votes_move_to_zones_that_join_later_and_the_group_survives_the_loss_of_the_fi
         shows(&later[2], "survivable_zones", all())
     });
 
-    let http = later[2].http.to_string();
+    // Either peer of zone c may get the vote, and a voter may have links to all members.
+    let is_learner = |up: &&Up| has_role(up, "learner").is_some();
+    let learner = eventually("a learner in zone c", || later[1..].iter().find(is_learner));
+    let http = learner.http.to_string();
     let prints = |command, text: &str| {
         let ran = world.run(&[command, "--http", &http]);
         ran.out.contains(text).then_some(())

@@ -126,7 +126,9 @@ fn a_plain_command_has_a_key_if_the_group_can_release_it_and_has_room() {
         world
             .run(&["put", "k", "v", &http, "--timeout-ms=60s"])
             .code(code);
-        assert_eq!(mock.lines()[1..], expected);
+        // The command waits only briefly for the reply to its release.
+        let all = || Some(mock.lines()).filter(|it| it.len() > expected.len());
+        assert_eq!(eventually("the last request", all)[1..], expected);
     }
 }
 
@@ -165,7 +167,8 @@ fn every_writing_command_has_a_key_and_releases_it() {
         let mock = group(4, vec![]);
         let command = format!("{command} --http={} --timeout-ms=60s", mock.http);
         world.run(&Vec::from_iter(command.split(' '))).code(0);
-        let lines = mock.lines();
+        let all = || Some(mock.lines()).filter(|it| it.iter().any(|line| line == release));
+        let lines = eventually("the release", all);
         let [.., write, last] = &lines[..] else {
             panic!("{lines:?}");
         };
