@@ -260,6 +260,19 @@ fn wait_pruned(peers: &[&Up], cursor: &str) {
     });
 }
 
+/// Checks that a `position` separates a `reset` from the write at `next`.
+fn assert_empty_difference(mut stream: Stream, next: &str) {
+    let reset = stream.change().unwrap();
+    assert_eq!(reset.kind, "reset");
+    let anchor = reset.data.unwrap();
+    let cursor = anchor["cursor"].as_str().unwrap();
+    assert_eq!(
+        stream.event(),
+        Some(event(cursor, "position", anchor.clone()))
+    );
+    assert_eq!(stream.change().unwrap().id.as_deref(), Some(next));
+}
+
 #[test]
 fn a_watcher_gets_the_difference_when_its_peer_installs_a_snapshot() {
     let world = World::new();
@@ -278,6 +291,7 @@ fn a_watcher_gets_the_difference_when_its_peer_installs_a_snapshot() {
     let changed = put(other, "changes", "1");
     let mut stream = watch(late, &format!("?from={changed}"));
     assert_eq!(stream.event().unwrap().id, Some(changed.clone()));
+    let unaffected = watch(late, "?prefix=next");
     let id = late.status()["peer"].clone();
     late.signal("STOP");
     for peer in peers.iter().filter(|peer| peer.pid() != late.pid()) {
@@ -324,6 +338,7 @@ fn a_watcher_gets_the_difference_when_its_peer_installs_a_snapshot() {
     let end = stream.event().unwrap();
     assert_eq!((end.kind.as_str(), end.id.is_some()), ("position", true));
     let next = put(late, "next", "1");
+    assert_empty_difference(unaffected, &next);
     let change = stream.change().unwrap();
     assert_eq!(
         (change.id, change.data.unwrap()["key"].clone()),

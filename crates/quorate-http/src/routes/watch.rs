@@ -356,6 +356,10 @@ impl<E: Encoder> Watcher<E> {
         self.stalled_since = None;
         let mut bytes = 0;
         loop {
+            // A difference without wanted changes has no last slice, so the next entry ends it.
+            if let Some(anchor) = self.reset.filter(|anchor| *anchor != batch.cursor) {
+                self.end_difference(anchor);
+            }
             let encoded = match self.encode(&batch) {
                 Ok(it) if it.has_key_range && !self.takes_ranges => {
                     return self.end(&range_not_taken());
@@ -368,14 +372,13 @@ impl<E: Encoder> Watcher<E> {
             }
             let is_difference = self.reset == Some(batch.cursor);
             if !is_difference && !encoded.events.is_empty() {
-                (self.reset, self.seen.cursor) = (None, batch.cursor);
+                self.seen.cursor = batch.cursor;
                 self.told = self.seen;
             }
             bytes += encoded.events.len();
             self.output.push(encoded.events);
             if is_difference && !batch.partial {
-                (self.reset, self.seen.cursor) = (None, batch.cursor);
-                self.send_position();
+                self.end_difference(batch.cursor);
             }
             // The next entry stays in its queue, where a limit applies if the client stalls.
             if bytes >= CHUNK_BYTES {
@@ -422,6 +425,11 @@ impl<E: Encoder> Watcher<E> {
         Some(())
     }
 
+    fn end_difference(&mut self, anchor: Cursor) {
+        (self.reset, self.seen.cursor) = (None, anchor);
+        self.send_position();
+    }
+
     /// Ends the watch if the peer no longer follows the group, and keeps it alive otherwise.
     fn idle(&mut self) {
         if let Err(poisoned) = self.app.check_participating() {
@@ -435,8 +443,7 @@ impl<E: Encoder> Watcher<E> {
                 return;
             }
             if self.changes.is_live() {
-                (self.reset, self.seen.cursor) = (None, anchor);
-                self.send_position();
+                self.end_difference(anchor);
             }
         }
         match self.app.why() {
