@@ -36,6 +36,8 @@ pub(crate) struct Behaviour {
     pub(crate) verifies: u64,
     /// Whether the peer stops handling messages and timers.
     pub(crate) unresponsive: bool,
+    /// Whether the next chunk that arrives is held back until this is false again.
+    pub(crate) delays_chunk: bool,
     /// How the peer corrupts the snapshots that it serves.
     pub(crate) lie: Option<Lie>,
     /// The offset of the peer's wall clock, in hours.
@@ -46,6 +48,7 @@ pub(crate) struct Behaviour {
 pub(crate) const HONEST: Behaviour = Behaviour {
     verifies: u64::MAX,
     unresponsive: false,
+    delays_chunk: false,
     lie: None,
     skew_hours: 0,
 };
@@ -130,6 +133,7 @@ impl ScriptedPeer {
             behaviour: behaviours,
             verified: 0,
             first_chunk: None,
+            delayed: None,
             show,
             origin: Instant::now(),
         };
@@ -227,6 +231,7 @@ struct Driver {
     behaviour: watch::Receiver<Behaviour>,
     verified: u64,
     first_chunk: Option<Bytes>,
+    delayed: Option<Input>,
     show: watch::Sender<Seen>,
     origin: Instant,
 }
@@ -294,7 +299,13 @@ impl Driver {
                 let from = self.links[&link];
                 self.show
                     .send_if_modified(|seen| lane == Lane::Bulk && seen.served_by.insert(from));
-                Input::Frame { link, lane, bytes }
+                let frame = Input::Frame { link, lane, bytes };
+                let delays = lane == Lane::Bulk && self.behaviour.borrow().delays_chunk;
+                if delays && self.delayed.is_none() {
+                    self.delayed = Some(frame);
+                    return None;
+                }
+                frame
             }
             quorate_net::Event::LinkDown { link, code, .. } => Input::LinkDown { link, code },
             quorate_net::Event::DialFailed { peer, .. } => Input::DialFailed(peer),
@@ -315,6 +326,9 @@ impl Driver {
     /// Handles inputs until the core has no more effects.
     fn turn(&mut self) {
         let mut output = PeerOutput::default();
+        if !self.behaviour.borrow().delays_chunk {
+            self.done.extend(self.delayed.take());
+        }
         let now = self.now().time;
         if self.peer.deadline().is_some_and(|due| due <= now) {
             self.done.push_back(Input::Wake);

@@ -137,7 +137,11 @@ async fn replies_that_arrive_after_every_timeout_are_ignored() {
     let hung = (leader + 1) % 3;
     cluster.pause(hung).await;
     let writers = Writers::start(&cluster, &[leader]);
-    late.set_behaviour(HONEST);
+    // The paused peer gets no request if it is in backoff, so another reply is delayed too.
+    late.set_behaviour(Behaviour {
+        delays_chunk: true,
+        ..HONEST
+    });
     late.wait_for_event(|event| matches!(event, GroupEvent::CaughtUp { .. }))
         .await;
     // Wait until the snapshot has expired, which outlasts every request to the paused peer.
@@ -145,6 +149,7 @@ async fn replies_that_arrive_after_every_timeout_are_ignored() {
     let others = cluster.peer(leader).group.when().holds(forgotten);
     soon(others).await.unwrap();
     cluster.resume(hung);
+    late.set_behaviour(HONEST);
     late.wait_until(|seen| seen.marks.contains("session.answer_without_session"))
         .await;
     writers.end_with(&cluster, &late).await;
