@@ -175,6 +175,7 @@ print(status)
         with self.assertRaises(quorate.LostError), self.group.lock("revoked", HOUR) as lock:
             self.assertIsNone(lock.lost(0))
             self.assertRaises(TimeoutError, self.group.lock, "revoked", wait=0)
+            wait_until("the second lease is revoked", lambda: len(self.leases() - before) == 1)
             (lease,) = self.leases() - before
             self.peer.ask(f"/v1/leases/{lease}", method="DELETE")
             self.assertIsInstance(lock.lost(PATIENCE), quorate.LostError)

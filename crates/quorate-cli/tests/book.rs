@@ -17,7 +17,7 @@ use std::{
 };
 
 use quorate_tests::{
-    Up, World,
+    Up, World, eventually,
     transcript::{commands, transcripts},
 };
 
@@ -244,6 +244,9 @@ fn the_quick_start_can_be_followed() {
     let page = page("quick-start.md");
     for peer in &peers {
         peer.wait_ready();
+        // The status has a version row only after the upgrade, which a read does not wait for.
+        let is_upgraded = || peer.status()["version"].as_u64().filter(|it| *it > 1);
+        eventually("the upgrade", is_upgraded);
     }
     // The peer's output has the lines that the page shows.
     let shown = block(&page, "peer  ");

@@ -146,6 +146,9 @@ async fn a_download_that_hangs_is_retried_once() {
         store.state().overrides = vec![("GET", reply)];
         let config = config(&store).option("read_timeout", "500ms");
         assert_stalled(&Reader::open(&config).await.unwrap_err());
+        // The client gives up on its own timer, whether or not the mock has read the request.
+        let has_both = || (store.state().requests.len() >= 2).then_some(());
+        eventually("the retry", has_both);
         assert_eq!(store.take("GET").len(), 2);
     }
 }

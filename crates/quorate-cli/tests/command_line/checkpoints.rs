@@ -274,7 +274,7 @@ fn a_failed_checkpoint_reports_its_cause_and_succeeds_later() {
     fs::rename(&chunk, &away).unwrap();
     fs::write(&chunk, "in the way").unwrap();
     put(&up, "k", b"w".to_vec());
-    let create = ["checkpoint", "create", "--timeout-ms", "1000"];
+    let create = ["checkpoint", "create", "--timeout-ms", "60000"];
     let refused = setup.world.run(&create);
     refused.fails(1, "the checkpoint failed", "fix the cause");
     let activity = &ask(&up, "/v1/checkpoint_status")["activity"];

@@ -195,7 +195,9 @@ fn peers_with_truncated_logs_elect_no_leader_that_lacks_acknowledged_writes() {
     load.wait(SOME);
     trio.peers[behind].signal("STOP");
     load.wait(10 * SOME);
-    trio.end(&[first, cut]);
+    trio.end(&[first]);
+    // A graceful stop seals the log. A cut after the seal would look like a torn tail.
+    trio.peers[cut].stop("TERM");
     cut_in_half(&trio.directory(cut));
     trio.peers[cut] = up(&trio.world, cut);
     trio.peers[cut].wait_line(|line| line.contains("was damaged"));

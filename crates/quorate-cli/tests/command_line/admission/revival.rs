@@ -7,12 +7,15 @@ use super::{access, announced, ask, dir, invite, start, succeed};
 
 /// Writes `value`, waits until the backup has it, and returns an index that includes it.
 fn back_up(world: &World, peer: &Up, value: &str) -> String {
-    succeed(world, peer, &["put", "k", value]);
+    let put = succeed(world, peer, &["put", "k", value, "--json"]).json();
+    let written = put["cursor"].as_str().unwrap().rsplit('/').next().unwrap();
+    // The backup's status may be older than the write, and then shows no lag either.
+    let written: u64 = written.parse().unwrap();
     let status = || succeed(world, peer, &["status", "--json"]).json();
     settles("the backup has the write", || {
         let backup = &status()["backup"];
         let index = backup["restorable_index"].as_u64();
-        let index = index.filter(|_| backup["lag_entries"] == 0);
+        let index = index.filter(|it| *it >= written && backup["lag_entries"] == 0);
         index.map(|it| it.to_string()).ok_or(backup.to_string())
     })
 }
