@@ -32,7 +32,7 @@
 //! | wait for a marker to be applied | leader | the longest election timeout |
 //! | lifetime of an unused snapshot | provider | `snapshot_ttl`, from its offer or last use |
 //! | renewal of the snapshot in use | session | a fifth of `snapshot_ttl` |
-//! | retry of a snapshot request | session | `request_timeout` |
+//! | retry of a snapshot request | session | `request_timeout`, or a new link to the leader |
 //! | retry of an `Authorize` request | session | the longest election timeout |
 //! | wait to confirm a digest | session | two election timeouts, at most a third of a TTL |
 //! | retry of hashing the local state | session | `fetch_timeout` |

@@ -411,6 +411,10 @@ impl Session {
             out.push(SyncOut::Send { to, message });
         }
         self.advance(out);
+        // After a sleep, the first request may go over a link that the leader has already closed.
+        if self.phase == Phase::Asking && self.leader == Some(member) {
+            self.ask(out);
+        }
     }
 
     /// Moves to a newer anchor, because the entries after the current one can no longer be fetched

@@ -44,6 +44,19 @@ fn it_asks_the_leader_and_again_whenever_nothing_comes_of_it() {
 }
 
 #[test]
+fn the_first_request_is_repeated_over_a_new_link_to_the_leader() {
+    let mut rig = Rig::new();
+    rig.session.on_peer_up(rig.now, member(1), &mut rig.out);
+    assert_eq!(rig.requests(), [member(0)]);
+    rig.session.on_peer_down(rig.now, member(0), &mut rig.out);
+    rig.pass(100);
+    rig.session.on_peer_up(rig.now, member(0), &mut rig.out);
+    assert_eq!(rig.requests(), [member(0); 2]);
+    rig.pass(14_999);
+    assert_eq!(rig.requests().len(), 2);
+}
+
+#[test]
 fn a_request_that_was_lost_with_the_links_does_not_delay_the_next_one() {
     for forgets_leader in [false, true] {
         let mut rig = Rig::fetching(3);
