@@ -217,8 +217,7 @@ pub(crate) struct Raft {
     /// Set when the leader reports that it has compacted the entries that this peer needs.
     behind: Option<Behind>,
     lag: replication::lag::Lag,
-    /// The log size above which compaction is checked again.
-    compact_above: u64,
+    next_scan: compaction::NextScan,
     /// The version of the state machine that commands are applied by.
     active_version: ActiveVersion,
     /// The bytes of keys and values in the local state, once they are reported.
@@ -305,7 +304,7 @@ impl Raft {
             out_upto: Index(0),
             transfer_since: None,
             behind: None,
-            compact_above: 0,
+            next_scan: Default::default(),
             active_version: ActiveVersion::new(start.versions),
             state_bytes: None,
             lag: Default::default(),

@@ -36,6 +36,15 @@ impl Retention {
     };
 }
 
+/// When the log is scanned again after a scan that could drop nothing.
+#[derive(Clone, Copy, Hash, Debug, Default)]
+pub(super) struct NextScan {
+    /// Once the log has more bytes than this.
+    above: u64,
+    /// Once the entries up to this index can be dropped. An idle log never grows.
+    upto: Index,
+}
+
 impl Raft {
     /// Sets the limits for the next [`Raft::compact_log`]; see [`Retention`].
     pub(crate) fn limit_retention(
@@ -76,24 +85,32 @@ impl Raft {
         let most = most.min(Index(
             base.0.saturating_add(limits::PRUNED_ENTRIES.max(retained)),
         ));
+        let NextScan { above, upto } = self.next_scan;
+        if above > 0 && self.unpinned(applied, oldest_anchor) >= upto {
+            self.force_compaction_check();
+        }
         let over_entries = applied.index.since(base) > retained.saturating_add(retained / 4);
         let retention = self.disk.retention;
         let reserve_bytes = self.profile.reserve_bytes.min(retention.retained_bytes);
         let slack = reserve_bytes / 4;
-        let over_bytes =
-            self.log.bytes() > reserve_bytes.saturating_add(slack).max(self.compact_above);
+        let over_bytes = self.log.bytes()
+            > reserve_bytes
+                .saturating_add(slack)
+                .max(self.next_scan.above);
         let forced = retention.drop_upto > base;
         if !over_entries && !over_bytes && !forced {
             return;
         }
-        // Finding the new base scans the log. If nothing can be dropped now, skip the scan until
-        // the log has grown by enough bytes to be worth dropping.
-        self.compact_above = self.log.bytes().saturating_add(slack);
         let mut keep_after =
             Index(applied.index.0.saturating_sub(retained)).max(retention.drop_upto);
         if over_bytes {
             keep_after = keep_after.max(self.within_bytes(reserve_bytes, most));
         }
+        // Finding the new base scans the log, which must not be repeated while nothing has changed.
+        self.next_scan = NextScan {
+            above: self.log.bytes().saturating_add(slack),
+            upto: keep_after,
+        };
         let needed = oldest_anchor
             .into_iter()
             .chain(self.needed_by_followers())
@@ -128,7 +145,7 @@ impl Raft {
         });
         self.log.compact_log(base);
         self.configurations.compact_log(keep_after);
-        self.compact_above = 0;
+        self.next_scan = NextScan::default();
     }
 
     /// Rewrites the log so that the store can delete its older records. Returns false if the log is
@@ -153,7 +170,15 @@ impl Raft {
 
     /// Forces a full scan at the next compaction check, because more entries may now be removable.
     pub(crate) fn force_compaction_check(&mut self) {
-        self.compact_above = 0;
+        self.next_scan = NextScan::default();
+    }
+
+    /// Returns the index up to which the entries are applied, durable and not pinned.
+    fn unpinned(&self, applied: Cursor, oldest_anchor: Option<Index>) -> Index {
+        let held = self.disk.retention.hold.map(|(after, _)| after);
+        let pins = [oldest_anchor, self.needed_by_followers(), held];
+        let last = applied.index.min(self.log.durable().index());
+        pins.into_iter().flatten().fold(last, Index::min)
     }
 
     /// Returns the lowest base that leaves at most `bytes` of log, capped at `most`.

@@ -80,6 +80,33 @@ fn entries_end_a_restore_only_once_they_reach_its_anchor() {
 }
 
 #[test]
+fn an_idle_log_is_compacted_once_a_learner_no_longer_pins_it() {
+    const RETAINED: u64 = 10_000;
+    let mut wire = Wire::new(0, Bootstrap::Alone);
+    wire.profile.reserve_bytes = RETAINED;
+    wire.add(Bootstrap::Alone);
+    let leader = led(&mut wire);
+    wire.add(Bootstrap::Join);
+    wire.run(Duration::from_secs(3), |_| false);
+    let bytes = |wire: &Wire| {
+        wire.nodes[leader]
+            .peer
+            .view(wire.group)
+            .unwrap()
+            .log_bytes()
+    };
+    wire.lost_control = |message| matches!(message, Message::Ack { .. });
+    let text = "x".repeat(20_000);
+    for _ in 0..3 {
+        assert_committed(&wire.write(leader, text.clone()), &text);
+    }
+    assert!(bytes(&wire) > 4 * RETAINED, "the learner pins nothing");
+    wire.lost_control = |_| false;
+    assert_committed(&wire.write(leader, "last"), "last");
+    assert!(wire.run(Duration::from_secs(3), |wire| bytes(wire) <= RETAINED));
+}
+
+#[test]
 fn settings_that_mean_never_stop_nobody() {
     let mut wire = Wire::new(0, Bootstrap::Alone);
     wire.profile.replace_after = Duration::MAX;

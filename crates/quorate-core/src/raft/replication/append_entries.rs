@@ -67,7 +67,7 @@ impl Raft {
                 }
                 // The follower no longer pins entries, so compaction may proceed even if the log
                 // does not grow.
-                self.compact_above = 0;
+                self.next_scan = Default::default();
             }
         }
     }
