@@ -54,6 +54,8 @@ pub const ALPN: &[u8] = b"/quorate/1";
 /// The reason text of a link that is closed without a close code.
 pub(crate) const ABORTED: &str = "the link was aborted";
 
+const STALE_PATH: &str = "reconnecting after a change of address";
+
 /// The links of one peer over an iroh endpoint, and the protocol handler that accepts them. Clones
 /// refer to the same links.
 ///
@@ -388,6 +390,9 @@ impl Transport {
         let id = EndpointId::from_bytes(&peer.0)
             .map_err(|_| "the peer id is not a valid public key".to_owned())?;
         let addr = EndpointAddr::from_parts(id, addresses.into_iter().map(Into::into));
+        if self.inner.unanswered.has_timed_out(peer) {
+            self.reset_stale_path(peer);
+        }
         let quic = match self.inner.unanswered.dial(peer) {
             true => &self.inner.single_packet,
             false => &self.inner.quic,
@@ -401,6 +406,27 @@ impl Transport {
         let connected = connecting.map_err(with_causes)?.await;
         let connected = connected.inspect(|_| self.inner.unanswered.connected(peer));
         connected.map_err(with_causes)
+    }
+
+    /// Closes the connections to `peer` if none of them has the path that iroh has selected.
+    ///
+    /// iroh sends a dial only over that path, and forgets it when the last connection closes. After
+    /// a restart on a new port, the peer's new connections can thus keep the old port selected.
+    fn reset_stale_path(&self, peer: PeerId) {
+        let links = self.inner.links.iter().filter(|link| link.peer == peer);
+        let links: Vec<_> = links.map(|link| Arc::clone(&link)).collect();
+        let open = links.iter().map(|link| link.connection.clone());
+        #[cfg(feature = "mesh")]
+        let open = open.chain(self.inner.mesh.quic_connections(peer));
+        let mut open = open.filter(|it| it.close_reason().is_none());
+        if open.any(|it| it.paths().iter().any(|path| path.is_selected())) {
+            return;
+        }
+        for link in links {
+            link.close(Closing::Aborted, STALE_PATH.to_owned());
+        }
+        #[cfg(feature = "mesh")]
+        self.inner.mesh.close(peer, STALE_PATH);
     }
 
     /// Connects and opens the control stream.

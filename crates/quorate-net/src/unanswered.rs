@@ -53,6 +53,12 @@ impl Unanswered {
         since.elapsed() >= ABSENCE
     }
 
+    /// Returns true if `peer` has not answered for the time of a whole dial.
+    pub(crate) fn has_timed_out(&self, peer: PeerId) -> bool {
+        let since = self.dials().first.get(&peer).copied();
+        since.is_some_and(|it| it.elapsed() >= DIAL_TIME)
+    }
+
     /// Records a connection to or from `peer`.
     pub(crate) fn connected(&self, peer: PeerId) {
         let mut dials = self.dials();
@@ -78,6 +84,17 @@ mod tests {
         }
         unanswered.connected(peer);
         assert!(!unanswered.dial(peer));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_whole_dial_without_an_answer_is_a_timeout() {
+        let (unanswered, peer) = (Unanswered::default(), PeerId([1; 32]));
+        unanswered.dial(peer);
+        assert!(!unanswered.has_timed_out(peer));
+        tokio::time::advance(DIAL_TIME).await;
+        assert!(unanswered.has_timed_out(peer));
+        unanswered.connected(peer);
+        assert!(!unanswered.has_timed_out(peer));
     }
 
     #[tokio::test(start_paused = true)]

@@ -118,6 +118,13 @@ impl Connection {
         Arc::strong_count(&self.0) > 1
     }
 
+    pub(super) fn quic(&self) -> Option<&endpoint::Connection> {
+        match &self.0.kind {
+            Kind::Quic(connection) => Some(connection),
+            Kind::Memory(_) => None,
+        }
+    }
+
     pub(super) fn downgrade(&self) -> WeakConnection {
         WeakConnection(Arc::downgrade(&self.0))
     }

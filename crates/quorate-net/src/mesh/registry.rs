@@ -81,6 +81,22 @@ impl Slot {
         }
     }
 
+    /// Returns the open QUIC connections to and from `peer`.
+    pub(crate) fn quic_connections(&self, peer: PeerId) -> Vec<iroh::endpoint::Connection> {
+        let open = self.open_with(peer);
+        open.filter_map(|it| it.quic().cloned()).collect()
+    }
+
+    /// Closes the connections to and from `peer`.
+    pub(crate) fn close(&self, peer: PeerId, reason: &str) {
+        self.open_with(peer).for_each(|it| it.close(reason));
+    }
+
+    fn open_with(&self, peer: PeerId) -> impl Iterator<Item = Connection> {
+        let open = self.get().map(|it| it.open()).unwrap_or_default();
+        open.into_iter().filter(move |it| it.peer() == peer)
+    }
+
     /// Replaces the admissions, and closes the connections that they refuse.
     pub(super) fn set_admissions(&self, admissions: Vec<Admission>) {
         self.admissions.set(admissions);

@@ -3,7 +3,10 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use futures::StreamExt;
-use quorate_net::{Address, EndpointOptions, LinkId, PeerId, ProbeError, Tuning, probe};
+use quorate_net::{
+    Address, EndpointOptions, Event, Lane, LinkId, PeerId, ProbeError, Tuning, limits::DIAL_TIME,
+    probe,
+};
 
 use crate::common::{PATIENCE, Peer, connect};
 
@@ -44,6 +47,48 @@ async fn a_probe_learns_each_id_and_creates_no_link() {
     assert_eq!(paths.len(), 1);
     assert_eq!(paths[0].peer, b.id());
     assert_eq!(paths[0].remote, Address::Ip(sockets(&b)[0]));
+}
+
+#[tokio::test]
+async fn a_dial_reaches_a_peer_that_linked_from_a_new_port_while_its_old_link_was_open() {
+    let (mut a, mut old) = (Peer::start(1).await, Peer::start(2).await);
+    let (_, outdated) = connect(&mut old, &mut a).await;
+    let mut restarted = Peer::start(2).await;
+    connect(&mut restarted, &mut a).await;
+    a.transport.abort(outdated);
+    a.link_down(outdated).await;
+    old.router.unwrap().shutdown().await.unwrap();
+
+    let has_linked = |event: &Event| match event {
+        Event::LinkUp { .. } => Some(true),
+        Event::DialFailed { .. } => Some(false),
+        _ => None,
+    };
+    let dials = async {
+        a.dial(&restarted);
+        while !a.wait("the end of a dial", has_linked).await {
+            a.dial(&restarted);
+        }
+    };
+    let linked = tokio::time::timeout(PATIENCE, dials).await;
+    linked.expect("no dial was answered");
+}
+
+#[tokio::test]
+async fn failed_dials_leave_a_working_link_open() {
+    let (mut a, mut b) = (Peer::start(1).await, Peer::start(2).await);
+    let (at_b, at_a) = connect(&mut b, &mut a).await;
+    // Without a protocol, the endpoint refuses every handshake and keeps its connections.
+    let transport = b.transport.transport().unwrap();
+    transport.endpoint().set_alpns(Vec::new());
+    a.dial(&b);
+    a.dial_failed().await;
+    // The transport checks the path only once this time has passed since the first dial.
+    tokio::time::sleep(DIAL_TIME).await;
+    a.dial(&b);
+    a.dial_failed().await;
+    a.send(at_a, Lane::Control, &b"still here"[..]);
+    assert_eq!(b.frame(at_b, Lane::Control).await, "still here");
 }
 
 #[tokio::test]
