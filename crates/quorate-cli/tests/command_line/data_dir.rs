@@ -35,6 +35,8 @@ fn a_restarted_peer_keeps_its_identity_and_data() {
             .starts_with("disk")
     );
     let before = up.status()["peer"].clone();
+    let is_upgraded = || up.status()["version"].as_u64().filter(|it| *it > 1);
+    eventually("the upgrade", is_upgraded);
     world.run(&["put", "k", "v"]).code(0);
     up.kill();
     // The peer continues its stored history, so it needs no `--bootstrap`.
@@ -45,6 +47,8 @@ fn a_restarted_peer_keeps_its_identity_and_data() {
     assert_eq!(world.run(&["get", "k"]).code(0).out, "v");
     let (status, _) = up.stop("TERM");
     assert_eq!(status.code(), Some(0));
+    let lines = up.lines();
+    assert!(!lines.iter().any(|it| it.contains("upgraded")), "{lines:?}");
     let whole = world.run(&["log", "verify", &data]).code(0);
     assert!(whole.out.starts_with("ok  "), "{}", whole.out);
     let found = world

@@ -295,9 +295,10 @@ impl EventLog {
             GroupEvent::StateLost { at, text } => self.line(format!(
                 "ALARM: the state machine panicked after cursor {at} ({text}); rebuilding its state"
             )),
-            GroupEvent::Upgraded { version } => self.line(format!(
-                "the group's state machine was upgraded to version {version}"
-            )),
+            // A restart replays an old upgrade, so the line does not announce a change.
+            GroupEvent::Upgraded { version } => {
+                self.line(format!("the group's state machine is at version {version}"));
+            }
             GroupEvent::CannotRun { version, runs } => self.line(format!(
                 "ALARM: the group's state machine is at version {version}, but this program \
                  supports {runs}: the peer still replicates and votes, but applies nothing until \
