@@ -202,14 +202,11 @@ pub const FETCH_ITEMS: u64 = 65_536;
 /// Bytes that a provider serves for one fetch, whatever the fetch requests.
 pub const FETCH_BYTES: u64 = 2 << 20;
 
-/// Bytes of entries after the anchor that a session stages. Beyond that, the session requests a
-/// newer anchor.
-///
-/// It exceeds a leader's uncommitted bytes, because their commit may depend on the staging voter,
-/// and an anchor is always committed.
+/// Bytes of entries after the anchor that a session stages at most. It stops asking for more at
+/// half of this, or earlier, and drops them all if a leader sends this much all the same.
 pub const STAGED_BYTES: usize = 128 << 20;
 
-const _: () = assert!(STAGED_BYTES > UNCOMMITTED_BYTES + COMMAND);
+const _: () = assert!(STAGED_BYTES / 2 > INFLIGHT_BYTES + ENTRIES_FRAME);
 
 /// Providers that one session asks, not counting the leader and the voters.
 pub const PROVIDERS: usize = 64;
@@ -227,6 +224,9 @@ pub const ANCHORS: usize = PROVIDERS * SNAPSHOTS;
 /// Bytes that one session has requested and not yet verified, over all providers: its largest
 /// window. This bounds its memory, apart from the restored state.
 pub const ASKED_BYTES: u64 = 32 << 20;
+
+/// Ranges in one request for fingerprints or items. They fit into a control frame.
+pub(crate) const SELECTED_RANGES: usize = 256;
 
 /// Timed-out fetches that a session remembers, so that it can still use late answers.
 pub const LATE_FETCHES: usize = 256;

@@ -330,6 +330,8 @@ pub struct MemberStatus {
     pub lacks_links: bool,
     /// The number of committed entries that the member has not acknowledged, if the leader knows.
     pub lag: Option<u64>,
+    /// The rates of a member that cannot catch up with the writes. Only the leader knows them.
+    pub outrun: Option<crate::sync::Outrun>,
     /// The member that passes entries on to this learner. `None` if the leader sends them over a
     /// link of its own, or has not answered.
     pub parent: Option<PeerId>,

@@ -19,6 +19,7 @@
 //!   Authorize --------->  is the anchor committed, and the log after it retained?
 //!   StageFrom --------->  streams the entries after the anchor, to be staged
 //!   Fetch {outline} ------------------------------>  first, if there is local data to reuse
+//!   Select {fingerprints, then items} ------------>  for the leaves that have changed
 //!   Fetch {range} -------------------------------->  clamps, Read
 //!   <----------------- chunk, or FetchRefused -----  with the reason
 //!   Verify each, Install
@@ -59,9 +60,10 @@
 //! - **The link is thin.** One window limits the requests to all providers. A session that makes
 //!   progress renews its snapshot at each of them.
 //! - **A snapshot has expired all the same.** The fetch is refused. The session asks other
-//!   providers, and requests a new snapshot if none is left.
-//! - **The local state has most of the snapshot.** Outlines find the differences, and only those
-//!   are fetched.
+//!   providers, and requests a new snapshot if none is left. Everything received so far counts as
+//!   local data then, and the ranges that were never fetched come first.
+//! - **The local state has most of the snapshot.** Outlines find the leaves that differ, and only
+//!   their changed items are fetched.
 //! - **A provider is slow, silent or gone.** Others take over its ranges, and it goes into backoff.
 //!   A wrong chunk is reported and causes a longer backoff. No provider is banned for ever.
 //! - **Many peers lag at once.** Each fetches one stripe from the providers, and the rest from the
@@ -72,8 +74,10 @@
 //! - **Two peers state different digests.** An event reports it, and the majority of the voters
 //!   wins. The leader's digest alone does not outweigh a voter's. [`DivergenceState`] describes
 //!   what happens to the minority.
-//! - **The leader changes.** Fetching continues, and the session asks the new leader whether it
-//!   still has the entries after the anchor. If not, the session moves to a newer anchor.
+//! - **The leader changes.** Fetching continues, because the anchor is committed.
+//! - **The leader has compacted the entries after the anchor.** The session installs its snapshot
+//!   all the same. The next session fetches only what has changed meanwhile, which takes less time
+//!   if the link is faster than the writes. The rounds end once the leader's log covers one.
 //! - **The assembled parts do not match the digest.** All providers of that digest go into backoff,
 //!   and the session starts again.
 //! - **A link is lost.** Other providers take over its fetches. Offers are repeated when it
@@ -88,8 +92,10 @@ mod progress;
 mod provider;
 mod ranges;
 mod rate_limiter;
+mod repairs;
 mod requests;
 mod restore;
+pub(crate) mod selection;
 mod session;
 mod sources;
 mod swarm;
@@ -111,11 +117,12 @@ use crate::{
 
 pub use crate::event::DivergenceState;
 pub use offers::SnapshotMeta;
-pub use progress::{Progress, SourceProgress};
+pub use progress::{Outrun, Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
 pub use requests::{Requests, pass_on};
 pub(crate) use session::Arrival;
 pub use session::{Phase, Session, SessionStart};
+pub(crate) use sources::Route;
 pub(crate) use tally::Tally;
 
 #[allow(deprecated)]

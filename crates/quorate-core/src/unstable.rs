@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
-pub use crate::group::view::{has_unchecked_entries, leader_commit, parent, tunnel};
+pub use crate::group::view::{has_unchecked_entries, leader_commit, outrun_member, parent, tunnel};
 use crate::id::Member;
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
+pub use crate::sync::selection::{Comparison, Query};
 use crate::wire::{
     Address, Append, Encoder, EntriesFrame, Extension, Malformed, decode_entries_frame,
 };

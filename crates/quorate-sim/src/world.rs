@@ -56,6 +56,7 @@ use crate::{
     },
     scenario::{
         Scenario,
+        loaded_join::LoadedJoin,
         operation::{Action, Operation},
         operation_kind::OperationKind,
     },
@@ -112,6 +113,8 @@ pub struct World {
     pub(crate) tree: tree::Tree,
     /// The requests about admission, in a scenario that has any.
     pub(crate) access: Option<clients::access::AccessOps>,
+    /// The peer that must catch up under load before anything is healed, and its conditions.
+    pub(crate) loaded_join: Option<(usize, LoadedJoin)>,
     /// The copied data directories.
     pub(crate) images: BTreeMap<u64, Image>,
     /// The running copy of a data directory, until it has been disowned.
@@ -266,6 +269,7 @@ impl World {
             placement: placement::Placement::default(),
             tree: tree::Tree::default(),
             access: None,
+            loaded_join: None,
             images: BTreeMap::new(),
             live_clone: None,
             killed_at: 0,

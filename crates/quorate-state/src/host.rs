@@ -30,7 +30,7 @@ use quorate_core::{
 
 use crate::{
     BlockingJob, Fork, Replica, limits,
-    tree::{Assembly, Tree},
+    tree::{Assembly, Tree, patch::has_items},
 };
 
 /// Executes one group's state operations and decides about checkpoints, staging and reads.
@@ -356,8 +356,8 @@ impl StateHost {
 
     /// Stages a chunk if `result` says that it had new content.
     fn stage(&mut self, chunk: Option<Bytes>, result: Option<&StateDone>) {
-        let Some(chunk) = chunk.filter(|_| self.has_storage && result.is_some_and(is_new_chunk))
-        else {
+        let is_new = |chunk: &Bytes| result.is_some_and(|result| is_new_chunk(chunk, result));
+        let Some(chunk) = chunk.filter(|chunk| self.has_storage && is_new(chunk)) else {
             return;
         };
         self.unprepared += chunk.len() as u64;
@@ -456,14 +456,15 @@ fn is_slice(op: &StateOp) -> bool {
     )
 }
 
-fn is_new_chunk(result: &StateDone) -> bool {
-    matches!(
-        result,
-        StateDone::Verified {
-            verdict: Verdict::Kept { .. },
-            ..
-        }
-    )
+fn is_new_chunk(chunk: &[u8], result: &StateDone) -> bool {
+    match result {
+        StateDone::Verified { verdict, .. } => match verdict {
+            Verdict::Kept { .. } => true,
+            Verdict::Outlined { .. } => has_items(chunk),
+            Verdict::Known | Verdict::Wrong { .. } => false,
+        },
+        _ => false,
+    }
 }
 
 /// Returns true if the peer is a member that follows a leader's log and has applied all of it.

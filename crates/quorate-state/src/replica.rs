@@ -26,6 +26,7 @@ use quorate_core::{
     Applied, Body, Canary, ClientSequence, Cursor, Entry, Genesis, GenesisId, HistoryStatus, Index,
     Part, Planted, SessionId, StateDone, StateOp, Versions,
     limits::{SKETCH_BYTES, WIDE_OUTLINE_NODES},
+    unstable::Query,
 };
 
 use self::blocking_job::BlockingJobs;
@@ -493,6 +494,13 @@ impl Replica {
         max_bytes: u64,
     ) -> Option<(Bytes, u64)> {
         let tree = self.snapshots.get(&anchor).map(|snapshot| &snapshot.tree);
+        match Query::of(part) {
+            Some((Query::Fingerprints, (start, end))) => {
+                return Some((tree?.read_fingerprints(start, end, max_bytes)?, 0));
+            }
+            Some((Query::Items, (start, end))) => return tree?.read_items(start, end, max_bytes),
+            None => {}
+        }
         let restore = self.restore.as_ref().filter(|it| it.anchor == anchor);
         match part {
             Part::Items { start, end, offset } => {

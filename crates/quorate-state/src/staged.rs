@@ -8,13 +8,17 @@
 //! Each chunk is verified against the digest again when the file is read. The file therefore has no
 //! checksums and is never synced: torn or corrupt chunks are dropped and fetched again. It also
 //! does not matter whether the snapshot is still available, because the next snapshot shares most
-//! nodes with it and finds them by hash.
+//! nodes with it and finds them by hash. A chunk of single items has no proof. Its items are only
+//! candidates for the next snapshot's leaves, each of which is checked against its hash.
 
 use std::io::{self, ErrorKind, Read};
 
 use quorate_core::{Digest, GenesisId, limits::BULK_FRAME};
 
-use crate::{replica::salt, tree::Assembly};
+use crate::{
+    replica::salt,
+    tree::{Assembly, assembly::Rejected, patch::has_items},
+};
 
 const FORMAT: u8 = 1;
 
@@ -49,10 +53,15 @@ pub fn read(genesis: GenesisId, file: &mut dyn Read) -> io::Result<Option<Assemb
     while fill(file, &mut length)? {
         let length = u32::from_le_bytes(length) as usize;
         chunk.clear();
-        if length > BULK_FRAME
-            || file.take(length as u64).read_to_end(&mut chunk)? < length
-            || assembly.offer(&chunk).is_err()
-        {
+        if length > BULK_FRAME || file.take(length as u64).read_to_end(&mut chunk)? < length {
+            break;
+        }
+        if has_items(&chunk) {
+            assembly.keep_loose(&chunk);
+            continue;
+        }
+        // The leaf of an intact piece may have been dropped before it was written.
+        if !matches!(assembly.offer(&chunk), Ok(_) | Err(Rejected::NotWanted)) {
             break;
         }
     }

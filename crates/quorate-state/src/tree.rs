@@ -44,6 +44,7 @@ mod offsets;
 mod opaque;
 pub mod outline;
 mod packed;
+pub(crate) mod patch;
 mod pieces;
 mod proof;
 mod rebuild;

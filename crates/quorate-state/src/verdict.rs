@@ -1,13 +1,10 @@
 //! Converts the result of verifying a snapshot chunk into a [`Verdict`] for the sync session.
 
-use quorate_core::{Part, Verdict};
+use quorate_core::{Part, Verdict, unstable::Comparison};
 
 use crate::{
     limits,
-    tree::{
-        Outlined,
-        assembly::{Accepted, Rejected},
-    },
+    tree::assembly::{Accepted, Rejected},
 };
 
 /// The verdict on a valid chunk that is not the requested part.
@@ -30,18 +27,10 @@ pub(crate) fn of(offered: Result<Accepted, Rejected>, part: Part) -> Verdict {
     }
 }
 
-/// Returns the verdict on an outline.
-pub(crate) fn of_outline(outlined: Result<Outlined, Rejected>) -> Verdict {
-    match outlined {
-        Ok(Outlined {
-            here,
-            nodes,
-            leaves,
-        }) => Verdict::Outlined {
-            here,
-            nodes,
-            leaves,
-        },
+/// Returns the verdict on an outline, or on the answer to a query.
+pub(crate) fn of_comparison(compared: Result<Comparison, Rejected>) -> Verdict {
+    match compared {
+        Ok(comparison) => comparison.into_verdict(),
         Err(rejected) => Verdict::Wrong {
             reason: rejected.reason(),
         },

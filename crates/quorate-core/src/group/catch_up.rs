@@ -10,6 +10,10 @@
 //! after all. The install is one critical section. Nothing is applied while the state machine
 //! installs the snapshot. The log, the configuration and the commit index change in the step that
 //! receives its answer.
+//!
+//! If the leader has compacted the entries after the anchor by then, the next catch-up starts at
+//! once and fetches the differences. The rounds become shorter, as in the live migration of a
+//! virtual machine.
 
 use std::time::Duration;
 
@@ -18,13 +22,14 @@ use crate::{
     cursor::{Cursor, Index},
     event::GroupEvent,
     id::{Member, PeerId, SessionId},
+    limits,
     outbox::Outbox,
     raft::Raft,
     random::Purpose,
     state_op::{Restored, StateOp},
-    sync::{Arrival, Phase, Session, SessionStart, SnapshotMeta},
+    sync::{Arrival, Phase, Route, Session, SessionStart, SnapshotMeta},
     time::{Now, Time},
-    wire::{BulkChunk, Message},
+    wire::{BulkChunk, Capabilities, Message},
 };
 
 /// A catch-up.
@@ -33,9 +38,18 @@ pub(super) struct CatchUp {
     pub(super) session: Session,
     /// The match index when the catch-up started.
     matched: Index,
-    /// Whether the entries after the anchor are unavailable until the install has finished.
-    tail_gone: bool,
+    /// The first index of the leader's log, as last reported.
+    leader_first: Index,
+    /// Whether the entries after an anchor were requested.
+    has_staged: bool,
 }
+
+/// Staged entries may take one byte for this many of the snapshot.
+///
+/// On a shared link, a byte of entries costs the same before and after the install. Before it, the
+/// byte is wasted if the snapshot expires, and it keeps later writes to a key from replacing earlier
+/// ones in a difference.
+const STAGED_SHARE: u64 = 16;
 
 impl Group {
     /// Passes a message to the local session. Other kinds of message are ignored.
@@ -46,6 +60,7 @@ impl Group {
         message: Message,
         out: &mut Outbox,
     ) {
+        let route = self.route_to(from);
         let StateSync {
             session, effects, ..
         } = &mut self.state_sync;
@@ -77,7 +92,7 @@ impl Group {
                     bytes,
                     digest,
                 };
-                catch_up.on_offer(now, from, session, (anchor, meta), effects);
+                catch_up.on_routed_offer(now, (from, route), session, (anchor, meta), effects);
                 let round_trip = self.round_trips.get(&from.peer).copied();
                 catch_up.note_round_trip(from, round_trip.unwrap_or_default());
             }
@@ -99,6 +114,43 @@ impl Group {
             }
             _ => {}
         }
+    }
+
+    fn route_to(&self, provider: Member) -> Route {
+        if self.tunnels.via(provider).is_some() {
+            Route::Tunnel
+        } else if self.directory.has(provider.peer, Capabilities::SYNC_3) {
+            Route::Queries
+        } else {
+            Route::Fetches
+        }
+    }
+
+    /// Asks the leader for the entries after `anchor`, unless the catch-up has already lost staged
+    /// entries. Its link or its providers are then likely to fail again.
+    pub(super) fn stage_from(&mut self, anchor: Cursor, out: &mut Outbox) {
+        let (Some(raft), Some(catch_up)) = (&mut self.raft, &mut self.state_sync.session) else {
+            return;
+        };
+        if std::mem::replace(&mut catch_up.has_staged, true) {
+            return match raft.staged() {
+                Some((staged, _)) if staged == anchor => raft.stage_again(out),
+                _ => raft.stop_staging(),
+            };
+        }
+        // A rate limit leaves the link to the entries, and differences need equal encodings.
+        let is_free = self.profile.catch_up_rate.is_some() || self.profile.one_source;
+        let state_bytes = catch_up
+            .session
+            .snapshot_meta()
+            .map_or(0, |meta| meta.bytes);
+        let share = if is_free {
+            u64::MAX
+        } else {
+            state_bytes / STAGED_SHARE
+        };
+        let wanted = share.min(limits::STAGED_BYTES as u64 / 2);
+        raft.stage_from(anchor, wanted as usize, out);
     }
 
     /// Returns true if this peer waits for chunks or for delegated entries.
@@ -136,9 +188,6 @@ impl Group {
         } = chunk;
         if self.is_poisoned() {
             return;
-        }
-        if let Some(raft) = &mut self.raft {
-            raft.note_chunk(chunk.len());
         }
         let StateSync {
             session: catch_up,
@@ -250,6 +299,14 @@ impl Group {
             if self.state_sync.session.as_ref().is_none_or(ended) {
                 self.start_session(now);
             }
+        } else if let Some(catch_up) = &self.state_sync.session
+            && catch_up.session.phase() == Phase::Following
+            && raft.log().last().index.next() < catch_up.leader_first
+            && !leads
+        {
+            // The leader would say so again, but only after several heartbeats.
+            out.mark("install.tail_gone");
+            self.start_session(now);
         }
         self.follow_session(now, out);
         self.carry_out(out);
@@ -257,35 +314,20 @@ impl Group {
 
     /// Handles the leader's report that it has compacted entries that this peer needs.
     fn on_behind(&mut self, now: Now, first: Index, out: &mut Outbox) {
-        match &mut self.state_sync.session {
-            None => self.start_session(now),
-            Some(CatchUp {
-                session, tail_gone, ..
-            }) => match (session.phase(), session.anchor()) {
-                (Phase::Following, _) => {
-                    self.state_sync.session = None;
-                    self.start_session(now);
-                }
-                (Phase::Fetching, Some(anchor)) if first > anchor.index.next() => {
-                    if let Some(raft) = &mut self.raft {
-                        raft.stop_staging();
-                    }
-                    session.on_staging_lost(now.time, &mut self.state_sync.effects);
-                }
-                (Phase::Installing, Some(anchor)) if *tail_gone || first > anchor.index.next() => {
-                    // The leader has compacted the entries after the anchor, or they exceed the
-                    // staging limit. Asking again would fail at once, in a loop. Any gap is
-                    // detected after the install.
-                    *tail_gone = true;
-                    out.mark("install.tail_gone");
-                }
-                (Phase::Fetching | Phase::Installing, Some(anchor)) => {
-                    if let Some(raft) = &mut self.raft {
-                        raft.stage_from(anchor, out);
-                    }
-                }
-                _ => {}
-            },
+        let (Some(raft), Some(catch_up)) = (&mut self.raft, &mut self.state_sync.session) else {
+            return self.start_session(now);
+        };
+        let session = &mut catch_up.session;
+        let was_first = std::mem::replace(&mut catch_up.leader_first, first);
+        match (session.phase(), session.anchor()) {
+            (Phase::Following, _) => self.start_session(now),
+            // Raft itself has dropped the staged entries, and the leader has said nothing.
+            _ if first == Index(u64::MAX) => catch_up.leader_first = was_first,
+            (_, Some(anchor)) if first <= anchor.index.next() => raft.stage_again(out),
+            (_, Some(anchor)) if was_first <= anchor.index.next() => {
+                session.on_staging_lost(now.time, &mut self.state_sync.effects);
+            }
+            _ => {}
         }
     }
 
@@ -314,7 +356,8 @@ impl Group {
         self.state_sync.session = Some(CatchUp {
             session,
             matched: raft.matched(),
-            tail_gone: false,
+            leader_first: Index(0),
+            has_staged: false,
         });
     }
 

@@ -71,8 +71,18 @@ impl Group {
     fn dispatch(&mut self, now: Now, from: Member, message: Message, out: &mut Outbox) {
         match message {
             // Chunks do not use a tunnel. The leader's offer only vouches for a voter's snapshot.
-            Message::Fetch { session, fetch, .. } if self.tunnels.via(from).is_some() => {
-                let reason = Refusal::Busy;
+            // A released session asks all the same, and must learn when the snapshot has expired.
+            Message::Fetch {
+                session,
+                fetch,
+                anchor,
+                ..
+            } if self.tunnels.via(from).is_some() => {
+                let reason = if self.state_sync.provider.has(anchor) {
+                    Refusal::Busy
+                } else {
+                    Refusal::UnknownAnchor
+                };
                 out.send(
                     from,
                     Message::FetchRefused {

@@ -58,7 +58,8 @@ impl Group {
                 session,
             };
             let others = self.peers.iter().filter(|peer| **peer != member);
-            out.sync_messages.extend(others.map(|to| (*to, message)));
+            out.sync_messages
+                .extend(others.map(|to| (*to, message.clone())));
         }
     }
 

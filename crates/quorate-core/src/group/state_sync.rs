@@ -16,8 +16,8 @@ use crate::{
     profile::GroupProfile,
     state_op::{StateDone, StateOp},
     sync::{
-        FetchRequest, Leading, MarkerApplied, Phase, Provider, Requests, Session, SyncOut,
-        authorize, pass_on, refuse_request,
+        FetchRequest, Leading, MarkerApplied, Outrun, Phase, Provider, Requests, Session, SyncOut,
+        authorize, pass_on, refuse_request, selection::Selection,
     },
     time::{Now, Time},
     wire::{Address, Capabilities, Message, SyncMessage},
@@ -237,6 +237,35 @@ impl Group {
             SyncMessage::Share { .. } => {}
             SyncMessage::Cancel { session, fetch } => provider.cancel(from, session, fetch),
             SyncMessage::Replaying => raft.on_replaying(now.time, from),
+            SyncMessage::Lag {
+                after,
+                upto,
+                outrun,
+            } => {
+                let outrun = outrun.map(|(written, received)| Outrun { written, received });
+                raft.on_lag(from, after..upto, outrun, out);
+            }
+            SyncMessage::Select {
+                session,
+                fetch,
+                anchor,
+                query,
+                runs,
+                max_bytes,
+            } => {
+                let selection = Selection::from_runs(query, &runs);
+                let request = FetchRequest {
+                    from,
+                    session,
+                    fetch,
+                    anchor,
+                    part: selection.part(),
+                    max_items: selection.count(),
+                    max_bytes,
+                };
+                provider.on_query(now.time, request, selection, effects);
+            }
+            SyncMessage::Written { upto, bytes } => raft.on_written(from, upto, bytes, out),
         }
         self.carry_out(out);
     }
@@ -529,14 +558,10 @@ impl Group {
                         chunk,
                     });
                 }
-                SyncOut::Event(event) => out.event(event),
+                SyncOut::Event(event) => self.report_sync_event(event, out),
                 SyncOut::Mark(mark) => out.mark(mark),
                 SyncOut::Propose(marker) => self.propose_marker(marker, out),
-                SyncOut::StageFrom(anchor) => {
-                    if let Some(raft) = &mut self.raft {
-                        raft.stage_from(anchor, out);
-                    }
-                }
+                SyncOut::StageFrom(anchor) => self.stage_from(anchor, out),
                 SyncOut::Replay { to, after } => {
                     if let Some(raft) = &mut self.raft {
                         raft.replay(to, after, out);
@@ -545,6 +570,7 @@ impl Group {
             }
         }
         if let Some(CatchUp { session, .. }) = &mut self.state_sync.session {
+            out.sync_messages.extend(session.take_queries());
             let (cancelled, session) = (session.take_cancelled(), session.id());
             let cancel = |(to, fetch)| (to, SyncMessage::Cancel { session, fetch });
             out.sync_messages.extend(cancelled.into_iter().map(cancel));
@@ -552,6 +578,13 @@ impl Group {
         if !self.state_sync.effects.is_empty() {
             self.carry_out(out);
         }
+    }
+
+    fn report_sync_event(&mut self, event: GroupEvent, out: &mut Outbox) {
+        if let (GroupEvent::RestoreProgress { bytes, .. }, Some(raft)) = (&event, &mut self.raft) {
+            raft.note_chunk(*bytes);
+        }
+        out.event(event);
     }
 
     fn propose_marker(&mut self, marker: Marker, out: &mut Outbox) {

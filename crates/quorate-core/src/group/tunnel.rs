@@ -30,6 +30,8 @@ pub(crate) struct Tunnels {
     leads: bool,
     /// The announced leader to which this peer has no link, and since when.
     unreached: Option<(Member, Time)>,
+    /// The leader to which this learner last needed a tunnel, unless a link has opened since.
+    last_remote: Option<PeerId>,
 }
 
 impl Tunnels {
@@ -63,14 +65,20 @@ impl Group {
         }));
         let before = self.tunnels.unreached.take();
         let before = before.filter(|it| hosts.iter().any(|host| host.1 == it.0));
-        let Some((leader, since)) = before.or(hosts.first().map(|it| (it.1, now))) else {
-            return;
-        };
-        self.tunnels.unreached = Some((leader, since));
         let round_trips = hosts
             .iter()
             .filter_map(|it| self.round_trips.get(&it.0.peer));
         let trial = TRIAL + round_trips.max().copied().unwrap_or_default() * TRIAL_ROUND_TRIPS;
+        let first = hosts.first().map(|&(_, leader, _)| {
+            // On a link that keeps failing, a new wait would take a part of each working period.
+            let is_known = self.tunnels.last_remote == Some(leader.peer);
+            let waited = if is_known { trial.as_nanos() as u64 } else { 0 };
+            (leader, Time(now.0.saturating_sub(waited)))
+        });
+        let Some((leader, since)) = before.or(first) else {
+            return;
+        };
+        self.tunnels.unreached = Some((leader, since));
         let Some(turn) = (now.since(since).as_millis() / trial.as_millis()).checked_sub(1) else {
             return;
         };
@@ -94,6 +102,7 @@ impl Group {
             self.publish_tunnels();
             self.link_needs.reviewed = None;
         }
+        self.tunnels.last_remote = Some(leader.peer);
         self.has_asked = true;
         out.send_to_history(leader, genesis, Message::Join { member: self.me });
         self.announce_profile(leader, out);
@@ -203,6 +212,7 @@ impl Group {
     /// Closes the tunnels to and through `peer`, because a link to it has opened or closed.
     pub(super) fn on_tunnel_link(&mut self, peer: PeerId) {
         self.tunnels.unreached.take_if(|it| it.0.peer == peer);
+        self.tunnels.last_remote.take_if(|remote| *remote == peer);
         // The round trip of a new link is already in place of the tunnel's.
         let round_trip = self.round_trips.get(&peer).copied();
         self.close_tunnels(|remote, via| remote.peer == peer || via.peer == peer);

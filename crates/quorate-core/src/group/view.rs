@@ -86,7 +86,12 @@ impl<'a> GroupView<'a> {
     /// Returns true if, for several seconds, the group has committed entries faster than this
     /// follower receives them. The follower cannot catch up while that lasts.
     pub fn is_outrun(&self) -> bool {
-        self.raft().is_some_and(Raft::is_outrun)
+        self.outrun().is_some()
+    }
+
+    /// Returns the two rates while [`Self::is_outrun`] is true.
+    pub fn outrun(&self) -> Option<crate::sync::Outrun> {
+        self.raft()?.outrun()
     }
 
     /// Returns true if this peer has seen an established history, and so will not bootstrap in this
@@ -291,6 +296,11 @@ impl<'a> GroupView<'a> {
 /// not reached.
 pub fn leader_commit(view: &GroupView<'_>) -> Index {
     view.raft().map_or(view.commit, Raft::leader_commit)
+}
+
+/// On the leader: returns the rates of `member` if it cannot catch up with the writes.
+pub fn outrun_member(view: &GroupView<'_>, member: Member) -> Option<crate::sync::Outrun> {
+    view.raft()?.outrun_member(member)
 }
 
 /// Returns the member that this learner has as its parent in the replication tree.

@@ -1,18 +1,25 @@
 //! The missing parts of a restore, as work that can be assigned to providers.
 //!
 //! Invariant: every unverified rank is in exactly one state. It is unassigned, waits for a partly
-//! received leaf, or is assigned to a provider. Returned work is reduced by the ranks that were
-//! verified meanwhile. A short, late or duplicated answer therefore cannot lose a rank or stall the
-//! restore.
+//! received or repaired leaf, or is assigned to a provider. Returned work is reduced by the ranks
+//! that were verified meanwhile. A short, late or duplicated answer therefore cannot lose a rank or
+//! stall the restore.
 //!
 //! If local data may contain much of the snapshot, the restore starts with *outlines*. Ranges whose
 //! hashes match local data count as verified, and only the rest is fetched. A differing node is
 //! first requested as a *sketch*, which is smaller than its outline but fails if the node differs
-//! much.
+//! much. A differing leaf goes to [`Repairs`].
+//!
+//! The work nearest to a verified leaf comes first, and outlines come last. A snapshot that is lost
+//! halfway has then cost few requests whose results were not used yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ranges::Ranges;
+use super::{
+    ranges::Ranges,
+    repairs::Repairs,
+    selection::{Comparison, Selection},
+};
 use crate::{limits, state_op::Part};
 
 /// The most ranges among which a swarm's rarest ranks are sought. Delta sync may have many more.
@@ -45,6 +52,9 @@ pub(super) struct Missing {
     wanted: BTreeMap<u64, Ranges>,
     /// The missing pieces that are unassigned, by rank.
     pieces: BTreeMap<u64, Ranges>,
+    pub(super) repairs: Repairs,
+    /// The rank at which outlines begin. They continue at rank 0 after the last one.
+    first_outline: u64,
 }
 
 /// A range that needs an outline. At most its hash is known.
@@ -79,17 +89,6 @@ impl PendingOutline {
     }
 }
 
-/// The result of comparing an outline with local data.
-#[derive(Clone, Hash, Debug)]
-pub(super) struct Outline {
-    /// Ranks that local data already has.
-    pub(super) here: Vec<(u64, u64)>,
-    /// Inner nodes that differ. Some of their children may still match.
-    pub(super) nodes: Vec<(u64, u64)>,
-    /// Leaves that must be fetched.
-    pub(super) leaves: Vec<(u64, u64)>,
-}
-
 /// The data that the replica kept from one chunk.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Kept {
@@ -116,15 +115,29 @@ impl Missing {
             begun: Ranges::default(),
             wanted: BTreeMap::new(),
             pieces: BTreeMap::new(),
+            repairs: Repairs::default(),
+            first_outline: 0,
         }
     }
 
     /// Restarts with an outline of the whole snapshot, because local data may contain parts of it.
     pub(super) fn start_with_outlines(&mut self) {
-        *self = Self::new(self.total);
+        *self = Self {
+            first_outline: self.first_outline,
+            ..Self::new(self.total)
+        };
         self.todo = Ranges::default();
         let whole = PendingOutline::outline(self.total, limits::OUTLINE_NODES, false);
         self.nodes = BTreeMap::from([(0, whole)]);
+    }
+
+    /// Makes the outlines begin where those of an `earlier` snapshot have stopped. The ranges that
+    /// were compared longest ago have the most changes, and so the least overhead per change.
+    pub(super) fn continue_after(&mut self, earlier: &Self) {
+        let after = earlier.verified.gaps(earlier.first_outline, earlier.total);
+        let before = earlier.verified.gaps(0, earlier.first_outline);
+        let first_gap = after.into_iter().chain(before).next();
+        self.first_outline = first_gap.map_or(0, |(start, _)| start);
     }
 
     /// Returns how many items are verified.
@@ -163,7 +176,7 @@ impl Missing {
     /// Returns true if any work is unassigned.
     pub(super) fn has_work(&self) -> bool {
         let ranks = !self.todo.is_empty() || !self.nodes.is_empty();
-        ranks || !self.resume.is_empty() || !self.pieces.is_empty()
+        ranks || !self.resume.is_empty() || !self.pieces.is_empty() || !self.repairs.is_empty()
     }
 
     /// Returns the first ranks that have unassigned items or pieces, apart from `reserved` items.
@@ -205,7 +218,7 @@ impl Missing {
 
     /// Assigns the next outline or sketch.
     pub(super) fn take_outline(&mut self) -> Option<OutlineRequest> {
-        while let Some((start, pending)) = self.nodes.pop_first() {
+        while let Some((start, pending)) = self.pop_outline() {
             let PendingOutline { end, told, .. } = pending;
             // Another outline may have covered more than its requested range.
             if self.verified.gaps(start, end).is_empty() {
@@ -225,8 +238,74 @@ impl Missing {
         None
     }
 
+    fn pop_outline(&mut self) -> Option<(u64, PendingOutline)> {
+        let around = self.nodes.range(..=self.first_outline).next_back();
+        let around = around.filter(|(_, pending)| pending.end > self.first_outline);
+        let next = around.or_else(|| self.nodes.range(self.first_outline..).next());
+        let start = *next.or(self.nodes.first_key_value())?.0;
+        self.nodes.remove_entry(&start)
+    }
+
+    /// Turns repairs into work for a provider that answers no queries. Returns the request for one
+    /// leaf's sketch if `may_sketch` and that is likely to succeed. Otherwise the leaves will be
+    /// fetched whole.
+    pub(super) fn take_leaf_sketch(&mut self, may_sketch: bool) -> Option<OutlineRequest> {
+        while let Some((start, end)) = self.repairs.take_run() {
+            self.todo.insert(start, end);
+        }
+        while let Some((start, end)) = self.repairs.take_leaf() {
+            if may_sketch && !self.repairs.are_dense {
+                // A node with one child has the range of that leaf.
+                self.outlined.remove(&(start, end));
+                return Some(OutlineRequest {
+                    part: Part::Outline {
+                        start,
+                        end,
+                        told: true,
+                    },
+                    max_nodes: 1,
+                    max_bytes: limits::SKETCH_BYTES,
+                });
+            }
+            self.todo.insert(start, end);
+        }
+        None
+    }
+
+    /// Returns the work of a selection that was not answered to the pool.
+    pub(super) fn put_back_selection(&mut self, selection: &Selection) {
+        self.repairs.put_back(selection, &self.verified);
+    }
+
+    /// Records the result of the answer to a selection. Returns true if it is a valid answer.
+    pub(super) fn keep_repairs(&mut self, selection: &Selection, result: &Comparison) -> bool {
+        self.keep_reused(&result.here);
+        let is_answer = self.repairs.on_answer(selection, result, &self.verified);
+        self.want_whole(&result.absent);
+        is_answer
+    }
+
+    /// Records ranges that the replica has completed from local data.
+    fn keep_reused(&mut self, ranges: &[(u64, u64)]) {
+        for &(start, end) in ranges {
+            self.verified.insert(start, end.min(self.total));
+            self.todo.remove(start, end);
+            self.repairs.remove(start, end);
+        }
+    }
+
+    fn want_whole(&mut self, ranges: &[(u64, u64)]) {
+        for &(start, end) in ranges {
+            self.repairs.remove(start, end);
+            for (start, end) in self.verified.gaps(start, end.min(self.total)) {
+                self.todo.insert(start, end);
+            }
+        }
+    }
+
     /// Assigns work within `ranks` other than an outline. Partial leaves come first, then pieces
-    /// (which keeps their list short), then up to `max_items` ranks.
+    /// (which keeps their list short), then up to `max_items` ranks. A value's pieces are fetched
+    /// from the last to the first, so the number of those that it still needs describes them.
     ///
     /// No `reserved` items are assigned. Small requests therefore form *runs*: each request
     /// continues where an answer has ended, and a new run begins up to `apart` ranks further on.
@@ -242,8 +321,9 @@ impl Missing {
         }
         if let Some(rank) = first_within(&self.pieces, ranks) {
             let pieces = self.pieces.get_mut(&rank)?;
-            let (piece, _) = pieces.first()?;
-            pieces.remove(piece, piece.saturating_add(1));
+            let (_, end) = pieces.last()?;
+            let piece = end - 1;
+            pieces.remove(piece, end);
             if pieces.is_empty() {
                 self.pieces.remove(&rank);
             }
@@ -313,6 +393,7 @@ impl Missing {
         self.verified.insert(start, end);
         self.todo.remove(start, end);
         self.begun.remove(start, end);
+        self.repairs.remove(start, end);
         self.close_leaves(start, end, elsewhere);
         if let Part::Piece { rank, piece } = part {
             self.keep_piece(rank, piece);
@@ -349,22 +430,20 @@ impl Missing {
     pub(super) fn keep_outline(
         &mut self,
         part: Part,
-        outline: &Outline,
+        outline: &Comparison,
         elsewhere: &[Part],
     ) -> bool {
         let Part::Outline { start, end, told } = part else {
             self.put_back(part, elsewhere);
             return false;
         };
-        let Outline {
+        let Comparison {
             here,
             nodes,
-            leaves,
+            changed,
+            absent,
         } = outline;
-        for (start, end) in here {
-            self.verified.insert(*start, (*end).min(self.total));
-            self.todo.remove(*start, *end);
-        }
+        self.keep_reused(here);
         if nodes[..] == [(start, end)]
             && let Some(most) = self.sketched.remove(&(start, end))
         {
@@ -374,7 +453,7 @@ impl Missing {
             }
             return true;
         }
-        let all = || here.iter().chain(nodes).chain(leaves);
+        let all = || here.iter().chain(nodes).chain(changed).chain(absent);
         // An outline that only repeats the requested node is no answer: the request was for its
         // children.
         let same = |(first, after): &(u64, u64)| *first <= start && end <= *after;
@@ -400,15 +479,26 @@ impl Missing {
             let outline = PendingOutline::outline(*end, most, true);
             self.queue_outline(*start, PendingOutline { sketch, ..outline });
         }
-        for (start, end) in leaves {
-            for (start, end) in self.verified.gaps(*start, (*end).min(self.total)) {
-                self.todo.insert(start, end);
-            }
-        }
+        self.want_whole(absent);
+        self.want_repaired(changed, upto - start);
         if upto < end {
             self.queue_outline(upto, PendingOutline::outline(end, most, false));
         }
         true
+    }
+
+    /// Queues the `changed` leaves of an outline that covers `listed` ranks.
+    fn want_repaired(&mut self, changed: &[(u64, u64)], listed: u64) {
+        let mut ranks = 0_u64;
+        for &(start, end) in changed {
+            if start < end && end <= self.total && !self.verified.contains(start) {
+                self.repairs.add_leaf((start, end));
+                ranks = ranks.saturating_add(end - start);
+            }
+        }
+        if ranks > 0 {
+            self.repairs.are_dense = ranks > listed - listed / 4;
+        }
     }
 
     /// Queues a range for an outline, or extends the queued range with the same start.
@@ -660,10 +750,10 @@ mod tests {
         missing.keep(part, &large, &[]);
         assert!(!missing.is_complete());
         let first = missing.take(10).unwrap();
-        assert_eq!(first, Part::Piece { rank: 1, piece: 0 });
+        assert_eq!(first, Part::Piece { rank: 1, piece: 1 });
         missing.put_back(first, &[first]);
-        assert_eq!(missing.take(10), Some(Part::Piece { rank: 1, piece: 1 }));
-        missing.known(Part::Piece { rank: 1, piece: 1 }, &[]);
+        assert_eq!(missing.take(10), Some(Part::Piece { rank: 1, piece: 0 }));
+        missing.known(Part::Piece { rank: 1, piece: 0 }, &[]);
         missing.keep(first, &kept(1, 1), &[]);
         assert!(missing.is_complete());
         // The same leaf again names the same pieces; they are not wanted twice.
@@ -671,11 +761,11 @@ mod tests {
         assert!(missing.is_complete() && !missing.has_work());
     }
 
-    fn differing(nodes: &[(u64, u64)], here: &[(u64, u64)]) -> Outline {
-        Outline {
+    fn differing(nodes: &[(u64, u64)], here: &[(u64, u64)]) -> Comparison {
+        Comparison {
             here: here.to_vec(),
             nodes: nodes.to_vec(),
-            leaves: Vec::new(),
+            ..Comparison::default()
         }
     }
 

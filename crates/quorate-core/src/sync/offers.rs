@@ -158,6 +158,8 @@ impl Offers {
             return;
         }
         let entry = self.entry(anchor, chosen);
+        // A chosen anchor was committed, and stays useful without the entries after it.
+        let good = good || (chosen == Some(anchor) && entry.authority.is_some());
         entry.refused = !good;
         if good {
             let since = entry.authority.as_ref().map_or(now, |a| a.since);
@@ -169,11 +171,10 @@ impl Offers {
         }
     }
 
-    /// Rules an anchor out until another leader is asked.
-    pub(super) fn refuse(&mut self, anchor: Cursor) {
-        if let Some(entry) = self.anchors.get_mut(&anchor) {
-            entry.refused = true;
-        }
+    /// Drops the offers before `anchor`. Their snapshots have expired earlier than the one that the
+    /// session has just lost.
+    pub(super) fn forget_older(&mut self, anchor: Cursor) {
+        self.anchors.retain(|other, _| *other >= anchor);
     }
 
     /// Clears refusals and retry timers, because a new leader may answer differently.

@@ -20,7 +20,10 @@ use std::{
     time::Duration,
 };
 
-use self::{fetches::refuse, pinned::Weighing};
+use self::{
+    fetches::{Job, refuse},
+    pinned::Weighing,
+};
 use super::{Leading, SyncOut, rate_limiter::RateLimiters};
 use crate::{
     cursor::{Cursor, Index},
@@ -79,8 +82,8 @@ pub struct Provider {
     ttl: Duration,
     kept: BTreeMap<Cursor, Snapshot>,
     /// Validated fetches that wait for a read.
-    queue: VecDeque<FetchRequest>,
-    reading: BTreeMap<FetchId, FetchRequest>,
+    queue: VecDeque<Job>,
+    reading: BTreeMap<FetchId, Job>,
     /// The pending reads whose results are no longer wanted.
     cancelled: BTreeSet<FetchId>,
     next_read: u64,
@@ -188,7 +191,27 @@ impl Provider {
             out.push(SyncOut::Mark("provider.marker_too_late"));
             return true;
         }
+        self.forget_installed(&requesters, out);
         self.cut(now, (applied.anchor, Origin::Marker), &requesters, out)
+    }
+
+    /// Drops the snapshots that were offered only to `requesters` that have passed them. A catch-up
+    /// in rounds would otherwise pin a copy of the state for each round of the last TTL.
+    fn forget_installed(&mut self, requesters: &[Requester], out: &mut Vec<SyncOut>) {
+        let mut installed = Vec::new();
+        for (anchor, snapshot) in &mut self.kept {
+            let before = snapshot.offered.len();
+            for requester in requesters.iter().filter(|one| one.have >= *anchor) {
+                snapshot.offered.remove(&requester.member);
+            }
+            if before > 0 && snapshot.offered.is_empty() && snapshot.requesters.is_empty() {
+                installed.push(*anchor);
+            }
+        }
+        for anchor in installed {
+            out.push(SyncOut::Mark("provider.snapshot_superseded"));
+            self.forget(anchor, out);
+        }
     }
 
     /// Offers a snapshot at `applied`, the last cursor passed to the state machine, and reuses an
@@ -269,7 +292,7 @@ impl Provider {
 
     /// Drops the queued fetches of a disconnected peer. Its offers are repeated when it reconnects.
     pub fn on_peer_down(&mut self, peer: PeerId) {
-        self.queue.retain(|request| request.from.peer != peer);
+        self.queue.retain(|job| job.request.from.peer != peer);
     }
 
     /// Repeats the offers to a reconnected member, because they may have been lost with the old
@@ -295,10 +318,10 @@ impl Provider {
         }
         let (gone, stay): (VecDeque<_>, VecDeque<_>) = std::mem::take(&mut self.queue)
             .into_iter()
-            .partition(|request| request.anchor == anchor);
+            .partition(|job| job.request.anchor == anchor);
         self.queue = stay;
-        for request in gone {
-            refuse(&request, Refusal::UnknownAnchor, out);
+        for job in gone {
+            refuse(&job.request, Refusal::UnknownAnchor, out);
         }
         out.push(SyncOut::Event(GroupEvent::SnapshotForgotten { anchor }));
         out.push(SyncOut::State(StateOp::Forget { anchor }));
@@ -326,7 +349,7 @@ impl Provider {
         let expire = self.kept.keys().filter_map(|anchor| self.expires(*anchor));
         // While a read is pending, its completion resumes the queue, so no timer is needed.
         let waiting = self.queue.iter().filter(|_| self.reading.is_empty());
-        let open = waiting.filter_map(|request| self.limiters.opens(request.from.peer));
+        let open = waiting.filter_map(|job| self.limiters.opens(job.request.from.peer));
         expire.chain(open).chain(self.weighs_at()).min()
     }
 
@@ -417,7 +440,7 @@ impl Provider {
     /// Returns true if a fetch of the snapshot is queued or being read.
     fn is_wanted(&self, anchor: Cursor) -> bool {
         let mut fetches = self.queue.iter().chain(self.reading.values());
-        fetches.any(|request| request.anchor == anchor)
+        fetches.any(|job| job.request.anchor == anchor)
     }
 
     /// Asks for the next slice of hashing, oldest anchor first.

@@ -47,6 +47,12 @@ impl Ranges {
             .map(|(start, end)| (*start, *end))
     }
 
+    /// Returns the highest range.
+    pub(super) fn last(&self) -> Option<(u64, u64)> {
+        let (start, end) = self.ends.last_key_value()?;
+        Some((*start, *end))
+    }
+
     /// Returns the ranges in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.ends.iter().map(|(start, end)| (*start, *end))

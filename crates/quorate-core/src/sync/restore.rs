@@ -14,14 +14,21 @@ use std::{collections::BTreeMap, time::Duration};
 pub(super) use self::schedule::ScheduleContext;
 use super::{
     SyncOut,
-    missing::{Kept, Missing, Outline},
+    missing::{Kept, Missing},
     offers::SnapshotMeta,
+    selection::{Comparison, Query, Selection},
     sources::Sources,
     swarm::SwarmPeers,
     window::Sample,
 };
 use crate::{
-    cursor::Cursor, event::Refusal, id::Member, limits, state_op::Part, time::Time, wire::Message,
+    cursor::Cursor,
+    event::Refusal,
+    id::Member,
+    limits,
+    state_op::Part,
+    time::Time,
+    wire::{Message, SyncMessage},
 };
 
 /// The expected size of the first outline.
@@ -37,8 +44,12 @@ pub(super) struct Restore {
     pub(super) swarm: SwarmPeers,
     /// The fetches whose providers must be told that they are no longer awaited.
     pub(super) cancelled: Vec<(Member, u64)>,
+    /// The queries that must be sent.
+    pub(super) queries: Vec<(Member, SyncMessage)>,
     missing: Missing,
     under_way: BTreeMap<u64, Fetch>,
+    /// The ranges of the fetches under way that are queries.
+    selections: BTreeMap<u64, Selection>,
     late: BTreeMap<u64, Fetch>,
     /// When the scheduler may have work although no answer has arrived.
     wake_at: Option<Time>,
@@ -52,6 +63,8 @@ pub(super) struct Restore {
     outline_bytes: u64,
     /// The smoothed size of a piece.
     piece_bytes: u64,
+    /// The smoothed size of a changed item, which may be far from the snapshot's average.
+    item_bytes: u64,
     /// Requested bytes that will not arrive, to be refunded to the rate limiter.
     unspent: u64,
 }
@@ -73,6 +86,15 @@ struct Fetch {
     received: Option<u64>,
 }
 
+/// A fetch whose chunk was verified.
+pub(super) struct Ended {
+    pub(super) from: Member,
+    pub(super) part: Part,
+    /// The ranges, if the fetch is a query.
+    pub(super) selection: Option<Selection>,
+    pub(super) sample: Sample,
+}
+
 impl Restore {
     pub(super) fn new(now: Time, anchor: Cursor, meta: SnapshotMeta, confirmed: bool) -> Self {
         Self {
@@ -81,8 +103,10 @@ impl Restore {
             confirmed,
             swarm: SwarmPeers::default(),
             cancelled: Vec::new(),
+            queries: Vec::new(),
             missing: Missing::new(meta.items),
             under_way: BTreeMap::new(),
+            selections: BTreeMap::new(),
             late: BTreeMap::new(),
             wake_at: None,
             answered_at: now,
@@ -90,6 +114,7 @@ impl Restore {
             stolen: 0,
             outline_bytes: FIRST_OUTLINE_BYTES,
             piece_bytes: limits::PIECE,
+            item_bytes: (meta.bytes / meta.items.max(1)).max(1),
             unspent: 0,
         }
     }
@@ -101,11 +126,25 @@ impl Restore {
         }
     }
 
-    /// Records an outline. Returns the number of newly verified items, and whether the outline
-    /// answers `part`.
-    pub(super) fn keep_outline(&mut self, part: Part, outline: &Outline) -> (u64, bool) {
+    /// Makes the comparison begin where that of an `earlier` restore has stopped.
+    pub(super) fn continue_after(&mut self, earlier: &Self) {
+        self.missing.continue_after(&earlier.missing);
+    }
+
+    /// Records the result of an outline or a query. Returns the number of newly verified items, and
+    /// whether the chunk answers the fetch.
+    pub(super) fn keep_comparison(&mut self, ended: &Ended, result: &Comparison) -> (u64, bool) {
         let before = self.missing.verified();
-        let answers = self.missing.keep_outline(part, outline, &self.elsewhere());
+        let answers = match &ended.selection {
+            Some(selection) => self.missing.keep_repairs(selection, result),
+            None => (self.missing).keep_outline(ended.part, result, &self.elsewhere()),
+        };
+        if let Some(selection) = ended.selection.as_ref().filter(|_| answers)
+            && selection.query == Query::Items
+        {
+            let size = ended.sample.bytes / selection.count().max(1);
+            self.item_bytes = (self.item_bytes + size).div_ceil(2);
+        }
         (self.missing.verified() - before, answers)
     }
 
@@ -172,8 +211,8 @@ impl Restore {
         Some((known.part, known.expected))
     }
 
-    /// Ends a fetch whose chunk was verified. Returns its provider, its part and its measurements.
-    pub(super) fn end(&mut self, now: Time, fetch: u64) -> Option<(Member, Part, Sample)> {
+    /// Ends a fetch whose chunk was verified.
+    pub(super) fn end(&mut self, now: Time, fetch: u64) -> Option<Ended> {
         let ended = *self.under_way.get(&fetch)?;
         let sample = Sample {
             bytes: ended.received?,
@@ -182,7 +221,12 @@ impl Restore {
             was_used: ended.was_used,
         };
         self.under_way.remove(&fetch);
-        Some((ended.from, ended.part, sample))
+        Some(Ended {
+            from: ended.from,
+            part: ended.part,
+            selection: self.selections.remove(&fetch),
+            sample,
+        })
     }
 
     /// Records the data that was kept from the answer to `part`. Returns the number of new items,
@@ -201,9 +245,12 @@ impl Restore {
         self.missing.is_answered(part, None)
     }
 
-    /// Returns `part` to the pool, so that it is requested again.
-    pub(super) fn put_back(&mut self, part: Part) {
-        self.missing.put_back(part, &self.elsewhere());
+    /// Returns the work of a fetch to the pool, so that it is requested again.
+    pub(super) fn put_back(&mut self, part: Part, selection: Option<&Selection>) {
+        match selection {
+            Some(selection) => self.missing.put_back_selection(selection),
+            None => self.missing.put_back(part, &self.elsewhere()),
+        }
     }
 
     /// Ends a refused fetch. Returns false if `from` has no such fetch pending.
@@ -217,14 +264,16 @@ impl Restore {
                 let part = f.part;
                 self.unspent += f.expected;
                 self.under_way.remove(&fetch);
-                self.put_back(part);
+                let selection = self.selections.remove(&fetch);
+                self.put_back(part, selection.as_ref());
                 true
             }
             _ => false,
         }
     }
 
-    /// Returns all of a provider's unanswered fetches to the pool. Late answers are still accepted.
+    /// Returns all of a provider's unanswered fetches to the pool. Late answers are still accepted,
+    /// except to a query, whose ranges are about to be grouped differently.
     pub(super) fn release(&mut self, member: Member) {
         let owed: Vec<u64> = self
             .under_way
@@ -235,8 +284,11 @@ impl Restore {
         for fetch in owed {
             if let Some(mut owed) = self.under_way.remove(&fetch) {
                 self.unspent += std::mem::take(&mut owed.expected);
-                self.put_back(owed.part);
-                self.late.insert(fetch, owed);
+                let selection = self.selections.remove(&fetch);
+                self.put_back(owed.part, selection.as_ref());
+                if selection.is_none() {
+                    self.late.insert(fetch, owed);
+                }
                 self.cancelled.push((member, fetch));
             }
         }
@@ -276,7 +328,8 @@ impl Restore {
     }
 
     fn elsewhere(&self) -> Vec<Part> {
-        self.under_way.values().map(|f| f.part).collect()
+        let parts = self.under_way.values().map(|fetch| fetch.part);
+        parts.filter(|part| Query::of(*part).is_none()).collect()
     }
 }
 

@@ -4,18 +4,18 @@
 //! |---|---|---|
 //! | asking | an offer | choosing or fetching |
 //! | choosing | a leader's authorization, and enough voters for a digest | fetching or asking |
-//! | fetching | parts, from all providers of the digest | installing or asking |
+//! | fetching | parts, from all providers of the digest | installing |
 //! | installing | the replica's answer | following or asking |
 //! | following | nothing: the entries after the anchor are replicated | |
 //!
-//! The session returns to asking if every offer is ruled out, if the entries after the anchor are
-//! lost, or if the assembled parts do not match the digest.
+//! The session returns to asking if every offer is ruled out, or if the assembled parts do not
+//! match the digest.
 //!
-//! A newer offer alone never discards progress. The session moves to another anchor in three cases:
+//! A newer offer alone changes nothing, and neither does the loss of the entries after the anchor.
+//! The session moves to another anchor, with all that it has received, in two cases:
 //!
 //! - No provider serves the current anchor any more.
 //! - The current snapshot is unconfirmed, nothing is verified yet, and a confirmed one is offered.
-//! - The leader no longer has the entries after the anchor.
 //!
 //! The session never gives up. Only its own requests have timeouts, and elections continue
 //! independently.
@@ -30,7 +30,7 @@ use super::{
     Progress, SourceProgress, SyncOut,
     offers::{Offers, SnapshotMeta},
     restore::{Restore, back_off},
-    sources::Sources,
+    sources::{Route, Sources},
 };
 use crate::{
     canary::Planted,
@@ -67,7 +67,6 @@ pub(super) const STEPS: &[(Phase, Phase)] = &[
     (Phase::Asking, Phase::Fetching),
     (Phase::Choosing, Phase::Asking),
     (Phase::Choosing, Phase::Fetching),
-    (Phase::Fetching, Phase::Asking),
     (Phase::Fetching, Phase::Installing),
     (Phase::Installing, Phase::Asking),
     (Phase::Installing, Phase::Following),
@@ -195,8 +194,7 @@ impl Session {
 
     /// Updates the term and the leader, which may be a peer that forwards requests to the leader.
     ///
-    /// Fetched data stays valid, because anchors are committed. The session asks the new leader
-    /// whether it still has the entries after the anchor.
+    /// Fetched data stays valid, because anchors are committed.
     pub fn on_leader(
         &mut self,
         now: Time,
@@ -220,7 +218,7 @@ impl Session {
                 out.extend(self.anchor().map(SyncOut::StageFrom));
                 // This leader has seen no earlier request, so the next one need not wait.
                 self.ask_at = None;
-                if !self.can_progress() {
+                if !self.can_progress() || (self.phase == Phase::Fetching && self.has_expired()) {
                     self.ask(out);
                 }
             }
@@ -235,6 +233,18 @@ impl Session {
         now: Time,
         from: Member,
         session: SessionId,
+        snapshot: (Cursor, SnapshotMeta),
+        out: &mut Vec<SyncOut>,
+    ) {
+        self.on_routed_offer(now, (from, Route::Fetches), session, snapshot, out);
+    }
+
+    /// Handles the offer of a provider that is reached by `route`.
+    pub(crate) fn on_routed_offer(
+        &mut self,
+        now: Time,
+        (from, route): (Member, Route),
+        session: SessionId,
         (anchor, meta): (Cursor, SnapshotMeta),
         out: &mut Vec<SyncOut>,
     ) {
@@ -245,6 +255,9 @@ impl Session {
         let counts = self.leader == Some(from) || self.offers.is_voter(from);
         if !self.sources.admit(from, counts, &self.profile) {
             return out.push(SyncOut::Mark("session.too_many_providers"));
+        }
+        if let Some(source) = self.sources.get_mut(from) {
+            source.route = route;
         }
         let chosen = self.anchor();
         if !self.offers.state(now, from, anchor, meta, chosen) {
@@ -311,9 +324,6 @@ impl Session {
         let chosen = self.anchor();
         self.offers
             .authorize(now, anchor, term, good, voters, chosen);
-        if !good && chosen == Some(anchor) {
-            return self.on_staging_lost(now, out);
-        }
         self.advance(out);
     }
 
@@ -412,26 +422,22 @@ impl Session {
         }
         self.advance(out);
         // After a sleep, the first request may go over a link that the leader has already closed.
-        if self.phase == Phase::Asking && self.leader == Some(member) {
+        let needs_snapshot = match self.phase {
+            Phase::Asking | Phase::Choosing => true,
+            Phase::Fetching => self.has_expired() && self.ask_at.is_none(),
+            Phase::Installing | Phase::Following => false,
+        };
+        if needs_snapshot && self.leader == Some(member) {
             self.ask(out);
         }
     }
 
-    /// Moves to a newer anchor, because the entries after the current one can no longer be fetched
-    /// or staged. During an install this does nothing: it is too late to switch, and finishing is
-    /// harmless.
+    /// Handles the news that the entries after the anchor can no longer be fetched or staged. The
+    /// session finishes its snapshot all the same, and the next one fetches the differences.
     pub fn on_staging_lost(&mut self, now: Time, out: &mut Vec<SyncOut>) {
         self.now = now;
-        let Some(anchor) = self.anchor().filter(|_| self.phase == Phase::Fetching) else {
-            return;
-        };
-        out.push(SyncOut::Mark("session.staging_lost"));
-        self.offers.refuse(anchor);
-        self.restore = None;
-        self.enter(Phase::Asking);
-        self.advance(out);
-        if self.phase != Phase::Fetching {
-            self.ask(out);
+        if self.phase == Phase::Fetching {
+            out.push(SyncOut::Mark("session.staging_lost"));
         }
     }
 

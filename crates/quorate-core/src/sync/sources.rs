@@ -38,6 +38,17 @@ const FORGOTTEN_AFTER: u64 = 8;
 /// priority on the link, but a lost request looks the same.
 const EXCUSED_TIMEOUTS: u32 = 3;
 
+/// The requests that can reach a provider.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Route {
+    /// None, because chunks do not use a tunnel. The provider's offer only confirms a digest.
+    Tunnel,
+    /// Fetches. The provider runs a release that answers no queries.
+    Fetches,
+    /// Fetches and queries.
+    Queries,
+}
+
 /// One provider as one session knows it.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Source {
@@ -54,6 +65,7 @@ pub(super) struct Source {
     /// Whether the link is down. Backoffs alone would not do: among many providers that are gone,
     /// one would always be out of its backoff, and the session would never ask for a new snapshot.
     pub(super) is_gone: bool,
+    pub(super) route: Route,
     /// The end of the backoff, and its reason.
     backoff: Option<(Time, Refusal)>,
     /// The number of timeouts and steals since the last verified answer.
@@ -114,6 +126,7 @@ impl Sources {
             round_trip: Duration::ZERO,
             rate: 0,
             is_gone: false,
+            route: Route::Fetches,
             backoff: None,
             missed: 0,
             missed_at: Time(0),
@@ -190,12 +203,16 @@ impl Sources {
 impl Source {
     /// Returns true if the provider is not in backoff.
     pub(super) fn is_open(&self, now: Time) -> bool {
-        !self.is_gone && self.backoff.is_none_or(|(until, _)| until <= now)
+        self.is_linked() && self.backoff.is_none_or(|(until, _)| until <= now)
+    }
+
+    fn is_linked(&self) -> bool {
+        !self.is_gone && self.route != Route::Tunnel
     }
 
     /// Returns true if the provider is available, or only temporarily busy.
     pub(super) fn is_usable(&self, now: Time) -> bool {
-        self.is_open(now) || (!self.is_gone && matches!(self.backoff, Some((_, Refusal::Busy))))
+        self.is_open(now) || (self.is_linked() && matches!(self.backoff, Some((_, Refusal::Busy))))
     }
 
     /// Returns the number of timeouts and steals since the last verified answer.

@@ -50,6 +50,8 @@ impl Capabilities {
     pub(crate) const PLACEMENT: Self = Self(1 << 11);
     /// The peer takes entries from a parent, serves children, and passes on frames of tunnels.
     pub(crate) const REPLICATION_TREE: Self = Self(1 << 12);
+    /// The peer serves fingerprints and single items, and exchanges measurements of a lag.
+    pub(crate) const SYNC_3: Self = Self(1 << 13);
     /// The peer decodes tokens that have the grant `Monitor`.
     pub const MONITOR: Self = Self(1 << 16);
     /// All capabilities of this build that do not depend on its transport.
@@ -63,6 +65,7 @@ impl Capabilities {
             | Self::ACCESS.0
             | Self::MONITOR.0
             | Self::SYNC_2.0
+            | Self::SYNC_3.0
             | Self::PLACEMENT.0
             | Self::REPLICATION_TREE.0,
     );

@@ -56,7 +56,7 @@ impl Extension {
             Self::Member(..) => Capabilities::MEMBERSHIP,
             Self::Quiescence(_) => Capabilities::QUIESCENCE,
             Self::Access(_) => Capabilities::ACCESS,
-            Self::Sync(..) => Capabilities::SYNC_2,
+            Self::Sync(_, message) => message.requires(),
         }
     }
 

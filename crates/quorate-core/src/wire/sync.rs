@@ -1,21 +1,22 @@
-//! The extension messages of catch-up, for peers with [`super::Capabilities::SYNC_2`].
+//! The extension messages of catch-up.
 //!
 //! They have one kind, whose payload is the [`Address`] of a group and a message, both in postcard.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Address, Malformed};
+use super::{Address, Capabilities, Malformed};
 use crate::{
-    cursor::Cursor,
+    cursor::{Cursor, Index},
     id::{Member, SessionId},
+    sync::selection::Query,
 };
 
 /// The extension kind of this module.
 pub(super) const KIND: u8 = 0x70;
 
 /// A message about a catch-up.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub(crate) enum SyncMessage {
     /// The leader asks the receiver to offer its snapshot at `anchor` to one more session.
     Share {
@@ -27,6 +28,35 @@ pub(crate) enum SyncMessage {
     Cancel { session: SessionId, fetch: u64 },
     /// Entries that the leader has delegated are arriving at the sender.
     Replaying,
+    /// The sender has measured its lag while the entries after `after` up to `upto` were committed.
+    /// `outrun` has the bytes per second that are written and received, if it cannot catch up.
+    Lag {
+        after: Index,
+        upto: Index,
+        outrun: Option<(u64, u64)>,
+    },
+    /// The leader's answer: the size of the measured entries.
+    Written { upto: Index, bytes: u64 },
+    /// Asks for fingerprints or items of a snapshot. It is answered like a `Fetch`.
+    Select {
+        session: SessionId,
+        fetch: u64,
+        anchor: Cursor,
+        query: Query,
+        /// Each range's distance from the previous one, and its length.
+        runs: Vec<(u64, u64)>,
+        max_bytes: u64,
+    },
+}
+
+impl SyncMessage {
+    /// Returns the capability that the receiver must have announced.
+    pub(crate) fn requires(&self) -> Capabilities {
+        match self {
+            Self::Share { .. } | Self::Cancel { .. } | Self::Replaying => Capabilities::SYNC_2,
+            Self::Lag { .. } | Self::Written { .. } | Self::Select { .. } => Capabilities::SYNC_3,
+        }
+    }
 }
 
 pub(super) fn encode(head: [u8; 2], address: &Address, message: &SyncMessage) -> Bytes {

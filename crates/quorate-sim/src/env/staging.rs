@@ -9,24 +9,29 @@ use quorate_state::{staged, tree::Assembly};
 use crate::util::rng::Rng;
 
 /// The number of files that are kept per history.
-const MAX_FILES: usize = 4;
+const MAX_FILES: usize = 256;
 
-/// One file per snapshot, the oldest first.
+/// The staging files of one machine.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Staging(Vec<(GenesisId, Vec<u8>)>);
+pub(crate) struct Staging {
+    /// One file per snapshot, the oldest first.
+    files: Vec<(GenesisId, Vec<u8>)>,
+    /// Whether a restart finds the files undamaged, as after a process was killed.
+    pub(crate) is_intact: bool,
+}
 
 impl Staging {
     pub(crate) fn begin(&mut self, genesis: GenesisId, header: Vec<u8>) {
-        let of_this = self.0.iter().filter(|(of, _)| *of == genesis);
+        let of_this = self.files.iter().filter(|(of, _)| *of == genesis);
         if of_this.count() == MAX_FILES {
-            let oldest = self.0.iter().position(|(of, _)| *of == genesis);
-            oldest.map(|place| self.0.remove(place));
+            let oldest = self.files.iter().position(|(of, _)| *of == genesis);
+            oldest.map(|place| self.files.remove(place));
         }
-        self.0.push((genesis, header));
+        self.files.push((genesis, header));
     }
 
     pub(crate) fn append(&mut self, genesis: GenesisId, chunk: &[u8]) {
-        let last = self.0.iter_mut().rev().find(|(of, _)| *of == genesis);
+        let last = self.files.iter_mut().rev().find(|(of, _)| *of == genesis);
         if let Some((_, file)) = last {
             file.extend(staged::before(chunk));
             file.extend(chunk);
@@ -34,25 +39,25 @@ impl Staging {
     }
 
     pub(crate) fn clear(&mut self, genesis: GenesisId) {
-        self.0.retain(|(of, _)| *of != genesis);
+        self.files.retain(|(of, _)| *of != genesis);
     }
 
     /// Damages the files of a history at random and reads them. Deletes files that yield no item.
     pub(crate) fn load(&mut self, genesis: GenesisId, rng: &mut Rng) -> Vec<Assembly> {
         let mut found = Vec::new();
-        self.0.retain_mut(|(of, file)| {
+        self.files.retain_mut(|(of, file)| {
             if *of != genesis {
                 return true;
             }
-            if rng.coin() {
+            if !self.is_intact && rng.coin() {
                 file.truncate(rng.index(file.len() + 1));
             }
-            if !file.is_empty() && rng.below(4) == 0 {
+            if !self.is_intact && !file.is_empty() && rng.below(4) == 0 {
                 let place = rng.index(file.len());
                 file[place] ^= 1 << rng.below(8);
             }
             let read = staged::read(genesis, &mut file.as_slice()).ok().flatten();
-            let useful = read.filter(|assembly| assembly.items().0 > 0);
+            let useful = read.filter(|assembly| assembly.bytes() > 0);
             useful.map(|assembly| found.push(assembly)).is_some()
         });
         found

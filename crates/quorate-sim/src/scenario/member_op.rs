@@ -11,7 +11,7 @@ use std::fmt;
 
 use quorate_core::MemberChange;
 
-use super::{access_op::AccessRequest, operation::Action};
+use super::{access_op::AccessRequest, loaded_join::LoadedJoin, operation::Action};
 
 /// The start of the `text` of an operator's request.
 const MARK: &str = "operator: ";
@@ -50,6 +50,8 @@ pub(crate) enum OperatorRequest {
     /// Makes the peer untrusted on its future links.
     Uninvited,
     Access(AccessRequest),
+    /// Makes the peer catch up under load when the safety phase has ended.
+    Join(LoadedJoin),
 }
 
 impl OperatorRequest {
@@ -77,6 +79,7 @@ impl OperatorRequest {
                 let (zone, priority) = place.split_once(' ')?;
                 Self::Place(zone.parse().ok()?, priority.parse().ok()?)
             }
+            ("join", plan) => Self::Join(LoadedJoin::decode(plan)?),
             ("access", request) => Self::Access(AccessRequest::decode(request)?),
             (verb, machine) => {
                 let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
@@ -106,6 +109,7 @@ impl fmt::Display for OperatorRequest {
             Self::Bandwidth(up, down) => write!(f, "bandwidth {up} {down}"),
             Self::Place(zone, priority) => write!(f, "place {zone} {priority}"),
             Self::Access(request) => write!(f, "access {request}"),
+            Self::Join(plan) => write!(f, "join {plan}"),
         }
     }
 }

@@ -19,6 +19,7 @@
 //! the time to transfer the backlog.
 
 pub(crate) mod heal;
+mod loaded_join;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -44,6 +45,7 @@ impl World {
     /// Runs the liveness phase: heals a quorum and then all peers. Each time, the healed peers must
     /// recover within a bound, or a violation is recorded.
     pub fn come_back(&mut self) {
+        self.join_under_load();
         if self.heal_quorum() {
             self.mark("liveness: a quorum alone");
             self.settle_down();

@@ -31,6 +31,8 @@ const STEADY_ROUNDS: usize = 6;
 /// The placement of a run's peers.
 #[derive(Debug, Default)]
 pub(crate) struct Placement {
+    /// The limit on the memory of each peer's log.
+    max_log_bytes: Option<u64>,
     /// The zone and the voter priority of each peer that has been given any.
     settings: BTreeMap<usize, (Option<String>, u32)>,
     /// The pairs of peers that have ever had a link, in both orders.
@@ -57,6 +59,29 @@ impl World {
     pub fn place(&mut self, peer: usize, zone: Option<&str>, voter_priority: u32) {
         let setting = (zone.map(str::to_owned), voter_priority);
         self.placement.settings.insert(peer, setting);
+    }
+
+    /// Limits the memory of every peer's log from now on, as the command does in a container.
+    pub(super) fn limit_logs(&mut self, bytes: u64) {
+        self.placement.max_log_bytes = Some(bytes);
+        // The limit applies only to a peer that knows its free space.
+        for peer in 0..self.peers() {
+            self.set_volume(peer, u64::from(u32::MAX));
+        }
+    }
+
+    /// Gives a peer the limit of its log, once it has opened the group.
+    pub(super) fn pass_log_limit(&mut self, number: usize, process: u64, output: &mut PeerOutput) {
+        let (limit, group) = (self.placement.max_log_bytes, self.group);
+        let Some(living) = self.nodes[number].living(process) else {
+            return;
+        };
+        if living.profile.max_log_bytes != limit && living.peer.view(group).is_some() {
+            living.profile.max_log_bytes = limit;
+            let profile = living.profile.clone();
+            let input = PeerInput::SetMemberProfile { group, profile };
+            self.handle(number, process, input, output);
+        }
     }
 
     /// Gives a peer its zone and its voter priority, once it has opened the group.

@@ -55,6 +55,7 @@ impl World {
         let mut output = std::mem::take(&mut self.output);
         self.pass_admission(number, process, &mut output);
         self.pass_placement(number, process, &mut output);
+        self.pass_log_limit(number, process, &mut output);
         self.report_links(number, process, &mut output);
         self.tell_free_space(number, process, &mut output);
         for _ in 0..most {

@@ -16,6 +16,7 @@ mod large_groups;
 mod leases;
 mod leaving;
 mod limits;
+mod loaded_join;
 mod machine_failure;
 mod membership;
 mod operators;

@@ -1,14 +1,14 @@
 //! Restoring a snapshot: verifies received chunks, and indexes local nodes for reuse.
 
 use bytes::Bytes;
-use quorate_core::{Canary, Cursor, FetchId, Part, SessionId, StateDone, Verdict};
+use quorate_core::{Canary, Cursor, FetchId, Part, SessionId, StateDone, Verdict, unstable::Query};
 
 use super::Replica;
 use crate::{
     limits,
     tree::{
         Assembly, LocalNodeIndex, Tree, Verified, Verifier,
-        assembly::{Rejected, piece_of},
+        assembly::{Accepted, Rejected, piece_of},
     },
     verdict,
 };
@@ -44,6 +44,9 @@ impl Replica {
         let mut local_index = self.take_local_index(session);
         let more = local_index.advance(limits::HASH_SLICE);
         let any = !local_index.is_empty();
+        for tree in local_index.take_replaced() {
+            self.drop_queue.defer_drop(tree);
+        }
         self.local_index = Some((session, local_index));
         StateDone::Gathered { session, more, any }
     }
@@ -126,13 +129,14 @@ impl Replica {
         chunk: Bytes,
     ) -> Option<StateDone> {
         let restore = self.restore.as_mut().filter(|r| r.session == session);
-        let verdict = match (restore, part, &mut self.local_index) {
-            (None, ..) | (_, Part::Outline { .. }, None) => Verdict::Known,
-            (
-                Some(Restore { assembly, .. }),
-                Part::Outline { start, end, .. },
-                Some((_, index)),
-            ) => verdict::of_outline(assembly.offer_outline((start, end), &chunk, index)),
+        let local_index = self.local_index.as_mut().map(|(_, index)| index);
+        let is_comparison = matches!(part, Part::Outline { .. }) || Query::of(part).is_some();
+        let verdict = match (restore, part, local_index) {
+            (None, ..) => Verdict::Known,
+            (_, _, None) if is_comparison => Verdict::Known,
+            (Some(restore), _, Some(index)) if is_comparison => {
+                compare(&mut restore.assembly, part, &chunk, index)
+            }
             (_, Part::Piece { rank, piece }, _) if piece_of(&chunk) != Some((rank, piece)) => {
                 verdict::ANOTHER_PART
             }
@@ -147,7 +151,10 @@ impl Replica {
                 });
                 return None;
             }
-            (Some(restore), ..) => verdict::of(restore.assembly.offer(&chunk), part),
+            (Some(Restore { assembly, .. }), _, index) => {
+                let kept = assembly.offer(&chunk);
+                verdict_on_kept(assembly, kept, part, index.as_deref())
+            }
         };
         Some(StateDone::Verified {
             session,
@@ -161,10 +168,11 @@ impl Replica {
         let is_its = |it: &&mut Restore| it.assembly.verifier() == job.verifier;
         let assembly = &mut self.restore.as_mut().filter(is_its)?.assembly;
         let kept = job.done?.and_then(|verified| assembly.keep(verified));
+        let local_index = self.local_index.as_ref().map(|(_, index)| index);
         Some(StateDone::Verified {
             session: job.session,
             fetch: job.fetch,
-            verdict: verdict::of(kept, job.part),
+            verdict: verdict_on_kept(assembly, kept, job.part, local_index),
         })
     }
 
@@ -198,4 +206,34 @@ impl Replica {
             self.drop_queue.defer_drop_index(local_index);
         }
     }
+}
+
+/// Compares an outline, or the answer to a query, with the local data.
+fn compare(
+    assembly: &mut Assembly,
+    part: Part,
+    chunk: &[u8],
+    index: &mut LocalNodeIndex,
+) -> Verdict {
+    verdict::of_comparison(match (Query::of(part), part) {
+        (Some((Query::Fingerprints, _)), _) => assembly.offer_fingerprints(chunk, index),
+        (Some((Query::Items, ranks)), _) => assembly.offer_items(ranks, chunk, index),
+        (None, Part::Outline { start, end, .. }) => {
+            assembly.compare_outline((start, end), chunk, index)
+        }
+        (None, _) => Err(Rejected::Malformed),
+    })
+}
+
+/// Returns the verdict on a range or a piece, after completing its large values from local data.
+fn verdict_on_kept(
+    assembly: &mut Assembly,
+    mut kept: Result<Accepted, Rejected>,
+    part: Part,
+    local_index: Option<&LocalNodeIndex>,
+) -> Verdict {
+    if let (Ok(accepted), Some(local_index)) = (&mut kept, local_index) {
+        assembly.reuse_pieces(accepted, local_index);
+    }
+    verdict::of(kept, part)
 }

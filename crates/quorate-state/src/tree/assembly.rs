@@ -3,11 +3,14 @@
 //! Every chunk is verified against the digest before it is kept, so its sender, the order,
 //! duplicates and the range boundaries do not matter. A chunk becomes nodes as it is verified,
 //! and subtrees that exist locally are reused whole. The digest is checked again once the nodes are
-//! linked, before the tree is returned.
+//! linked, before the tree is returned. The items of a changed leaf are the exception: they wait
+//! apart from the nodes until the whole leaf can be verified.
 
 mod gaps;
 mod link;
+mod patches;
 mod relay;
+mod salvage;
 mod sketches;
 
 use std::{
@@ -16,7 +19,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_core::Digest;
+use quorate_core::{Digest, unstable::Comparison};
 
 use super::{
     chunk::{Leaves, RANGE, VALUE, VERSION},
@@ -33,7 +36,9 @@ use super::{
     value::piece_len,
     verified::{Content, LeafHead, Received, Verified, Verifier},
 };
+use crate::limits;
 use link::Linker;
+use patches::Patch;
 pub(super) use relay::Skeleton;
 
 pub use super::proof::Rejected;
@@ -52,6 +57,10 @@ pub struct Assembly {
     values: BTreeMap<u64, Pieces>,
     /// Nodes whose hashes are proven but whose content is missing, by their ranges.
     told: BTreeMap<(u64, u64), Sealed>,
+    /// Changed leaves of which items are missing, by the rank of their first item.
+    patches: BTreeMap<u64, Patch>,
+    /// The encoded items of a staging file, whose leaves are not known.
+    loose: Vec<Bytes>,
     /// The proofs of the received chunks, by each chunk's first rank. Used for relaying.
     skeletons: BTreeMap<u64, Skeleton>,
     /// Items in `nodes`.
@@ -132,6 +141,8 @@ impl Assembly {
             prefix: Linker::default(),
             nodes: BTreeMap::new(),
             told: BTreeMap::new(),
+            patches: BTreeMap::new(),
+            loose: Vec::new(),
             skeletons: BTreeMap::new(),
             oversize: BTreeMap::new(),
             values: BTreeMap::new(),
@@ -224,10 +235,41 @@ impl Assembly {
     /// As [`Self::offer`]. A chunk of items is refused as malformed.
     pub fn offer_outline(
         &mut self,
-        (start, end): (u64, u64),
+        range: (u64, u64),
         chunk: &[u8],
         local_index: &mut LocalNodeIndex,
     ) -> Result<Outlined, Rejected> {
+        let Comparison {
+            here,
+            mut nodes,
+            mut changed,
+            mut absent,
+            ..
+        } = self.compare_outline(range, chunk, local_index)?;
+        // The caller can ask for the sketch of a changed leaf, but not for its fingerprints.
+        if chunk.starts_with(&[VERSION, SKETCH]) {
+            nodes.append(&mut changed);
+        }
+        absent.append(&mut changed);
+        absent.sort_unstable();
+        let mut leaves = Vec::new();
+        for (start, end) in absent {
+            Outlined::push(&mut leaves, start, end);
+        }
+        Ok(Outlined {
+            here,
+            nodes,
+            leaves,
+        })
+    }
+
+    /// As [`Self::offer_outline`], and tells changed leaves from absent ones.
+    pub(crate) fn compare_outline(
+        &mut self,
+        (start, end): (u64, u64),
+        chunk: &[u8],
+        local_index: &mut LocalNodeIndex,
+    ) -> Result<Comparison, Rejected> {
         let mut nodes = match chunk {
             [VERSION, OUTLINE, rest @ ..] => verify_outline(rest, 0, |top| {
                 top.count == self.tree.len && top.root_digest(&self.tree.salt) == self.tree.digest
@@ -245,28 +287,41 @@ impl Assembly {
             local_index.look_around(start..end, self.tree.len);
         }
         nodes.retain(|node| start < node.rank + node.count && node.rank < end);
-        Ok(self.reuse(nodes, 1, local_index))
+        let was_leaf = (self.told.get(&(start, end))).is_some_and(|node| node.height == 0);
+        let mut result = self.reuse(nodes, local_index);
+        if was_leaf {
+            // The provider has no sketch of the leaf.
+            result.absent.append(&mut result.changed);
+        }
+        Ok(result)
     }
 
-    /// Reuses the proven `nodes` that the local index has. Missing nodes of height `lowest` or more
-    /// are listed for a further outline, and lower ones for a fetch of their items.
-    fn reuse(&mut self, nodes: Vec<Sealed>, lowest: u8, local_index: &LocalNodeIndex) -> Outlined {
-        let mut outlined = Outlined::default();
+    /// Reuses the proven `nodes` that the local index has, and sorts the others by what they need.
+    fn reuse(&mut self, nodes: Vec<Sealed>, local_index: &LocalNodeIndex) -> Comparison {
+        let mut result = Comparison::default();
+        let compares = local_index.is_worth_comparing(self.tree.len);
         for node in nodes {
             let next = node.rank + node.count;
             let known = local_index.find(&self.tree.salt, &node.hash);
+            let can_patch = compares && (1..=limits::SKETCH_ELEMENTS as u64).contains(&node.count);
             // Under a forged digest, a known hash may come with a different item count.
-            if let Some(child) = known.filter(|child| child.count == node.count) {
+            if let Some(child) = known.filter(|child| child.count == node.count && child.count > 0)
+            {
                 self.take_over(node.rank, child, &mut |_, _| ());
-                Outlined::push(&mut outlined.here, node.rank, next);
-            } else if node.height >= lowest {
-                self.told.insert((node.rank, next), node);
-                outlined.nodes.push((node.rank, next));
+                Outlined::push(&mut result.here, node.rank, next);
+            } else if local_index.is_unfetched(&(node.rank..next), self.tree.len)
+                || (node.height == 0 && !can_patch)
+            {
+                Outlined::push(&mut result.absent, node.rank, next);
             } else {
-                Outlined::push(&mut outlined.leaves, node.rank, next);
+                self.told.insert((node.rank, next), node);
+                match node.height {
+                    0 => result.changed.push((node.rank, next)),
+                    _ => result.nodes.push((node.rank, next)),
+                }
             }
         }
-        outlined
+        result
     }
 
     /// Adds a node, except for the parts that are present already. Passes each new part to `added`.
@@ -290,6 +345,10 @@ impl Assembly {
         while let Some((begun, _)) = self.oversize.range(rank..next).next() {
             let begun = *begun;
             self.oversize.remove(&begun);
+        }
+        if !self.patches.is_empty() {
+            let replaced = self.patches.extract_if(rank..next, |_, _| true);
+            replaced.for_each(drop);
         }
         self.nodes.insert(rank, child.clone());
         added(rank, child);
@@ -407,7 +466,7 @@ impl Assembly {
             accepted.ranks = rank..rank;
             accepted.unfinished = Some((rank, offset));
         } else if let Some(Oversize { head, pieces }) = self.oversize.remove(&rank) {
-            let encoded = pieces.concat();
+            let encoded = pieces.concat_leading();
             let leaf = self.tree.leaf(rank, head, &encoded);
             let (leaf, _) = leaf.inspect_err(|_| self.bytes -= encoded.len() as u64)?;
             self.keep_node(rank, &leaf, accepted);
@@ -459,18 +518,6 @@ fn with_values(rank: u64, child: Child, values: &mut BTreeMap<u64, Pieces>) -> C
 }
 
 impl Assembly {
-    /// Removes and returns the next node that has all its values, with its rank. Incomplete nodes
-    /// before it are dropped.
-    pub(super) fn take_whole(&mut self) -> Option<(u64, Child)> {
-        loop {
-            let (rank, child) = self.nodes.pop_first()?;
-            let mut values = self.values.range(rank..rank + child.count);
-            if values.all(|(_, pieces)| pieces.missing == 0) {
-                return Some((rank, with_values(rank, child, &mut self.values)));
-            }
-        }
-    }
-
     /// Returns everything kept, so that it can be freed incrementally.
     pub(super) fn into_remains(self) -> Remains {
         Remains {

@@ -166,6 +166,11 @@ impl Leaf {
         Entry::of(self.items.get(at))
     }
 
+    /// Returns the encoding of the item at position `at`.
+    pub(super) fn encoded_item(&self, at: usize) -> &[u8] {
+        self.items.get(at)
+    }
+
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         self.items.iter().map(Entry::of)
     }

@@ -1,25 +1,35 @@
 //! An index of local tree nodes by hash, which lets a restore fetch only the nodes that differ.
 //!
-//! Equal content has one shape and one hash in any tree. The index holds the nodes of the state
-//! that a restore replaces, and those received for snapshots that are no longer available. When an
-//! outline names an indexed node, the restore reuses that node and its subtree.
+//! Equal content has one shape and one hash in any tree. The index covers one *local tree*: the
+//! state that a restore replaces, into which the leaves of each abandoned snapshot are merged. When
+//! an outline names an indexed node, the restore reuses that node and its subtree. The items and
+//! the large values of a leaf that differs are found by their keys.
 //!
 //! Invariant: a hash maps only to a node with that content, wherever the node came from. Nodes that
 //! were verified against a digest that turned out to be wrong therefore do no harm.
 
+mod merge;
+mod unfetched;
+
 use std::{
-    collections::{BTreeMap, btree_map},
-    ops::Range,
+    collections::{BTreeMap, VecDeque, btree_map},
+    ops::{Bound, Range},
 };
 
+use bytes::Bytes;
+
+use self::{merge::Merge, unfetched::Unfetched};
 use super::{
     Assembly, Digesting, Tree,
     chunk::Leaves,
+    codec::Reader,
     digest::{HASH_LEN, Hash},
-    leaf::Leaf,
+    leaf::{Entry, Leaf},
     node::{Child, Kind},
+    pieces::Pieces,
     salt::Salt,
     sketch::{Fingerprint, fingerprint},
+    value,
 };
 use crate::limits;
 
@@ -27,10 +37,10 @@ use crate::limits;
 ///
 /// The index is built incrementally: it first hashes the tree, and then indexes the inner nodes.
 /// Leaves are dozens of times more numerous, so they are indexed only near the places where the
-/// restored tree differs.
+/// restored tree differs, unless a merge has made their ranks meaningless.
 #[derive(Clone, Debug)]
 pub struct LocalNodeIndex {
-    /// The state that the restore replaces.
+    /// The local tree.
     tree: Tree,
     /// The hashing of `tree`, until it is complete.
     digesting: Option<Digesting>,
@@ -39,12 +49,45 @@ pub struct LocalNodeIndex {
     nodes: BTreeMap<Hash, Child>,
     /// The nodes of height 1 whose leaves are not indexed yet, by first rank.
     closed: BTreeMap<u64, Child>,
-    /// Partial assemblies of other snapshots, still to be indexed.
-    begun: Vec<Assembly>,
+    /// Partial assemblies of other snapshots that are still to be merged, the oldest first.
+    begun: VecDeque<Assembly>,
+    merge: Option<Merge>,
+    is_merged: bool,
+    /// The encoded items of leaves that were received in part, by key.
+    loose: BTreeMap<Box<[u8]>, Bytes>,
+    unfetched: Unfetched,
+    /// The local trees that merges have replaced, until the owner frees them.
+    replaced: Vec<Tree>,
 }
+
+/// The encoding of an item that a peer has.
+#[derive(Clone, Debug)]
+pub(super) enum LocalItem {
+    /// The item at this position of a leaf.
+    InLeaf(Child, usize),
+    Loose(Bytes),
+}
+
+impl LocalItem {
+    pub(super) fn encoded(&self) -> &[u8] {
+        match self {
+            Self::InLeaf(child, at) => child.edge(false).encoded_item(*at),
+            Self::Loose(encoded) => encoded,
+        }
+    }
+}
+
+/// The local bytes per item of a snapshot from which fingerprints can save more than they cost.
+const COMPARED_BYTES: u64 = 8;
+
+/// The most local items that are compared with one leaf. The snapshot may have removed the others.
+const CANDIDATES: usize = 2 * limits::SKETCH_ELEMENTS;
 
 /// The cost of indexing one node, in bytes hashed.
 const GATHER: usize = 64;
+
+/// The cost of merging one leaf, in nodes indexed.
+const MERGE_STEPS: usize = 4;
 
 /// How many items before and after its rank a leaf is searched for: `AROUND` plus the difference in
 /// tree lengths, but at most `FAR_AROUND`.
@@ -57,7 +100,7 @@ const LOOKED_INTO: usize = 1_024;
 impl LocalNodeIndex {
     /// Starts with a tree; O(1).
     pub fn new(tree: &Tree) -> Self {
-        Self {
+        let mut index = Self {
             tree: Tree {
                 salt: tree.salt(),
                 root: tree.root.clone(),
@@ -67,77 +110,183 @@ impl LocalNodeIndex {
             left: vec![(0, tree.root.clone())],
             nodes: BTreeMap::new(),
             closed: BTreeMap::new(),
-            begun: Vec::new(),
+            begun: VecDeque::new(),
+            merge: None,
+            is_merged: false,
+            loose: BTreeMap::new(),
+            unfetched: Unfetched::default(),
+            replaced: Vec::new(),
+        };
+        if index.is_empty() {
+            index.unfetched = Unfetched::everything();
         }
+        index
     }
 
-    /// Adds the partial assembly of another snapshot, because successive snapshots share most
-    /// nodes. O(1).
-    ///
-    /// Incomplete nodes, such as a leaf whose large value lacks pieces, are not indexed.
+    /// Adds the partial assembly of a newer snapshot, because successive snapshots share most
+    /// nodes. O(1). [`Self::advance`] then takes a step for each local leaf.
     pub fn add(&mut self, begun: Assembly) {
-        self.begun.push(begun);
+        self.begun.push_back(begun);
     }
 
     /// Works for about as long as hashing `budget` bytes takes; tells whether there is more to do.
     pub fn advance(&mut self, budget: usize) -> bool {
+        self.replaced.clear();
+        let mut steps = budget.div_ceil(GATHER);
+        while self.merge.is_some() || !self.begun.is_empty() {
+            if steps == 0 {
+                return true;
+            }
+            steps = steps.saturating_sub(MERGE_STEPS);
+            self.advance_merge();
+        }
         if let Some(digesting) = &mut self.digesting {
             if digesting.advance(budget).is_none() {
                 return true;
             }
             self.digesting = None;
         }
-        for _ in 0..budget.div_ceil(GATHER) {
-            let Some((mut rank, child)) = self.next() else {
+        for _ in 0..steps {
+            let Some((rank, child)) = self.left.pop() else {
                 return false;
             };
-            let hash = *child.node.hash();
-            // A subtree that a snapshot shares with the local tree is indexed only once.
-            if self.nodes.contains_key(&hash) {
-                continue;
-            }
-            match &child.node.kind {
-                Kind::Inner(inner) if inner.height > 1 => {
-                    for child in &inner.children {
-                        self.left.push((rank, child.clone()));
-                        rank += child.count;
-                    }
-                }
-                Kind::Inner(_) => {
-                    self.closed.insert(rank, child.clone());
-                }
-                Kind::Leaf(_) => {}
-            }
-            self.nodes.insert(hash, child);
+            self.index(rank, child);
         }
-        !self.left.is_empty() || !self.begun.is_empty()
+        !self.left.is_empty()
     }
 
-    /// Returns the next node to index, with its first rank.
-    fn next(&mut self) -> Option<(u64, Child)> {
-        loop {
-            if let Some(next) = self.left.pop() {
-                return Some(next);
-            }
-            match self.begun.last_mut()?.take_whole() {
-                // `closed` is keyed by rank, in which the nodes of several snapshots would collide.
-                Some((rank, child)) => match &child.node.kind {
-                    Kind::Inner(inner) if inner.height == 1 => {
-                        let leaves = inner.children.iter().map(|leaf| (rank, leaf.clone()));
-                        if (self.nodes.insert(*child.node.hash(), child.clone())).is_none() {
-                            self.left.extend(leaves);
-                        }
-                    }
-                    _ => self.left.push((rank, child)),
-                },
-                None => drop(self.begun.pop()),
-            }
-        }
+    /// Takes the trees that the last [`Self::advance`] has replaced, to free them incrementally.
+    pub(crate) fn take_replaced(&mut self) -> Vec<Tree> {
+        std::mem::take(&mut self.replaced)
     }
 
-    /// Returns true if the index holds at most one leaf, and so is not worth using.
+    /// Starts, continues or ends the merge of the oldest assembly.
+    fn advance_merge(&mut self) {
+        let Some(mut merge) = self.merge.take() else {
+            if let Some(newer) = self.begun.pop_front() {
+                self.unfetched.remove(&newer.covered(), newer.items().1);
+                self.merge = Some(Merge::new(newer));
+            }
+            return;
+        };
+        if merge.step(self) {
+            self.merge = Some(merge);
+            return;
+        }
+        let (tree, mut rest) = merge.finish(self.tree.salt());
+        for item in rest.take_loose() {
+            if let Some(entry) = Entry::read(&mut Reader::new(&item)) {
+                self.loose.insert(entry.key.into(), item.clone());
+            }
+        }
+        self.digesting = Some(tree.digesting());
+        self.left = vec![(0, tree.root.clone())];
+        self.nodes.clear();
+        self.closed.clear();
+        self.is_merged = true;
+        let replaced = std::mem::replace(&mut self.tree, tree);
+        self.replaced.push(replaced);
+    }
+
+    /// Indexes a node whose first item has `rank`, and queues its children.
+    fn index(&mut self, mut rank: u64, child: Child) {
+        match &child.node.kind {
+            Kind::Inner(inner) if inner.height > 1 || self.is_merged => {
+                for child in &inner.children {
+                    self.left.push((rank, child.clone()));
+                    rank += child.count;
+                }
+            }
+            Kind::Inner(_) => {
+                self.closed.insert(rank, child.clone());
+            }
+            Kind::Leaf(_) => {}
+        }
+        self.nodes.insert(*child.node.hash(), child);
+    }
+
+    /// Returns true if the index holds at most one small leaf, and so is not worth using.
     pub fn is_empty(&self) -> bool {
-        self.closed.is_empty() && self.nodes.len() < 2
+        let is_small = match &self.tree.root.node.kind {
+            Kind::Leaf(leaf) => leaf.encoded().len() as u64 <= limits::INLINE_VALUE,
+            Kind::Inner(_) => false,
+        };
+        is_small && self.loose.is_empty()
+    }
+
+    /// Returns the bytes of the local tree's keys and values.
+    #[cfg(test)]
+    pub(super) fn bytes(&self) -> u64 {
+        self.tree.bytes()
+    }
+
+    /// Returns true if no snapshot has delivered `ranks` of the restored tree, which has `len`
+    /// items, as far as that is known.
+    pub(super) fn is_unfetched(&self, ranks: &Range<u64>, len: u64) -> bool {
+        self.unfetched.contains(ranks, len)
+    }
+
+    /// Returns true if local items can save more than the fingerprints of `len` items cost.
+    pub(super) fn is_worth_comparing(&self, len: u64) -> bool {
+        self.tree.bytes() / COMPARED_BYTES >= len || !self.loose.is_empty()
+    }
+
+    /// Returns the local items with keys from `first` to `last`, up to a limit.
+    pub(super) fn items_between(
+        &self,
+        first: &[u8],
+        last: &[u8],
+    ) -> impl Iterator<Item = LocalItem> {
+        let start = self.tree.rank(first);
+        let in_leaves = Leaves::at(&self.tree.root, start)
+            .flat_map(move |(rank, child, leaf)| {
+                let skipped = start.saturating_sub(rank) as usize;
+                (skipped..leaf.len()).map(move |at| (child, leaf, at))
+            })
+            .take_while(move |(_, leaf, at)| leaf.key(*at) <= last)
+            .map(|(child, _, at)| LocalItem::InLeaf(child.clone(), at));
+        let loose = self.loose_between(first, last);
+        let loose = loose.map(|(_, item)| LocalItem::Loose(item.clone()));
+        in_leaves.take(CANDIDATES).chain(loose.take(CANDIDATES))
+    }
+
+    fn loose_between(&self, first: &[u8], last: &[u8]) -> impl Iterator<Item = (&[u8], &Bytes)> {
+        let from_first = (Bound::Included(first), Bound::Unbounded);
+        let items = self.loose.range::<[u8], _>(from_first);
+        let items = items.map(|(key, item)| (&**key, item));
+        items.take_while(move |(key, _)| *key <= last)
+    }
+
+    /// Drops the loose items that a newer leaf with keys from `first` to `last` replaces.
+    fn drop_loose(&mut self, first: &[u8], last: &[u8]) {
+        let keys = Vec::from_iter(self.loose_between(first, last).map(|(key, _)| key.to_vec()));
+        for key in keys {
+            self.loose.remove(&key[..]);
+        }
+    }
+
+    /// Adds to `pieces` the pieces of `wanted`'s large value that the local value of its key has.
+    pub(super) fn fill(&self, wanted: &Entry<'_>, pieces: &mut Pieces) {
+        let rank = self.tree.rank(wanted.key);
+        let Some((first, _, leaf)) = Leaves::at(&self.tree.root, rank).next() else {
+            return;
+        };
+        let at = (rank - first) as usize;
+        let (local, value) = (leaf.entry(at), leaf.value(at));
+        for (number, piece) in (0..).zip(value.pieces().into_iter().flat_map(|all| all.iter())) {
+            let has_length = number < value::piece_count(wanted.len)
+                && piece.len() as u64 == value::piece_len(wanted.len, number);
+            if has_length && local.piece_hash(number) == wanted.piece_hash(number) {
+                pieces.keep(number, piece.clone());
+            }
+        }
+    }
+
+    /// Returns the large value of `wanted`, if the local value of its key has all of its pieces.
+    pub(super) fn value(&self, wanted: &Entry<'_>) -> Option<value::Pieces> {
+        let mut pieces = Pieces::new(wanted.len);
+        self.fill(wanted, &mut pieces);
+        (pieces.missing == 0).then(|| pieces.into_shared())
     }
 
     /// Indexes the local leaves that may match `range` of the restored tree, which has `len` items.
@@ -160,7 +309,9 @@ impl LocalNodeIndex {
 
     /// Returns the contents, so that they can be freed incrementally.
     pub(super) fn into_parts(self) -> (btree_map::IntoValues<Hash, Child>, Vec<Assembly>) {
-        (self.nodes.into_values(), self.begun)
+        let mut begun = Vec::from(self.begun);
+        begun.extend(self.merge.map(Merge::into_assembly));
+        (self.nodes.into_values(), begun)
     }
 
     /// Returns the node with this hash, provided that the local tree has the same `salt`.

@@ -57,13 +57,16 @@ impl Pieces {
             .map(|number| number * limits::PIECE as u64)
     }
 
-    pub(super) fn concat(self) -> Vec<u8> {
-        let pieces: Vec<Bytes> = self.kept.into_iter().flatten().collect();
+    /// Returns the pieces before the first missing one, concatenated.
+    pub(super) fn concat_leading(self) -> Vec<u8> {
+        let pieces: Vec<Bytes> = self.kept.into_iter().map_while(|piece| piece).collect();
         pieces.concat()
     }
 
+    /// Returns the pieces as a leaf holds them. A missing piece is empty.
     pub(super) fn into_shared(self) -> Arc<[Bytes]> {
-        self.kept.into_iter().flatten().collect()
+        let pieces = self.kept.into_iter();
+        pieces.map(Option::unwrap_or_default).collect()
     }
 }
 

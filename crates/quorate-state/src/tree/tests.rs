@@ -4,6 +4,7 @@ mod golden;
 mod hostile;
 mod local_index;
 mod model;
+mod patch;
 mod relay;
 mod section;
 mod sketch;

@@ -148,6 +148,16 @@ impl Verifier {
         encoded: &[u8],
     ) -> Result<(Child, u8), Rejected> {
         let leaf = Leaf::decode(encoded).ok_or(Rejected::NotCanonical)?;
+        self.check_leaf(rank, head, leaf)
+    }
+
+    /// As [`Self::leaf`], for a leaf that is decoded already.
+    pub(super) fn check_leaf(
+        &self,
+        rank: u64,
+        head: LeafHead,
+        leaf: Leaf,
+    ) -> Result<(Child, u8), Rejected> {
         // A leaf's first key must be a boundary (except in the tree's first leaf), and no other key
         // may be. Later inserts rely on this shape.
         let mut levels = (0..leaf.len()).map(|at| self.salt.level(leaf.key(at)));

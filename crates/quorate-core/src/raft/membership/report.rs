@@ -115,6 +115,7 @@ impl Raft {
                 voter_priority: profile.map_or(0, |it| it.voter_priority),
                 lacks_links: row.is_some_and(|it| it.lacks_links) && !voter,
                 lag: lag.map(u64::from),
+                outrun: self.outrun_member(member),
                 parent: at.and_then(parent_of),
                 reachable: row.map(|it| it.reachable),
                 learner: row.and_then(|it| it.learner).filter(|_| !voter),

@@ -105,9 +105,7 @@ impl Raft {
             self.read_seen = self.read_seen.max(read);
             self.raise_commit(commit);
             self.clear_unbounded_vote_floor(commit, out);
-            let staged = self.staging.as_ref().map(|it| it.last().index);
-            let received = staged.unwrap_or_default().max(self.matched);
-            self.lag.observe(now, commit, received);
+            self.measure_lag(now, from, commit, out);
             self.ack_due = true;
         }
     }
@@ -174,7 +172,7 @@ impl Raft {
             out.mark("disk.no_space_for_entries");
             return;
         }
-        self.lag.note_entries(entries.bytes());
+        self.lag.note_entries(entries.len(), entries.bytes());
         // A log that contains the anchor needs no staging, because only the state is restored.
         let held = |staging: &Staging| self.log.matches(staging.anchor());
         let apart = !self.staging.as_ref().is_some_and(held);
@@ -187,9 +185,6 @@ impl Raft {
                 Stage::Full => {
                     out.mark("staging.full");
                     self.staging = None;
-                    self.behind = Some(crate::raft::Behind {
-                        first: Index(u64::MAX),
-                    });
                     return;
                 }
                 Stage::NotMine => {}

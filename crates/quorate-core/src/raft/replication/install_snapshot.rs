@@ -6,8 +6,9 @@
 //! are never acknowledged or counted, and do not affect votes. They join the log in the same
 //! critical section that installs the snapshot.
 //!
-//! In the paper, the follower receives these entries only after the snapshot. It then never catches
-//! up if sending the state takes longer than the leader retains entries.
+//! A follower stages only as many bytes as its catch-up wants. It then stops answering, so the
+//! leader's window closes and the chunks have the link. The leader keeps the rest in its log if it
+//! can, and otherwise the next snapshot has their effects.
 
 use super::Stream;
 use crate::{
@@ -28,6 +29,9 @@ use crate::{
     wire::{Message, entry_size},
 };
 
+/// The most staged bytes that are requested a second time. A leader starts again at the anchor.
+const RESTAGED_BYTES: usize = 64 << 10;
+
 /// The entries after one anchor, from one stream.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Staging {
@@ -35,6 +39,8 @@ pub(crate) struct Staging {
     stream_id: u64,
     entries: Vec<Entry>,
     bytes: usize,
+    /// The bytes above which no further entries are requested.
+    wanted: usize,
     due: bool,
 }
 
@@ -42,19 +48,20 @@ pub(crate) struct Staging {
 pub(crate) enum Stage {
     /// The entries are staged, or were dropped after a gap and will be resent.
     Taken,
-    /// The staging buffer is full, so a newer anchor is needed.
+    /// The staging buffer is full.
     Full,
     /// The entries start before the anchor.
     NotMine,
 }
 
 impl Staging {
-    fn new(anchor: Cursor, stream_id: u64) -> Self {
+    fn new(anchor: Cursor, stream_id: u64, wanted: usize) -> Self {
         Self {
             anchor,
             stream_id,
             entries: Vec::new(),
             bytes: 0,
+            wanted,
             due: false,
         }
     }
@@ -105,7 +112,8 @@ impl Staging {
 
     /// Returns the last staged index if a `Staged` message is due.
     pub(in crate::raft) fn take_due(&mut self) -> Option<Index> {
-        std::mem::take(&mut self.due).then(|| self.last().index)
+        let is_due = std::mem::take(&mut self.due) && self.bytes <= self.wanted;
+        is_due.then(|| self.last().index)
     }
 }
 
@@ -115,15 +123,21 @@ impl Raft {
         self.staging.as_ref().map_or(0, |staging| staging.bytes)
     }
 
-    /// Starts staging the entries after `anchor`, and asks the leader for them.
-    pub(crate) fn stage_from(&mut self, anchor: Cursor, out: &mut Outbox) {
-        if self
-            .staging
-            .as_ref()
-            .is_none_or(|staging| staging.anchor != anchor || staging.stream_id != self.stream_id)
-        {
-            self.staging = Some(Staging::new(anchor, self.stream_id));
-        }
+    /// Starts staging about `wanted` bytes of the entries after `anchor`, and asks the leader for
+    /// them.
+    pub(crate) fn stage_from(&mut self, anchor: Cursor, wanted: usize, out: &mut Outbox) {
+        let wanted = wanted.max(RESTAGED_BYTES);
+        self.staging = Some(Staging::new(anchor, self.stream_id, wanted));
+        self.stage_again(out);
+    }
+
+    /// Repeats the request for the entries to stage, unless too many would arrive a second time.
+    pub(crate) fn stage_again(&mut self, out: &mut Outbox) {
+        let staging = self.staging.as_ref();
+        let Some(&Staging { anchor, .. }) = staging.filter(|one| one.bytes <= RESTAGED_BYTES)
+        else {
+            return;
+        };
         if let Some(leader) = self.leader.filter(|leader| *leader != self.me) {
             out.send(
                 leader,
@@ -148,11 +162,14 @@ impl Raft {
             .map(|staging| (staging.anchor, staging.entries.len() as u64))
     }
 
-    /// Restarts staging, because a new stream may have other entries after the anchor.
+    /// Restarts or ends staging, because a new stream may have other entries after the anchor.
     pub(in crate::raft) fn restage(&mut self, out: &mut Outbox) {
-        if let Some(anchor) = self.staging.as_ref().map(|staging| staging.anchor) {
-            self.staging = None;
-            self.stage_from(anchor, out);
+        if let Some(staging) = self
+            .staging
+            .take()
+            .filter(|one| one.bytes <= RESTAGED_BYTES)
+        {
+            self.stage_from(staging.anchor, staging.wanted, out);
         }
     }
 
@@ -365,7 +382,7 @@ mod tests {
     #[test]
     fn what_is_staged_is_bounded() {
         let anchor = Cursor::new(Term(1), Index(4));
-        let mut staging = Staging::new(anchor, 0);
+        let mut staging = Staging::new(anchor, 0, 0);
         // The clones share one buffer, but each counts at its full size.
         let entry = Entry {
             term: Term(1),

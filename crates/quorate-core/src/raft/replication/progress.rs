@@ -32,6 +32,7 @@ use crate::{
     id::Member,
     limits,
     raft::{membership::connectivity::FollowerLinks, tree::assignment::Branch},
+    sync::Outrun,
     time::Time,
     versions::Versions,
 };
@@ -88,6 +89,8 @@ pub(crate) struct Progress {
     pub(crate) known_directory: u64,
     /// Whether the group's current fault tolerance was sent in this stream.
     pub(crate) knows_tolerance: bool,
+    /// The rates of a follower that cannot catch up, with the commit index that it lacked then.
+    pub(crate) outrun: Option<(Outrun, Index)>,
     inflights: Inflights,
 }
 
@@ -139,6 +142,7 @@ impl Progress {
             branch: Branch::default(),
             known_directory: 0,
             knows_tolerance: false,
+            outrun: None,
             inflights: Inflights::new(now),
         }
     }

@@ -149,7 +149,8 @@ impl Raft {
     }
 
     fn take_relayed(&mut self, from: Member, append: Append, out: &mut Outbox) {
-        self.lag.note_entries(append.entries.bytes());
+        let entries = &append.entries;
+        self.lag.note_entries(entries.len(), entries.bytes());
         let (previous, entries) = self.skip_known(append.previous, append.entries);
         let end = Index(previous.index.0 + entries.len() as u64);
         if !self.log.matches(previous) || !self.append_after(from, previous, &entries, out) {

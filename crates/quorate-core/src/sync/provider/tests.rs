@@ -405,7 +405,7 @@ fn one_peers_fetches_are_bounded_and_do_not_crowd_out_others_or_the_state() {
     peer.provider.on_peer_down(member(9).peer);
     peer.answer(ms(2), Some(b"chunk"));
     assert_eq!(ops(&peer.out).len(), 1);
-    let served = |fetch: &FetchRequest| fetch.from;
+    let served = |job: &Job| job.request.from;
     let reading: Vec<Member> = peer.provider.reading.values().map(served).collect();
     assert_eq!(reading, [member(9), member(8)]);
 }
@@ -575,4 +575,47 @@ fn edge() -> impl Strategy<Value = u64> {
         1 => (limits::FETCH_BYTES - 1)..(limits::FETCH_BYTES + 2),
         1 => any::<u64>(),
     ]
+}
+
+#[test]
+fn the_ranges_of_a_query_are_read_in_turn_and_sent_as_one_chunk_within_the_limit() {
+    use crate::sync::selection::{Query, Selection};
+
+    let mut peer = Peer::with(100, 20);
+    let (query, ranges) = (Query::Items, vec![(1, 2), (5, 7), (50, 51)]);
+    let selection = Selection { query, ranges };
+    let request = FetchRequest {
+        part: selection.part(),
+        max_bytes: 5,
+        ..fetch(20, 0, 0)
+    };
+    peer.out.clear();
+    (peer.provider).on_query(ms(1), request, selection, &mut peer.out);
+    peer.answer(ms(1), Some(b"abc"));
+    peer.answer(ms(1), Some(b"def"));
+    let reads = ops(&peer.out).into_iter().map(|op| match op {
+        StateOp::Read {
+            part, max_bytes, ..
+        } => (*part, *max_bytes),
+        other => panic!("{other:?}"),
+    });
+    let expected = [(query.part((1, 2)), 5), (query.part((5, 7)), 2)];
+    assert_eq!(Vec::from_iter(reads), expected);
+    assert!(matches!(peer.out.last(), Some(SyncOut::Chunk { chunk, .. }) if chunk == "abcdef"));
+}
+
+#[test]
+fn a_snapshot_is_dropped_once_all_who_were_offered_it_ask_for_a_later_one() {
+    let mut peer = Peer::with(100, 20);
+    let mut anchors_after = |index, number, have| {
+        let marker = marker_of(&[Requester {
+            have,
+            ..requester(number, 2)
+        }]);
+        (peer.provider).on_marker_applied(ms(1), &applied(&marker, index), &mut peer.out);
+        Vec::from_iter(peer.provider.anchors())
+    };
+    assert_eq!(anchors_after(30, 8, at(20)), [at(20), at(30)]);
+    assert_eq!(anchors_after(40, 9, at(19)), [at(20), at(30), at(40)]);
+    assert_eq!(anchors_after(50, 9, at(20)), [at(30), at(40), at(50)]);
 }

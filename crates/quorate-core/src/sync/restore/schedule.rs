@@ -23,12 +23,14 @@ use crate::{
     state_op::Part,
     sync::{
         SyncOut,
+        missing::OutlineRequest,
         ranges::Ranges,
-        sources::{Source, Sources},
+        selection::{Query, Selection},
+        sources::{Route, Source, Sources},
         swarm::SwarmView,
     },
     time::Time,
-    wire::Message,
+    wire::{Message, SyncMessage},
 };
 
 /// The factor by which the leader counts as slower. It also has only one fetch in flight while
@@ -61,6 +63,12 @@ const LONG_LEAF: u64 = 72;
 /// The number of leaves in a fetch above which it does not matter that two fetches share one.
 const NEGLIGIBLE_LEAF: u64 = 64;
 
+/// The bytes that the fingerprints of a leaf take per item, with their share of its two keys.
+const FINGERPRINT_BYTES: u64 = 5;
+
+/// The largest average item of which a leaf's sketch has room for four.
+const SKETCHED_ITEM_BYTES: u64 = limits::SKETCH_BYTES / 5;
+
 /// The session's inputs to the scheduler.
 pub(in crate::sync) struct ScheduleContext<'a> {
     pub(in crate::sync) session: SessionId,
@@ -79,6 +87,32 @@ struct Request {
     items: u64,
     /// The most bytes in the answer.
     bytes: u64,
+    /// The ranges, if the request is a query.
+    selection: Option<Selection>,
+}
+
+impl Request {
+    /// Returns the request for a selection whose answer should have about `bytes`.
+    fn query(to: Member, selection: Selection, bytes: u64) -> Self {
+        Self {
+            to,
+            part: selection.part(),
+            items: selection.count(),
+            // The size is an estimate, and a short answer costs another round trip.
+            bytes: bytes.saturating_mul(2),
+            selection: Some(selection),
+        }
+    }
+
+    fn outline(to: Member, outline: OutlineRequest) -> Self {
+        Self {
+            to,
+            part: outline.part,
+            items: outline.max_nodes,
+            bytes: outline.max_bytes,
+            selection: None,
+        }
+    }
 }
 
 /// The fetches in flight to one provider.
@@ -196,22 +230,24 @@ impl Restore {
         let weight = swarm.as_ref().filter(|_| stripe.is_none());
         let weight = weight.map_or(1, SwarmView::size);
         let average = self.average();
+        let answers_queries = |load: &Load<'_>| {
+            load.is_full && load.source.route == Route::Queries && load.source.is_usable(now)
+        };
+        let can_query = loads.iter().any(answers_queries);
         for load in free(now, around, loads, weight) {
+            let to = load.member;
             if load.is_full
-                && let Some(outline) = self.missing.take_outline()
+                && !can_query
+                && let Some(sketch) =
+                    (self.missing).take_leaf_sketch(average <= SKETCHED_ITEM_BYTES)
             {
-                return Some(Request {
-                    to: load.member,
-                    part: outline.part,
-                    items: outline.max_nodes,
-                    bytes: outline.max_bytes,
-                });
+                return Some(Request::outline(to, sketch));
             }
             let ranks = match (swarm.as_ref().zip(wanted.as_ref()), &stripe) {
                 (_, Some(stripe)) if load.is_full => stripe.clone(),
-                (Some(_), _) if load.is_full && now < self.swarm.waits_until => continue,
+                (Some(_), _) if load.is_full && now < self.swarm.waits_until => Ranges::default(),
                 (Some((swarm, wanted)), _) => {
-                    swarm.rarest(load.member, wanted, self.missing.verified_ranks())
+                    swarm.rarest(to, wanted, self.missing.verified_ranks())
                 }
                 (None, _) => Ranges::of(0, u64::MAX),
             };
@@ -221,13 +257,30 @@ impl Restore {
             let items = items.min((bytes / average).max(1));
             let size = (items, RUN_BYTES / average);
             if let Some(part) = self.missing.take_within(&ranks, size, &reserved) {
-                let to = load.member;
                 return Some(Request {
                     to,
                     part,
                     items,
                     bytes,
+                    selection: None,
                 });
+            }
+            if answers_queries(&load) {
+                // Both sides hash the items of which they compare fingerprints.
+                let compared = (bytes / FINGERPRINT_BYTES).min(limits::FETCH_BYTES / average);
+                let fetched = (bytes / self.item_bytes).min(limits::FETCH_ITEMS);
+                let repairs = &mut self.missing.repairs;
+                let items = repairs.take_items(fetched);
+                if let Some(selection) = items.or_else(|| repairs.take_fingerprints(compared)) {
+                    return Some(Request::query(to, selection, bytes));
+                }
+            }
+            // Outlines would only add to the repairs that wait for another provider.
+            if load.is_full
+                && self.missing.repairs.is_empty()
+                && let Some(outline) = self.missing.take_outline()
+            {
+                return Some(Request::outline(to, outline));
             }
         }
         None
@@ -269,7 +322,10 @@ impl Restore {
         let Request {
             to, part, bytes, ..
         } = request;
+        let query = request.selection.as_ref().map(|selection| selection.query);
         let (max_items, expected) = match part {
+            _ if query == Some(Query::Items) => (0, request.items.saturating_mul(self.item_bytes)),
+            _ if query == Some(Query::Fingerprints) => (0, request.items * FINGERPRINT_BYTES),
             Part::Items { start, end, offset } => {
                 let items = request.items.min(end.saturating_sub(start));
                 let leaf = match offset {
@@ -296,6 +352,19 @@ impl Restore {
         };
         self.under_way.insert(fetch, asked);
         sources.on_request(now, to, expected);
+        if let Some(selection) = request.selection {
+            let message = SyncMessage::Select {
+                session: around.session,
+                fetch,
+                anchor: self.anchor,
+                query: selection.query,
+                runs: selection.runs(),
+                max_bytes: bytes,
+            };
+            self.queries.push((to, message));
+            self.selections.insert(fetch, selection);
+            return out.push(SyncOut::Mark("session.query"));
+        }
         out.push(SyncOut::Send {
             to,
             message: Message::Fetch {

@@ -13,10 +13,12 @@ use crate::{
     state_op::{FetchId, StateOp, Verdict},
     sync::{
         SyncOut,
-        missing::{Kept, Outline},
+        missing::Kept,
         restore::back_off,
+        selection::{Comparison, Query},
     },
     time::Time,
+    wire::SyncMessage,
 };
 
 /// The kind of data that is arriving from a peer, in a frame that may be incomplete.
@@ -48,7 +50,13 @@ impl Session {
     /// Returns the fetches that were taken from their providers since the last call.
     pub(crate) fn take_cancelled(&mut self) -> Vec<(Member, u64)> {
         let restore = self.restore.as_mut();
-        restore.map_or_else(Vec::new, |it| std::mem::take(&mut it.cancelled))
+        restore.map_or_else(Vec::new, |restore| std::mem::take(&mut restore.cancelled))
+    }
+
+    /// Returns the queries that must be sent. They are extensions, which [`SyncOut`] cannot hold.
+    pub(crate) fn take_queries(&mut self) -> Vec<(Member, SyncMessage)> {
+        let restore = self.restore.as_mut();
+        restore.map_or_else(Vec::new, |restore| std::mem::take(&mut restore.queries))
     }
 
     /// Handles a chunk, and submits it for verification if it answers a fetch of this session.
@@ -94,16 +102,18 @@ impl Session {
             return;
         };
         // An unknown fetch belongs to an anchor that the session has abandoned.
-        let Some((from, part, sample)) = restore.end(now, fetch) else {
+        let Some(ended) = restore.end(now, fetch) else {
             return;
         };
+        let (from, part, sample) = (ended.from, ended.part, ended.sample);
+        let query = ended.selection.as_ref().map(|selection| selection.query);
         let answers = match verdict {
             Verdict::Kept {
                 items,
                 unfinished,
                 pieces,
                 bytes,
-            } => {
+            } if query.is_none() => {
                 let kept = Kept {
                     items,
                     unfinished,
@@ -121,24 +131,21 @@ impl Session {
                 nodes,
                 leaves,
             } => {
-                let outline = Outline {
-                    here,
-                    nodes,
-                    leaves,
-                };
-                let (here, answers) = restore.keep_outline(part, &outline);
+                let comparison = Comparison::from_lists([here, nodes, leaves]);
+                let (new, answers) = restore.keep_comparison(&ended, &comparison);
                 if answers {
-                    out.push(SyncOut::Mark("session.outline"));
-                    self.on_progress(from, sample, here, 0, out);
+                    out.extend(query.is_none().then_some(SyncOut::Mark("session.outline")));
+                    let bytes = (query == Some(Query::Items)).then_some(sample.bytes);
+                    self.on_progress(from, sample, new, bytes.unwrap_or(0), out);
                 }
                 answers
             }
-            Verdict::Known => {
+            Verdict::Known if query.is_none() => {
                 out.push(SyncOut::Mark("session.doubled_answer"));
                 restore.known(part)
             }
-            Verdict::Wrong { .. } => {
-                restore.put_back(part);
+            Verdict::Kept { .. } | Verdict::Known | Verdict::Wrong { .. } => {
+                restore.put_back(part, ended.selection.as_ref());
                 false
             }
         };

@@ -84,6 +84,10 @@ impl Session {
         (self.ask_at, self.progressed_at) = (None, self.now);
         self.renew_at = self.now.after(self.profile.snapshot_ttl / RENEWALS);
         let mut restore = Restore::new(self.now, anchor, meta, confirmed);
+        if let Some(earlier) = &self.restore {
+            restore.continue_after(earlier);
+            self.offers.forget_older(anchor);
+        }
         if self.is_worth_sharing(meta) {
             out.push(SyncOut::Announce(restore.holds()));
         }
@@ -122,9 +126,8 @@ impl Session {
         let Some(restore) = self.restore.as_ref().filter(|_| self.renew_at <= self.now) else {
             return;
         };
-        let (ttl, timeout) = (self.profile.snapshot_ttl, self.profile.fetch_timeout);
-        self.renew_at = self.now.after(ttl / RENEWALS);
-        if self.now.since(self.progressed_at) <= ttl.max(timeout.saturating_mul(2)) {
+        self.renew_at = self.now.after(self.profile.snapshot_ttl / RENEWALS);
+        if !self.has_expired() {
             let providers = self.offers.providers_of(restore.anchor, restore.meta);
             out.extend(providers.map(|to| SyncOut::Send {
                 to,
@@ -158,11 +161,22 @@ impl Session {
         }
         let untouched = restore.verified() == 0 && !restore.confirmed;
         let fed = self.can_progress();
-        let better = |choice: &Choice| !fed || (untouched && choice.confirmed);
+        let has_expired = self.has_expired();
+        let better = |choice: &Choice| {
+            let is_fresh = has_expired && choice.anchor > anchor;
+            !fed || (choice.confirmed && (untouched || is_fresh))
+        };
         if let Some(choice) = self.best(Some(anchor)).filter(better) {
             out.push(SyncOut::Mark("session.moved_to_another_anchor"));
             self.begin(choice, out);
         }
+    }
+
+    /// Returns true if nothing has arrived for so long that the providers have probably dropped the
+    /// snapshot. Asking each of them would cost round trips that a brief connection does not have.
+    pub(super) fn has_expired(&self) -> bool {
+        let (ttl, timeout) = (self.profile.snapshot_ttl, self.profile.fetch_timeout);
+        self.now.since(self.progressed_at) > ttl.max(timeout.saturating_mul(2))
     }
 
     /// Returns true if the chosen snapshot is complete, or a provider may still deliver parts of
@@ -245,7 +259,7 @@ impl Session {
         bytes: u64,
         out: &mut Vec<SyncOut>,
     ) {
-        self.brought |= bytes > 0;
+        self.brought |= bytes > 0 || items > 0;
         self.sources.on_answer(from, sample);
         if let Some(source) = self.sources.get_mut(from) {
             source.brought.0 = source.brought.0.saturating_add(items);

@@ -11,6 +11,7 @@ use super::families::{add_named, bootstrap_together, brisk, millis};
 use crate::{
     scenario::{
         Scenario, Storage,
+        loaded_join::{LoadedJoin, Outage},
         member_op::OperatorRequest,
         operation::{Action, Operation},
     },
@@ -63,6 +64,55 @@ pub(super) fn crowd(seed: u64, (nodes, seconds): (usize, u64), rng: &mut Rng) ->
         limit(&mut scenario, JOINED, peer, (rate, 0));
     }
     finish(scenario, rng)
+}
+
+/// Draws a scenario in which a learner catches up with three members under load.
+pub(super) fn loaded_joiner(seed: u64, rng: &mut Rng) -> Scenario {
+    let mut scenario = members_with_state(seed, (3, 1, 0), 0, rng);
+    scenario.safety = FILLED;
+    scenario.peers[3].reader = true;
+    let one_way = rng.scaled(100, 50_000);
+    scenario.network.delay = DurationRange::micros(one_way, one_way + one_way / 16);
+    let outages = [
+        Outage::Cut,
+        Outage::Tunnel,
+        Outage::Transfer,
+        Outage::Restart,
+    ];
+    let outage = match (outages[rng.index(outages.len())], scenario.storage) {
+        // A peer without a disk restarts with nothing.
+        (Outage::Restart, Storage::Memory) => Outage::Cut,
+        (outage, _) => outage,
+    };
+    let (rate, value) = (rng.scaled(100_000, 300_000), rng.scaled(1_000, 100_000));
+    let mut plan = LoadedJoin {
+        rate,
+        up: Duration::ZERO,
+        down: Duration::ZERO,
+        keys: (rate * rng.between(8, 24)).div_ceil(value) as u32,
+        value: value as u32,
+        writes: 0,
+        outage,
+    };
+    let setup = plan.setup_time(&scenario);
+    plan.up = Duration::from_millis(setup.as_millis() as u64) + millis(rng, 4_000, 12_000);
+    if rng.below(4) > 0 {
+        plan.down = millis(rng, 1_000, 30_000);
+    }
+    plan.writes = match rng.below(8) {
+        // A process that restarts forgets its measurements.
+        0 if outage != Outage::Restart => plan.average_rate(Duration::ZERO) * 3 / 2,
+        1 | 2 => plan.average_rate(setup) * 4 / 5,
+        _ => plan.average_rate(setup) * rng.between(1, 80) / 100,
+    };
+    scenario.operations.push(Operation {
+        at: Duration::ZERO,
+        peer: 3,
+        action: OperatorRequest::Join(plan).encode(),
+        patience: Duration::from_secs(1),
+        client: None,
+    });
+    scenario
 }
 
 /// Draws members that store at most `bytes`, and joiners that have no start time yet.

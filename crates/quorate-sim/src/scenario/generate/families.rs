@@ -147,6 +147,9 @@ pub enum AnyFamily {
     /// Learners that feed each other die, pause and lose their paths. The scenario has eight to ten
     /// more peers than were asked for.
     DyingParents,
+    /// A learner catches up with three members over a thin link that fails periodically, while
+    /// writes take up to four fifths of it, or more than all of it.
+    LoadedJoiner,
 }
 
 impl AnyFamily {
@@ -167,6 +170,7 @@ impl AnyFamily {
             Self::ZoneOutages,
             Self::PartialConnectivity,
             Self::DyingParents,
+            Self::LoadedJoiner,
         ])
     }
 
@@ -187,6 +191,7 @@ impl AnyFamily {
             Self::ZoneOutages => "zone-outages",
             Self::PartialConnectivity => "partial-connectivity",
             Self::DyingParents => "dying-parents",
+            Self::LoadedJoiner => "loaded-joiner",
         }
     }
 
@@ -223,6 +228,7 @@ impl AnyFamily {
                 finish(placement::partial_connectivity(seed, (nodes, seconds), rng))
             }
             Self::DyingParents => finish(placement::dying_parents(seed, (nodes, seconds), rng)),
+            Self::LoadedJoiner => finish(bandwidth::loaded_joiner(seed, rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }
     }

@@ -70,6 +70,7 @@ impl World {
                 self.place(peer, zone.as_deref(), priority);
             }
             OperatorRequest::Uninvited => _ = self.tree.uninvited.insert(peer),
+            OperatorRequest::Join(plan) => self.loaded_join = Some((peer, plan)),
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }

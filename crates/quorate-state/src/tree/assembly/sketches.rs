@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::unstable::Comparison;
+
 use super::{Accepted, Assembly, Rejected};
 use crate::tree::{
     codec::Reader,
     digest::{Summary, divide, hash_leaf},
     leaf::Leaf,
     local_index::LocalNodeIndex,
-    outline::{Outlined, Sealed},
+    outline::Sealed,
     sketch::{
         Sketch, encode_summary, encoded_items, is_sketchable, item_fingerprint, read_item,
         read_summary,
@@ -26,14 +28,14 @@ impl Assembly {
         range: (u64, u64),
         input: &[u8],
         local_index: &mut LocalNodeIndex,
-    ) -> Result<Outlined, Rejected> {
+    ) -> Result<Comparison, Rejected> {
         let sketch = Sketch::parse(input).ok_or(Rejected::Malformed)?;
         let node = *self.told.get(&range).ok_or(Rejected::Digest)?;
-        let mut outlined = Outlined::default();
+        let mut outlined = Comparison::default();
         if node.height == 0 {
             match self.keep_sketched_leaf(&node, &sketch, local_index)? {
                 true => outlined.here.push(range),
-                false => outlined.leaves.push(range),
+                false => outlined.absent.push(range),
             }
             return Ok(outlined);
         }
@@ -41,8 +43,7 @@ impl Assembly {
             local_index.look_around(range.0..range.1, self.tree.len);
         }
         match rebuild_children(&node, &sketch, local_index) {
-            // A differing leaf counts as a node here, so the session requests its sketch too.
-            Some(children) => outlined = self.reuse(children, 0, local_index),
+            Some(children) => outlined = self.reuse(children, local_index),
             None => outlined.nodes.push(range),
         }
         Ok(outlined)

@@ -317,32 +317,18 @@ fn a_hostile_offerer_displaces_only_itself_and_causes_few_questions() {
 }
 
 #[test]
-fn when_the_tail_behind_the_anchor_is_gone_it_moves_to_a_newer_anchor() {
+fn a_snapshot_is_finished_although_the_entries_after_it_are_gone() {
     let mut rig = Rig::fetching(3);
     let asked = rig.asked();
     rig.session.on_staging_lost(rig.now, &mut rig.out);
-    assert_eq!(rig.requests(), vec![member(0)]);
-    rig.chunk(asked[0], 20);
-    assert!(
-        ops(&rig.out).is_empty(),
-        "the old anchor is of no use any more"
-    );
-    rig.offer(0, 20, 1);
-    assert_eq!(rig.session.phase(), Phase::Asking, "nor is an offer of it");
-    rig.authorize(30);
-    rig.offer(0, 30, 2);
-    rig.offer(1, 30, 2);
-    assert_eq!(rig.started(), vec![(at(30), true)]);
-    // The leader's refusal has the same effect, and the session moves to another offer at once.
+    rig.authorized(0, 20, 2, false);
     rig.authorize(40);
     rig.offer(0, 40, 3);
     rig.offer(1, 40, 3);
-    rig.out.clear();
-    rig.authorized(0, 30, 2, false);
-    assert_eq!(
-        (rig.started(), rig.requests()),
-        (vec![(at(40), true)], vec![])
-    );
+    assert_eq!((rig.started(), rig.requests()), (vec![], vec![]));
+    rig.finish(asked);
+    assert_eq!(rig.session.phase(), Phase::Installing);
+    assert_eq!(rig.session.anchor(), Some(at(20)));
 }
 
 #[test]

@@ -1,0 +1,94 @@
+//! Catch-up under writes and outages that last until it has finished.
+
+use std::time::Duration;
+
+use quorate_core::{Bootstrap, CheckpointPolicy, GroupProfile};
+use quorate_sim::{Action, AnyFamily, DurationRange, Keep, Operation, Scenario, Storage, World};
+
+use crate::{cluster::assert_no_violation, scaled};
+
+/// Runs a learner's join under the conditions of `plan`, whose rules the liveness phase checks.
+fn join(plan: &str, profile: GroupProfile) -> World {
+    let modes = [[Bootstrap::Expect(3); 3].as_slice(), &[Bootstrap::Join]].concat();
+    let mut scenario = Scenario::calm(1, Storage::Disk, &modes);
+    scenario.safety = Duration::from_secs(10);
+    scenario.peers[3].reader = true;
+    scenario.network.delay = DurationRange::micros(10_000, 10_500);
+    scenario.profile = GroupProfile {
+        reserve_entries: 64,
+        keep_log: true,
+        checkpoints: Some(CheckpointPolicy {
+            entries: Some(1_000),
+            ..CheckpointPolicy::default()
+        }),
+        ..profile
+    };
+    scenario.operations.push(Operation {
+        at: Duration::ZERO,
+        peer: 3,
+        action: Action::Command {
+            hex: format!("join {plan}").into(),
+            text: format!("operator: join {plan}"),
+        },
+        patience: Duration::from_secs(1),
+        client: None,
+    });
+    let mut world = World::new(scenario, Keep::Nothing);
+    quorate_sim::run_world(&mut world);
+    assert_no_violation(&world);
+    world
+}
+
+/// Returns the bytes that the learner has received, relative to `state_bytes`.
+fn copies(world: &World, state_bytes: u64) -> f64 {
+    assert!(world.marks().contains_key("liveness: a join under load"));
+    world.traffic(3).1 as f64 / state_bytes as f64
+}
+
+#[test]
+fn a_link_that_fails_for_longer_than_a_snapshot_lives_carries_little_more_than_one_copy() {
+    for outage in ["cut", "tunnel", "restart"] {
+        let link = "rate=200000 up=10000 down=12000";
+        let plan = format!("{link} keys=4000 value=1000 writes=5000 outage={outage}");
+        let copies = copies(&join(&plan, GroupProfile::wan()), 4_000_000);
+        assert!(copies < 1.4, "{outage}: {copies:.2} copies");
+    }
+}
+
+#[test]
+fn a_joiner_that_stops_near_the_end_fetches_only_the_rest_and_the_changes() {
+    let link = "rate=500000 up=8000 down=60000";
+    let plan = format!("{link} keys=4000 value=1000 writes=6000 outage=restart");
+    let copies = copies(&join(&plan, GroupProfile::lan()), 4_000_000);
+    assert!(copies < 1.3, "{copies:.2} copies");
+}
+
+#[test]
+fn writes_that_take_four_fifths_of_the_link_and_overflow_the_log_are_overtaken_in_rounds() {
+    let plan = "rate=500000 up=1000 down=0 keys=750 value=10000 writes=400000 outage=cut";
+    let world = join(plan, GroupProfile::lan());
+    assert!(world.marks().contains_key("session.staging_lost"));
+    assert!(world.marks().contains_key("provider.snapshot_superseded"));
+}
+
+#[test]
+fn writes_that_outrun_the_link_are_reported_by_the_joiner_and_the_leader() {
+    for link in ["up=1000 down=0", "up=8000 down=8000"] {
+        let plan = format!("rate=100000 {link} keys=1000 value=5000 writes=130000 outage=cut");
+        let world = join(&plan, GroupProfile::lan());
+        assert!(
+            world
+                .marks()
+                .contains_key("liveness: a join that is outrun")
+        );
+    }
+}
+
+#[test]
+fn the_family_of_loaded_joiners_has_no_violation() {
+    for seed in 0..scaled(4, 40) {
+        let scenario = AnyFamily::LoadedJoiner.draw(seed, 4, 20);
+        let report = quorate_sim::run_scenario(scenario, 20, Keep::Nothing);
+        assert!(report.violations.is_empty(), "{report}");
+    }
+}
