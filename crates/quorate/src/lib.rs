@@ -180,6 +180,7 @@ mod api;
 #[cfg(feature = "backup")]
 pub mod backup;
 mod base;
+pub mod catch_up;
 mod compat;
 pub mod data_dir;
 mod driver;

@@ -301,8 +301,9 @@ pub(crate) const UNSTAGED_RATE: u64 = 60 << 20;
 /// How long such a restore is not staged, and so the most of its time that a crash wastes.
 pub(crate) const UNSTAGED_TIME: Duration = Duration::from_secs(2);
 
-/// Staging files of one group. Each attempt to catch up has one.
-pub(crate) const STAGED_FILES: usize = 256;
+/// Staging files of one group. Each snapshot has one, and a link that keeps failing needs a new
+/// snapshot in each working period.
+pub(crate) const STAGED_FILES: usize = 4_096;
 
 /// Whole snapshots that the staging files of one group may hold together.
 pub const STAGED_SNAPSHOTS: usize = 4;

@@ -41,6 +41,9 @@ pub struct MemberBody {
     pub rtt_us: Option<u64>,
     /// The committed entries that the member has not acknowledged.
     pub lag: Option<u64>,
+    /// Present while the group writes faster than the member receives, if the leader was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_warning: Option<String>,
     /// The member that passes entries on to this one. Absent if the leader sends them itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,

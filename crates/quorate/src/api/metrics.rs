@@ -30,6 +30,8 @@ use crate::{
 /// | `quorate_group_uncommitted_bytes`, `_waiting_requests` | group | Pending proposals |
 /// | `quorate_group_undecodable_rows_total` | group | Rows that deprecated methods skipped |
 /// | `quorate_sync_sessions_total`, `_session_active` | group | Catch-ups of this peer |
+/// | `quorate_sync_outrun` | group | 1 if the group writes faster than this peer receives |
+/// | `quorate_sync_outrun_write_rate`, `_receive_rate` | group | Those rates, in bytes per second |
 /// | `quorate_sync_fetched_bytes_total` | group, provider | Bytes fetched from a provider |
 /// | `quorate_sync_fetched_items_total` | group, provider | Items fetched from a provider |
 /// | `quorate_sync_snapshots_held`, `_snapshots_cut_total` | group | Snapshots for other peers |

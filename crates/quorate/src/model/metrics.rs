@@ -132,6 +132,12 @@ pub(crate) struct SyncMetrics {
     pub(crate) sessions: Family<OfGroup, Counter>,
     /// 1 if this peer is catching up
     pub(crate) session_active: Family<OfGroup, Gauge>,
+    /// 1 if this peer cannot catch up, because the group writes faster than it receives
+    pub(crate) outrun: Family<OfGroup, Gauge>,
+    /// Bytes per second that the group writes while this peer cannot catch up, or else 0
+    pub(crate) outrun_write_rate: Family<OfGroup, Gauge>,
+    /// Bytes per second that this peer receives while it cannot catch up, or else 0
+    pub(crate) outrun_receive_rate: Family<OfGroup, Gauge>,
     /// Bytes of keys and values fetched from a provider
     pub(crate) fetched_bytes: Family<OfProvider, Counter>,
     /// Items fetched from a provider

@@ -35,6 +35,8 @@ pub struct SessionProgress {
     /// estimate.
     pub left: Option<Duration>,
     ranges: Arc<Vec<RestoredRange>>,
+    /// When the catch-up started, or last verified anything.
+    pub(crate) advanced: DateTime<Utc>,
 }
 
 /// Consecutive items of a snapshot that one provider served.
@@ -160,6 +162,7 @@ impl Sessions {
             } => {
                 progress.brought(*from, *items, *bytes);
                 progress.items = *verified;
+                progress.advanced = wall;
                 let before = before.get_or_insert(verified.saturating_sub(*items));
                 *reused += if *bytes == 0 { *items } else { 0 };
                 progress.measure_rates(time.since(*chosen));
@@ -236,7 +239,7 @@ impl SessionProgress {
         &self.ranges
     }
 
-    fn new(session: SessionId, since: DateTime<Utc>) -> Self {
+    pub(crate) fn new(session: SessionId, since: DateTime<Utc>) -> Self {
         Self {
             session,
             phase: SessionPhase::Asking,
@@ -250,6 +253,7 @@ impl SessionProgress {
             rate: 0,
             left: None,
             ranges: Arc::default(),
+            advanced: since,
         }
     }
 

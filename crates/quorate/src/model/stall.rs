@@ -16,7 +16,7 @@ use quorate_net::Address;
 use super::{
     discovery::{DiscoveryStatus, Problem},
     peers::{LinkState, PeerStatus},
-    progress::SessionPhase,
+    progress::{SessionPhase, SessionProgress},
     status::GroupStatus,
 };
 use crate::base::clock;
@@ -44,6 +44,55 @@ pub struct Stall {
     /// Whether another history of the group is reachable.
     conflict: bool,
     stepped_aside: bool,
+    /// The reason why a catch-up will not end by itself, if there is one.
+    obstacle: Option<Obstacle>,
+    /// The bytes that a restore has fetched, and those of its snapshot.
+    restored_bytes: (u64, u64),
+}
+
+/// The reason why a peer does not catch up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Obstacle {
+    FullDisk,
+    /// The group writes faster than the peer receives.
+    Outrun,
+    /// The restore has verified nothing for [`SILENT_RESTORE`].
+    Silence,
+}
+
+/// The time without progress after which a restore is no longer expected to end by itself.
+const SILENT_RESTORE: TimeDelta = TimeDelta::seconds(20);
+
+impl Obstacle {
+    fn of(status: &GroupStatus) -> Option<Self> {
+        let is_silent = |progress: &SessionProgress| {
+            progress.phase != SessionPhase::Replaying
+                && clock::today() - progress.advanced > SILENT_RESTORE
+        };
+        if status.lacks_space {
+            Some(Self::FullDisk)
+        } else if status.is_outrun {
+            Some(Self::Outrun)
+        } else if status.progress.as_ref().is_some_and(is_silent) {
+            Some(Self::Silence)
+        } else {
+            None
+        }
+    }
+
+    fn help(self) -> &'static str {
+        match self {
+            Self::FullDisk => "free space on this peer's disk",
+            Self::Outrun => {
+                "the group writes faster than this peer receives: write less, or give the peer a \
+                 faster link or disk"
+            }
+            Self::Silence => {
+                "the restore has not advanced for over 20 s: check this peer's disk and its links \
+                 to the members"
+            }
+        }
+    }
 }
 
 /// The reason why a voter takes no part although a link to its peer is up.
@@ -146,6 +195,9 @@ pub enum StallReason {
 /// The message for [`StallReason::EarlierLifeOver`].
 const INCARNATION_ENDED: &str =
     "this peer's previous incarnation has ended, and no peer to join has been discovered";
+
+/// The next step for a peer that is being admitted, or whose catch-up advances.
+const NO_ACTION: &str = "no action is needed while the group has a quorum";
 
 /// The next step for [`StallReason::GroupFull`].
 const MAKE_ROOM: &str = "stop a learner, and remove it with `quorate member remove` or wait until \
@@ -257,6 +309,9 @@ impl Stall {
             problem: None,
             conflict: status.conflict.is_some(),
             stepped_aside: status.stepped_aside,
+            obstacle: Obstacle::of(status),
+            restored_bytes: (status.progress.as_ref())
+                .map_or((0, 0), |progress| (progress.bytes, progress.bytes_total)),
         }
     }
 
@@ -338,7 +393,7 @@ impl Stall {
                 "start its members or restore the network to them, and this peer will join it"
             }
             StallReason::NotAdmitted | StallReason::CatchingUp { .. } => {
-                "no action is needed while the group has a quorum"
+                self.obstacle.map_or(NO_ACTION, Obstacle::help)
             }
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
                 "start the missing voters with their data directories, or restore the network to \
@@ -413,7 +468,7 @@ impl Stall {
                 total,
             } => {
                 write!(f, "catching up for {ago}: ")?;
-                describe_catch_up(f, *phase, *items, *total)
+                describe_catch_up(f, *phase, (*items, *total), self.restored_bytes)
             }
             cause @ (StallReason::NobodyInSight
             | StallReason::EarlierLifeOver
@@ -477,11 +532,15 @@ fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StallReason, ago: &Ago) 
 fn describe_catch_up(
     f: &mut fmt::Formatter<'_>,
     phase: SessionPhase,
-    items: u64,
-    total: u64,
+    (items, total): (u64, u64),
+    (bytes, total_bytes): (u64, u64),
 ) -> fmt::Result {
     match phase {
         SessionPhase::Asking => write!(f, "requesting a snapshot"),
+        // The pieces of large values arrive after their items.
+        SessionPhase::Restoring if items == total && bytes < total_bytes => {
+            write!(f, "{bytes} of at most {total_bytes} bytes restored")
+        }
         SessionPhase::Restoring => write!(f, "{items} of {total} items restored"),
         SessionPhase::Replaying => write!(f, "applying the entries after the snapshot"),
     }

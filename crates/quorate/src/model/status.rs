@@ -77,6 +77,8 @@ pub struct GroupStatus {
     /// Whether, for several seconds, the group has committed writes faster than this peer receives
     /// them. The peer cannot catch up while that lasts.
     pub is_outrun: bool,
+    /// The rates of the writes and of this peer, while `is_outrun` is true.
+    pub outrun: Option<quorate_core::sync::Outrun>,
     /// The catch-up in progress on this peer, if any.
     pub session: Option<SessionView>,
     /// The progress of that catch-up.
@@ -239,6 +241,7 @@ impl GroupStatus {
             digests_compared: None,
             digest_mismatches: Vec::new(),
             is_outrun: false,
+            outrun: None,
             session: None,
             progress: None,
             peers: Arc::default(),
@@ -424,6 +427,7 @@ impl GroupStatus {
             digests_compared: view.digests_compared(),
             digest_mismatches: view.digest_mismatches().collect(),
             is_outrun: view.is_outrun(),
+            outrun: view.outrun(),
             session: view.session(),
             progress: shown.progress.cloned(),
             peers: Arc::clone(shown.peers),

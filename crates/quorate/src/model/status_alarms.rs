@@ -21,6 +21,9 @@ pub(crate) struct StatusAlarms {
     limit: Arc<Gauge>,
     near_limit: Arc<Gauge>,
     mismatches: Arc<Gauge>,
+    outrun: Arc<Gauge>,
+    outrun_written: Arc<Gauge>,
+    outrun_received: Arc<Gauge>,
     /// Whether the log has a warning about the size. It is repeated only after the state has been
     /// below 70 % of the limit, so that a size that hovers at 80 % does not fill the log.
     has_warned: bool,
@@ -37,6 +40,9 @@ impl StatusAlarms {
             limit: meters.group.max_state_bytes.get_or_create(&of),
             near_limit: meters.group.quota_warning.get_or_create(&of),
             mismatches: meters.group.digest_mismatches.get_or_create(&of),
+            outrun: meters.sync.outrun.get_or_create(&of),
+            outrun_written: meters.sync.outrun_write_rate.get_or_create(&of),
+            outrun_received: meters.sync.outrun_receive_rate.get_or_create(&of),
             group: of.group,
             has_warned: false,
             is_outrun: false,
@@ -54,10 +60,8 @@ impl StatusAlarms {
             warn!(target: TARGET, group, bytes, limit, enforced, "{what}");
         }
         self.has_warned = is_near || (self.has_warned && bytes > limit / 10 * 7);
-        if status.is_outrun && !self.is_outrun {
-            warn!(target: TARGET, group, "the group writes faster than this peer receives");
-        }
-        self.is_outrun = status.is_outrun;
+        self.observe_rates(status);
+        let group = self.group.as_str();
         if self.differing == status.digest_mismatches {
             return;
         }
@@ -69,5 +73,20 @@ impl StatusAlarms {
         } else {
             error!(target: TARGET, group, peers, "this peer's state differs from other members'");
         }
+    }
+
+    fn observe_rates(&mut self, status: &GroupStatus) {
+        let written = status.outrun.map_or(0, |rates| rates.written);
+        let received = status.outrun.map_or(0, |rates| rates.received);
+        self.outrun.set(status.is_outrun.into());
+        (self.outrun_written).set(i64::try_from(written).unwrap_or(i64::MAX));
+        (self.outrun_received).set(i64::try_from(received).unwrap_or(i64::MAX));
+        if status.is_outrun && !self.is_outrun {
+            warn!(
+                target: TARGET, group = self.group.as_str(), written, received,
+                "the group writes more bytes per second than this peer receives"
+            );
+        }
+        self.is_outrun = status.is_outrun;
     }
 }

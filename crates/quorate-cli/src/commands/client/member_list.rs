@@ -93,7 +93,14 @@ fn table(members: &[MemberBody], full: bool) -> String {
     let head = head.into_iter().chain(has_zones.then_some("ZONE"));
     let head = head.chain(has_parents.then_some("PARENT"));
     let head = head.map(str::to_owned).collect();
-    columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
+    let mut text = columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>());
+    for member in members {
+        if let Some(warning) = &member.lag_warning {
+            let label = format!("LAG {}", words::id(&member.peer, full));
+            text += &columns(&[vec![label, warning.clone()]]);
+        }
+    }
+    text
 }
 
 /// Returns a table of each member's parent and lag, if any member has a parent.

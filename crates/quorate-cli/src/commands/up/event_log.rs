@@ -504,7 +504,7 @@ impl Formatter {
             cause => format!("{cause:?}"),
         };
         State {
-            key: format!("{about} {missing:?} {:?}", stall.refused),
+            key: format!("{about} {missing:?} {:?} {}", stall.refused, stall.help()),
             text,
             lasting: match stall.cause {
                 StallReason::NoGroup { .. } | StallReason::NoQuorum { .. } => ADMISSION,

@@ -66,8 +66,10 @@ pub(crate) async fn readyz(
     let params = Params::of(request.uri(), &["timeout_ms", "spare"])?;
     let (timeout, spare) = (params.timeout()?, params.flag("spare")?);
     // Probes usually give up after a second, so a known stall is reported without waiting.
-    if let Some(stall) = app.group.status().stall() {
-        return Err(not_ready(stall.to_string()));
+    let status = app.group.status();
+    let stall = || status.stall().map(|stall| stall.to_string());
+    if let Some(why) = super::warnings::lag_warning(&status).or_else(stall) {
+        return Err(not_ready(why));
     }
     // A linearizable read also proves that this peer has applied all that was committed.
     let response = serve_read(&app, timeout).await?;

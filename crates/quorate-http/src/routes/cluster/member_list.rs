@@ -10,7 +10,7 @@ use axum::{
 use quorate::{Hold, MemberStatus};
 use quorate_api::wire::MembersBody;
 
-use super::{membership, status::status_body};
+use super::{membership, status::status_body, warnings};
 use crate::{
     base::{
         error::{ApiError, json},
@@ -43,6 +43,7 @@ pub(crate) async fn list(
         };
         line.name = member.name.as_ref().map(|name| name.as_str().to_owned());
         line.lag = member.lag;
+        line.lag_warning = (member.outrun).map(|rates| warnings::outrun(rates, "this member"));
         line.parent = member.parent.map(|it| it.to_string());
         line.zone.clone_from(&member.zone);
         line.voter_priority = Some(member.voter_priority).filter(|it| *it > 0);

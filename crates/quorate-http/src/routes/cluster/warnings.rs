@@ -4,6 +4,7 @@
 use quorate::{
     GroupStatus, PeerId,
     access::{Access, unstable::clock_skew},
+    catch_up::Outrun,
 };
 use quorate_api::text::size;
 
@@ -27,9 +28,16 @@ pub fn quota_warning(status: &GroupStatus) -> Option<String> {
 
 /// Describes a peer that cannot keep up with the group's writes.
 pub fn lag_warning(status: &GroupStatus) -> Option<String> {
-    let text = "the group writes faster than this peer receives, so the peer falls further behind; \
-                write less, or give the peer a faster link or disk";
-    status.is_outrun.then(|| text.to_owned())
+    status.outrun.map(|rates| outrun(rates, "this peer"))
+}
+
+/// Describes the rates of `peer`, which cannot keep up with the group's writes.
+pub(super) fn outrun(rates: Outrun, peer: &str) -> String {
+    let (written, received) = (size(rates.written), size(rates.received));
+    format!(
+        "the group writes {written}/s and {peer} receives {received}/s, so it cannot catch up; \
+         write less, or give the peer a faster link or disk"
+    )
 }
 
 /// Describes a wall clock that differs from the leader's.

@@ -540,6 +540,9 @@ impl Host {
             self.meter.on_event(event);
             trace::group(&self.group_shared.label, event);
             self.state.on_event(event);
+            if let Some(staging) = &mut self.staging {
+                staging.on_event(event);
+            }
             if matches!(event, GroupEvent::Left) {
                 // The next peer may bootstrap the group again if it has ended.
                 self.bootstrap_lock = None;

@@ -27,7 +27,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_core::{Digest, GenesisId, SessionId};
+use quorate_core::{Digest, GenesisId, GroupEvent, SessionId};
 use quorate_env::unstable as env;
 use quorate_state::{staged, tree::Assembly};
 
@@ -37,9 +37,10 @@ use crate::limits::{STAGED_CHUNKS, STAGED_FILES, STAGED_SNAPSHOTS, UNSTAGED_RATE
 #[derive(Debug)]
 pub(in crate::driver) struct Staging {
     directory: PathBuf,
-    /// The files of the current history, each with the share of its snapshot that it may hold.
-    /// Those from before the restart come first.
-    files: Vec<(PathBuf, f64)>,
+    /// The files of the current history, the oldest first, each with about its size.
+    files: Vec<(PathBuf, u64)>,
+    /// The size of the latest snapshot.
+    snapshot_bytes: u64,
     /// The number of files created so far, which makes their names unique.
     count: u64,
     /// The newest file, while it is being written.
@@ -64,6 +65,7 @@ impl Staging {
         Self {
             directory,
             files: Vec::new(),
+            snapshot_bytes: 0,
             count: 0,
             writing: None,
         }
@@ -71,9 +73,15 @@ impl Staging {
 
     /// Takes over the files of a history from before the restart.
     pub(in crate::driver) fn take_over(&mut self, files: Vec<PathBuf>, staged: &[Assembly]) {
-        let share = |(kept, all): (u64, u64)| kept as f64 / all.max(1) as f64;
-        let shares = staged.iter().map(|it| share(it.items()));
-        self.files = files.into_iter().zip(shares).collect();
+        let sizes = staged.iter().map(Assembly::bytes);
+        self.files = files.into_iter().zip(sizes).collect();
+    }
+
+    /// Records the size of the snapshot whose file begins next.
+    pub(in crate::driver) fn on_event(&mut self, event: &GroupEvent) {
+        if let GroupEvent::RestoreStarted { bytes, .. } = event {
+            self.snapshot_bytes = *bytes;
+        }
     }
 
     /// Starts the file of another snapshot. The latest earlier files stay, up to
@@ -92,8 +100,11 @@ impl Staging {
         self.count += 1;
         let name = format!("{}{session:016x}-{}", prefix(genesis), self.count);
         let path = self.directory.join(name);
-        self.files.push((path.clone(), 1.0));
-        let beyond = excess(self.files.iter().map(|(_, share)| *share));
+        // An attempt that has received nothing has no file.
+        self.files.retain(|(_, bytes)| *bytes > 0);
+        let sizes = self.files.iter().map(|(_, bytes)| *bytes);
+        let beyond = excess(sizes, self.snapshot_bytes);
+        self.files.push((path.clone(), 0));
         let old = Vec::from_iter(self.files.drain(..beyond).map(|(path, _)| path));
         let (sender, chunks) = sync_channel(STAGED_CHUNKS);
         let over = Arc::new(AtomicBool::new(false));
@@ -131,6 +142,9 @@ impl Staging {
         };
         writing.received += chunk.len() as u64;
         if is_worth_staging(writing.received, writing.began.elapsed()) {
+            if let Some((_, bytes)) = self.files.last_mut() {
+                *bytes += chunk.len() as u64;
+            }
             // A dropped chunk is fetched again after a restart, if it is still needed.
             writing.chunks.try_send(chunk).unwrap_or_default();
         }
@@ -156,7 +170,9 @@ pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(Path
         return Vec::new();
     };
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    paths.sort();
+    // Newer leaves replace older ones, and a name does not tell the order of sessions.
+    let modified = |path: &PathBuf| fs::metadata(path).and_then(|file| file.modified()).ok();
+    paths.sort_by_cached_key(|path| (modified(path), path.clone()));
     let prefix = prefix(genesis);
     let ours = |path: &PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str());
@@ -165,21 +181,26 @@ pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(Path
     let mut found = Vec::new();
     for path in paths.into_iter().filter(ours) {
         match File::open(&path).and_then(|file| staged::read(genesis, &mut BufReader::new(file))) {
-            Ok(Some(begun)) if begun.items().0 > 0 => found.push((path, begun)),
+            Ok(Some(begun)) if begun.bytes() > 0 => found.push((path, begun)),
             _ => remove(&[path]),
         }
     }
     found
 }
 
-/// Returns how many of the files with these shares must go, oldest first.
-fn excess(shares: impl DoubleEndedIterator<Item = f64> + ExactSizeIterator) -> usize {
-    let (count, mut total) = (shares.len(), 0.0);
-    let fits = |share: &f64| {
-        total += share;
-        total <= STAGED_SNAPSHOTS as f64
+/// Returns how many of the files with these sizes must go, oldest first, to leave room for the file
+/// of a snapshot of `snapshot_bytes`.
+fn excess(
+    sizes: impl DoubleEndedIterator<Item = u64> + ExactSizeIterator,
+    snapshot_bytes: u64,
+) -> usize {
+    let room = snapshot_bytes.saturating_mul(STAGED_SNAPSHOTS as u64 - 1);
+    let (count, mut total) = (sizes.len(), 0);
+    let fits = |size: &u64| {
+        total += size;
+        total <= room
     };
-    count - shares.rev().take(STAGED_FILES).take_while(fits).count()
+    count - sizes.rev().take(STAGED_FILES - 1).take_while(fits).count()
 }
 
 /// Returns false while a restore that has `received` these bytes is both fast and young.
@@ -226,9 +247,9 @@ mod tests {
 
     #[test]
     fn short_attempts_add_up_within_the_limits() {
-        let excess = |count, share| excess(vec![share; count].into_iter());
-        assert_eq!([excess(4, 1.0), excess(6, 1.0), excess(30, 0.1)], [0, 2, 0]);
-        assert_eq!(excess(STAGED_FILES + 3, 0.0), 3);
+        let excess = |count, size| excess(vec![size; count].into_iter(), 100);
+        assert_eq!([excess(3, 100), excess(5, 100), excess(30, 10)], [0, 2, 0]);
+        assert_eq!(excess(STAGED_FILES + 2, 0), 3);
     }
 
     #[test]

@@ -247,3 +247,30 @@ fn a_lost_quorum_is_blamed_only_on_voters() {
     status.peers = [refused, seen(3, GONE, None)].into();
     assert_said(&status, 1, &["0202020202 was refused", "group key"]);
 }
+
+#[test]
+fn a_catch_up_needs_no_action_only_while_it_advances() {
+    let mut status = status(&[seen(2, LinkState::Up, None)]);
+    status.leader = Some(member(2));
+    let mut progress = SessionProgress::new(quorate_core::SessionId(1), Utc::now());
+    progress.phase = SessionPhase::Restoring;
+    (progress.items, progress.items_total) = (11, 11);
+    (progress.bytes, progress.bytes_total) = (300, 900);
+    status.progress = Some(progress.clone());
+    let text = |status: &GroupStatus| {
+        let cause = StallReason::of(status).unwrap();
+        Stall::new(cause, Utc::now(), status).to_string()
+    };
+    let advancing = text(&status);
+    assert!(
+        advancing.contains("300 of at most 900 bytes"),
+        "{advancing}"
+    );
+    assert!(advancing.ends_with(NO_ACTION), "{advancing}");
+
+    progress.advanced -= SILENT_RESTORE * 2;
+    status.progress = Some(progress);
+    assert!(text(&status).ends_with(Obstacle::Silence.help()));
+    status.is_outrun = true;
+    assert!(text(&status).ends_with(Obstacle::Outrun.help()));
+}
