@@ -5,15 +5,18 @@
 //! that it has not found locally. One request selects many ranges, so that scattered changes need
 //! few round trips.
 //!
-//! The released [`Part`] and [`Verdict`] enums are exhaustive, so this module encodes the new
-//! requests and results in them. No other code knows these encodings, and they never leave a
-//! process.
+//! The released [`StateOp`], [`Part`] and [`Verdict`] enums are exhaustive, so this module encodes
+//! the new requests and results in them. No other code knows these encodings, and they never leave
+//! a process.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::state_op::{Part, Verdict};
+use crate::{
+    id::SessionId,
+    state_op::{FetchId, Part, StateOp, Verdict},
+};
 
 /// The offsets that mark a query in a [`Part::Items`]. A real offset is a multiple of a piece.
 const FINGERPRINTS: u64 = u64::MAX;
@@ -55,6 +58,29 @@ impl Query {
             _ => None,
         }
     }
+}
+
+/// The part of the `Verify` operation that stands for [`itemize`].
+const ITEMIZE: Part = Part::Items {
+    start: 0,
+    end: 0,
+    offset: u64::MAX - 2,
+};
+
+/// Returns the operation after which the replica treats every missing leaf as changed, so that it
+/// is fetched item by item. Its answer belongs to no fetch.
+pub(super) fn itemize(session: SessionId) -> StateOp {
+    StateOp::Verify {
+        session,
+        fetch: FetchId(0),
+        part: ITEMIZE,
+        chunk: bytes::Bytes::new(),
+    }
+}
+
+/// Returns true if a `Verify` of `part` asks the replica to fetch every missing leaf item by item.
+pub fn is_itemize(part: Part) -> bool {
+    part == ITEMIZE
 }
 
 /// A query over several ranges of ranks, which are ascending and not empty.

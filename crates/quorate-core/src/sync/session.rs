@@ -30,6 +30,7 @@ use super::{
     Progress, SourceProgress, SyncOut,
     offers::{Offers, SnapshotMeta},
     restore::{Restore, back_off},
+    selection::itemize,
     sources::{Route, Sources},
 };
 use crate::{
@@ -118,6 +119,8 @@ pub struct Session {
     own: LocalData,
     /// Whether any data has arrived since the last `Gather`.
     brought: bool,
+    /// Whether even the leaves that were never fetched come item by item.
+    is_itemized: bool,
     next_fetch: u64,
     /// When to repeat the snapshot request, or `None` if no request is pending.
     ask_at: Option<Time>,
@@ -153,6 +156,7 @@ impl Session {
             restore: None,
             own: LocalData::Empty,
             brought: false,
+            is_itemized: false,
             next_fetch: 0,
             ask_at: None,
             progressed_at: now,
@@ -348,13 +352,19 @@ impl Session {
     /// Handles a completed slice of hashing the local data.
     pub fn on_gathered(&mut self, now: Time, more: bool, any: bool, out: &mut Vec<SyncOut>) {
         self.now = now;
-        if !matches!(self.own, LocalData::Gathering(_)) {
+        // The answer to an earlier `Gather` may have ended the wait for this one.
+        let is_awaited = matches!(self.own, LocalData::Gathering(_));
+        if !is_awaited && !(more && self.phase == Phase::Fetching) {
             return;
         }
         self.progressed_at = now;
         if more {
             return self.gather(out);
         }
+        if self.is_itemized {
+            out.push(SyncOut::State(itemize(self.start.session)));
+        }
+        let any = any || self.is_itemized;
         self.own = if any {
             LocalData::Hashed
         } else {
@@ -391,6 +401,7 @@ impl Session {
             restore.swarm.forget(member);
         }
         back_off(now, member, Refusal::TimedOut, &mut self.sources, out);
+        self.consider_itemizing(out);
         self.advance(out);
     }
 

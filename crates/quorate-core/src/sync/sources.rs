@@ -206,7 +206,8 @@ impl Source {
         self.is_linked() && self.backoff.is_none_or(|(until, _)| until <= now)
     }
 
-    fn is_linked(&self) -> bool {
+    /// Returns true if a link to the provider is up.
+    pub(super) fn is_linked(&self) -> bool {
         !self.is_gone && self.route != Route::Tunnel
     }
 

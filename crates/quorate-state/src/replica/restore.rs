@@ -1,7 +1,10 @@
 //! Restoring a snapshot: verifies received chunks, and indexes local nodes for reuse.
 
 use bytes::Bytes;
-use quorate_core::{Canary, Cursor, FetchId, Part, SessionId, StateDone, Verdict, unstable::Query};
+use quorate_core::{
+    Canary, Cursor, FetchId, Part, SessionId, StateDone, Verdict,
+    unstable::{Query, is_itemize},
+};
 
 use super::Replica;
 use crate::{
@@ -132,6 +135,12 @@ impl Replica {
         let local_index = self.local_index.as_mut().map(|(_, index)| index);
         let is_comparison = matches!(part, Part::Outline { .. }) || Query::of(part).is_some();
         let verdict = match (restore, part, local_index) {
+            (_, _, index) if is_itemize(part) => {
+                if let Some(index) = index {
+                    index.is_itemized = true;
+                }
+                Verdict::Known
+            }
             (None, ..) => Verdict::Known,
             (_, _, None) if is_comparison => Verdict::Known,
             (Some(restore), _, Some(index)) if is_comparison => {

@@ -56,6 +56,8 @@ pub struct LocalNodeIndex {
     /// The encoded items of leaves that were received in part, by key.
     loose: BTreeMap<Box<[u8]>, Bytes>,
     unfetched: Unfetched,
+    /// Whether a leaf is fetched item by item even if none of its items is here.
+    pub(crate) is_itemized: bool,
     /// The local trees that merges have replaced, until the owner frees them.
     replaced: Vec<Tree>,
 }
@@ -115,6 +117,7 @@ impl LocalNodeIndex {
             is_merged: false,
             loose: BTreeMap::new(),
             unfetched: Unfetched::default(),
+            is_itemized: false,
             replaced: Vec::new(),
         };
         if index.is_empty() {
@@ -220,15 +223,15 @@ impl LocalNodeIndex {
         self.tree.bytes()
     }
 
-    /// Returns true if no snapshot has delivered `ranks` of the restored tree, which has `len`
-    /// items, as far as that is known.
+    /// Returns true if `ranks` of the restored tree, which has `len` items, should be fetched whole
+    /// because no snapshot has delivered them.
     pub(super) fn is_unfetched(&self, ranks: &Range<u64>, len: u64) -> bool {
-        self.unfetched.contains(ranks, len)
+        !self.is_itemized && self.unfetched.contains(ranks, len)
     }
 
     /// Returns true if local items can save more than the fingerprints of `len` items cost.
     pub(super) fn is_worth_comparing(&self, len: u64) -> bool {
-        self.tree.bytes() / COMPARED_BYTES >= len || !self.loose.is_empty()
+        self.tree.bytes() / COMPARED_BYTES >= len || !self.loose.is_empty() || self.is_itemized
     }
 
     /// Returns the local items with keys from `first` to `last`, up to a limit.

@@ -1,10 +1,13 @@
 //! The session's scheduler, which chooses a snapshot, assigns fetches and repeats requests.
 
+use std::{ops::Range, time::Duration};
+
 use super::{LocalData, Phase, STEPS, Session};
 use crate::{
     cursor::Cursor,
     event::GroupEvent,
     id::Member,
+    limits,
     state_op::StateOp,
     sync::{
         SyncOut,
@@ -18,6 +21,12 @@ use crate::{
 /// How often a session renews its snapshot per TTL. A provider may evict a snapshot after half a
 /// TTL, so one renewal may be late.
 const RENEWALS: u32 = 5;
+
+/// The time for one piece above which a link counts as thin: about 4 Mbit/s.
+const THIN_PIECE_TIME: Duration = Duration::from_millis(600);
+
+/// The average sizes of an item at which leaves are large, and hold their values themselves.
+const ITEMIZED_BYTES: Range<u64> = 512..32 << 10;
 
 impl Session {
     /// Requests a snapshot from the leader, and schedules a retry.
@@ -104,7 +113,7 @@ impl Session {
             digest: meta.digest,
             genesis: self.start.genesis,
         }));
-        if self.brought {
+        if self.brought || self.is_itemized {
             out.push(SyncOut::Mark("session.resumes_at_another_anchor"));
             self.gather(out);
         }
@@ -118,6 +127,35 @@ impl Session {
             confirmed,
         }));
         self.fetch(out);
+    }
+
+    /// Starts the snapshot again, item by item, if a thin link has just lost its last provider.
+    ///
+    /// A leaf that is still arriving is lost with its link. A link that fails once may fail again,
+    /// and its working periods may be too short for a large leaf.
+    pub(super) fn consider_itemizing(&mut self, out: &mut Vec<SyncOut>) {
+        let Some(restore) = self.restore.as_ref().filter(|_| !self.is_itemized) else {
+            return;
+        };
+        let (anchor, meta, confirmed) = (restore.anchor, restore.meta, restore.confirmed);
+        let piece_time = self.sources.window.time_for(limits::PIECE);
+        let is_thin = piece_time.is_none_or(|time| time > THIN_PIECE_TIME);
+        let helps = ITEMIZED_BYTES.contains(&(meta.bytes / meta.items.max(1)));
+        let is_cut_off = !self.sources.iter().any(|(_, source)| source.is_linked());
+        if self.phase == Phase::Fetching && is_cut_off && is_thin && helps {
+            out.push(SyncOut::Mark("session.itemized"));
+            self.is_itemized = true;
+            let choice = Choice {
+                anchor,
+                meta,
+                confirmed,
+                providers: 0,
+            };
+            // The providers' snapshot is no younger than it was.
+            let progressed_at = self.progressed_at;
+            self.begin(choice, out);
+            self.progressed_at = progressed_at;
+        }
     }
 
     /// Tells the providers that the snapshot is in use, if that is due. On a thin link, a provider

@@ -49,6 +49,8 @@ struct Trial {
     writes: u64,
     periods: u32,
     is_up: bool,
+    /// The bytes that have reached the joiner. Those that are sent during an outage do not count.
+    received: u64,
     /// The group's commit index one second ago, and its later values.
     commits: VecDeque<Index>,
 }
@@ -79,6 +81,7 @@ impl World {
             writes: 0,
             periods: 1,
             is_up: true,
+            received: 0,
             commits: VecDeque::new(),
         };
         let average = plan.average_rate(plan.setup_time(&self.scenario));
@@ -124,7 +127,7 @@ impl World {
             self.advance_trial(trial);
             is_current = self.is_current(trial);
         }
-        let (took, received) = (self.now() - trial.began, self.traffic(trial.joiner).1);
+        let (took, received) = (self.now() - trial.began, trial.received);
         let written = trial.writes * trial.plan.entry_bytes();
         let most = (state + written) * RECEIVED_PERCENT / 100
             + u64::from(trial.periods) * PERIOD_SLACK
@@ -193,7 +196,11 @@ impl World {
         if plan.outage == Outage::Transfer && is_halfway {
             self.move_leadership(joiner);
         }
+        let before = self.traffic(joiner).1;
         self.run_for(STEP);
+        if trial.is_up {
+            trial.received += self.traffic(joiner).1 - before;
+        }
     }
 
     fn switch_link(&mut self, trial: &Trial) {

@@ -64,6 +64,13 @@ fn a_joiner_that_stops_near_the_end_fetches_only_the_rest_and_the_changes() {
 }
 
 #[test]
+fn working_periods_that_cannot_carry_a_leaf_carry_its_items() {
+    let plan = "rate=32000 up=7000 down=6000 keys=60 value=10000 writes=1000 outage=cut";
+    let world = join(plan, GroupProfile::lan());
+    assert!(world.marks().contains_key("session.itemized"));
+}
+
+#[test]
 fn writes_that_take_four_fifths_of_the_link_and_overflow_the_log_are_overtaken_in_rounds() {
     let plan = "rate=500000 up=1000 down=0 keys=750 value=10000 writes=400000 outage=cut";
     let world = join(plan, GroupProfile::lan());

@@ -69,7 +69,7 @@ impl Assembly {
             }
             let begun = self.patches.remove(&start);
             let patch = begun.unwrap_or_else(|| match_items(node, &leaf, local_index));
-            if patch.items.iter().all(Option::is_none) {
+            if !local_index.is_itemized && patch.items.iter().all(Option::is_none) {
                 Outlined::push(&mut result.absent, start, end);
             } else {
                 self.advance_patch(patch, local_index, &mut result)?;
