@@ -17,4 +17,6 @@ mod stored_exports;
 mod stored_guards;
 mod stored_members;
 mod stored_offline;
+mod stored_progress;
+mod stored_zones;
 mod upgrade;

@@ -1,8 +1,9 @@
 //! The files of devices that went offline: a client's outbox and mirrors, and a member's outbox and
 //! last known state.
 //!
-//! Each outbox has an applied write, a refused write and pending writes. Each fixture also has the
-//! data directory of the group's only voter, so that the pending writes can be delivered.
+//! Each outbox has an applied write, a refused write and pending writes, of which one is withdrawn
+//! from release 0.1.3 on. Each fixture also has the data directory of the group's only voter, so
+//! that the pending writes can be delivered.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -59,6 +60,7 @@ async fn a_clients_directory_written_by_this_library_opens_offline() {
     for (item, amount) in [("fruit/pear", 4), ("tea", 5)] {
         device.add(item, amount).await;
     }
+    outbox.withdraw(device.add("salt", 7).await).await.unwrap();
     let expected = device.describe();
     device.offline.close().await;
     drop((device, outbox));
@@ -83,6 +85,8 @@ async fn a_members_directory_written_by_this_library_opens_offline() {
     for (item, amount) in [("fruit/pear", 4), ("tea", 5)] {
         laptop.add(&outbox, item, amount).await;
     }
+    let unwanted = laptop.add(&outbox, "salt", 7).await;
+    outbox.withdraw(unwanted).await.unwrap();
     let expected = describe_member(&laptop.group, &outbox).await;
     drop(outbox);
     laptop.close(&world).await;
@@ -127,8 +131,11 @@ async fn reconnect_member(world: &World) {
 
 #[track_caller]
 fn assert_delivered(writes: &[QueuedWrite]) {
-    let is_applied = |it: &QueuedWrite| matches!(it.state, WriteState::Applied { .. });
-    let applied = Vec::from_iter(writes.iter().map(is_applied));
+    let (withdrawn, wanted): (Vec<_>, Vec<_>) = writes.iter().partition(|write| write.is_withdrawn);
+    let is_refused = |write: &QueuedWrite| matches!(write.state, WriteState::Refused { .. });
+    assert!(withdrawn.into_iter().all(is_refused), "{writes:?}");
+    let is_applied = |write: &QueuedWrite| matches!(write.state, WriteState::Applied { .. });
+    let applied = Vec::from_iter(wanted.into_iter().map(is_applied));
     assert_eq!(applied, [true, false, true, true, true, true], "{writes:?}");
 }
 
@@ -137,6 +144,7 @@ fn describe_writes(writes: &[QueuedWrite]) -> Value {
         let state = match &write.state {
             WriteState::Applied { cursor, .. } => json!({ "applied": cursor }),
             WriteState::Refused { cursor, .. } => json!({ "refused": cursor }),
+            _ if write.is_withdrawn => json!("withdrawn"),
             _ => json!("pending"),
         };
         json!([write.id, write.label, state])

@@ -305,8 +305,9 @@ impl<M> GroupBuilder<M> {
     /// upgrade, and the peer still runs a later version that is already in effect.
     ///
     /// The collections have version 1 in release 0.1.0, version 2 in 0.1.1, version 3 in 0.1.2 and
-    /// version 4 since. A hold of their version 3 leaves access control and the comparison of
-    /// digests available. Any other hold rules both out.
+    /// version 4 since 0.1.3. A hold of their version 3 leaves access control and the comparison of
+    /// digests available, and a hold of version 4 also the swapping of voters. Any other hold rules
+    /// all three out.
     pub fn hold_upgrade(mut self, version: u32) -> Self {
         self.member.held_version = Some(version);
         self

@@ -30,7 +30,7 @@ use crate::{
 ///
 /// A release refuses a file that names a hold it does not know, and no release knows its own. So
 /// each release from 0.1.2 on is held in a file of its own, which that release does not read.
-const HOLD_FILES: [&str; 2] = ["upgrade-hold", "upgrade-hold-0.1.2"];
+const HOLD_FILES: [&str; 3] = ["upgrade-hold", "upgrade-hold-0.1.2", "upgrade-hold-0.1.3"];
 
 /// A smaller limit is most likely a number whose unit was left out.
 const MIN_STATE_BYTES: u64 = 64 << 10;
@@ -75,6 +75,8 @@ enum Hold {
     Release011,
     #[value(name = "0.1.2", alias = "v0.1.2")]
     Release012,
+    #[value(name = "0.1.3", alias = "v0.1.3")]
+    Release013,
     #[value(alias = "off")]
     None,
 }
@@ -85,6 +87,7 @@ impl Hold {
             Self::Release010 => Some(1),
             Self::Release011 => Some(2),
             Self::Release012 => Some(3),
+            Self::Release013 => Some(4),
             Self::None => None,
         }
     }
@@ -93,6 +96,7 @@ impl Hold {
         match self {
             Self::Release010 | Self::Release011 => Some(HOLD_FILES[0]),
             Self::Release012 => Some(HOLD_FILES[1]),
+            Self::Release013 => Some(HOLD_FILES[2]),
             Self::None => None,
         }
     }
@@ -250,18 +254,22 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_of_0_1_2_leaves_no_file_that_the_release_would_refuse() {
+    fn a_hold_leaves_no_file_that_its_release_would_refuse() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         for hold in [
             Hold::Release012,
+            Hold::Release013,
             Hold::Release011,
             Hold::Release012,
+            Hold::Release013,
             Hold::None,
         ] {
             remember(dir, Some(hold)).unwrap();
             assert_eq!(remember(dir, None).unwrap(), Some(hold));
             assert_eq!(dir.join("upgrade-hold").exists(), hold == Hold::Release011);
+            let holds_0_1_2 = dir.join("upgrade-hold-0.1.2").exists();
+            assert_eq!(holds_0_1_2, hold == Hold::Release012);
         }
         assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
     }

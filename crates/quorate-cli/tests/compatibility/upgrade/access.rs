@@ -65,8 +65,10 @@ fn each_version_accepts_the_invitations_and_connection_strings_of_the_other() {
     if old.is_before_0_1_2() {
         return;
     }
-    // A new group would start at a machine version that the released guest lacks.
-    for (host, guest, hold) in [(&old, &new, "none"), (&new, &old, "0.1.2")] {
+    // A new group could start at a machine version that the released guest lacks.
+    let released = Program::released().map(|release| release.version);
+    let hold = released.as_deref().unwrap_or("0.1.2");
+    for (host, guest, hold) in [(&old, &new, "none"), (&new, &old, hold)] {
         let (home, away) = (World::new(), World::new());
         let options = [
             "--data-dir=member",

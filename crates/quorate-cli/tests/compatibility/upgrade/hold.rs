@@ -24,7 +24,7 @@ fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() 
         Some(old) => hold_and_lift(&old.version, &[]),
         // Without a release, this build imitates one by holding its machine version.
         None => {
-            for release in ["0.1.0", "0.1.2"] {
+            for release in ["0.1.0", "0.1.2", "0.1.3"] {
                 hold_and_lift(release, &["--hold-upgrade", release]);
             }
         }
@@ -41,7 +41,8 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
     let held_version = match release {
         "0.1.0" => 1,
         "0.1.1" => 2,
-        _ => 3,
+        "0.1.2" => 3,
+        _ => 4,
     };
     let mut peers = Vec::from_iter((0..PEERS).map(|nth| start_with(&world, &old, nth, as_old)));
     peers.iter().for_each(Up::wait_ready);
@@ -84,6 +85,24 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
         Some(peers[0].status()).filter(|it| it["digests_compared"].is_object())
     });
     assert!(status["digest_mismatch"].is_null(), "{status}");
+}
+
+#[test]
+fn voters_are_swapped_under_a_hold_of_a_release_that_swaps_them() {
+    let (world, new) = (World::new(), Program::this_build());
+    let start = |zone, bootstrap| {
+        let options = ["--memory", "--voters=3", "--hold-upgrade=0.1.3"];
+        new.up(&world, &[&options[..], &[zone, bootstrap]].concat())
+    };
+    let first = [(); PEERS].map(|()| start("--zone=a", "--expect=3"));
+    first.iter().for_each(Up::wait_ready);
+    let other = start("--zone=b", "--bootstrap=join");
+    settles("the other zone has a voter", || {
+        let status = other.status();
+        let voters = status["voters"].as_array();
+        let votes = voters.is_some_and(|voters| voters.contains(&status["peer"]));
+        votes.then_some(()).ok_or(status.to_string())
+    });
 }
 
 #[test]

@@ -95,11 +95,17 @@ impl Raft {
         (members.iter()).any(|it| self.profile_of(*it).is_some_and(uses))
     }
 
-    /// Returns true if every member is known to have this release's rules and no upgrade hold.
+    /// Returns true if every member is known to have the rules of placement, and none holds a
+    /// release that may lack them.
     pub(super) fn supports_placement(&self) -> bool {
+        // Only the versions of the collections identify a release. Placement came with the version
+        // after that of the second tree format.
+        let tree_2_version = self.directory.own.tree_2_version;
+        let has_placement = |held: u32| tree_2_version.is_some_and(|version| held > version);
+        let allows = |profile: &MemberProfile| profile.held_version.is_none_or(has_placement);
         let supports = |member: &Member| {
             (*member == self.me || self.directory.has(member.peer, Capabilities::PLACEMENT))
-                && (self.profile_of(*member)).is_some_and(|it| it.held_version.is_none())
+                && self.profile_of(*member).is_some_and(allows)
         };
         let members = self.configurations.latest().1.members();
         members.iter().all(supports)
