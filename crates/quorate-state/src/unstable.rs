@@ -23,6 +23,11 @@ pub fn has_guards(replica: &Replica) -> bool {
     replica.has_guards()
 }
 
+/// Returns true if only a later version of the replica's machine has guards.
+pub fn awaits_guards(replica: &Replica) -> bool {
+    replica.awaits_guards()
+}
+
 /// Returns true if `command` would grant a new lease although the state, which is `excess` bytes
 /// above its quota, has used up the reserve for leases.
 pub fn exceeds_lease_reserve(replica: &Replica, command: &[u8], excess: u64) -> bool {

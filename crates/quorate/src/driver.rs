@@ -26,6 +26,7 @@ mod log_fetch;
 mod members;
 mod pause_filter;
 mod quota;
+mod read_barrier;
 mod redemption;
 mod silence;
 mod trace;
@@ -87,6 +88,7 @@ pub(crate) struct Driver {
     /// The results of checkpoint tasks and blocking jobs.
     outcomes: (mpsc::Sender<GroupOutcome>, mpsc::Receiver<GroupOutcome>),
     waiters: Waiters<Waiter>,
+    barriers: read_barrier::ReadBarriers,
     log_fetches: log_fetch::LogFetches,
     admissions: access::AdmissionStore,
     applied: applied::AppliedStore,
@@ -127,6 +129,11 @@ enum Waiter {
     },
     /// A write that seems to exceed the limit on the state's size.
     OverQuota(Box<quota::Held>),
+    /// A write that waits until the state is current enough to check it.
+    ReadBarrier {
+        group: GroupId,
+        number: u64,
+    },
     /// A caller that gets the reply unchanged.
     Told(oneshot::Sender<Reply>),
     Member(members::MemberWaiter),
@@ -182,6 +189,7 @@ impl Driver {
             served_last: GroupId([0; 16]),
             outcomes: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
+            barriers: read_barrier::ReadBarriers::default(),
             log_fetches: log_fetch::LogFetches::default(),
             feed: Broadcast::new(Limit {
                 items: SUBSCRIBER_EVENTS,
@@ -295,6 +303,7 @@ impl Driver {
         let checkpoint_tasks: Vec<_> = hosts.filter_map(Host::close).collect();
         // A dropped sender tells its caller that no reply will come.
         self.waiters = Waiters::default();
+        self.barriers = read_barrier::ReadBarriers::default();
         self.discovery.stop().await;
         self.transport.shutdown().await;
         self.outcomes.1.close();

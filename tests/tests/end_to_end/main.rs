@@ -40,6 +40,7 @@ mod opaque;
 mod outbox_model;
 mod ranges;
 mod restart;
+mod restoring_peer;
 mod safeguards;
 mod scripted_peer;
 #[cfg(feature = "networks")]

@@ -21,6 +21,9 @@ use crate::{
     peer::{any_group::AnyGroup, status_text},
 };
 
+/// The first machine version whose writes record revisions.
+pub(crate) const REVISIONS_VERSION: u32 = 2;
+
 /// The peer whose routes a server serves.
 #[derive(Debug)]
 pub struct LocalPeer {
@@ -101,9 +104,9 @@ impl LocalPeer {
         response
     }
 
-    /// Returns true if writes record revisions, which they do from machine version 2 on.
+    /// Returns true if writes record revisions.
     pub(crate) fn has_revisions(&self) -> bool {
-        self.group.status().version >= 2
+        self.group.status().version >= REVISIONS_VERSION
     }
 
     /// Returns this peer's applied position.

@@ -17,12 +17,13 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
-use quorate::{Branch, Committed, Cursor, KeyRange, Read, Revision, Write};
+use quorate::{Branch, Committed, Cursor, KeyRange, Read, Revision, Snapshot, Write};
 use quorate_api::{
     entry::largest,
     escape,
     wire::{DeletedBody, Written},
 };
+use quorate_state::{Fork, space};
 use tokio::time::Instant;
 
 use crate::{
@@ -37,7 +38,7 @@ use crate::{
         precondition::{self, Precondition},
         response::mark,
     },
-    peer::{data_state::App, writer::WriteOptions},
+    peer::{data_state::App, local_peer::REVISIONS_VERSION, writer::WriteOptions},
 };
 
 /// Reads a value as raw bytes.
@@ -71,8 +72,6 @@ pub(crate) async fn get(
     let params = Params::of(request.uri(), &["consistency", "timeout_ms"])?;
     let read = params.read(&app)?;
     Precondition::of_read(request.headers())?;
-    // Once revisions are recorded, every write replaces the zero of an older key.
-    let unknown = app.has_revisions().then_some(Revision::ZERO);
     let snapshot = app.read(read, params.timeout()?).await?;
     let position = app.place(snapshot.cursor());
     let view = snapshot.view(&app.kv);
@@ -83,7 +82,10 @@ pub(crate) async fn get(
         mark(&mut response, position);
         return Ok(response);
     };
-    let (tag, metadata) = (entry.modified.or(unknown), metadata_body(&entry, expiry));
+    // Once revisions are recorded, every write replaces the zero of an older key.
+    let unknown = || has_revisions(&snapshot).then_some(Revision::ZERO);
+    let tag = entry.modified.or_else(unknown);
+    let metadata = metadata_body(&entry, expiry);
     let mut response = if precondition::is_not_modified(request.headers(), &key, tag)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
@@ -94,6 +96,12 @@ pub(crate) async fn get(
     metadata.write_headers(response.headers_mut());
     mark(&mut response, position);
     Ok(response)
+}
+
+/// Returns true if writes to this state record revisions. The peer's status can be older than the
+/// state, if the read has waited for a catch-up.
+fn has_revisions(snapshot: &Snapshot) -> bool {
+    space::machine_version(&Fork::from(snapshot.clone()).tree) >= REVISIONS_VERSION
 }
 
 /// Writes the body as the key's value.

@@ -20,6 +20,11 @@ impl Replica {
         !self.is_custom && self.version >= guard::VERSION
     }
 
+    /// Returns true if only a later version of the machine has guards.
+    pub(crate) fn awaits_guards(&self) -> bool {
+        !self.is_custom && self.version < guard::VERSION
+    }
+
     /// Splits a command into its guard and the machine's command.
     pub(super) fn split<'a>(&self, command: &'a [u8]) -> (Guard, &'a [u8]) {
         match self.has_guards() {

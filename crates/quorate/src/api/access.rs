@@ -139,6 +139,8 @@ impl Access {
             let (mut was_sent, mut had_tokens) = (false, None);
             loop {
                 let state = self.read(Read::Linearizable).await?;
+                // The checks below take the members and the machine version from the status.
+                self.group.status_at(state.cursor()).await;
                 let (me, now, applied) = (self.shared.peer, self.now(), state.cursor().index);
                 let records = Records::of(state.tree().clone());
                 let is_first = !*had_tokens.get_or_insert(self.requires_tokens());

@@ -35,6 +35,7 @@ use tokio::time::{Instant, Sleep};
 use super::{
     admin::AdminCall,
     group::Group,
+    read::Read,
     write::{Committed, Write, WriteCall, WriteError},
 };
 use crate::{
@@ -44,6 +45,7 @@ use crate::{
         group_shared::GroupShared,
         shared::Shared,
     },
+    model::query::ReadError,
 };
 
 /// A client session, whose writes are applied at most once. Created by [`crate::Group::client`].
@@ -99,13 +101,16 @@ struct Number {
 /// As [`Group::client`], for a client that belongs to a token if the machine's version has owners.
 /// Fails with [`ClientError::Unknown`] if the token is revoked.
 pub async fn register_client(group: &Group, owner: Option<Owner>) -> Result<Client, ClientError> {
-    let owner = owner.filter(|_| has_owners(group));
+    let owner = match owner {
+        Some(owner) if has_owners(group).await? => Some(owner),
+        _ => None,
+    };
     register(&group.shared, &group.group_shared, owner).await
 }
 
 /// Forgets a client and its outcomes, if the machine's version can.
 pub async fn release_client(group: &Group, id: ClientId) -> Result<(), ClientError> {
-    if !has_owners(group) || group.group_shared.status.borrow().genesis != Some(id.genesis) {
+    if !has_owners(group).await? || group.group_shared.status.borrow().genesis != Some(id.genesis) {
         return Ok(());
     }
     let command = ClientCommand::Release(id.index).encode();
@@ -116,8 +121,19 @@ pub async fn release_client(group: &Group, id: ClientId) -> Result<(), ClientErr
     }
 }
 
-fn has_owners(group: &Group) -> bool {
-    group.group_shared.status.borrow().version >= guard::VERSION
+/// Returns true if the group's machine version has owners. An earlier version costs a linearizable
+/// read, because this peer may only lack the upgrade.
+async fn has_owners(group: &Group) -> Result<bool, ClientError> {
+    let is_upgraded = || group.group_shared.status.borrow().version >= guard::VERSION;
+    if !is_upgraded() {
+        let cursor = match group.snapshot(Read::Linearizable).await {
+            Ok(state) => state.cursor(),
+            Err(ReadError::Closed) => return Err(ClientError::Closed),
+            Err(_) => return Err(ClientError::Unavailable),
+        };
+        group.group_shared.status_at(cursor).await;
+    }
+    Ok(is_upgraded())
 }
 
 impl ClientError {

@@ -2,7 +2,8 @@
 //!
 //! The peer that receives a write decides, from its own state. The limit thus changes no result of
 //! applying an entry, and the refusal ends as soon as the state has shrunk. Writes in progress at
-//! other peers are not counted, so the state can exceed the limit by those.
+//! other peers are not counted, so the state can exceed the limit by those. A peer that has no
+//! usable state yet first waits at the [read barrier](super::read_barrier).
 
 use quorate_core::{ClientOp, Freshness, GroupId, Index, Input, Now, Reply};
 use quorate_state::unstable::exceeds_lease_reserve;

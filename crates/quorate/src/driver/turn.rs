@@ -21,14 +21,16 @@ use super::{
         host::{Host, last_known::LastKnownState},
         jobs::BlockingJobs,
     },
-    other_members, trace,
+    other_members,
+    read_barrier::Unchecked,
+    trace,
 };
 use crate::{
     base::clock::Clock,
     limits::{TURN_ROUNDS, TURN_STATE},
     mailbox::{
         call::CallError,
-        group_shared::GroupShared,
+        group_shared::{GroupShared, Safeguards},
         members::MemberOp,
         request::{CheckpointChoices, ReadRequest, Request, SubmitRequest, WriteRequest},
     },
@@ -44,6 +46,7 @@ impl Driver {
         self.note_turn();
         self.discovery.set_date(Clock::date(now));
         self.shared.meters.driver.turns.inc();
+        self.release_writes(now);
         let stop = self.take_requests(now);
         self.take_events(now);
         self.discovery.take_updates();
@@ -88,6 +91,7 @@ impl Driver {
     pub(super) fn is_idle(&self) -> bool {
         self.first.is_none()
             && self.done.is_empty()
+            && self.next_released_write().is_none()
             && self.hosts.active().all(|(_, host)| host.is_idle())
     }
 
@@ -249,6 +253,9 @@ impl Driver {
                 waiting.send(Ok(reply)).unwrap_or_default();
             }
             Waiter::OverQuota(held) => self.finish_over_quota(*held, &reply),
+            Waiter::ReadBarrier { group, number } => {
+                self.barriers.finish_read(group, number, reply);
+            }
             Waiter::Told(waiting) => waiting.send(reply).unwrap_or_default(),
             Waiter::Submit {
                 taken: Some(taken), ..
@@ -326,8 +333,8 @@ impl Driver {
 
     fn take_request(&mut self, now: Now, request: Request) {
         match request {
-            Request::Write(write) => self.take_write(now, write),
-            Request::Submit(feed) => self.take_submit(now, feed),
+            Request::Write(write) => self.take_unchecked(now, Unchecked::Write(write)),
+            Request::Submit(feed) => self.take_unchecked(now, Unchecked::Submit(feed)),
             Request::Read(read) => self.take_read(now, read),
             Request::Admin { group, op, reply } => {
                 self.admin(now, group, *op, Waiter::Told(reply));
@@ -345,6 +352,12 @@ impl Driver {
             } => {
                 let is_new = self.hosts.get(&group).is_none();
                 let group_shared = self.open(now, group, open, machine, checkpoints, backlog_bytes);
+                if let Some(group_shared) = &group_shared {
+                    group_shared.safeguards.get_or_init(|| Safeguards {
+                        held_version: member.held_version,
+                        has_quota: member.max_state_bytes.is_some(),
+                    });
+                }
                 if is_new {
                     self.take_member_op(now, group, MemberOp::SetProfile(*member));
                 }
@@ -434,7 +447,7 @@ impl Driver {
         }
     }
 
-    fn take_write(&mut self, now: Now, write: WriteRequest) {
+    pub(super) fn take_write(&mut self, now: Now, write: WriteRequest) {
         if let Some(limit) = self.admit_write(now, write.group, &write.command) {
             return self.refuse_over_quota(now, limit, write);
         }
@@ -455,7 +468,7 @@ impl Driver {
         }
     }
 
-    fn take_submit(&mut self, now: Now, feed: SubmitRequest) {
+    pub(super) fn take_submit(&mut self, now: Now, feed: SubmitRequest) {
         let SubmitRequest {
             group,
             command,
@@ -489,7 +502,8 @@ impl Driver {
         request
     }
 
-    /// Returns the command of a write, with its guard and its idempotency key.
+    /// Returns the command of a write, with its guard and its idempotency key. The write must have
+    /// passed the [read barrier](super::read_barrier).
     pub(super) fn command_of(&self, write: &WriteRequest) -> Result<Command, Reply> {
         let (group, name) = (write.group, write.name.as_deref());
         let is_guarded = || (self.hosts.get(&group)).is_some_and(|it| has_guards(it.replica()));

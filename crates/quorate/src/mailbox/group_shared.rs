@@ -4,10 +4,10 @@ use crate::model::{
     access::AccessView, checkpoints::CheckpointHandle, leader_clock::LeaderClock,
     snapshot::Published, status::GroupStatus,
 };
-use quorate_core::GroupId;
+use quorate_core::{Cursor, GroupId};
 use std::{
     panic::AssertUnwindSafe,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 use tokio::sync::{Mutex, Semaphore, watch};
 
@@ -31,7 +31,33 @@ pub(crate) struct GroupShared {
     pub(crate) upgrade_turn: Semaphore,
     /// Whether a write has timed out waiting for that upgrade, so that later writes need not wait.
     pub(crate) upgrade_is_late: AtomicBool,
+    /// Set by the request that opens the group.
+    pub(crate) safeguards: OnceLock<Safeguards>,
     /// The queue of the group's outbox, once it is open.
     #[cfg(feature = "outbox")]
     pub(crate) outbox: AssertUnwindSafe<tokio::sync::OnceCell<quorate_outbox::Queue>>,
+}
+
+/// This peer's own settings. The status has them only once the peer is a member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Safeguards {
+    /// The machine version of the upgrade hold.
+    pub(crate) held_version: Option<u32>,
+    /// Whether the peer has a limit on the state's size.
+    pub(crate) has_quota: bool,
+}
+
+impl GroupShared {
+    pub(crate) fn safeguards(&self) -> Safeguards {
+        self.safeguards.get().copied().unwrap_or_default()
+    }
+
+    /// Waits until the status shows a state that has applied `cursor`, or the group is closed.
+    ///
+    /// The driver answers a read before it publishes the status of the same turn.
+    pub(crate) async fn status_at(&self, cursor: Cursor) {
+        let mut status = self.status.clone();
+        let shown = status.wait_for(|status| status.applied.index >= cursor.index || status.closed);
+        drop(shown.await);
+    }
 }

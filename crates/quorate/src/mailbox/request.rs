@@ -109,6 +109,7 @@ pub(crate) struct WriteRequest {
 }
 
 /// A command whose caller waits only until this peer has accepted it.
+#[derive(Debug)]
 pub(crate) struct SubmitRequest {
     pub(crate) group: GroupId,
     pub(crate) command: Bytes,

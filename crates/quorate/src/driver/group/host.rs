@@ -8,6 +8,7 @@ mod access;
 mod confirmation;
 pub(in crate::driver) mod last_known;
 mod readiness;
+mod staleness;
 #[cfg(feature = "backup")]
 mod tap;
 
@@ -164,6 +165,7 @@ impl Host {
             feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
             upgrade_turn: Semaphore::new(1),
             upgrade_is_late: false.into(),
+            safeguards: Default::default(),
             #[cfg(feature = "outbox")]
             outbox: Default::default(),
         };
