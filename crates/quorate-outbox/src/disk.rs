@@ -1,10 +1,14 @@
 //! The outbox's file: a redb database with three tables, whose values are in postcard.
 //!
 //! ```text
-//! outbox             0    the format version (1), then the `Header`
+//! outbox             0    the format version, then the `Header`
 //! outbox-writes      id   position, label, payload, optional `Receipt`
-//! outbox-withdrawn   id   nothing. Release 0.1.2 ignores this table, and sends such a write.
+//! outbox-withdrawn   id   nothing
 //! ```
+//!
+//! Versions 1 and 2 have the same layout. Release 0.1.2 ignores the last table, and would send a
+//! withdrawn write. A file therefore has version 2, which that release refuses, for as long as a
+//! withdrawn write is pending. Release 0.1.3 knows the table but only version 1: see [`Formats`].
 //!
 //! Every commit is atomic and ends with an fsync, which is redb's default. After a crash, redb
 //! takes a damaged last commit for an interrupted one and drops it. No other file has a pending
@@ -20,7 +24,9 @@ use std::{
 
 use bytes::Bytes;
 use quorate_env::unstable as env;
-use redb::{Database, DatabaseError, ReadableTable as _, StorageError, TableDefinition};
+use redb::{
+    Database, DatabaseError, ReadableTable as _, StorageError, TableDefinition, WriteTransaction,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -28,11 +34,23 @@ use crate::{
 };
 
 const VERSION: u32 = 1;
+/// The version of a file with a pending withdrawal.
+const WITHDRAWAL_VERSION: u32 = 2;
 const HEADER: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("outbox");
 const WRITES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("outbox-writes");
 const WITHDRAWN: TableDefinition<'_, u64, ()> = TableDefinition::new("outbox-withdrawn");
 
 type Record<'a> = (Position, &'a str, &'a [u8], Option<Receipt>);
+
+/// The format versions that a queue may write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Formats {
+    /// All versions of this release.
+    All,
+    /// Only version 1, because release 0.1.3 must be able to open the file.
+    Release013,
+}
 
 /// The durable state of a queue, apart from its writes.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -59,6 +77,7 @@ pub(crate) struct Change {
 pub(crate) struct Disk {
     database: Database,
     path: PathBuf,
+    formats: Formats,
 }
 
 /// Opens a database that only its owner can read, and creates it and its directories durably if
@@ -126,10 +145,15 @@ fn storage(path: &Path, reason: impl Display) -> OutboxError {
 
 impl Disk {
     /// Opens the file, and returns its content. A new file gets the id `device`.
-    pub(crate) fn open(path: &Path, device: [u8; 16]) -> Result<(Self, Change), OutboxError> {
+    pub(crate) fn open(
+        path: &Path,
+        device: [u8; 16],
+        formats: Formats,
+    ) -> Result<(Self, Change), OutboxError> {
         let disk = Self {
             database: open_database(path)?,
             path: path.to_owned(),
+            formats,
         };
         let content = disk.read(device).map_err(|error| storage(path, error))?;
         Ok((disk, content))
@@ -141,12 +165,17 @@ impl Disk {
         let mut content = Change::default();
         // The first change stores a new id, and nothing is sent under it before that.
         content.header.device = device;
+        let mut stored_version = VERSION;
         if let Some(stored) = transaction.open_table(HEADER)?.get(0)? {
             let (version, header) = postcard::take_from_bytes::<u32>(stored.value())?;
-            if version != VERSION {
-                let why = format!("it has format {version}, not {VERSION}; use a newer release");
+            if !(VERSION..=WITHDRAWAL_VERSION).contains(&version) {
+                let why = format!(
+                    "it has format {version}, and this release reads up to {WITHDRAWAL_VERSION}; \
+                     use a newer release"
+                );
                 return Err(why.into());
             }
+            stored_version = version;
             content.header = postcard::from_bytes(header)?;
         }
         let withdrawn = transaction.open_table(WITHDRAWN)?;
@@ -163,6 +192,12 @@ impl Disk {
                 is_withdrawn: withdrawn.get(id.value())?.is_some(),
             });
         }
+        drop(withdrawn);
+        // Release 0.1.3 may have left a pending withdrawal, or the formats may have changed.
+        if stored_version != self.version(&transaction)? {
+            self.write_header(&transaction, &content.header)?;
+            transaction.commit()?;
+        }
         Ok(content)
     }
 
@@ -175,8 +210,6 @@ impl Disk {
     fn write(&self, change: &Change) -> Result<(), Box<dyn Error>> {
         let mut transaction = self.database.begin_write()?;
         transaction.set_two_phase_commit(change.put.iter().any(|it| it.receipt.is_none()));
-        let header = postcard::to_stdvec(&(VERSION, &change.header))?;
-        transaction.open_table(HEADER)?.insert(0, &header[..])?;
         let mut writes = transaction.open_table(WRITES)?;
         for it in &change.put {
             let record: Record<'_> = (it.position, &it.label, &it.payload, it.receipt.clone());
@@ -194,6 +227,41 @@ impl Disk {
             withdrawn.remove(id)?;
         }
         drop(withdrawn);
+        self.write_header(&transaction, &change.header)?;
         Ok(transaction.commit()?)
     }
+
+    /// Writes the header, with the version that the other tables need by now.
+    fn write_header(
+        &self,
+        transaction: &WriteTransaction,
+        header: &Header,
+    ) -> Result<(), Box<dyn Error>> {
+        let row = postcard::to_stdvec(&(self.version(transaction)?, header))?;
+        transaction.open_table(HEADER)?.insert(0, &row[..])?;
+        Ok(())
+    }
+
+    fn version(&self, transaction: &WriteTransaction) -> Result<u32, Box<dyn Error>> {
+        if self.formats == Formats::All && has_pending_withdrawal(transaction)? {
+            Ok(WITHDRAWAL_VERSION)
+        } else {
+            Ok(VERSION)
+        }
+    }
+}
+
+/// Writes are decided in the order of their ids, so only the last withdrawn one need be looked at.
+fn has_pending_withdrawal(transaction: &WriteTransaction) -> Result<bool, Box<dyn Error>> {
+    let withdrawn = transaction.open_table(WITHDRAWN)?;
+    let Some((id, _)) = withdrawn.last()? else {
+        return Ok(false);
+    };
+    let writes = transaction.open_table(WRITES)?;
+    // Release 0.1.2 dismisses a write without removing its id from the other table.
+    let Some(record) = writes.get(id.value())? else {
+        return Ok(false);
+    };
+    let (.., receipt): Record<'_> = postcard::from_bytes(record.value())?;
+    Ok(receipt.is_none())
 }

@@ -25,7 +25,7 @@ mod tests;
 mod write;
 
 #[doc(hidden)]
-pub use disk::open_database;
+pub use disk::{Formats, open_database};
 pub use error::OutboxError;
 #[doc(hidden)]
 pub use queue::Queue;

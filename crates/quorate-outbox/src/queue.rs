@@ -13,7 +13,7 @@ use tokio::sync::{Notify, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, o
 
 use crate::{
     Entry, OutboxError, OutboxStatus, Position,
-    disk::{Change, Disk, Header},
+    disk::{Change, Disk, Formats, Header},
     limits,
 };
 
@@ -28,6 +28,7 @@ pub struct Queue(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     path: PathBuf,
+    formats: Formats,
     /// The file, or the reason why it is not open. Its lock orders all changes.
     disk: Mutex<Result<Disk>>,
     state: Mutex<State>,
@@ -67,9 +68,14 @@ impl fmt::Debug for Queue {
 impl Queue {
     /// Opens the queue in the file `path`, or creates it. Reads all writes into memory.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self> {
+        Self::open_with(path, Formats::All).await
+    }
+
+    /// As [`Self::open`], for a queue that writes only some `formats`.
+    pub async fn open_with(path: impl Into<PathBuf>, formats: Formats) -> Result<Self> {
         let path = path.into();
         let file = path.clone();
-        let (disk, content) = blocking(move || Disk::open(&file, random()?)).await?;
+        let (disk, content) = blocking(move || Disk::open(&file, random()?, formats)).await?;
         let (mut state, settled) = (State::default(), Arc::new(RwLock::new(())));
         state.apply(content);
         if state.header.history.is_some() {
@@ -81,6 +87,7 @@ impl Queue {
         }
         Ok(Self(Arc::new(Shared {
             path,
+            formats,
             disk: Mutex::new(Ok(disk)),
             state: Mutex::new(state),
             staged: Mutex::default(),
@@ -327,13 +334,14 @@ impl Queue {
     fn disk(&self) -> MutexGuard<'_, Result<Disk>> {
         let mut disk = lock(&self.0.disk);
         if disk.as_ref().is_err_and(|it| *it != OutboxError::Closed) {
-            *disk = Disk::open(&self.0.path, self.device()).map(|(disk, content)| {
-                let mut state = self.state();
-                (state.pending, state.decided) = Default::default();
-                (state.bytes, state.receipt_bytes, state.is_stale) = (0, 0, false);
-                state.apply(content);
-                disk
-            });
+            *disk =
+                Disk::open(&self.0.path, self.device(), self.0.formats).map(|(disk, content)| {
+                    let mut state = self.state();
+                    (state.pending, state.decided) = Default::default();
+                    (state.bytes, state.receipt_bytes, state.is_stale) = (0, 0, false);
+                    state.apply(content);
+                    disk
+                });
         }
         disk
     }

@@ -288,9 +288,9 @@ async fn format_1_is_read_and_written_and_a_later_one_is_refused() {
     }
     drop(database);
 
-    put_rows(&path, &[("outbox", 0, b"\x02")]);
+    put_rows(&path, &[("outbox", 0, b"\x03")]);
     let later = Queue::open(&path).await.unwrap_err().to_string();
-    assert!(later.contains("format 2"), "{later}");
+    assert!(later.contains("format 3"), "{later}");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod last_known;
 mod model;
 mod outbox;
+mod outbox_version;
 
 use std::{
     fs,

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use quorate_core::GenesisId;
 use quorate_outbox::{
-    Answer, Batch, Failure, OutboxError, OutboxStatus, Queue, QueuedWrite, Receipt, Stop,
+    Answer, Batch, Failure, Formats, OutboxError, OutboxStatus, Queue, QueuedWrite, Receipt, Stop,
 };
 use quorate_state::collections::{
     Command, MapOp, Op, QueueOp, Raw, Test,
@@ -32,6 +32,9 @@ use crate::{
     limits::{COMMAND, IDENTITY_TIME, OUTBOX_MIN_RATE, OUTBOX_OPEN_RETRY, OUTBOX_OVERHEAD},
     model::{access::Contact, query::ReadError, status::GroupStatus},
 };
+
+/// The machine version of a hold that stands for release 0.1.3.
+const RELEASE_0_1_3: u32 = 4;
 
 /// A member's durable queue of writes. Created by [`Group::outbox`]; clones share the queue.
 ///
@@ -58,7 +61,11 @@ impl Group {
             return Err(OutboxError::Closed);
         }
         let queue = self.group_shared.outbox.get_or_try_init(|| async {
-            let queue = open(&directory.join(format!("outbox-{}", self.id()))).await?;
+            let formats = match self.group_shared.safeguards().held_version {
+                Some(RELEASE_0_1_3) => Formats::Release013,
+                _ => Formats::All,
+            };
+            let queue = open(&directory.join(format!("outbox-{}", self.id())), formats).await?;
             let group = self.clone();
             tokio::spawn(
                 Outbox {
@@ -75,10 +82,10 @@ impl Group {
 }
 
 /// This peer has locked the directory, so only the task of a closed network can hold the file.
-async fn open(path: &Path) -> Result<Queue, OutboxError> {
+async fn open(path: &Path, formats: Formats) -> Result<Queue, OutboxError> {
     let until = Instant::now() + IDENTITY_TIME;
     loop {
-        match Queue::open(path).await {
+        match Queue::open_with(path, formats).await {
             Err(OutboxError::InUse(_)) if Instant::now() < until => sleep(OUTBOX_OPEN_RETRY).await,
             opened => return opened,
         }
