@@ -21,7 +21,8 @@ spec:
   serviceName: quorate
   replicas: 3
   podManagementPolicy: Parallel
-  updateStrategy: { type: OnDelete }
+  # The null removes the default of an existing StatefulSet, which is invalid beside OnDelete.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector: { matchLabels: { app: quorate } }
   template:
     metadata: { labels: { app: quorate } }

@@ -19,6 +19,15 @@ fn between<'a>(text: &'a str, open: &'a str, close: &'a str) -> impl Iterator<It
     parts.map(move |it| it.split_once(close).unwrap().0)
 }
 
+/// The manifest of release 0.1.2 names no strategy, so its clusters have stored a `rollingUpdate`.
+/// `kubectl apply` keeps a field that the manifest leaves out, and the API server then refuses it.
+#[test]
+fn the_kubernetes_manifest_clears_the_rolling_update_of_an_existing_installation() {
+    let manifest = read("deploy/kubernetes.yaml");
+    let strategy = between(&manifest, "updateStrategy: { ", " }").next();
+    assert_eq!(strategy, Some("type: OnDelete, rollingUpdate: null"));
+}
+
 #[test]
 fn a_peer_with_a_data_directory_starts_on_a_read_only_root() {
     let world = World::new();
