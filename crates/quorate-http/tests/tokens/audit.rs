@@ -166,3 +166,24 @@ async fn only_a_trusted_proxy_names_the_client_for_the_log_and_the_rate_limit() 
     let invalid = Server::builder().trust_proxy("nginx").bind().await;
     assert!(matches!(invalid, Err(Error::InvalidProxy { .. })));
 }
+
+#[tokio::test]
+async fn the_line_of_a_long_refused_import_ends_with_the_refused_key() {
+    let cluster = Cluster::memory(1).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("audit");
+    let peer = Peer::serve(&cluster, 0, Server::builder().token(ADMIN).audit_log(&path)).await;
+    let ci = peer.token("ci", vec![write("kv", "builds/")]).await;
+    let allowed = (0..120).map(|number| format!("builds/{number}"));
+    let keys = allowed.chain(["config".to_owned(), "builds/unchecked".to_owned()]);
+    let entries = keys.map(|key| format!("{}\n", json!({ "key": key, "value": "" })));
+    let refused = ci.ask("POST /v1/import", &String::from_iter(entries)).await;
+    assert_eq!(refused.status, 403, "{}", refused.text);
+
+    let line = &lines(&path, 1).await[0];
+    let more = line["more"].as_array().unwrap();
+    assert_eq!(line["key"], "builds/0");
+    assert_eq!(more.len(), 99);
+    assert_eq!(more[98]["key"], "config");
+    assert_eq!(line["omitted"], 21);
+}

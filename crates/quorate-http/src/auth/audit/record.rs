@@ -122,15 +122,19 @@ impl Trail {
     }
 
     /// Adds a key, a prefix or a name. A subject with a key replaces one without.
+    ///
+    /// In a full list, the subject replaces the last one. The checks of a request end at the first
+    /// refusal, so the line then ends with the refused subject.
     pub(crate) fn add(&self, collection: Option<&str>, key: Option<&[u8]>) {
         let subject = Subject::new(collection, key);
         let asked = &mut *self.lock();
         let subjects = &mut asked.subjects;
         subjects.pop_if(|it| *it == subject || (it.key.is_none() && it.key_base64.is_none()));
-        match subjects.len() < AUDIT_KEYS {
-            true => subjects.push(subject),
-            false => asked.omitted += 1,
+        if subjects.len() >= AUDIT_KEYS {
+            subjects.pop();
+            asked.omitted += 1;
         }
+        subjects.push(subject);
     }
 }
 
