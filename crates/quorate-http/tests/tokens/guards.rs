@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::{IdempotencyKey, Read, WriteError, testing::Cluster};
+use quorate::{IdempotencyKey, List, Named, Queue, Read, WriteError, testing::Cluster};
 use quorate_http::Server;
 use serde_json::json;
 
@@ -62,6 +62,47 @@ async fn only_the_same_request_gets_the_response_under_a_used_key() {
         assert_eq!(retry.text, first.text, "{line}");
     }
     assert_eq!(admin.ask("GET /v1/kv/z", "").await.status, 404);
+}
+
+#[tokio::test]
+async fn a_retry_at_a_peer_that_exposes_other_collections_misreads_no_value() {
+    const JOBS: Named<Queue<String>> = Named::new("jobs");
+    const LINES: Named<List<String>> = Named::new("lines");
+    const MARKED: Named<List<quorate::Cbor<String>>> = Named::new("marked");
+    let cluster = Cluster::memory(1).await.unwrap();
+    let builder = || Server::builder().token(ADMIN);
+    let exposing = builder().expose(JOBS).expose(LINES).expose(MARKED);
+    let exposing = Peer::serve(&cluster, 0, exposing).await;
+    let plain = Peer::serve(&cluster, 0, builder()).await;
+    upgraded(&plain).await;
+    let marked = plain.handles.group.collection(MARKED);
+    marked.mark_json().await.unwrap();
+    let (exposing, plain) = (exposing.client(Some(ADMIN)), plain.client(Some(ADMIN)));
+    let id = register(&exposing).await;
+
+    // The stored bytes of the string "1" are also the encoding of the JSON number -18.
+    let stored = json!({ "value": null, "value_base64": "ATE=" });
+    let as_json = json!({ "value": "1", "value_base64": null });
+    let pop = ("pop", r#"{"end":"front"}"#);
+    let cases = [
+        ("queue/jobs", ("claim", r#"{"ttl":"1h"}"#), &stored),
+        ("list/lines", pop, &stored),
+        ("list/marked", pop, &as_json),
+    ];
+    for (sequence, (collection, (operation, body), expected)) in (1..).zip(cases) {
+        let push = format!("POST /v1/collections/{collection}/push");
+        exposing.ok(&push, r#"{"value":"1"}"#).await;
+        let take = format!("POST /v1/collections/{collection}/{operation}");
+        let key = format!("{id}/{sequence}");
+        let headers = [("quorate-request", &key[..])];
+        let first = exposing.send(&take, &headers, body).await.json();
+        assert_eq!(first["result"]["value"], "1", "{first}");
+        let retry = plain.send(&take, &headers, body).await.json();
+        assert_eq!(retry["cursor"], first["cursor"], "{retry}");
+        for field in ["value", "value_base64"] {
+            assert_eq!(retry["result"][field], expected[field], "{retry}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -104,7 +104,7 @@ pub(crate) async fn send(
         app.read(Read::Linearizable, options.timeout).await?;
     }
     let (genesis, decisions) = done.map_err(|error| failure(&app, &error))?;
-    let response = respond(genesis, &writes, &decisions, &caller);
+    let response = respond(&app, genesis, &writes, &decisions, &caller).await;
     Ok(caller.check().map(|()| response).into_response())
 }
 
@@ -173,7 +173,8 @@ fn command(transaction: &Transaction) -> Command<'_> {
     }
 }
 
-fn respond(
+async fn respond(
+    app: &App,
     genesis: GenesisId,
     writes: &[Checked],
     decisions: &[Decision],
@@ -195,7 +196,7 @@ fn respond(
             trail.finish_write(at, status.as_u16(), cursor.clone());
         }
         if bytes < OUTBOX_RESULTS {
-            let results = results(write, decision, caller);
+            let results = results(app, write, decision, caller).await;
             let sizes = results.iter().flatten().map(|it| it.get().len());
             bytes += sizes.sum::<usize>();
             receipts.push(OutboxReceipt {
@@ -213,15 +214,20 @@ fn respond(
 }
 
 /// Returns the results, if this request may run the write and the stored outcome has its shape.
-fn results(write: &Checked, decision: &Decision, caller: &Caller) -> Option<Vec<Box<RawValue>>> {
+async fn results(
+    app: &App,
+    write: &Checked,
+    decision: &Decision,
+    caller: &Caller,
+) -> Option<Vec<Box<RawValue>>> {
     let detail = decision.detail.as_ref();
     let detail = detail.filter(|_| decision.verdict != Verdict::Skipped)?;
     let (_, [then, otherwise]) = write.transaction.as_ref().ok()?.plan();
     match Outcome::decode(detail).ok()? {
-        Outcome::All(outcomes) => then.results(&outcomes, caller),
+        Outcome::All(outcomes) => then.results(app, &outcomes, caller).await,
         Outcome::Transaction { failed, outcomes } => {
             let branch = failed.map_or(then, |_| otherwise);
-            branch.results(&outcomes, caller)
+            branch.results(app, &outcomes, caller).await
         }
         _ => None,
     }

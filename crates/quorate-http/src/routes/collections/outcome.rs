@@ -8,17 +8,22 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::{arguments::Input, format::wrong_kind, items::Item, table::Returns};
-use crate::{auth::caller::Caller, base::error::ApiError};
+use crate::{
+    auth::caller::Caller,
+    base::{codec::Codec, error::ApiError},
+};
 
-/// Returns `None` for the outcome of another operation, which had the same idempotency key.
+/// Shows the items of `outcome` with `codec`. Returns `None` for the outcome of another operation,
+/// which had the same idempotency key.
 pub(super) fn result(
     returns: Returns,
     input: &Input,
+    codec: &Codec,
     outcome: &OpOutcome<'_>,
     caller: &Caller,
 ) -> Option<Box<RawValue>> {
     use OpOutcome::{Count, Entry, Flag, Job, Map, Number, Prioritized, Value};
-    let item = |item: Option<Item>| item.map(|item| item.show(&input.codec));
+    let item = |item: Option<Item>| item.map(|item| item.show(codec));
     Some(match (returns, outcome) {
         (Returns::Nothing, _) => json(&()),
         (Returns::Flag, Flag(flag)) => json(flag),
@@ -29,9 +34,13 @@ pub(super) fn result(
         (Returns::Number, Number(number)) => json(number),
         (Returns::Item, Value(value)) => json(&item(value.map(|it| Item::of_value(it.0)))),
         (Returns::Item, Entry(entry)) => {
-            json(&item(entry.map(|(value, metadata)| {
-                Item::of_entry(&input.key, value.0, metadata)
-            })))
+            // The key comes from the request, and not from the outcome.
+            let codec = Codec {
+                key: input.codec.key,
+                ..*codec
+            };
+            let item = entry.map(|(value, metadata)| Item::of_entry(&input.key, value.0, metadata));
+            json(&item.map(|item| item.show(&codec)))
         }
         (Returns::Item, Prioritized(found)) => json(&item(
             found.map(|it| Item::of_prioritized(&it, |raw| raw.0)),

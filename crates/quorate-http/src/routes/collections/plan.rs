@@ -3,23 +3,27 @@
 //! A peer's copy of the registry may be stale, so the command itself checks that each collection
 //! holds JSON. That check precedes the operation in the same log entry.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::{CollectionKind as Kind, Cursor, LeaseId};
+use quorate::{CollectionKind as Kind, Cursor, LeaseId, Read, View};
 use quorate_env::unstable as env;
 use quorate_state::collections::{
-    Command, Condition, Declaration, Op, OpOutcome, Outcome, lease::LeaseOp,
+    Command, Condition, Declaration, Op, OpOutcome, Outcome, holds_json, lease::LeaseOp,
 };
 use serde_json::value::RawValue;
 
 use super::{
     arguments::{Fields, Input},
-    outcome,
+    format::recorded,
+    items, outcome,
     table::{Access, Operation, Run},
 };
 use crate::{
     auth::caller::Caller,
-    base::{codec::Format, error::ApiError},
+    base::{
+        codec::{Codec, Format},
+        error::ApiError,
+    },
     peer::{data_state::App, writer::WriteOptions},
 };
 
@@ -58,9 +62,18 @@ impl Step {
 #[derive(Debug, Default)]
 pub(super) struct Branch<'a> {
     pub(super) ops: Vec<Op<'a>>,
-    /// Each step, with the position of its operation in `ops`.
-    steps: Vec<(usize, &'a Step)>,
-    declared: BTreeSet<(Kind, &'a str, Declaration)>,
+    steps: Vec<Planned<'a>>,
+    /// The position of each check in `ops`.
+    declared: BTreeMap<(Kind, &'a str, Declaration), usize>,
+}
+
+/// A step, with its positions among the operations of its branch.
+#[derive(Debug)]
+struct Planned<'a> {
+    step: &'a Step,
+    /// The position of the check of the step's collection.
+    check: usize,
+    operation: usize,
 }
 
 impl<'a> Branch<'a> {
@@ -68,14 +81,16 @@ impl<'a> Branch<'a> {
     ///
     /// The check is one operation in every format, so that a peer that exposes the collection and
     /// one that does not find the same positions in the stored outcome of a retried write.
-    pub(super) fn check(&mut self, input: &'a Input, creates: bool) {
+    /// Returns the position of the check.
+    pub(super) fn check(&mut self, input: &'a Input, creates: bool) -> usize {
         let (kind, name) = (input.kind, input.name.as_str());
         let declaration = if creates {
             Declaration::CreateJson
         } else {
             Declaration::RequireJson
         };
-        if self.declared.insert((kind, name, declaration)) {
+        let position = self.declared.entry((kind, name, declaration));
+        *position.or_insert_with(|| {
             self.ops.push(match input.codec.format {
                 Format::Json => Op::Declare {
                     kind,
@@ -84,7 +99,8 @@ impl<'a> Branch<'a> {
                 },
                 _ => Op::Len { kind, name },
             });
-        }
+            self.ops.len() - 1
+        })
     }
 
     /// Adds a step whose operation is a [`Run::Apply`].
@@ -97,7 +113,7 @@ impl<'a> Branch<'a> {
         if is_restore {
             self.add(Op::Drop { name });
         }
-        self.check(
+        let check = self.check(
             input,
             matches!(operation.access, Access::Store | Access::Import),
         );
@@ -115,26 +131,36 @@ impl<'a> Branch<'a> {
                 ttl,
             }));
         }
-        self.steps.push((self.ops.len(), step));
+        self.steps.push(Planned {
+            step,
+            check,
+            operation: self.ops.len(),
+        });
         self.add(op(input));
     }
 
     /// Returns the result of each step, or `None` if the outcomes are those of another command.
-    pub(super) fn results(
+    pub(super) async fn results(
         &self,
+        app: &App,
         outcomes: &[OpOutcome<'_>],
         caller: &Caller,
     ) -> Option<Vec<Box<RawValue>>> {
-        let results = self.steps.iter().map(|(at, step)| {
-            let returns = step.operation.returns;
-            outcome::result(returns, &step.input, outcomes.get(*at)?, caller)
-        });
-        results.collect()
+        let mut results = Vec::with_capacity(self.steps.len());
+        for planned in &self.steps {
+            let Step { operation, input } = planned.step;
+            let codec = app.outcome_codec(input, outcomes.get(planned.check)?).await;
+            let outcome = outcomes.get(planned.operation)?;
+            let result = outcome::result(operation.returns, input, &codec, outcome, caller);
+            results.push(result?);
+        }
+        Some(results)
     }
 
     fn add(&mut self, op: Op<'a>) {
         if let Op::Drop { name } = op {
-            self.declared.retain(|(_, declared, _)| *declared != name);
+            self.declared
+                .retain(|(_, declared, _), _| *declared != name);
         }
         self.ops.push(op);
     }
@@ -182,11 +208,29 @@ impl App {
             _ => return Err(key_in_use()),
         };
         let branch = failed.map_or(then, |_| otherwise);
+        let results = branch.results(self, &outcomes, caller).await;
         Ok(Applied {
             cursor: done.cursor,
             failed,
-            results: branch.results(&outcomes, caller).ok_or_else(key_in_use)?,
+            results: results.ok_or_else(key_in_use)?,
             was_missing: outcomes.first() == Some(&OpOutcome::Flag(false)),
         })
+    }
+
+    /// Returns the codec for the items in an outcome, given the outcome of the collection's check.
+    ///
+    /// A retry gets the outcome of the first attempt, whose peer may expose other collections than
+    /// this one. The check tells, because only the check for JSON returns a flag.
+    async fn outcome_codec(&self, input: &Input, check: &OpOutcome<'_>) -> Codec {
+        if matches!(check, OpOutcome::Flag(_)) {
+            return Codec::JSON;
+        }
+        if input.codec.format != Format::Json {
+            return input.codec;
+        }
+        // The other peer's types need not be JSON. Stored bytes are never wrong, so a state that is
+        // stale or missing does no harm.
+        let state = self.group.snapshot(Read::Local).await.map(items::tree);
+        recorded(state.is_ok_and(|tree| holds_json(View::new(&tree), &input.name)))
     }
 }

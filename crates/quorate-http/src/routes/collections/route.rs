@@ -210,7 +210,8 @@ async fn read(
             let encoded = Collections.apply(&mut cx, &Command::One(op(&input)).encode());
             let result = match Outcome::decode(&encoded) {
                 Ok(Outcome::One(found)) => {
-                    outcome::result(operation.returns, &input, &found, &client.caller)
+                    let (returns, codec) = (operation.returns, &input.codec);
+                    outcome::result(returns, &input, codec, &found, &client.caller)
                 }
                 _ => None,
             };
