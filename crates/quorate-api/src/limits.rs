@@ -24,8 +24,12 @@ pub const TXN_BODY: usize = 2 << 20;
 /// the longest name, key and priority.
 pub const JSON_VALUE: usize = 1_000_000;
 
-/// Bytes per second below which a peer stops waiting for a request's body: 32 kbit/s.
+/// Bytes per second that are assumed of a link where its progress cannot be seen: 32 kbit/s.
 pub const LEAST_RATE: u32 = 4_000;
+
+/// Bytes per second below which a body counts as silent, so that single bytes cannot hold a
+/// connection for ever. Forty transfers that share a link of the least rate stay above it.
+pub const TRICKLE_RATE: u32 = 100;
 
 /// Bytes of a small JSON body, such as that of a membership change.
 pub const SMALL_BODY: usize = 4 << 10;

@@ -1,4 +1,4 @@
-//! Reads a request's body, within a size limit and at a least rate.
+//! Reads a request's body, within a size limit, for as long as it makes progress.
 //!
 //! A body whose declared length is too large is refused before it is read. Any other body is
 //! refused as soon as it exceeds the limit. In both cases a background task reads and discards some
@@ -15,9 +15,9 @@ use axum::{
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
-use quorate_api::limits::LEAST_RATE;
+use quorate_api::limits::{LEAST_RATE, TRICKLE_RATE};
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::base::{
     error::ApiError,
@@ -61,7 +61,7 @@ pub async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError> {
             return Err(ApiError::too_large(most));
         }
         gathered.extend_from_slice(&data);
-        let earned = Duration::from_secs(data.len() as u64) / LEAST_RATE;
+        let earned = Duration::from_secs(data.len() as u64) / TRICKLE_RATE;
         deadline = (deadline + earned).min(Instant::now() + BODY_TIME);
     }
     Ok(gathered.freeze())
@@ -82,8 +82,8 @@ fn slow() -> ApiError {
     ApiError::new(
         StatusCode::REQUEST_TIMEOUT,
         "slow_body",
-        format!("the body has fallen {seconds} s behind the least rate of {LEAST_RATE} bytes/s"),
-        "retry over a faster connection, or send a smaller body",
+        format!("the body was silent, or slower than {TRICKLE_RATE} bytes/s, for {seconds} s"),
+        "check the connection, and retry",
     )
 }
 
@@ -101,17 +101,55 @@ pub(crate) fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiErr
     ))
 }
 
-/// Reads and discards the rest of a body, for at most `DRAIN` bytes and `DRAIN_TIME`.
+/// Reads and discards up to `DRAIN` bytes of a body, until it falls `DRAIN_TIME` behind the least
+/// rate. A client that is still sending after that may not receive the response.
 pub(crate) async fn drain(mut body: Body) {
-    let draining = async {
-        let mut left = DRAIN;
-        while let Some(Ok(frame)) = body.frame().await {
-            left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
-            if left == 0 {
-                break;
-            }
+    let (mut left, mut deadline) = (DRAIN, Instant::now() + DRAIN_TIME);
+    while left > 0
+        && let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await
+    {
+        let bytes = frame.data_ref().map_or(0, Bytes::len);
+        left = left.saturating_sub(bytes);
+        let earned = Duration::from_secs(bytes as u64) / LEAST_RATE;
+        deadline = (deadline + earned).min(Instant::now() + BODY_TIME);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use futures::{StreamExt as _, stream};
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const SECONDS: u64 = 300;
+
+    /// Returns a body that arrives for five minutes, at `rate` bytes per second.
+    fn arriving(rate: u32) -> Body {
+        Body::from_stream(stream::iter(0..SECONDS).then(move |_| async move {
+            sleep(Duration::from_secs(1)).await;
+            Ok::<_, Infallible>(vec![0_u8; rate as usize])
+        }))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_body_is_read_and_a_trickle_is_refused() {
+        let slow = take(arriving(500), usize::MAX).await.unwrap();
+        assert_eq!(slow.len(), 150_000);
+        let began = Instant::now();
+        let refused = take(arriving(1), usize::MAX).await.unwrap_err();
+        assert!(refused.to_json().contains("slow_body"));
+        assert!(began.elapsed() < BODY_TIME * 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_body_is_drained_while_it_keeps_the_least_rate() {
+        for (rate, seconds) in [(LEAST_RATE, SECONDS), (1, DRAIN_TIME.as_secs())] {
+            let began = Instant::now();
+            drain(arriving(rate)).await;
+            assert_eq!(began.elapsed().as_secs(), seconds);
         }
-    };
-    // A client that is still sending after this may not receive the response.
-    timeout(DRAIN_TIME, draining).await.unwrap_or_default();
+    }
 }

@@ -59,8 +59,11 @@ impl Origin {
         }
     }
 
-    /// Resets the connection if its client vanishes. A watch's keep-alives never fill the socket's
+    /// Drops the connection if its client vanishes. A watch's keep-alives never fill the socket's
     /// buffer, so no write would block. QUIC has its own idle timeout.
+    ///
+    /// A client on a congested link can lose its connection in the same way. No reset reaches it,
+    /// so it must notice the silence.
     pub(crate) fn expect_acknowledgements(&self) {
         if let Self::Tcp(socket) = self {
             limit_unacknowledged(&socket.stream, TAKE_TIME).unwrap_or_default();

@@ -30,10 +30,10 @@ pub(crate) const LISTED_WAITERS: usize = 100;
 /// before it reads then gets the response instead of a broken connection.
 pub(crate) const DRAIN: usize = 16 << 20;
 
-/// How long the server keeps discarding a refused body.
+/// How far a refused body may fall behind the least rate while the server discards it.
 pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// How long a body may be silent, and how far it may fall behind the least rate.
+/// How long a body may be silent.
 pub(crate) const BODY_TIME: Duration = Duration::from_secs(30);
 
 /// How long the head of a request may take, or a connection may be idle.
@@ -123,7 +123,8 @@ pub(crate) const PAGE_BYTES: usize = 1 << 20;
 /// snapshot, and each snapshot keeps the values that are overwritten meanwhile in memory.
 pub(crate) const PAGE_SNAPSHOTS: usize = 256;
 
-/// How long such a snapshot is retained after its last page: three default calls of a client.
+/// How long such a snapshot is retained after its last page has arrived: three default calls of a
+/// client.
 pub(crate) const PAGE_SNAPSHOT_IDLE: Duration = Duration::from_secs(30);
 
 /// Exports at a time. Each keeps the values that are overwritten meanwhile in memory.

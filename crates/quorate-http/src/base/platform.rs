@@ -72,8 +72,9 @@ pub(crate) fn reuse_address(socket: &tokio::net::TcpSocket) -> io::Result<()> {
     socket.set_reuseaddr(cfg!(not(windows)))
 }
 
-/// Makes the kernel reset the connection once sent bytes have gone unacknowledged for `time`. Only
-/// Linux has the option; other systems keep their own, longer time.
+/// Makes the kernel drop the connection, without sending a reset, once sent bytes have gone
+/// unacknowledged for `time`. Only Linux has `TCP_USER_TIMEOUT`; other systems keep their own,
+/// longer time.
 pub(crate) fn limit_unacknowledged(
     stream: &tokio::net::TcpStream,
     time: Duration,

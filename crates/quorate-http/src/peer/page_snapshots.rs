@@ -2,6 +2,9 @@
 //!
 //! A snapshot's id grants nothing: each page is authorized like any other request. The id is
 //! random, so that a caller cannot guess its way to a state from before its rights began.
+//!
+//! A large page can take minutes on a thin link, and buffers hide when it arrives. Its snapshot
+//! therefore stays for as long as the page needs at the least rate, or until the next is requested.
 
 use std::{
     collections::VecDeque,
@@ -10,6 +13,7 @@ use std::{
 };
 
 use quorate::{Position, Snapshot};
+use quorate_api::limits::LEAST_RATE;
 use quorate_env::unstable as env;
 use tokio::time::{Instant, sleep};
 
@@ -41,6 +45,21 @@ struct Entry<S> {
     position: Position,
     snapshot: S,
     used: Instant,
+    /// The pages whose successor has not been requested yet.
+    open_pages: usize,
+    /// The time that the largest page needs at the least rate.
+    transfer_time: Duration,
+}
+
+impl<S> Entry<S> {
+    /// Returns the time until the entry is idle.
+    fn left(&self) -> Duration {
+        let mut lifetime = PAGE_SNAPSHOT_IDLE;
+        if self.open_pages > 0 {
+            lifetime += self.transfer_time;
+        }
+        lifetime.saturating_sub(self.used.elapsed())
+    }
 }
 
 impl PageSnapshots {
@@ -91,15 +110,28 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
         })))
     }
 
+    /// Gives a response of `bytes` the time to arrive, in case it is a page of the snapshot at
+    /// `position`.
+    pub(crate) fn allow_transfer(&self, position: Position, bytes: u64) {
+        let mut table = locked(&self.0);
+        let mut entries = table.entries.iter_mut();
+        if let Some(entry) = entries.rfind(|entry| entry.position == position) {
+            let needed = Duration::from_secs(bytes) / LEAST_RATE;
+            entry.transfer_time = entry.transfer_time.max(needed);
+        }
+    }
+
     fn get(&self, id: &[u8]) -> Option<(Position, S)> {
         let mut table = locked(&self.0);
         let entry = table.touch(|it| it.id.as_bytes() == id)?;
+        entry.open_pages = entry.open_pages.saturating_sub(1);
         Some((entry.position, entry.snapshot.clone()))
     }
 
     fn insert(&self, position: Position, snapshot: S) -> String {
         let mut table = locked(&self.0);
         if let Some(entry) = table.touch(|it| it.position == position) {
+            entry.open_pages += 1;
             return entry.id.clone();
         }
         let id = data_encoding::HEXLOWER.encode(&env::secret()[..16]);
@@ -108,6 +140,8 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
             position,
             snapshot,
             used: Instant::now(),
+            open_pages: 1,
+            transfer_time: Duration::ZERO,
         });
         if table.entries.len() > PAGE_SNAPSHOTS {
             table.entries.pop_front();
@@ -121,20 +155,20 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
 
 impl<S> Table<S> {
     /// Finds an entry, and makes it the most recently used one.
-    fn touch(&mut self, is_wanted: impl Fn(&Entry<S>) -> bool) -> Option<&Entry<S>> {
+    fn touch(&mut self, is_wanted: impl Fn(&Entry<S>) -> bool) -> Option<&mut Entry<S>> {
         let at = self.entries.iter().rposition(is_wanted)?;
         let mut entry = self.entries.remove(at)?;
         entry.used = Instant::now();
         self.entries.push_back(entry);
-        self.entries.back()
+        self.entries.back_mut()
     }
 
-    /// Drops the idle entries, and returns the time until the next one is idle.
+    /// Drops the idle entries, and returns the time until the next check.
     fn expire(&mut self) -> Option<Duration> {
-        let left = |it: &Entry<S>| PAGE_SNAPSHOT_IDLE.saturating_sub(it.used.elapsed());
-        self.entries.retain(|it| !left(it).is_zero());
+        self.entries.retain(|entry| !entry.left().is_zero());
         self.is_swept = !self.entries.is_empty();
-        self.entries.front().map(left)
+        let soonest = self.entries.iter().map(Entry::left).min()?;
+        Some(soonest.min(PAGE_SNAPSHOT_IDLE))
     }
 }
 
@@ -166,6 +200,17 @@ mod tests {
         table.insert(at(PAGE_SNAPSHOTS), PAGE_SNAPSHOTS);
         assert_eq!(table.get(ids[0].as_bytes()), Some((at(0), 0)));
         assert_eq!(table.get(ids[1].as_bytes()), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_snapshot_outlasts_the_transfer_of_a_page_but_not_its_listing() {
+        let table = PageSnapshots::new();
+        let id = table.insert(at(1), ());
+        table.allow_transfer(at(1), 1_000_000);
+        sleep(Duration::from_secs(250)).await;
+        assert!(table.get(id.as_bytes()).is_some());
+        sleep(PAGE_SNAPSHOT_IDLE * 2).await;
+        assert!(table.get(id.as_bytes()).is_none());
     }
 
     #[tokio::test(start_paused = true)]

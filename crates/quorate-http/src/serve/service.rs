@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
-use hyper::service::Service as _;
+use hyper::{body::Body as _, service::Service as _};
 use hyper_util::service::TowerToHyperService;
 use quorate::Group;
 use quorate_api::limits::TIMEOUT;
@@ -31,7 +31,7 @@ use crate::{
         capacity::Capacity,
         error::ApiError,
         event_source::{end_at_outage, is_event_source},
-        limits::RUNNABLE_CONNECTIONS,
+        limits::{LARGE_BODY, RUNNABLE_CONNECTIONS},
         response::{CURSOR, mark},
     },
     peer::{data_state::App, local_peer::LocalPeer},
@@ -231,7 +231,20 @@ impl Service {
         if !response.headers().contains_key(CURSOR) {
             mark(&mut response, peer.position());
         }
+        self.allow_transfer(&response);
         response
+    }
+
+    /// Keeps the snapshot of a large page until the page can have arrived.
+    fn allow_transfer(&self, response: &Response) {
+        let position = || response.headers().get(CURSOR)?.to_str().ok()?.parse().ok();
+        if let Some(bytes) = response.body().size_hint().exact()
+            && bytes > LARGE_BODY
+            && let Some(app) = &self.app
+            && let Some(position) = position()
+        {
+            app.pages.allow_transfer(position, bytes);
+        }
     }
 
     async fn call_router(&self, request: Request) -> Response {
