@@ -47,6 +47,7 @@ mod rot;
 mod simulate;
 mod streams;
 mod subprocesses;
+mod thin_link;
 mod token_commands;
 mod tree;
 mod usage;

@@ -12,7 +12,7 @@ use quorate_api::{failure::Failure, limits::LONGEST_TIMEOUT};
 use serde::de::DeserializeOwned;
 use tokio::{
     sync::OnceCell,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 #[cfg(feature = "iroh")]
@@ -25,6 +25,7 @@ use crate::{
         call::ApiRequest,
         clock::BootInstant,
         endpoint::Endpoint,
+        progress::Progress,
         selector::Selector,
         session::Session,
         tls::Trust,
@@ -101,6 +102,9 @@ impl Builder {
     ///
     /// One attempt gets a third of this time. The client waits for its last attempt, to learn the
     /// outcome, so a call can take up to twice the timeout.
+    ///
+    /// A transfer that makes progress does not time out, and fails after this much silence. To
+    /// limit the whole duration of a call, wrap it in `tokio::time::timeout`.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
@@ -237,7 +241,10 @@ impl Client {
 
     /// Makes a request with the timeout of one attempt.
     pub(crate) fn request(&self, method: Method, path: &str) -> ApiRequest {
-        ApiRequest::new(method, path, self.shared.selector.timeout).with_allowance()
+        ApiRequest {
+            silence: self.shared.timeout,
+            ..ApiRequest::new(method, path, self.shared.selector.timeout).with_allowance()
+        }
     }
 
     /// Runs one public call. `call` receives the deadline after which it must start no attempt.
@@ -245,9 +252,23 @@ impl Client {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let limit = self.shared.timeout;
-        let ended = timeout(limit * 2, Box::pin(call(Instant::now() + limit))).await;
-        ended.unwrap_or_else(|_| {
+        self.call_with_progress(&Progress::default(), self.shared.timeout, call)
+            .await
+    }
+
+    /// Like [`Self::call`], for a call whose transfers may be silent for `silence`.
+    async fn call_with_progress<T, F>(
+        &self,
+        progress: &Progress,
+        silence: Duration,
+        call: impl FnOnce(Instant) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let limit = self.shared.timeout.max(silence);
+        let call = Box::pin(call(Instant::now() + self.shared.timeout));
+        progress.timeout(limit * 2, call).await.unwrap_or_else(|| {
             let problem = self.shared.session.get().map(|session| session.problem());
             let problem = problem.unwrap_or_else(|| "no peer responded".to_owned());
             let message = format!(
@@ -297,6 +318,7 @@ impl Client {
     ) -> Result<T, Error> {
         let mut may_be_applied = false;
         let flag = &mut may_be_applied;
+        let (progress, silence) = (request.progress.clone(), request.silence);
         let send = move |deadline| async move {
             let session = self.session(deadline).await?;
             let new = || Writer::new(Arc::clone(session));
@@ -304,7 +326,7 @@ impl Client {
             let sent = writer.send_keyed(request, Deadline::At(deadline), flag);
             sent.await.map_err(Error::of)
         };
-        let answer = self.call(send).await;
+        let answer = self.call_with_progress(&progress, silence, send).await;
         answer.and_then(|answer| parse(&answer)).map_err(|error| {
             match may_be_applied || error.code() == Some("answer_dropped") {
                 true => error.reported_as(ErrorKind::OutcomeUnknown, OUTCOME_UNKNOWN),
@@ -318,10 +340,9 @@ impl Client {
         &self,
         request: &ApiRequest,
     ) -> Result<(Answer, BootInstant), Error> {
-        if request.is_transfer {
-            return Box::pin(self.send(request, Instant::now() + self.shared.timeout)).await;
-        }
-        self.call(|deadline| self.send(request, deadline)).await
+        let send = |deadline| self.send(request, deadline);
+        self.call_with_progress(&request.progress, request.silence, send)
+            .await
     }
 
     /// Like [`Self::repeat`], for a read that the peer holds for up to `wait`.

@@ -12,7 +12,6 @@ use crate::{
     limits::LOCK_TTL_LEAST,
     unstable::{
         call::ApiRequest,
-        clock::BootInstant,
         keep_alive::{self, KeepAlive},
     },
 };
@@ -45,19 +44,12 @@ impl Client {
         self.keep_alive(&request).await
     }
 
-    /// Takes over the lease that a write has granted. `sent` is when that write was first sent.
-    pub(crate) async fn adopt(
-        &self,
-        lease: String,
-        ttl: Duration,
-        sent: BootInstant,
-    ) -> Result<KeepAlive, Error> {
-        let session = self.session(Instant::now()).await?;
-        let alive = KeepAlive::adopt(session, lease, ttl, sent).map_err(not_a_lease)?;
-        if sent.elapsed() < ttl / 4 {
-            return Ok(alive);
+    /// Renews a lease unless its last renewal is recent. After an outage, only a renewal tells
+    /// whether the lease still exists.
+    pub(crate) async fn confirm(&self, alive: &KeepAlive) -> Result<KeepAlive, Error> {
+        if alive.remaining() > alive.ttl - alive.ttl / 4 {
+            return Ok(alive.clone());
         }
-        // After a slow write the lease has an unknown age, until a renewal succeeds.
         let renewal = keep_alive::renew(&alive.lease, alive.attempt_timeout()).with_allowance();
         self.keep_alive(&renewal).await
     }

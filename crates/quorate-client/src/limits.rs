@@ -80,9 +80,19 @@ pub(crate) const MIRROR_ROOM: usize = 256 << 10;
 /// Bytes of a request whose upload takes a noticeable time on a thin link: 2 s at the least rate.
 pub(crate) const LARGE_BODY: usize = 8_000;
 
-/// The silence after which a large transfer is given up. The transfer itself fills the queues of a
-/// thin link, where a round trip then takes several seconds and a lost packet several round trips.
+/// The silence after which an outbox or a mirror gives a transfer up, and up to which retries
+/// double a shorter limit. The transfer itself fills the queues of a thin link, where a round trip
+/// then takes several seconds and a lost packet several round trips.
 pub(crate) const TRANSFER_SILENCE: Duration = Duration::from_secs(30);
+
+/// The time after which an upload's peer is first probed. On a fast link, the upload has ended.
+pub(crate) const FIRST_UPLOAD_PROBE: Duration = Duration::from_millis(100);
+
+/// The pause between two probes of a peer during an upload. A probe takes about 500 bytes.
+pub(crate) const UPLOAD_PROBE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest pause before a transfer is repeated: about the time of an election on a slow link.
+pub(crate) const TRANSFER_PAUSE_MOST: Duration = Duration::from_secs(5);
 
 /// Bytes per second at which an outbox repeats a batch that the group keeps refusing. The largest
 /// batch then waits for about a minute.
@@ -93,7 +103,7 @@ pub(crate) const REFUSED_RATE: u32 = 16_000;
 /// answers other requests again, so only its reset shows that the upload's response will not come.
 pub(crate) const TCP_KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// How long a client waits for a connection.
+/// How long a client waits for its first connection to an address.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
 
 /// How much longer than the operation's timeout a client waits for the response. The help of

@@ -19,6 +19,7 @@ pub mod clock;
 pub mod contender;
 pub mod endpoint;
 pub mod keep_alive;
+pub mod progress;
 pub mod selector;
 pub mod session;
 pub mod sse;

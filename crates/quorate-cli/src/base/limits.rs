@@ -11,6 +11,9 @@ pub(crate) const LOCK_LAST_ANSWER: Duration = Duration::from_secs(1);
 /// How long one long poll of `quorate queue work` lasts. A hanging peer is noticed after this time.
 pub(crate) const JOB_POLL: Duration = Duration::from_secs(10);
 
+/// The pause after which a worker asks a group at its quota again.
+pub(crate) const JOB_QUOTA_PAUSE: Duration = Duration::from_secs(1);
+
 /// The time between two checks whether stopped processes have ended.
 pub(crate) const PROCESS_CHECK: Duration = Duration::from_millis(20);
 
@@ -53,9 +56,12 @@ pub(crate) const DISCONNECT_TIME: Duration = Duration::from_millis(100);
 /// Bytes of a request's body that `quorate proxy` forwards: more than any route takes.
 pub(crate) const PROXY_BODY: usize = 8 << 20;
 
-/// How long `quorate proxy` waits for the head of a response: longer than any long poll. QUIC
-/// detects a dead member much sooner.
+/// How long `quorate proxy` waits for the head of a response without `timeout_ms`: longer than any
+/// long poll. QUIC detects a dead member much sooner.
 pub(crate) const PROXY_TIME: Duration = Duration::from_secs(3_600);
+
+/// How much longer than `timeout_ms` the proxy waits, so that the member's explanation arrives.
+pub(crate) const PROXY_ALLOWANCE: Duration = Duration::from_millis(750);
 
 /// Bytes that are read of a key file or a token file. A longer file is some other kind of file.
 pub(crate) const SECRET_FILE: usize = 4 << 10;

@@ -140,6 +140,48 @@ fn a_job_moves_to_the_dead_letter_queue_after_its_last_delivery() {
 }
 
 #[test]
+fn a_failure_that_is_not_the_jobs_uses_up_no_delivery() {
+    let world = World::new();
+    let up = world.alone();
+    out(&world, "queue push q 1");
+    let room = world.path("room");
+    let script = format!(
+        "test -e {} || exit 75; echo done at $QUORATE_JOB_DELIVERIES",
+        room.display()
+    );
+    let flags = split("--max-deliveries 1 --dead-letter dead --retry-on 75");
+    let working = worker(&world, &flags, &script);
+    working.wait_line(|line| line.ends_with("exit code 75; it runs again in 2s"));
+    std::fs::write(room, "").unwrap();
+    said(&working, "done at 1");
+    eventually("the ack", || (jobs(&up) == json!([])).then_some(()));
+}
+
+#[test]
+fn a_move_to_the_dead_letter_queue_waits_for_room() {
+    let world = World::new();
+    let up = world.up(&["--bootstrap", "alone", "--max-state-bytes", "100kB"]);
+    up.wait_ready();
+    out(&world, "queue push q 1");
+    let mut keys = 0;
+    for size in [10_000, 1_000, 100, 1] {
+        let put = |key| Request::put(format!("/v1/kv/k{key}?timeout_ms=60000"), vec![0; size]);
+        while put(keys).send(up.http).unwrap().status == 200 {
+            keys += 1;
+        }
+    }
+    // A long name makes the move need more room than the job frees.
+    let dead = "dead".repeat(32);
+    let flags = ["--max-deliveries", "1", "--dead-letter", &dead];
+    let mut working = worker(&world, &flags, "exit 1");
+    working.wait_line(|line| line.ends_with("the job waits for room"));
+    assert_eq!(jobs(&up)[0]["deliveries"], 1);
+    out(&world, "delete k0");
+    eventually("the move", || (jobs(&up) == json!([])).then_some(()));
+    assert!(working.is_running());
+}
+
+#[test]
 fn a_job_that_signals_its_process_group_leaves_the_worker_running() {
     let world = World::new();
     let up = world.alone();

@@ -21,10 +21,10 @@ use crate::{
     client::{body, through_outages},
     error::{Error, ErrorKind},
     kv::millis,
-    lease::{Lease, check_ttl},
+    lease::{Lease, check_ttl, revoke_in_background},
     limits::{CLAIM_POLL, job_delay},
     transaction::Condition,
-    unstable::clock::BootInstant,
+    unstable::keep_alive::KeepAlive,
 };
 
 /// A job, as [`Queue::items`] lists it.
@@ -124,7 +124,7 @@ impl<V: Serialize + DeserializeOwned + 'static> Queue<V> {
         }
     }
 
-    /// Like [`Self::claim`], but returns `None` if no job is available. Every call is a write.
+    /// Like [`Self::claim`], but returns `None` if no job is available. Every call writes.
     pub async fn try_claim(&self, ttl: Duration) -> Result<Option<Claim<V>>, Error> {
         check_ttl(ttl)?;
         // The task outlives a cancelled call, and then drops the claim.
@@ -137,37 +137,44 @@ impl<V: Serialize + DeserializeOwned + 'static> Queue<V> {
         Ok(claimed)
     }
 
+    /// Grants the lease before the claim. A lease that came with the job could not be renewed until
+    /// the whole job had arrived, which on a thin link takes longer than the TTL.
     async fn claim_once(self, ttl: Duration) -> Result<Option<Claim<V>>, Error> {
         loop {
-            let (step, sent) = (self.handle.step("claim"), BootInstant::now());
-            let claim = step.with("ttl", &millis(ttl)).write(plain);
-            let Some(item): Option<CollectionItem> = claim.await? else {
-                return Ok(None);
-            };
-            let (Some(id), Some(lease)) = (item.id, item.lease.clone()) else {
-                return Err(Error::foreign("the job has no id or no lease"));
-            };
-            let context = format!("lost the job {id} of the {:?}", self.handle);
-            let adopted = self.handle.client.adopt(lease, ttl, sent).await;
-            match adopted {
-                Ok(alive) => {
-                    let hold = Hold {
-                        lease: Arc::new(Lease::renewing(alive, context)),
-                        backoff: None,
-                        is_settled: Arc::default(),
-                    };
-                    return Ok(Some(Claim {
-                        queue: self,
-                        id,
-                        item,
-                        hold,
-                    }));
-                }
+            let alive = self.handle.client.grant(ttl).await?;
+            let claimed = self.claim_under(&alive).await;
+            if !matches!(claimed, Ok(Some(_))) {
+                revoke_in_background(alive);
+            }
+            match claimed {
                 // The lease has ended during a failover, so the job is available again.
-                Err(error) if error.kind() == ErrorKind::Lost => {}
-                Err(error) => return Err(error.reported_as(ErrorKind::Lost, &context)),
+                Err(error) if error.code() == Some("lease_not_found") => {}
+                ended => return ended,
             }
         }
+    }
+
+    async fn claim_under(&self, alive: &KeepAlive) -> Result<Option<Claim<V>>, Error> {
+        let step = self.handle.step("claim").with("lease", &alive.lease);
+        let claiming = step.write(plain).into_future();
+        let Some(item): Option<CollectionItem> = alive.during(claiming).await? else {
+            return Ok(None);
+        };
+        let id = item.id.ok_or_else(|| Error::foreign("the job has no id"))?;
+        let context = format!("lost the job {id} of the {:?}", self.handle);
+        let confirmed = self.handle.client.confirm(alive).await;
+        let alive = confirmed.map_err(|error| error.reported_as(ErrorKind::Lost, &context))?;
+        let hold = Hold {
+            lease: Arc::new(Lease::renewing(alive, context)),
+            backoff: None,
+            is_settled: Arc::default(),
+        };
+        Ok(Some(Claim {
+            queue: self.clone(),
+            id,
+            item,
+            hold,
+        }))
     }
 
     /// Reads all jobs that are not acknowledged, from the oldest.

@@ -45,7 +45,10 @@ use crate::{
     collections::Handle,
     error::{Error, ErrorKind},
     kv::Cursor,
-    limits::{MIRROR_CHECK, MIRROR_COMMIT, MIRROR_INQUIRY, MIRROR_PAUSES, MIRROR_RECEIPTS},
+    limits::{
+        MIRROR_CHECK, MIRROR_COMMIT, MIRROR_INQUIRY, MIRROR_PAUSES, MIRROR_RECEIPTS,
+        TRANSFER_SILENCE,
+    },
     unstable::watcher::Watcher,
 };
 
@@ -302,7 +305,7 @@ impl Follower {
         let step = step.maybe("limit", limit.as_ref().filter(|_| !is_single));
         let snapshot = next.and_then(|it| it.snapshot.as_deref());
         let mut request = step.get()?;
-        request.is_transfer = true;
+        request.silence = request.silence.max(TRANSFER_SILENCE);
         let answer = self.handle.client.page(&request, snapshot).await?;
         let OperationResult::<Box<RawValue>> { result, cursor } = body(&answer)?;
         let page = match (self.handle.kind, result.get()) {

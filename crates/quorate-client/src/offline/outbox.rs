@@ -20,7 +20,7 @@ use crate::{
     client::{Client, body},
     collections::Fields,
     error::Error,
-    limits::REFUSED_RATE,
+    limits::{REFUSED_RATE, TRANSFER_SILENCE},
     transaction::Transaction,
 };
 
@@ -210,7 +210,7 @@ pub(super) async fn exchange(client: &Client, batch: Batch) -> Result<Answer, Er
     let mut request = client
         .request(Method::POST, "/v1/outbox")
         .with_json(&request);
-    request.is_transfer = true;
+    request.silence = request.silence.max(TRANSFER_SILENCE);
     let OutboxResult { history, receipts } = body(&client.repeat(&request).await?.0)?;
     let receipts = receipts.into_iter().map(|it| Receipt {
         cursor: it.cursor,

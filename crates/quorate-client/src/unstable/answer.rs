@@ -1,17 +1,13 @@
 //! A peer's HTTP response, and the exit code that an error status maps to.
 
-use std::time::Duration;
-
-use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt as _;
-use hyper::{Response, StatusCode, body::Incoming, header::HeaderMap};
+use bytes::Bytes;
+use hyper::{StatusCode, header::HeaderMap};
 use quorate_api::{
     escape,
     failure::{Code, Failure},
     wire::ErrorBody,
 };
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
 
 /// A complete HTTP response.
 #[derive(Clone, Debug)]
@@ -63,36 +59,6 @@ const COMMAND_TERMS: [(&str, &str); 12] = [
         "use a cursor of this group, such as the one that `quorate export` reports",
     ),
 ];
-
-/// Reads the body of a response. Fails if it is longer than `most` bytes.
-/// Returns `None` if no byte arrives for `silence`.
-pub(super) async fn take(
-    response: Response<Incoming>,
-    most: usize,
-    silence: Duration,
-) -> Result<Option<Answer>, Failure> {
-    let (head, mut body) = response.into_parts();
-    let mut gathered = BytesMut::new();
-    loop {
-        let frame = match timeout(silence, body.frame()).await {
-            Ok(Some(frame)) => frame,
-            Ok(None) => break,
-            Err(_) => return Ok(None),
-        };
-        let frame = frame.map_err(|error| foreign(&format!("it was cut off: {error}")))?;
-        if let Some(data) = frame.data_ref() {
-            if gathered.len() + data.len() > most {
-                return Err(foreign(&format!("it is longer than {most} bytes")));
-            }
-            gathered.extend_from_slice(data);
-        }
-    }
-    Ok(Some(Answer {
-        status: head.status,
-        headers: head.headers,
-        body: gathered.freeze(),
-    }))
-}
 
 impl Answer {
     /// Returns the response if its status is a success, and otherwise converts it to a failure.

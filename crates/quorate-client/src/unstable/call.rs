@@ -21,11 +21,12 @@ use quorate_api::{failure::Failure, text};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::limits::ANSWER_TIME;
+use crate::limits::{ANSWER_TIME, LARGE_BODY};
 
 use super::{
     answer::Answer,
     endpoint::{CallError, Endpoint},
+    progress::Progress,
     selector::Notify,
     survey::Survey,
 };
@@ -56,10 +57,11 @@ pub struct ApiRequest {
     pub path: String,
     pub headers: HeaderMap,
     pub body: Bytes,
-    /// How long the peer may take.
+    /// How long the peer may take to begin its response. The time of an upload does not count.
     pub timeout: Duration,
-    /// Whether `timeout` limits only the peer's silence, because no caller has a deadline.
-    pub is_transfer: bool,
+    /// How long a transfer that has made progress may be silent, if that is longer than `timeout`.
+    pub silence: Duration,
+    pub progress: Progress,
 }
 
 impl ApiRequest {
@@ -102,8 +104,22 @@ impl ApiRequest {
             headers: HeaderMap::new(),
             body: Bytes::new(),
             timeout,
-            is_transfer: false,
+            silence: Duration::ZERO,
+            progress: Progress::default(),
         }
+    }
+
+    /// Returns the bytes to send, apart from the headers.
+    pub(super) fn size(&self) -> usize {
+        self.path.len() + self.body.len()
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.size() >= LARGE_BODY
+    }
+
+    pub(super) fn longest_silence(&self) -> Duration {
+        self.silence.max(self.timeout)
     }
 }
 
@@ -166,6 +182,11 @@ impl Peer {
     pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
         let endpoint = self.current().clone();
         endpoint.exchange(call).await
+    }
+
+    /// Returns true if the current endpoint [has closed](Endpoint::has_closed) its connection.
+    pub fn has_closed(&self) -> bool {
+        self.current().has_closed()
     }
 
     /// Returns the current endpoint and its history, if the peer was chosen among several.

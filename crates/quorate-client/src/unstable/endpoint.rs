@@ -3,11 +3,15 @@
 mod connection;
 #[cfg(feature = "iroh")]
 mod key;
+mod transfer;
 
 use std::{
     fmt, io,
     net::{SocketAddr, ToSocketAddrs as _},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -21,26 +25,23 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use quorate_api::{
     failure::{Code, Failure},
-    limits::{KEY, LEAST_RATE},
+    limits::KEY,
 };
 use quorate_env::unstable as env;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
     sync::oneshot,
-    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 
-use crate::limits::{ANSWER, CONNECT_TIME, LARGE_BODY, TCP_KEEPALIVE, TRANSFER_SILENCE};
+use crate::limits::{CONNECT_TIME, TCP_KEEPALIVE};
 
-use super::{
-    answer::{self, Answer},
-    call::ApiRequest,
-    tls::Trust,
-};
+use super::{answer::Answer, call::ApiRequest, tls::Trust};
 
 pub use connection::Connection;
 use connection::Pool;
+use transfer::Uploads;
 
 type Sender = SendRequest<Full<bytes::Bytes>>;
 
@@ -62,8 +63,11 @@ pub struct Endpoint {
     /// The accepted certificates, if the address starts with `https://`.
     pub trust: Option<Arc<Trust>>,
     connect_time: Duration,
+    /// Whether this endpoint or a clone has ever connected.
+    was_reached: Arc<AtomicBool>,
     /// The idle connections. Without a pool, each request has a connection of its own.
     pool: Option<Arc<Pool>>,
+    uploads: Arc<Uploads>,
     /// The member to dial by its key, in place of the host.
     #[cfg(feature = "iroh")]
     member: Option<key::Member>,
@@ -158,7 +162,9 @@ impl Endpoint {
                 local_token: None,
                 trust: has_tls.then(Trust::system),
                 connect_time: CONNECT_TIME,
+                was_reached: Arc::default(),
                 pool: None,
+                uploads: Arc::default(),
                 #[cfg(feature = "iroh")]
                 member: None,
             }),
@@ -176,14 +182,23 @@ impl Endpoint {
         Self { pool, ..self }
     }
 
-    /// Sends a request, and reads the whole of a successful response within the request's timeout.
+    /// Returns true if this endpoint is a member whose connection has closed. The member has
+    /// probably stopped, and a dial would then fail only after seconds.
+    pub fn has_closed(&self) -> bool {
+        #[cfg(feature = "iroh")]
+        if let Some(member) = &self.member {
+            return member.has_closed();
+        }
+        false
+    }
+
+    /// Sends a request, and reads the whole of a successful response. Times out only on silence.
     pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
         let answer = match &self.pool {
             Some(pool) => Box::pin(pool.send(self, &call)).await?,
             None => {
-                let deadline = Instant::now() + call.timeout;
-                let response = self.send(&call, deadline).await?;
-                self.read(response, &call, deadline).await?
+                let response = self.send(&call).await?;
+                self.read(response, &call).await?
             }
         };
         match answer.status.is_success() {
@@ -194,77 +209,27 @@ impl Endpoint {
 
     /// Sends a request, and returns the head of a successful response.
     pub async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, CallError> {
-        let deadline = Instant::now() + call.timeout;
-        let response = self.send(&call, deadline).await?;
+        let response = self.send(&call).await?;
         if response.status().is_success() {
             return Ok(response);
         }
-        let answer = self.read(response, &call, deadline).await?;
+        let answer = self.read(response, &call).await?;
         Err(CallError::Status(Box::new(answer)))
-    }
-
-    async fn read(
-        &self,
-        response: Response<Incoming>,
-        call: &ApiRequest,
-        deadline: Instant,
-    ) -> Result<Answer, CallError> {
-        let read = match call.is_transfer {
-            true => answer::take(response, ANSWER, call.timeout.max(TRANSFER_SILENCE)).await,
-            false => {
-                let reading = answer::take(response, ANSWER, call.timeout);
-                timeout_at(deadline, reading).await.unwrap_or(Ok(None))
-            }
-        };
-        let read = read.map_err(CallError::NoAnswer)?;
-        read.ok_or_else(|| self.unanswered(call))
-    }
-
-    /// Completes when the response to `call` is overdue.
-    ///
-    /// Buffers hide how far an upload has come. A large transfer therefore gets the time that it
-    /// needs at the least rate, for as long as the peer answers other requests.
-    async fn overdue(&self, call: &ApiRequest, deadline: Instant) {
-        if !call.is_transfer || call.body.len() < LARGE_BODY {
-            return sleep_until(deadline).await;
-        }
-        let upload = Duration::from_secs(call.body.len() as u64) / LEAST_RATE;
-        // The probe's packets wait in the queues that the upload fills.
-        let probe = ApiRequest::get("/v1/status", call.timeout.max(TRANSFER_SILENCE));
-        let patient = Self {
-            connect_time: probe.timeout,
-            ..self.clone()
-        };
-        let answers = async || {
-            let sending = patient.send(&probe, Instant::now() + probe.timeout);
-            Box::pin(sending).await.is_ok()
-        };
-        let silent = async {
-            sleep(call.timeout / 2).await;
-            while answers().await {
-                sleep(call.timeout).await;
-            }
-        };
-        drop(timeout_at(deadline + upload, silent).await);
     }
 
     /// Sends a request, and returns the head of the response.
     ///
     /// A proxy may route by the name in `Host`, but only a peer with a token accepts a name, and
     /// peers of release 0.1 never do. A 403 changes nothing, so the address is tried next.
-    async fn send(
-        &self,
-        call: &ApiRequest,
-        deadline: Instant,
-    ) -> Result<Response<Incoming>, CallError> {
+    async fn send(&self, call: &ApiRequest) -> Result<Response<Incoming>, CallError> {
         if self.prefers_name() {
             let authority = self.authority();
-            let response = self.send_to(call, Some(&authority), deadline).await?;
+            let response = self.send_to(call, Some(&authority)).await?;
             if response.status() != StatusCode::FORBIDDEN {
                 return Ok(response);
             }
         }
-        self.send_to(call, None, deadline).await
+        self.send_to(call, None).await
     }
 
     fn authority(&self) -> String {
@@ -287,10 +252,10 @@ impl Endpoint {
         &self,
         call: &ApiRequest,
         name: Option<&str>,
-        deadline: Instant,
     ) -> Result<Response<Incoming>, CallError> {
         let mut is_first = true;
         loop {
+            let deadline = Instant::now() + call.timeout;
             let connected = timeout_at(deadline, Box::pin(self.connect())).await;
             let connected = connected.unwrap_or_else(|_| Err(self.silent(call.timeout, false)));
             let (mut sender, address) = connected.map_err(CallError::NotSent)?;
@@ -298,9 +263,8 @@ impl Endpoint {
             let request = self.request(call.clone(), name.unwrap_or(&host), token.as_deref());
             // Another peer would not help with a request that cannot be built.
             let request = request.map_err(CallError::NoAnswer)?;
-            let response = timeout_at(deadline, sender.send_request(request)).await;
-            let response = response.map_err(|_| self.unanswered(call))?;
-            let response = response.map_err(|error| CallError::NoAnswer(self.broken(&error)))?;
+            let sending = sender.send_request(request);
+            let response = self.response(sending, call, deadline).await?;
             // A starting peer accepts connections before it has published its token.
             let is_refused = response.status() == StatusCode::UNAUTHORIZED;
             if !(is_refused && std::mem::take(&mut is_first) && self.token_for(address) != token) {
@@ -355,9 +319,12 @@ impl Endpoint {
         }
         let addresses = resolve(host, self.port).await;
         let mut why = "the host name has no address".to_owned();
-        for address in addresses.map_err(|error| self.unreachable(&error.to_string()))? {
-            match timeout(self.connect_time, TcpStream::connect(address)).await {
+        let addresses = addresses.map_err(|error| self.unreachable(&error.to_string()))?;
+        for &address in &addresses {
+            let limit = self.connect_limit(addresses.last() == Some(&address));
+            match timeout(limit, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => {
+                    self.was_reached.store(true, Relaxed);
                     // Responses are awaited one at a time.
                     stream.set_nodelay(true).unwrap_or_default();
                     let probes = socket2::TcpKeepalive::new().with_time(TCP_KEEPALIVE);
@@ -382,15 +349,26 @@ impl Endpoint {
         if self.trust.is_some() {
             return Err(self.unreachable("a simulation has no TLS; use http://"));
         }
-        let dialed = timeout(self.connect_time, dialing).await;
+        let dialed = timeout(self.connect_limit(true), dialing).await;
         let dialed = dialed.map_err(|_| self.unreachable("timed out"))?;
         let (stream, address) = dialed.map_err(|error| self.unreachable(&error.to_string()))?;
+        self.was_reached.store(true, Relaxed);
         let sender = start(stream).await.map_err(|error| self.broken(&error))?;
         Ok((sender, address))
     }
 
-    fn unanswered(&self, call: &ApiRequest) -> CallError {
-        CallError::NoAnswer(self.silent(call.timeout, call.method != Method::GET))
+    /// A wrong address must fail soon. A handshake with a known peer may be queued after a
+    /// transfer, so only the request's timeout limits it, unless another address is left to try.
+    fn connect_limit(&self, is_last_address: bool) -> Duration {
+        if is_last_address && self.was_reached.load(Relaxed) {
+            Duration::MAX
+        } else {
+            self.connect_time
+        }
+    }
+
+    fn unanswered(&self, call: &ApiRequest, silence: Duration) -> CallError {
+        CallError::NoAnswer(self.silent(silence, call.method != Method::GET))
     }
 
     fn silence_note(&self) -> &'static str {

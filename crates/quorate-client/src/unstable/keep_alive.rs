@@ -6,6 +6,7 @@
 
 use std::{
     fmt::Display,
+    future::pending,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -68,9 +69,7 @@ impl KeepAlive {
         Self::adopt(session, lease, Duration::from_millis(ttl_ms), sent.into())
     }
 
-    /// Takes over a lease that another request has granted, such as a claim. `sent` is when the
-    /// first attempt of that request was sent, because a retry returns the first attempt's lease.
-    pub fn adopt(
+    fn adopt(
         session: &Arc<Session>,
         lease: String,
         ttl: Duration,
@@ -126,6 +125,18 @@ impl KeepAlive {
                 Ok(sent) => *locked(&self.renewed) = sent,
                 Err(failure) => return failure,
             }
+        }
+    }
+
+    /// Renews the lease during `work`. The next request reports the loss of the lease.
+    pub async fn during<T>(&self, work: impl Future<Output = T>) -> T {
+        let renew = async {
+            self.run_through_outages().await;
+            pending().await
+        };
+        tokio::select! {
+            done = Box::pin(work) => done,
+            never = Box::pin(renew) => never,
         }
     }
 

@@ -61,7 +61,7 @@ impl Selector {
     }
 
     /// Like [`Self::peer`], but prefers another peer of the same history to one that has `failed`.
-    pub(super) async fn peer_after(&self, failed: &Peer) -> Result<Peer, Failure> {
+    pub async fn peer_after(&self, failed: &Peer) -> Result<Peer, Failure> {
         self.choose(Some(failed), Err).await
     }
 

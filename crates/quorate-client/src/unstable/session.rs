@@ -6,6 +6,8 @@
 //!
 //! A caller may give up before that choice, by its deadline or by dropping its future. A task then
 //! checks the peer, so that the next call does not wait for the same hung peer.
+//!
+//! Repeating a transfer is expensive on a thin link, so such retries back off.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
@@ -22,7 +24,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::limits::{ANSWER_TIME, PROBE_TIME};
+use crate::limits::{ANSWER_TIME, PROBE_TIME, TRANSFER_PAUSE_MOST, TRANSFER_SILENCE};
 
 use super::{
     answer::Answer,
@@ -52,6 +54,44 @@ struct Attempt<'a> {
     session: &'a Session,
     peer: Arc<Peer>,
     is_finished: bool,
+}
+
+/// The attempts of one request.
+struct Retries {
+    call: ApiRequest,
+    began: Instant,
+    /// No attempt starts after this time has passed.
+    patience: Duration,
+    /// Whether the time of a transfer has been added to `patience`.
+    is_extended: bool,
+    /// The pause after the next failed transfer.
+    backoff: Duration,
+}
+
+impl Retries {
+    /// Returns when to repeat an attempt that began at `sent`, or `None` if the time is up.
+    fn next(&mut self, sent: Instant, has_progressed: bool) -> Option<Instant> {
+        // A slow transfer must leave time for a failover. A peer that breaks off every transfer
+        // must not hold the call for ever.
+        if has_progressed && !self.is_extended {
+            self.is_extended = true;
+            self.patience = self.patience.saturating_add(sent.elapsed());
+        }
+        let left = self.patience.saturating_sub(self.began.elapsed());
+        if left.is_zero() {
+            return None;
+        }
+        if !has_progressed && !self.call.is_large() {
+            return Some(sent + PAUSE);
+        }
+        let pause = self.backoff.min(left);
+        self.backoff = (self.backoff * 2).min(TRANSFER_PAUSE_MOST);
+        // Without a time limit, a link whose stalls are a little too long would never get through.
+        if self.patience == Duration::MAX {
+            self.call.silence = (self.call.longest_silence() * 2).min(TRANSFER_SILENCE);
+        }
+        Some(Instant::now() + pause)
+    }
 }
 
 impl Session {
@@ -110,12 +150,20 @@ impl Session {
         is_temporary: fn(&Answer) -> bool,
         may_be_applied: &mut bool,
     ) -> Result<(Answer, BootInstant), Failure> {
-        let (began, mut other_history) = (Instant::now(), None);
+        let mut retries = Retries {
+            call: call.clone(),
+            began: Instant::now(),
+            patience,
+            is_extended: false,
+            backoff: PAUSE,
+        };
+        let mut other_history = None;
         loop {
             let mut attempt = self.attempt().await;
-            let (sent, pause) = (BootInstant::now(), Instant::now() + PAUSE);
+            let (sent, began) = (BootInstant::now(), Instant::now());
+            let progress = call.progress.until();
             let before = std::mem::replace(may_be_applied, true);
-            let result = attempt.peer.exchange(call.clone()).await;
+            let result = attempt.peer.exchange(retries.call.clone()).await;
             *may_be_applied = before || !result.as_ref().is_err_and(changed_nothing);
             let failure = match result {
                 Ok(answer) => {
@@ -130,10 +178,10 @@ impl Session {
                 Err(error) => error.failure(),
             };
             *locked(&self.problem) = Some(failure.message.clone());
-            if began.elapsed() >= patience {
+            let Some(next) = retries.next(began, call.progress.until() != progress) else {
                 return Err(other_history.unwrap_or(failure));
-            }
-            sleep_until(pause).await;
+            };
+            sleep_until(next).await;
             other_history = self.replace(&attempt.peer).await;
             attempt.finish();
         }
@@ -143,6 +191,10 @@ impl Session {
     async fn attempt(&self) -> Attempt<'_> {
         if self.checking.try_lock().is_err() {
             drop(timeout(PROBE_TIME * 2, self.checking.lock()).await);
+        }
+        let peer = self.peer();
+        if peer.has_closed() {
+            Box::pin(self.replace(&peer)).await;
         }
         Attempt {
             session: self,

@@ -326,8 +326,8 @@ impl Writer {
             (session.retry(&call, patience, is_temporary, may_be_applied)).await
         };
         let left = patience.saturating_sub(began.elapsed()) + ANSWER_TIME;
-        let repeated = timeout(left, Box::pin(repeated)).await;
-        repeated.map_err(|_| failure)??.0.judged()
+        let repeated = call.progress.timeout(left, Box::pin(repeated)).await;
+        repeated.ok_or(failure)??.0.judged()
     }
 }
 

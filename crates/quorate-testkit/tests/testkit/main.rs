@@ -10,5 +10,6 @@ mod mesh;
 mod mirrors;
 mod offline;
 mod timers;
+mod transfers;
 mod tutorial;
 mod workload;

@@ -58,15 +58,27 @@ fn a_lease_renews_itself_and_reports_when_it_cannot() {
 }
 
 /// Handles one job, or gives up on it after two deliveries.
-async fn work(client: &Client, send: impl Fn(&str) -> bool) -> Result<(), Error> {
+async fn work(client: &Client, send: impl Fn(&str) -> Option<String>) -> Result<(), Error> {
     let (mail, failed) = (client.queue::<String>("mail"), client.queue("mail-failed"));
+    let sent = client.map::<String>("mail-sent");
     let job = mail.claim(LONG).await?;
     let letter = job.value()?;
-    if job.deliveries() > 2 {
-        let give_up = client.transaction().then(job.ack_op());
-        give_up.then(failed.push(&letter)).commit().await?;
-    } else if send(&letter) {
-        job.ack().await?;
+    let record = if job.deliveries() > 2 {
+        client.transaction().then(failed.push(&letter))
+    } else if let Some(receipt) = send(&letter) {
+        let key = job.id().to_string();
+        client.transaction().then(sent.insert(&key, &receipt))
+    } else {
+        return Ok(());
+    };
+    let finish = record.then(job.ack_op());
+    while let Err(error) = finish.clone().commit().await {
+        let is_outage = [ErrorKind::Unavailable, ErrorKind::OutcomeUnknown].contains(&error.kind());
+        let is_temporary = is_outage || error.code() == Some("quota_exceeded");
+        if !is_temporary || job.is_lost() {
+            return Err(error);
+        }
+        sleep(Duration::from_secs(1)).await;
     }
     Ok(())
 }
@@ -82,7 +94,7 @@ fn a_failed_job_backs_off_and_ends_in_a_dead_letter_queue() {
             let mut watch = mail.watch_after(&mail.items().await?.cursor).await?;
             for delay in [0, 1, 2].map(secs) {
                 let began = host.elapsed();
-                work(&client, |_| false).await?;
+                work(&client, |_| None).await?;
                 let waited = host.elapsed() - began;
                 assert!((delay..delay + secs(1)).contains(&waited), "{waited:?}");
             }
@@ -94,6 +106,39 @@ fn a_failed_job_backs_off_and_ends_in_a_dead_letter_queue() {
             assert_eq!(delays.count(), 2, "{kinds:?}");
             let failed = client.queue::<String>("mail-failed").items().await?;
             assert_eq!(failed.items[0].value, "bad");
+            assert_eq!(mail.size().await?, 0);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_full_quota_uses_up_no_delivery() {
+    check(0..1, |sim| {
+        sim.hosts("peer", 1, |host| async move {
+            let limited = |group: quorate::GroupBuilder| group.max_state_bytes(100_000);
+            let peer = Peer::with(&host, |group| limited(group).bootstrap(host.bootstrap()));
+            peer.await?.serve().await
+        });
+        sim.client("app", |host| async move {
+            let client = connected(&host).await;
+            let (mail, kv) = (client.queue::<String>("mail"), client.kv());
+            mail.push(&"good".to_owned()).await?;
+            let mut keys = 0;
+            for size in [10_000, 100, 1] {
+                while kv.put(format!("fill/{keys}"), vec![0; size]).await.is_ok() {
+                    keys += 1;
+                }
+            }
+            // The quota refuses only a receipt that is larger than its job.
+            let send = |_: &str| Some("receipt".repeat(100));
+            let make_room = async {
+                sleep(secs(60)).await;
+                assert_eq!(mail.items().await?.items[0].deliveries, 1);
+                kv.delete_prefix("fill/").await
+            };
+            tokio::try_join!(work(&client, send), make_room)?;
+            assert_eq!(client.map::<String>("mail-sent").size().await?, 1);
             assert_eq!(mail.size().await?, 0);
             Ok(())
         });

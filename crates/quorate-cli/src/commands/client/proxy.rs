@@ -4,26 +4,36 @@ use std::{
     net::SocketAddr,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use axum::{
     body::Body,
     extract::{Request, State},
-    http::{HeaderMap, StatusCode},
+    http::{HeaderMap, Method, StatusCode, Uri},
     response::{IntoResponse as _, Response},
 };
 use clap::Args;
-use quorate_api::limits::TIMEOUT;
+use percent_encoding::percent_decode_str;
+use quorate_api::{
+    limits::{LONGEST_TIMEOUT, TIMEOUT},
+    parse,
+};
 use quorate_client::unstable::{
     call::{ApiRequest, Peer},
     endpoint::CallError,
     selector::Selector,
 };
 use quorate_http::unstable::{self as http, ApiError, Guard, Service, ui};
-use tokio::{net::TcpListener, sync::watch};
+use serde_json::Value;
+use tokio::{
+    net::TcpListener,
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 use crate::base::{
-    limits::{PROXY_BODY, PROXY_TIME, STOP_TIME},
+    limits::{EXPORT_SILENCE, PROXY_ALLOWANCE, PROXY_BODY, PROXY_TIME, STOP_TIME},
     outcome::{Code, Failure, Outcome},
     output,
     process::signals::Signals,
@@ -91,8 +101,8 @@ pub(crate) fn proxy(args: ProxyArgs) -> Outcome {
             history: None,
         };
         let (listener, address) = bind(args.http).await?;
-        let peer = Mutex::default();
-        let proxy = Arc::new(Proxy { selector, peer });
+        let choice = Mutex::default();
+        let proxy = Arc::new(Proxy { selector, choice });
         proxy.check_token().await?;
         let mut signals = Signals::install()?;
         print(&format!("http://{address}\n"))?;
@@ -144,17 +154,16 @@ async fn forward(State(proxy): State<Arc<Proxy>>, request: Request) -> Result<Re
     let client_gone = http::end_of_input(&request);
     let end_with_client = http::end_with_client(&request);
     let (mut head, body) = request.into_parts();
-    let mut parameters = head.uri.query().unwrap_or_default().split('&');
-    let is_long_poll = parameters.any(|it| it.starts_with("wait="));
+    let is_long_poll = parameter(&head.uri, "wait").is_some();
     strip(&mut head.headers);
     let path = head.uri.path_and_query().map_or("/", |it| it.as_str());
+    let body = http::read_body(body, PROXY_BODY).await?;
+    let limit = time_limit(&head.uri, &body).unwrap_or(PROXY_TIME);
     let call = ApiRequest {
-        is_transfer: false,
         method: head.method,
-        path: path.to_owned(),
         headers: head.headers,
-        body: http::read_body(body, PROXY_BODY).await?,
-        timeout: PROXY_TIME,
+        body,
+        ..ApiRequest::get(path, limit)
     };
     let sent = tokio::select! {
         sent = Box::pin(proxy.send(call)) => sent,
@@ -182,20 +191,63 @@ fn strip(headers: &mut HeaderMap) {
     }
 }
 
+fn parameter(uri: &Uri, name: &str) -> Option<String> {
+    let mut pairs = uri.query()?.split('&');
+    let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
+    Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
+}
+
+/// Returns how long the caller wants to wait for the head of the response. Returns `None` if the
+/// request does not say, or has a value that the member will refuse.
+fn time_limit(uri: &Uri, body: &[u8]) -> Option<Duration> {
+    let time = |text: String, unit| {
+        let time = parse::duration_in(&text, unit).ok()?;
+        (time <= LONGEST_TIMEOUT).then_some(time)
+    };
+    let mut limit = time(parameter(uri, "timeout_ms")?, "ms")? + PROXY_ALLOWANCE;
+    if let Some(wait) = parameter(uri, "wait") {
+        limit += time(wait, "s")?;
+    }
+    if uri.path().ends_with("/claim") {
+        let arguments: Value = serde_json::from_slice(body).ok()?;
+        match &arguments["wait"] {
+            Value::Null => {}
+            Value::String(wait) => limit += time(wait.clone(), "s")?,
+            seconds => limit += time(seconds.to_string(), "s")?,
+        }
+    }
+    // A member measures an export before it responds.
+    if uri.path().ends_with("/export") {
+        limit += EXPORT_SILENCE;
+    }
+    Some(limit)
+}
+
 struct Proxy {
     selector: Selector,
-    /// The member in use. After a failure, the next request chooses again.
-    peer: Mutex<Option<Arc<Peer>>>,
+    choice: Mutex<Choice>,
+}
+
+/// The member that gets the next request.
+#[derive(Clone, Default)]
+enum Choice {
+    #[default]
+    Undecided,
+    Current(Arc<Peer>),
+    /// The next request chooses again, and does not wait for this member if another is available.
+    Failed(Arc<Peer>),
 }
 
 impl Proxy {
-    fn peer(&self) -> MutexGuard<'_, Option<Arc<Peer>>> {
-        self.peer.lock().unwrap_or_else(PoisonError::into_inner)
+    fn choice(&self) -> MutexGuard<'_, Choice> {
+        self.choice.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fails if a member refuses the token. Only warns if none answers, because one may later.
     async fn check_token(&self) -> Result<(), Failure> {
-        let checked = self.send(ApiRequest::get("/v1/access/self", TIMEOUT)).await;
+        let checked = self
+            .send(ApiRequest::get("/v1/access/self", PROXY_TIME))
+            .await;
         match checked.map_err(CallError::failure) {
             Err(failure) if matches!(failure.response, Some((401, _))) => return Err(failure),
             Err(failure) => output::say(format_args!("warning: {}", failure.message)),
@@ -204,27 +256,94 @@ impl Proxy {
         Ok(())
     }
 
+    /// Forwards a request. Its timeout covers the choice of a member and any failover.
     async fn send(&self, call: ApiRequest) -> Result<Response, CallError> {
-        let current = self.peer().clone();
-        if let Some(peer) = current {
-            match self.send_to(&peer, call.clone()).await {
+        let deadline = Instant::now() + call.timeout;
+        if let Some(peer) = self.current() {
+            match self.send_to(&peer, &call, deadline).await {
                 // The members may have changed since this one was chosen.
                 Err(CallError::NotSent(_)) => {}
                 sent => return sent,
             }
         }
-        let peer = Arc::new(self.selector.peer().await.map_err(CallError::NotSent)?);
-        *self.peer() = Some(Arc::clone(&peer));
-        self.send_to(&peer, call).await
+        let chosen = timeout_at(deadline, Box::pin(self.choose())).await;
+        let chosen = chosen.unwrap_or_else(|_| Err(late(&call, "nothing was changed; retry")));
+        let peer = chosen.map_err(CallError::NotSent)?;
+        self.send_to(&peer, &call, deadline).await
     }
 
-    async fn send_to(&self, peer: &Peer, call: ApiRequest) -> Result<Response, CallError> {
-        let sent = peer.open_unjudged(call).await;
+    /// Returns the member in use, unless it has failed or has closed its connection.
+    fn current(&self) -> Option<Arc<Peer>> {
+        let mut choice = self.choice();
+        let Choice::Current(peer) = choice.clone() else {
+            return None;
+        };
+        if peer.has_closed() {
+            *choice = Choice::Failed(peer);
+            return None;
+        }
+        Some(peer)
+    }
+
+    async fn choose(&self) -> Result<Arc<Peer>, Failure> {
+        let previous = self.choice().clone();
+        let peer = Arc::new(match previous {
+            Choice::Failed(failed) => self.selector.peer_after(&failed).await?,
+            Choice::Undecided | Choice::Current(_) => self.selector.peer().await?,
+        });
+        *self.choice() = Choice::Current(Arc::clone(&peer));
+        Ok(peer)
+    }
+
+    async fn send_to(
+        &self,
+        peer: &Arc<Peer>,
+        call: &ApiRequest,
+        deadline: Instant,
+    ) -> Result<Response, CallError> {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let sending = Box::pin(peer.open_unjudged(call.clone()));
+        let sent = call.progress.timeout(left, sending).await;
+        let sent = sent.unwrap_or_else(|| {
+            let hint = if call.method == Method::GET {
+                "retry, which asks another member"
+            } else {
+                "the write may have been applied: check the result before you retry"
+            };
+            Err(CallError::NoAnswer(late(call, hint)))
+        });
         match &sent {
             Ok(_) => {}
             Err(CallError::Status(answer)) if !answer.is_declined() => {}
-            Err(_) => *self.peer() = None,
+            Err(_) => *self.choice() = Choice::Failed(Arc::clone(peer)),
         }
         sent.map(|response| response.map(Body::new))
+    }
+}
+
+fn late(call: &ApiRequest, hint: &str) -> Failure {
+    let message = format!("no member responded within {} ms", call.timeout.as_millis());
+    Failure::new(Code::Timeout, message, hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_limit_includes_the_wait_of_a_long_poll() {
+        let claim = "/v1/collections/queue/q/claim?timeout_ms=250";
+        for (target, body, seconds) in [
+            ("/v1/kv/k", "", None),
+            ("/v1/kv/k?timeout_ms=soon", "", None),
+            ("/v1/kv/k?timeout_ms=250", "", Some(1)),
+            ("/v1/locks/l?wait=1m%205s&timeout_ms=250ms", "", Some(66)),
+            (claim, r#"{"ttl":"5s"}"#, Some(1)),
+            (claim, r#"{"wait":"1m"}"#, Some(61)),
+            (claim, r#"{"wait":30}"#, Some(31)),
+        ] {
+            let limit = time_limit(&target.parse().unwrap(), body.as_bytes());
+            assert_eq!(limit, seconds.map(Duration::from_secs), "{target} {body}");
+        }
     }
 }

@@ -63,6 +63,7 @@ Each job runs at least once, and one at a time. The command gets the job's JSON 
 QUORATE_JOB_ID and QUORATE_JOB_DELIVERIES in its environment. Exit code 0 removes the job. After
 any other, the job runs again in 1 s, and the delay doubles with each delivery, up to 5 minutes.
 With --max-deliveries, a job whose last delivery has failed moves to the --dead-letter queue.
+After the exit code of --retry-on, the worker keeps the job and runs it again in the same delivery.
 
 Exit codes 126 and 127 mean that the command could not start, and also end the worker. If the claim
 is lost or the worker is stopped, the command and all its child processes are stopped.
@@ -94,6 +95,10 @@ struct WorkArgs {
     #[arg(long, value_name = "QUEUE", requires = "max_deliveries")]
     #[arg(value_parser = collection::name)]
     dead_letter: Option<String>,
+    /// The exit code with which the command reports a failure that is not the job's, such as a
+    /// full quota. The job runs again after a growing delay, and uses up no delivery.
+    #[arg(long, value_name = "CODE", value_parser = clap::value_parser!(u8).range(1..126))]
+    retry_on: Option<u8>,
     #[command(flatten)]
     target: Target,
 }

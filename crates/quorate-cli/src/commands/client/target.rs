@@ -80,7 +80,7 @@ pub(crate) struct Target {
     )]
     http_ca_file: Option<PathBuf>,
     /// The timeout, in milliseconds or with a unit (30s). The command waits 3 s longer for a peer
-    /// that does not respond at all.
+    /// that does not respond at all. A transfer that makes progress does not time out.
     #[arg(long, value_name = "MS", default_value = "5000", value_parser = milliseconds)]
     pub(super) timeout_ms: Duration,
 }

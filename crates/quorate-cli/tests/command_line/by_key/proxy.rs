@@ -35,14 +35,44 @@ fn the_proxy_streams_fails_over_and_keeps_its_guard() {
         assert_eq!(send(foreign).error(403), "forbidden");
     }
 
-    let used = send(Request::get("/v1/status")).json()["peer"].clone();
-    let status = |peer: &Up| run(&home, &format!("status --json --http {}", peer.http)).json();
-    let used = peers.iter().position(|peer| status(peer)["peer"] == used);
-    peers[used.unwrap()].stop("TERM");
+    let used = member_in_use(&home, &peers, &proxy);
+    peers[used].stop("TERM");
     let read = send(Request::get("/v1/kv/list/milk?timeout_ms=30000"));
     assert_eq!((read.status, &read.body[..]), (200, &b"2"[..]));
     assert!(proxy.stop("TERM").0.success());
     assert!(!proxy.lines().concat().contains(&string));
+}
+
+/// Returns the index of the member that the proxy uses.
+fn member_in_use(home: &World, peers: &[Up], proxy: &Up) -> usize {
+    let used = Request::get("/v1/status").send(proxy.http).unwrap().json();
+    let status = |peer: &Up| run(home, &format!("status --json --http {}", peer.http)).json();
+    let is_used = |peer: &Up| status(peer)["peer"] == used["peer"];
+    peers.iter().position(is_used).unwrap()
+}
+
+#[test]
+fn the_proxy_does_not_dial_a_member_that_has_stopped() {
+    let (home, device) = (World::new(), World::new());
+    let mut peers = home.group(3);
+    let proxy = start(&device, &create(&home, "--admin"), &[]);
+    let used = member_in_use(&home, &peers, &proxy);
+    peers[used].stop("TERM");
+    // A dial fails after 5 s, which is later than this deadline.
+    let read = Request::get("/v1/kv/k?consistency=local&timeout_ms=4000");
+    assert_eq!(read.send(proxy.http).unwrap().status, 404);
+}
+
+#[test]
+fn the_callers_deadline_ends_the_wait_for_a_hung_member() {
+    let (home, device) = (World::new(), World::new());
+    let peer = home.alone();
+    let proxy = start(&device, &create(&home, "--admin"), &[]);
+    peer.signal("STOP");
+    let read = Request::get("/v1/kv/k?timeout_ms=250").send(proxy.http);
+    let body = read.unwrap().json();
+    let message = body["message"].as_str().unwrap();
+    assert!(message.contains("within 1000 ms"), "{message}");
 }
 
 #[test]

@@ -59,32 +59,28 @@ impl Connection {
     }
 
     async fn send(&mut self, call: &ApiRequest) -> Result<Answer, CallError> {
-        let deadline = Instant::now() + call.timeout;
-        let mut answer = self.attempt(call, deadline).await?;
+        let mut answer = self.attempt(call).await?;
         if answer.status == StatusCode::FORBIDDEN && self.sends_name {
             self.sends_name = false;
             if let Some(open) = &mut self.open {
                 open.host = open.address.to_string();
             }
-            answer = self.attempt(call, deadline).await?;
+            answer = self.attempt(call).await?;
         }
         Ok(answer)
     }
 
-    async fn attempt(&mut self, call: &ApiRequest, deadline: Instant) -> Result<Answer, CallError> {
+    async fn attempt(&mut self, call: &ApiRequest) -> Result<Answer, CallError> {
+        let deadline = Instant::now() + call.timeout;
         let opened = timeout_at(deadline, self.take_open()).await;
         let endpoint = &self.endpoint;
         let opened = opened.unwrap_or_else(|_| Err(endpoint.silent(call.timeout, false)));
         let mut open = opened.map_err(CallError::NotSent)?;
         let request = endpoint.request(call.clone(), &open.host, open.token.as_deref());
         let request = request.map_err(CallError::NoAnswer)?;
-        let response = tokio::select! {
-            biased;
-            response = open.sender.send_request(request) => response,
-            () = endpoint.overdue(call, deadline) => return Err(endpoint.unanswered(call)),
-        };
-        let response = response.map_err(|error| CallError::NoAnswer(endpoint.broken(&error)))?;
-        let answer = endpoint.read(response, call, deadline).await?;
+        let sending = open.sender.send_request(request);
+        let response = endpoint.response(sending, call, deadline).await?;
+        let answer = endpoint.read(response, call).await?;
         self.open = Some(open);
         Ok(answer)
     }

@@ -50,6 +50,8 @@ impl Endpoint {
             local_token: None,
             trust: None,
             pool: None,
+            was_reached: Arc::default(),
+            uploads: Arc::default(),
             connect_time: crate::limits::CONNECT_TIME,
             member: Some(Member { dialer, peer }),
         }
@@ -78,6 +80,10 @@ impl Member {
         })?;
         let sender = start(stream).await.map_err(|error| self.broken(&error))?;
         Ok((sender, HOST.into()))
+    }
+
+    pub(super) fn has_closed(&self) -> bool {
+        self.dialer.close_reason(self.peer).is_some()
     }
 
     pub(super) fn broken(&self, error: &hyper::Error) -> Failure {

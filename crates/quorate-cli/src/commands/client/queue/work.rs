@@ -6,8 +6,11 @@
 //!
 //! Only a refusal ends the worker. An outage costs at most the running job, which is delivered
 //! again.
+//!
+//! The group counts every claim as a delivery. After a failure that is not the job's, the worker
+//! therefore keeps its claim and tries again.
 
-use std::{collections::BTreeMap, future::pending, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use hyper::Method;
 use quorate_api::{
@@ -15,7 +18,7 @@ use quorate_api::{
     wire::{CollectionItem, OperationResult},
 };
 use quorate_client::unstable::{
-    answer::{foreign, is_error},
+    answer::{Answer, foreign, is_error},
     call::ApiRequest,
     job_delay,
     keep_alive::{self, KeepAlive},
@@ -23,11 +26,11 @@ use quorate_client::unstable::{
     writer::{Deadline, Writer},
 };
 use serde_json::value::RawValue;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     base::{
-        limits::{JOB_POLL, STOP_TIME},
+        limits::{JOB_POLL, JOB_QUOTA_PAUSE, STOP_TIME},
         outcome::{Code, Failure, Outcome},
         output,
         process::signals::Signals,
@@ -151,7 +154,7 @@ impl Worker<'_> {
         let claimed: OperationResult<Option<CollectionItem>> = tokio::select! {
             biased;
             _ = self.signals.next_stop() => return Ok(Next::Exit(0)),
-            claimed = renewing(lease, claim) => claimed?,
+            claimed = lease.during(claim) => claimed?,
         };
         let Some(item) = claimed.result else {
             return Ok(Next::Wait);
@@ -173,9 +176,7 @@ impl Worker<'_> {
         }
         let text = json::string(value).filter(|_| self.args.text);
         let input = text.unwrap_or_else(|| format!("{}\n", value.get()));
-        // The claim may have waited for an outage, and its lease may be about to expire.
-        lease.renew_if_due(lease.grace()).await.map_err(lost(id))?;
-        let Some(code) = self.supervise(lease, id, deliveries, input).await? else {
+        let Some(code) = self.run_with_retries(lease, job, &input).await? else {
             output::say(format_args!("job {id} was stopped, and is given back"));
             return Ok(Next::Exit(0));
         };
@@ -190,6 +191,38 @@ impl Worker<'_> {
             return Ok(Next::Exit(code));
         }
         Ok(next)
+    }
+
+    /// Runs the command until its exit code is not that of `--retry-on`. Returns that code, or
+    /// `None` after a signal.
+    async fn run_with_retries(
+        &mut self,
+        lease: &KeepAlive,
+        job: Claimed<'_>,
+        input: &str,
+    ) -> Result<Option<u8>, Failure> {
+        let Claimed { id, deliveries, .. } = job;
+        let mut runs = 0_u32;
+        loop {
+            // The worker may have waited through an outage, and its lease may be about to expire.
+            lease.renew_if_due(lease.grace()).await.map_err(lost(id))?;
+            let ended = self.supervise(lease, id, deliveries, input.to_owned());
+            let code = match ended.await? {
+                Some(code) if Some(code) == self.args.retry_on => code,
+                ended => return Ok(ended),
+            };
+            runs = runs.saturating_add(1);
+            let delay = job_delay(runs);
+            output::say(format_args!(
+                "job {id} stays at delivery {deliveries} after exit code {code}; it runs again \
+                 in {}",
+                humantime::format_duration(delay)
+            ));
+            tokio::select! {
+                () = lease.during(sleep(delay)) => {}
+                _ = self.signals.next_stop() => return Ok(None),
+            }
+        }
     }
 
     /// Runs the command, and returns its exit code, or `None` after a signal. None of its processes
@@ -217,7 +250,7 @@ impl Worker<'_> {
             why = lease.run(grace) => Err(lost(id)(why)),
             event = job.next_event(&mut self.signals) => event,
         };
-        if !renewing(lease, job.stop(lease.remaining().min(grace))).await {
+        if !lease.during(job.stop(lease.remaining().min(grace))).await {
             output::say("warning: some of the command's processes could not be stopped");
         }
         // An earlier end of the input would look like a complete value.
@@ -265,8 +298,8 @@ impl Worker<'_> {
                 ("nack", post(&self.queue.path("nack")).with_json(&fields))
             }
         };
-        let write = self.writer.write(call, Deadline::Never);
-        let mut write = pin!(renewing(lease, write));
+        let write = write_when_room(&self.writer, &call);
+        let mut write = pin!(lease.during(write));
         let (written, next) = tokio::select! {
             written = &mut write => (Ok(written), Next::Claim),
             // Without its ack, a finished job would run again.
@@ -305,15 +338,20 @@ async fn lease_for_job(
     }
 }
 
-/// Renews the lease during `work`. The next request reports the loss of the lease.
-async fn renewing<T>(lease: &KeepAlive, work: impl Future<Output = T>) -> T {
-    let renew = async {
-        lease.run_through_outages().await;
-        pending().await
-    };
-    tokio::select! {
-        done = Box::pin(work) => done,
-        never = Box::pin(renew) => never,
+/// Repeats a write for as long as the group is at its quota.
+async fn write_when_room(writer: &Writer, call: &ApiRequest) -> Result<Answer, Failure> {
+    let mut has_warned = false;
+    loop {
+        let failure = match writer.write(call.clone(), Deadline::Never).await {
+            Err(failure) if is_error(&failure, "quota_exceeded") => failure,
+            ended => return ended,
+        };
+        if !has_warned {
+            has_warned = true;
+            let why = failure.message;
+            output::say(format_args!("warning: {why}; the job waits for room"));
+        }
+        sleep(JOB_QUOTA_PAUSE).await;
     }
 }
 

@@ -1,0 +1,38 @@
+//! Time limits around a request that do not end its transfer.
+
+use std::{
+    pin::pin,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use tokio::time::{Instant, timeout_at};
+
+use super::session::locked;
+
+/// The time until which a request's transfer counts as progressing. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Progress(Arc<Mutex<Option<Instant>>>);
+
+impl Progress {
+    /// Runs `work`, and returns `None` after `limit`. A transfer restarts that time.
+    pub async fn timeout<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = pin!(work);
+        let mut since = Instant::now();
+        loop {
+            if let Ok(done) = timeout_at(since + limit, &mut work).await {
+                return Some(done);
+            }
+            since = self.until().filter(|until| *until > since)?;
+        }
+    }
+
+    /// Returns `None` if no transfer has made progress yet.
+    pub(super) fn until(&self) -> Option<Instant> {
+        *locked(&self.0)
+    }
+
+    pub(super) fn record(&self, until: Instant) {
+        *locked(&self.0) = Some(until);
+    }
+}
