@@ -17,6 +17,9 @@ from cluster import wait_until
 from quorate import AsyncClient, Client
 
 PATIENCE = 90
+# A timeout that some transfers exceed, and a value whose upload is probed.
+SHORT = 3
+LARGE = "x" * 500_000
 
 
 def error(status, code):
@@ -70,6 +73,9 @@ class Handler(BaseHTTPRequestHandler):
 
     do_POST = do_DELETE = do_GET
 
+    def do_HEAD(self) -> None:
+        self.respond(self.server.probe_status, "")
+
     def respond(self, status, body):
         self.send_response(status)
         self.send_header("quorate-cursor", f"{self.server.genesis}/1/1")
@@ -92,7 +98,7 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         server.script, server.genesis = list(script), genesis
         server.paths, server.keys, server.clients = [], [], 0
-        server.nonces, server.released = [], []
+        server.nonces, server.released, server.probe_status = [], [], 200
         server.url = f"http://127.0.0.1:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         self.addCleanup(server.server_close)
@@ -108,6 +114,59 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         server = self.serve(None, (502, "proxy"), error(409, "superseded"), result(1))
         self.assertEqual(self.client(server).counter("c").add(1), 1)
         self.assertEqual(server.keys, ["c1/1/1"] * 4)
+
+    def test_a_download_that_makes_progress_outlasts_the_timeout(self) -> None:
+        def slow(handler: Handler) -> None:
+            handler.respond(200, "")
+            for _ in range(60):
+                handler.wfile.write(b"x" * 1000)
+                time.sleep(SHORT / 30)
+
+        server = self.serve(slow)
+        self.assertEqual(len(self.client(server, timeout=SHORT).kv.get("k")), 60_000)
+        self.assertEqual(len(server.paths), 1)
+
+    def test_a_download_that_stalls_is_repeated_even_after_the_timeout(self) -> None:
+        def stall(handler: Handler) -> None:
+            handler.respond(200, LARGE)
+            hang(handler)
+
+        server = self.serve(stall, (200, "whole"))
+        self.assertEqual(self.client(server, timeout=SHORT).kv.get("k"), b"whole")
+
+    def test_single_bytes_do_not_hold_a_call(self) -> None:
+        def trickle(handler: Handler) -> None:
+            handler.respond(200, "")
+            with contextlib.suppress(ConnectionError):
+                while True:
+                    handler.wfile.write(b"x")
+                    time.sleep(0.1)
+
+        group = self.client(self.serve(trickle), timeout=1)
+        self.assertRaises(quorate.UnavailableError, group.kv.get, "k")
+
+    async def test_an_upload_outlasts_the_timeout_only_while_its_peer_answers_probes(self) -> None:
+        def late(_: Handler) -> tuple[int, object]:
+            time.sleep(SHORT * 1.5)
+            return result(1)
+
+        async def push(url: str) -> list[object]:
+            with Client(url, timeout=SHORT) as blocking:
+                async with AsyncClient(url, timeout=SHORT) as group:
+                    in_thread = asyncio.to_thread(blocking.queue("q").push, LARGE)
+                    in_task = group.queue("q").push(LARGE)
+                    return await asyncio.gather(in_thread, in_task, return_exceptions=True)
+
+        live, gone = self.serve(late), self.serve(hang)
+        gone.probe_status = 502
+        pushed, failed = await asyncio.gather(push(live.url), push(gone.url))
+        self.assertEqual((pushed, len(live.paths)), ([1, 1], 2))
+        self.assertEqual(list(map(type, failed)), [quorate.OutcomeUnknownError] * 2)
+
+    def test_the_retries_of_a_large_request_back_off(self) -> None:
+        server, began = self.serve(*[error(503, "no_quorum")] * 4, result(1)), time.monotonic()
+        self.assertEqual(self.client(server).queue("q").push(LARGE), 1)
+        self.assertGreater(time.monotonic() - began, 1.4)
 
     def test_an_expired_client_registers_again(self):
         server = self.serve(error(503, "no_quorum"), error(410, "client_expired"), result(1))
@@ -287,7 +346,8 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
             (200, {"token": "3"}),
             error(404, "lease_not_found"),
         ]
-        claim = [outage, result(1), outage, result(1), job, (200, {})]
+        grant = 200, {"lease": "ab"}
+        claim = [outage, result(1), outage, result(1), grant, job, (200, {})]
         watch = [end, outage, (200, put("3", 2))]
         for script, wait in [
             (lock, lambda group: group.lock("l", 3600).token),
@@ -365,7 +425,7 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         job = result({"id": 1, "value": 1, "deliveries": 1, "lease": "ab"})
         for start, before, grant in [
             (lambda group: group.lease(3600), [], (200, {"lease": "ab"})),
-            (lambda group: group.queue("q").claim(3600), [result(1)], job),
+            (lambda group: group.queue("q").claim(3600), [result(1), (200, {"lease": "ab"})], job),
         ]:
             arrived, cancelled = threading.Event(), threading.Event()
 

@@ -8,7 +8,7 @@ import { KeepAlive, Renewed } from "./lease.js";
 import { BACKOFF, BACKOFF_MOST, CLAIM_POLL } from "./limits.js";
 import { type CallOptions, check } from "./options.js";
 import type { Target } from "./target.js";
-import { abortable, Stopwatch } from "./time.js";
+import { abortable } from "./time.js";
 import type { Step } from "./transaction.js";
 
 /** A job that this client works on. After a loss or a `release`, the job is delivered again. */
@@ -86,7 +86,7 @@ export async function claim<V>(queue: Target, ttlMs: number, signal?: AbortSigna
         if (claimed) return claimed;
       } catch (error) {
         signal?.throwIfAborted();
-        // A job that was claimed without a response comes back when its lease expires.
+        // A job that was claimed without a response comes back when its lease is revoked.
         const mayPass = is(error, "unavailable", "outcome_unknown", "lost");
         if (!mayPass || !queue.session.hasReachedPeer) throw error;
       }
@@ -98,13 +98,19 @@ export async function claim<V>(queue: Target, ttlMs: number, signal?: AbortSigna
 
 async function tryClaim<V>(queue: Target, ttlMs: number, signal?: AbortSignal) {
   const take = async () => {
-    // A retry returns the lease of the first attempt, so its age counts from here.
-    const sent = new Stopwatch();
-    const claimed = await queue.call({ op: "claim", fields: { ttl: `${ttlMs}ms` } });
-    const job = claimed as Required<Job<V>> | undefined;
-    if (!job) return undefined;
-    const alive = await new KeepAlive(queue.session, job.lease, ttlMs, sent).start();
-    return new Claim(queue, alive, job);
+    // A lease that came with the job could not be renewed until the whole job had arrived, which on
+    // a thin link takes longer than the TTL.
+    const alive = await KeepAlive.request(queue.session, ttlMs, signal);
+    try {
+      const claiming = queue.call({ op: "claim", fields: { lease: alive.id } });
+      const job = (await alive.during(claiming)) as Job<V> | undefined;
+      if (job) return new Claim(queue, await alive.start(), job);
+    } catch (error) {
+      alive.abandon();
+      throw error;
+    }
+    alive.abandon();
+    return undefined;
   };
   // The write continues after an abort, so that its job is given back at once.
   const taking = take();

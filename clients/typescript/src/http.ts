@@ -5,6 +5,7 @@ import { foreign, invalid, QuorateError, refusal } from "./error.js";
 import { isPlain, parse } from "./json.js";
 import { RESPONSE_BYTES } from "./limits.js";
 import { onAbort, Stopwatch } from "./time.js";
+import { type Patience, Transfer } from "./transfer.js";
 
 export interface Request {
   method: "GET" | "POST" | "PUT" | "DELETE";
@@ -64,27 +65,33 @@ export function json<T>(reply: Reply, required: keyof T & string): T {
   return body;
 }
 
+/** Returns the bytes to send, apart from the headers. */
+export function sizeOf({ path, body = "" }: Request): number {
+  return path.length + (typeof body === "string" ? new TextEncoder().encode(body) : body).length;
+}
+
 /** Sends a request once. Rejects only if the request's signal is aborted. */
 export async function exchange(
   peer: string,
   request: Request,
-  timeoutMs: number,
+  patience: Patience,
 ): Promise<Reply | Failure> {
   const { method, body, headers, signal } = request;
   const [attempt, sent] = [new AbortController(), new Stopwatch()];
-  const timer = setTimeout(() => attempt.abort(), timeoutMs);
+  const transfer = new Transfer(peer, sizeOf(request), patience, () => attempt.abort());
   const unsubscribe = onAbort(signal, () => attempt.abort());
   try {
     // A redirect would take the request to a host that the program has not named.
     const options = { method, body, headers, redirect: "manual", signal: attempt.signal } as const;
     const response = await fetch(peer + request.path, options);
+    transfer.onHead();
     const { status } = response;
     const cursor = response.headers.get("quorate-cursor") ?? undefined;
     const stream = response.body?.getReader();
     if (status === 200 && request.isStream) {
       return { peer, sent, cursor, body: new Uint8Array(), stream };
     }
-    const bytes = await readAll(stream);
+    const bytes = await readAll(stream, (count) => transfer.onBytes(count, status === 200));
     if (status === 200) return { peer, sent, cursor, body: bytes };
     const error = refusal(status, toText(bytes));
     // A proxy may answer with a server error after it has forwarded the request.
@@ -94,20 +101,21 @@ export async function exchange(
     signal?.throwIfAborted();
     if (error instanceof QuorateError) return { error, mayBeApplied: true };
     if (!attempt.signal.aborted) return unreachable(peer, error as Error);
-    const message = `${peer} did not respond within ${Math.round(timeoutMs)} ms`;
+    const message = `${peer} did not respond within ${transfer.silentMs} ms`;
     return { error: new QuorateError("unavailable", message), mayBeApplied: true, timedOut: true };
   } finally {
-    clearTimeout(timer);
+    transfer.end();
     unsubscribe();
   }
 }
 
-async function readAll(stream: Reply["stream"]): Promise<Uint8Array> {
+async function readAll(stream: Reply["stream"], onBytes: (count: number) => void) {
   const chunks: Uint8Array[] = [];
   let size = 0;
   for (let read = await stream?.read(); read?.value; read = await stream?.read()) {
     chunks.push(read.value);
     size += read.value.length;
+    onBytes(read.value.length);
     if (size > RESPONSE_BYTES) {
       await stream?.cancel();
       throw foreign(`it is longer than ${RESPONSE_BYTES} bytes`);

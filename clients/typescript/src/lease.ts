@@ -40,11 +40,29 @@ export class KeepAlive {
 
   /** Grants a lease and starts its renewals. */
   static async grant(session: Session, ttl: number, signal?: AbortSignal): Promise<KeepAlive> {
+    return (await KeepAlive.request(session, ttl, signal)).start(signal);
+  }
+
+  /** Grants a lease that is not renewed yet. */
+  static async request(session: Session, ttl: number, signal?: AbortSignal): Promise<KeepAlive> {
     const ttlMs = milliseconds("ttlMs", ttl, TTL_LEAST);
     // With an idempotency key, a retry would return a lease of unknown age.
     const reply = await session.send({ method: "POST", path: `/v1/leases?ttl=${ttlMs}ms`, signal });
     const { lease } = json<{ lease: string }>(reply, "lease");
-    return new KeepAlive(session, lease, ttlMs, reply.sent).start(signal);
+    return new KeepAlive(session, lease, ttlMs, reply.sent);
+  }
+
+  /** Renews the lease during `work`, before `start`. The next request reports a loss. */
+  async during<T>(work: Promise<T>): Promise<T> {
+    const done = new AbortController();
+    const renew = async () => {
+      for (;;) {
+        await sleep(this.#untilRenewal(), done.signal);
+        await this.#renew(done.signal, Infinity);
+      }
+    };
+    renew().catch(() => {});
+    return work.finally(() => done.abort());
   }
 
   /** Starts the renewals. A lease whose grant was slow is first renewed once. */

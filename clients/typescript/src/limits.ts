@@ -6,6 +6,27 @@ export const CALL_TIME = 10_000;
 /** The least time between the starts of two attempts. */
 export const PAUSE = 100;
 
+/** The longest pause before a transfer is repeated: about an election on a slow link. */
+export const TRANSFER_PAUSE_MOST = 5000;
+
+/** Bytes of a request whose upload takes a noticeable time on a thin link: 2 s at `LEAST_RATE`. */
+export const LARGE_REQUEST = 8000;
+
+/** Bytes per second that are assumed of a link where its progress cannot be seen: 32 kbit/s. */
+export const LEAST_RATE = 4000;
+
+/** Bytes per second below which a body counts as silent, so that single bytes hold no call. */
+export const TRICKLE_RATE = 100;
+
+/** The time after which an upload's peer is first probed. On a fast link, the upload has ended. */
+export const FIRST_PROBE = 100;
+
+/** The pause between two probes of a peer during an upload. A probe takes about 500 bytes. */
+export const PROBE_PAUSE = 1000;
+
+/** The longest round trip of a probe, which waits in the queues that the upload fills. */
+export const ROUND_TRIP_MOST = 30_000;
+
 /** How long a step may last beyond its deadline. With less, an outcome would often be unknown. */
 export const OVERTIME = 1000;
 

@@ -1,8 +1,24 @@
 // Requests that are repeated on the best available peer, and the idempotency keys of writes.
 
 import { hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
-import { exchange, type Failure, json, type Reply, type Request, withQuery } from "./http.js";
-import { BROWSER_CONNECTIONS, CALLS, OVERTIME, PAUSE, PEER_SHARE } from "./limits.js";
+import {
+  exchange,
+  type Failure,
+  json,
+  type Reply,
+  type Request,
+  sizeOf,
+  withQuery,
+} from "./http.js";
+import {
+  BROWSER_CONNECTIONS,
+  CALLS,
+  LARGE_REQUEST,
+  OVERTIME,
+  PAUSE,
+  PEER_SHARE,
+  TRANSFER_PAUSE_MOST,
+} from "./limits.js";
 import { nonce } from "./nonce.js";
 import { type Choice, survey } from "./survey.js";
 import { abortable, sleep, within, withSignals } from "./time.js";
@@ -14,6 +30,8 @@ export interface Call extends Request {
   waitMs?: number;
   /** Whether the request frees something, and so continues while the client closes. */
   isCleanup?: boolean;
+  /** Runs whenever the transfer of an attempt makes progress. */
+  onProgress?: () => void;
 }
 
 interface Registration {
@@ -37,8 +55,8 @@ const left = (deadline: number) => Math.max(deadline - performance.now(), OVERTI
 
 /** A client's connection to whichever peer of its group is available. */
 export class Session {
-  /** Listeners that learn of a peer that has let a request time out. */
-  readonly onTimeout = new Set<(peer: string) => void>();
+  /** Listeners that learn of a peer that has let a request time out, and when that was sent. */
+  readonly onTimeout = new Set<(peer: string, sent: number) => void>();
   /** The cause of the last failed attempt, until one succeeds. */
   problem?: string;
   /** Whether a peer has ever answered. Until then, a failure may be that of a wrong address. */
@@ -132,13 +150,17 @@ export class Session {
   }
 
   async #repeat(call: Call, deadline: number, write?: Write): Promise<Reply> {
+    let isExtended = false;
+    let backoff = PAUSE;
     for (;;) {
       call.signal?.throwIfAborted();
       const began = performance.now();
+      let hasProgressed = false;
+      const onProgress = () => void (hasProgressed = true);
       try {
         const peer = this.#peer ?? (await within(left(deadline), this.#choose(), call.signal));
         if (!peer) throw new QuorateError("unavailable", this.problem ?? "no peer responded");
-        return await this.sendTo(peer, call, deadline, write);
+        return await this.sendTo(peer, { ...call, onProgress }, deadline, write);
       } catch (error) {
         call.signal?.throwIfAborted();
         // The peers of the client's own history may come back.
@@ -147,7 +169,20 @@ export class Session {
         // A peer without a leader refuses a stored token even for its status.
         if (error.code) this.hasReachedPeer = true;
         this.problem = error.message;
-        await sleep(began + PAUSE - performance.now(), call.signal);
+        const now = performance.now();
+        // A slow transfer must leave time for a failover. A peer that breaks off every transfer
+        // must not hold the call for ever.
+        if (hasProgressed && !isExtended && error.kind === "unavailable") {
+          isExtended = true;
+          deadline += now - began;
+        }
+        let pause = began + PAUSE - now;
+        // Repeating a transfer is expensive on a thin link.
+        if (hasProgressed || sizeOf(call) >= LARGE_REQUEST) {
+          pause = Math.min(backoff, deadline - now);
+          backoff = Math.min(backoff * 2, TRANSFER_PAUSE_MOST);
+        }
+        await sleep(pause, call.signal);
         if (performance.now() >= deadline) throw error;
       }
     }
@@ -162,12 +197,14 @@ export class Session {
     const headers = this.#headers(call);
     if (write?.key) headers["quorate-request"] = write.key();
     if (write?.nonce) headers["quorate-nonce"] = write.nonce;
-    const limit = peerMs / PEER_SHARE + waitMs;
-    const reply = await exchange(peer, { ...call, path, headers }, limit).catch((it: unknown) => {
+    const responseMs = peerMs / PEER_SHARE + waitMs;
+    const patience = { responseMs, silenceMs: this.timeoutMs, onProgress: call.onProgress };
+    const [request, sent] = [{ ...call, path, headers }, performance.now()];
+    const reply = await exchange(peer, request, patience).catch((reason: unknown) => {
       // A caller whose signal fires before an attempt times out must also leave a hung peer.
       this.fail(peer);
       if (write) write.mayBeApplied = true;
-      throw it;
+      throw reason;
     });
     const failure: Partial<Failure> = "error" in reply ? reply : { mayBeApplied: true };
     if (write && failure.mayBeApplied) write.mayBeApplied = true;
@@ -177,7 +214,7 @@ export class Session {
       return reply as Reply;
     }
     if ("stream" in reply) reply.stream?.cancel().catch(() => {});
-    if (failure.timedOut) this.onTimeout.forEach((listener) => listener(peer));
+    if (failure.timedOut) this.onTimeout.forEach((listener) => listener(peer, sent));
     // A peer that does not know the client may have restarted in another history.
     if (error.code === "client_expired" || is(error, "unavailable", "split_brain")) this.fail(peer);
     throw error;
@@ -215,7 +252,7 @@ export class Session {
   #choose(): Promise<string> {
     const ask = (peer: string, signal: AbortSignal) => {
       const request = { path: "/v1/status", headers: this.#headers({}), signal };
-      return exchange(peer, { method: "GET", ...request }, this.timeoutMs / 2);
+      return exchange(peer, { method: "GET", ...request }, { responseMs: this.timeoutMs / 2 });
     };
     const take = ({ peer, genesis }: Choice) => {
       this.hasReachedPeer = true;

@@ -30,13 +30,20 @@ export class Watch<T> implements AsyncIterableIterator<T> {
   readonly #changes: AsyncGenerator<T, undefined>;
   #cursor?: string;
   #reply?: Reply;
+  /** When the last bytes arrived. */
+  #heard = 0;
 
   private constructor(session: Session, source: Source<T>, { after, signal }: WatchOptions) {
     [this.#session, this.#source, this.#cursor] = [session, source, after];
     this.#changes = this.#run(signal);
     const free = session.reserveConnection();
-    // A peer that lets another request time out has probably stopped sending changes too.
-    const leave = (peer: string) => peer === this.#reply?.peer && this.#disconnect();
+    // A peer that lets another request time out has probably stopped sending changes too. On a thin
+    // link, a large change may instead have delayed that request, and must not start again.
+    const leave = (peer: string, sent: number) => {
+      if (peer === this.#reply?.peer && this.#heard < (sent + performance.now()) / 2) {
+        this.#disconnect();
+      }
+    };
     session.onTimeout.add(leave);
     const unsubscribe = onAbort(signal, () => this.#closed.abort(signal?.reason));
     const forget = onAbort(session.closed, () => this.#closed.abort(session.closed.reason));
@@ -151,6 +158,7 @@ export class Watch<T> implements AsyncIterableIterator<T> {
     const timer = setTimeout(() => this.#disconnect(), WATCH_SILENCE);
     const read = await this.#reply?.stream?.read().catch(() => undefined);
     clearTimeout(timer);
+    this.#heard = performance.now();
     return read?.value;
   }
 

@@ -24,6 +24,7 @@ test("a claim whose response was slow is renewed before it is returned", async (
   const peer = await Peer.start(context);
   const claiming = new Client(peer.url, PATIENT).queue("q").claim({ ttlMs: HOUR });
   await peer.answer({ result: 1 });
+  await peer.answer({ lease: "7" });
   const [exchange, now] = [await peer.next(), Date.now()];
   context.mock.method(Date, "now", () => now + HOUR);
   peer.respond(exchange, { result: { id: 1, value: null, deliveries: 1, lease: "7" } });
@@ -38,6 +39,7 @@ test("a job that is claimed after an abort is given back", async (context) => {
   const queue = new Client(peer.url, PATIENT).queue("q");
   const claiming = queue.claim({ ttlMs: HOUR, signal: stop.signal });
   await peer.answer({ result: 1 });
+  await peer.answer({ lease: "7" });
   const exchange = await peer.next();
   stop.abort(new Error("enough"));
   await assert.rejects(claiming, /enough/);
@@ -52,6 +54,7 @@ test("a job whose block ends without an ack comes back with a backoff", async (c
   for (const [deliveries, delay] of Object.entries({ 1: 1000, 3: 4000, 5000: 300_000 })) {
     const claiming = queue.claim({ ttlMs: HOUR });
     await peer.answer({ result: 1 });
+    await peer.answer({ lease: "7" });
     await peer.answer({ result: { id: 1, value: null, deliveries: +deliveries, lease: "7" } });
     const disposed = (await claiming)[Symbol.asyncDispose]();
     const { body } = await peer.answer({ result: null });
@@ -59,4 +62,20 @@ test("a job whose block ends without an ack comes back with a backoff", async (c
     assert.equal((await peer.answer({ revoked: true })).method, "DELETE");
     await disposed;
   }
+});
+
+test("the lease of a claim is renewed while its job arrives", async (context) => {
+  const peer = await Peer.start(context);
+  const claiming = new Client(peer.url, PATIENT).queue("q").claim({ ttlMs: HOUR });
+  await peer.answer({ result: 1 });
+  const [grant, now] = [await peer.next(), Date.now()];
+  context.mock.method(Date, "now", () => now + HOUR / 2);
+  peer.respond(grant, { lease: "7" });
+  const requests = [await peer.next(), await peer.next()];
+  const claim = requests.find(({ url }) => url.includes("/claim?"));
+  assert.ok(claim && requests.some(({ url }) => url.startsWith("/v1/leases/7/keep-alive?")));
+  assert.deepEqual(JSON.parse(claim.body), { lease: "7" });
+  peer.respond(claim, { error: "wrong_kind", message: "refused", hint: "none" }, 409);
+  await assert.rejects(claiming, { code: "wrong_kind" });
+  assert.equal((await peer.answer({ revoked: true })).method, "DELETE");
 });

@@ -63,6 +63,7 @@ test("a lock, a claim and a watch outlast an outage at their first request", asy
   const claiming = group.queue("q").claim({ ttlMs: 24 * HOUR });
   await outage();
   await peer.answer({ result: 1 });
+  await peer.answer({ lease: "2" });
   await peer.answer({ result: { id: 3, value: null, deliveries: 1, lease: "2" } });
   const job = await claiming;
   assert.equal(job.id, 3);

@@ -13,10 +13,12 @@ export interface Exchange {
   response: ServerResponse;
 }
 
-/** Answers surveys and registrations itself, and leaves other requests to the test. */
+/** Answers surveys, probes and registrations itself, and leaves other requests to the test. */
 export class Peer {
   url = "";
   genesis = "aa";
+  /** The status of the answer to the probes of an upload. */
+  probeStatus = 200;
   #clients = 0;
   readonly #pending: Exchange[] = [];
   readonly #events = new EventEmitter();
@@ -78,6 +80,7 @@ export class Peer {
   #receive(exchange: Exchange): void {
     const path = exchange.url.split("?")[0];
     if (path === "/v1/status") this.respond(exchange, { genesis: this.genesis, leader: "a" });
+    else if (path === "/ui") this.respond(exchange, "", this.probeStatus);
     else if (path === "/v1/clients") this.respond(exchange, { client: `c${++this.#clients}` });
     else this.#events.emit("request", this.#pending.push(exchange));
   }

@@ -6,8 +6,10 @@ counts from the sending of the last renewal that succeeded, on its own clocks.
 
 import asyncio
 import contextlib
+import math
 from collections.abc import Callable
 from time import monotonic
+from typing import TypeVar
 
 from ._clock import Stopwatch
 from ._encoding import duration
@@ -15,7 +17,10 @@ from ._errors import LostError, OutcomeUnknownError, QuorateError, UnavailableEr
 from ._events import Event
 from ._log import LOG
 from ._process import process
+from ._runtime import Work
 from ._session import Request, Session
+
+T = TypeVar("T")
 
 # The most time that a holder gets to stop before its lease can expire.
 _GRACE = 5.0
@@ -46,13 +51,35 @@ class Keeper:
     @classmethod
     async def grant(cls, session: Session, ttl: float, deadline: float | None = None) -> "Keeper":
         async def grant() -> Keeper:
-            # A lease whose grant is repeated has nothing attached, and expires.
-            request = Request("POST", "/v1/leases", {"ttl": duration("the TTL", ttl)})
-            reply = await session.send(request, deadline)
-            return await cls(session, reply.json()["lease"], ttl, request.sent).start(deadline)
+            return await (await cls.request(session, ttl, deadline)).start(deadline)
 
         session.check_open()
         return await session.runtime.shield(grant(), cls.abandon)
+
+    @classmethod
+    async def request(cls, session: Session, ttl: float, deadline: float | None) -> "Keeper":
+        """Grants a lease that is not renewed yet."""
+        # A lease whose grant is repeated has nothing attached, and expires.
+        request = Request("POST", "/v1/leases", {"ttl": duration("the TTL", ttl)})
+        reply = await session.send(request, deadline)
+        return cls(session, reply.json()["lease"], ttl, request.sent)
+
+    async def during(self, work: Work[T]) -> T:
+        """Renews the lease during `work`, before `start`. The next request reports a loss."""
+        runtime, done = self.session.runtime, Event()
+
+        async def renew() -> None:
+            with contextlib.suppress(QuorateError):
+                while not await runtime.wait(done, self._until_renewal()):
+                    sent = await self._renew(math.inf, lambda: done.is_set)
+                    if not done.is_set:
+                        self._renewed = sent
+
+        runtime.spawn(renew())
+        try:
+            return await work
+        finally:
+            done.set()
 
     async def start(self, deadline: float | None) -> "Keeper":
         # After a slow grant, a renewal proves that the lease still exists.
@@ -90,9 +117,11 @@ class Keeper:
             await self.session.runtime.wait(self._ended, timeout)
         return loss
 
-    async def _renew(self, deadline: float | None) -> Stopwatch:
+    async def _renew(
+        self, deadline: float | None, is_abandoned: Callable[[], bool] | None = None
+    ) -> Stopwatch:
         path = f"/v1/leases/{self.lease}/keep-alive"
-        request = Request("POST", path, attempt_time=self.attempt_time)
+        request = Request("POST", path, attempt_time=self.attempt_time, is_abandoned=is_abandoned)
         await self.session.send(request, deadline)
         return request.sent
 

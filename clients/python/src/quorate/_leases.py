@@ -7,7 +7,6 @@ from time import monotonic
 from typing import Any
 
 from ._calls import Condition, M, Resource, Step, method, operation, request_of
-from ._clock import Stopwatch
 from ._encoding import Item, dump, duration, name_segment, record, seconds
 from ._errors import LostError, OutcomeUnknownError, QuorateError, UnavailableError, is_interruption
 from ._keeper import Keeper
@@ -141,6 +140,8 @@ class _Wait:
         self._session, self._until = session, _until("wait", wait)
         # A call that does not wait for others still needs time for its requests.
         self.end = self._until if wait != 0 else monotonic() + session.timeout
+        # Only a time that the caller has chosen ends a transfer that makes progress.
+        self.transfer_end = self._until if wait != 0 else math.inf
 
     def is_over(self) -> bool:
         return monotonic() >= self._until
@@ -212,20 +213,27 @@ async def _observe(keeper: Keeper, path: str, token: str) -> None:
 
 
 async def claim(session: Session, queue: str, ttl: float, wait: float | None) -> Claim[Any]:
-    limit, arguments = _Wait(session, wait), {"ttl": duration("the TTL", checked_ttl(ttl))}
+    limit, ttl = _Wait(session, wait), checked_ttl(ttl)
 
     async def take() -> Claim[Any] | None:
-        # A retry gets the result of an earlier attempt, so the lease counts from the first.
-        began = Stopwatch()
-        request = request_of(Step("queue", queue, "claim", arguments, bool))
-        reply = await session.call(request, limit.end)
-        if (found := reply.json()["result"]) is None:
-            return None
+        # A lease that came with the job could not be renewed until the whole job had arrived, which
+        # on a thin link takes longer than the TTL.
+        keeper = await Keeper.request(session, ttl, limit.deadline())
+        job: Claim[Any] | None = None
         try:
-            keeper = await Keeper(session, found["lease"], ttl, began).start(limit.deadline())
+            request = request_of(Step("queue", queue, "claim", {"lease": keeper.lease}, bool))
+            request.until = limit.transfer_end
+            reply = await keeper.during(session.call(request, limit.end))
+            if (found := reply.json()["result"]) is not None:
+                deadline = min(limit.transfer_end, monotonic() + session.timeout)
+                job = Claim(await keeper.start(deadline), queue, record(Item, found))
         except LostError:
-            return None
-        return Claim(keeper, queue, record(Item, found))
+            # The lease has ended during an outage, so any job is available again.
+            pass
+        finally:
+            if job is None:
+                keeper.abandon()
+        return job
 
     def give_back(job: Claim[Any] | None) -> None:
         if job:
@@ -238,7 +246,7 @@ async def claim(session: Session, queue: str, ttl: float, wait: float | None) ->
             if is_available and (job := await session.runtime.shield(take(), give_back)):
                 return job
         except (UnavailableError, OutcomeUnknownError):
-            # A job that was claimed without a response comes back when its lease expires.
+            # A job that was claimed without a response comes back when its lease is revoked.
             if limit.is_over():
                 raise
             await session.pause(began)

@@ -26,6 +26,8 @@ from ._events import Event
 
 T = TypeVar("T")
 Work = Coroutine[Any, Any, T]
+# Returns False once its event is set, and True if the upload stalls before that.
+Watchdog = Callable[[Event], Work[bool]]
 
 # The session limits the calls. A limit here would let long polls delay renewals.
 _LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=128, keepalive_expiry=30)
@@ -49,12 +51,25 @@ def _shut_down(connection: Any) -> None:
             connection.shutdown(socket.SHUT_RDWR)
 
 
+def _stalled() -> httpx.TimeoutException:
+    return httpx.WriteTimeout("the upload has stalled")
+
+
+class _Uplink:
+    """A transport with one connection, so that another thread knows which socket to shut down."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        self.transport = httpx.HTTPTransport(verify=tls, limits=_LIMITS)
+        self.socket: socket.socket | None = None
+
+
 class Threads:
     def __init__(self, tls: ssl.SSLContext) -> None:
         self._tls = tls
         self._transport = httpx.HTTPTransport(verify=tls, limits=_LIMITS)
         self._mutex = threading.RLock()
         self._sockets = weakref.WeakSet[socket.socket]()
+        self._uplinks: list[_Uplink] = []
         self._exchanges = 0
         self._is_closed = False
 
@@ -111,14 +126,59 @@ class Threads:
         response = transport.handle_request(request)
         return response, response.iter_raw()
 
-    def _trace(self, event: str, details: dict[str, Any]) -> None:
-        """Records each new socket, which httpx otherwise reveals only with a response."""
+    async def upload(self, request: httpx.Request, stalls: Watchdog) -> tuple[httpx.Response, Any]:
+        """Like `open`, but ends when `stalls` says so."""
+        uplink, done, has_stalled = self._idle_uplink(), Event(), Event()
+
+        async def supervise() -> None:
+            if await stalls(done):
+                with self._mutex:
+                    if not done.is_set:
+                        has_stalled.set()
+                        if uplink.socket:
+                            _shut_down(uplink.socket)
+
+        def trace(event: str, details: dict[str, Any]) -> None:
+            if connection := self._trace(event, details):
+                with self._mutex:
+                    uplink.socket = connection
+                    if has_stalled.is_set:
+                        _shut_down(connection)
+
+        request.extensions["trace"] = trace
+        self.spawn(supervise())
+        try:
+            response = uplink.transport.handle_request(request)
+        except httpx.TransportError as error:
+            was_not_sent = isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout))
+            if has_stalled.is_set and not was_not_sent:
+                raise _stalled() from None
+            raise
+        finally:
+            with self._mutex:
+                done.set()
+        return response, self._read_and_reuse(response, uplink)
+
+    def _idle_uplink(self) -> _Uplink:
+        with self._mutex:
+            return self._uplinks.pop() if self._uplinks else _Uplink(self._tls)
+
+    def _read_and_reuse(self, response: httpx.Response, uplink: _Uplink) -> Iterator[bytes]:
+        """Only a response that was read to its end leaves its connection open."""
+        yield from response.iter_raw()
+        with self._mutex:
+            self._uplinks.append(uplink)
+
+    def _trace(self, event: str, details: dict[str, Any]) -> socket.socket | None:
+        """Records and returns each new socket, which httpx reveals only with a response."""
         if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
-            connection = details["return_value"].get_extra_info("socket")
+            connection: socket.socket = details["return_value"].get_extra_info("socket")
             with self._mutex:
                 self._sockets.add(connection)
                 if self._is_closed:
                     _shut_down(connection)
+            return connection
+        return None
 
     async def read(self, chunks: Iterator[bytes]) -> bytes:
         return next(chunks, b"")
@@ -137,6 +197,8 @@ class Threads:
         # A descriptor that is closed under another thread could be reused while that thread reads.
         if self._is_closed and not self._exchanges:
             self._transport.close()
+            for uplink in self._uplinks:
+                uplink.transport.close()
 
 
 class Tasks:
@@ -229,6 +291,18 @@ class Tasks:
         if is_stream:
             self._streams.add(response)
         return response, response.aiter_raw()
+
+    async def upload(self, request: httpx.Request, stalls: Watchdog) -> tuple[httpx.Response, Any]:
+        """Like `open`, but ends when `stalls` says so."""
+        task, done = self.spawn(self.open(request, False)), Event()
+        task.add_done_callback(lambda _: done.set())
+        try:
+            if await stalls(done) and not task.done():
+                raise _stalled()
+        except BaseException:
+            self._cancel(task)
+            raise
+        return _result(task)
 
     async def read(self, chunks: AsyncIterator[bytes]) -> bytes:
         return await anext(chunks, b"")

@@ -23,7 +23,6 @@ from ._errors import (
     SplitBrainError,
     UnavailableError,
     closed,
-    foreign,
     refusal,
 )
 from ._events import Event, Turns
@@ -32,15 +31,17 @@ from ._options import base_urls, bearer, tls_context
 from ._process import PerProcess
 from ._runtime import Runtime
 from ._survey import Status, Survey
+from ._transfer import LARGE_REQUEST, Patience, Transfers
 
 if TYPE_CHECKING:
     from ._keeper import Keeper
 
 # Reads and writes in progress. Each needs a connection, of which a small peer accepts 1,024.
 _CALLS = 32
-_CONNECT_TIME = 2.0
 # The least time between the starts of two attempts.
 _PAUSE = 0.1
+# The longest pause before a transfer is repeated: about the time of an election on a slow link.
+_TRANSFER_PAUSE_MOST = 5.0
 # The part of an attempt's time that the peer gets. Its explanation of a timeout needs the rest.
 _PEER_SHARE = 0.8
 # How long a step may last beyond its deadline. With less, a write's outcome would often be unknown.
@@ -66,7 +67,11 @@ class Request:
     silence: float | None = None
     # Whether the caller no longer wants another attempt.
     is_abandoned: Callable[[], bool] | None = None
+    # The caller's own deadline, which also ends a transfer that makes progress.
+    until: float = math.inf
     may_be_applied: bool = False
+    # Whether the transfer of the last attempt has made progress.
+    has_progressed: bool = False
     # The time since the last attempt began.
     sent: Stopwatch = dataclasses.field(default_factory=Stopwatch)
 
@@ -100,7 +105,7 @@ class _PerLoop:
     """
 
     def __init__(self, runtime: Runtime) -> None:
-        self.runtime = runtime
+        self.runtime, self.transfers = runtime, Transfers(runtime)
         self.calls, self.registering = Turns(_CALLS), Turns(1)
         self.survey: Survey | None = None
 
@@ -252,8 +257,9 @@ class Session:
         """Repeats a request until a peer serves or refuses it, or `deadline` has passed."""
         if deadline is None:
             deadline = monotonic() + self.timeout + request.wait
+        is_extended, backoff = False, _PAUSE
         while not self.is_closed:
-            began = monotonic()
+            began, request.has_progressed = monotonic(), False
             try:
                 peer = self._peer or await self._choose(deadline)
                 return await self.attempt(peer, request, deadline)
@@ -264,6 +270,15 @@ class Session:
                 if isinstance(error, SplitBrainError) and self._genesis is None:
                     raise
                 self.warnings.log("waiting for an available peer: %s", error)
+                # A slow transfer must leave time for a failover. A peer that breaks off every
+                # transfer must not hold the call for ever.
+                if request.has_progressed and not is_extended:
+                    is_extended = True
+                    deadline = min(deadline + monotonic() - began, request.until)
+                # Repeating a transfer is expensive on a thin link.
+                if request.has_progressed or len(request.content) >= LARGE_REQUEST:
+                    await self.runtime.wait(Event(), min(backoff, deadline - monotonic()))
+                    backoff = min(backoff * 2, _TRANSFER_PAUSE_MOST)
                 await self.pause(began)
                 if monotonic() >= deadline or (request.is_abandoned and request.is_abandoned()):
                     raise
@@ -297,9 +312,9 @@ class Session:
         parameters = request.parameters | {"wait": duration("wait", wait or None)}
         target = f"{request.path}?{query(parameters)}timeout_ms={int(limit * 1000)}"
         before, request.may_be_applied, request.sent = request.may_be_applied, True, Stopwatch()
+        patience = self._patience(request, limit / _PEER_SHARE, wait)
         try:
-            times = _Times(limit / _PEER_SHARE, wait, monotonic() + _left(deadline) + OVERTIME)
-            reply = await self.runtime.exchange(self._exchange(peer, target, request, times))
+            reply = await self.runtime.exchange(self._exchange(peer, target, request, patience))
         except httpx.InvalidURL:
             request.may_be_applied = before
             raise InvalidInputError("the key is too long for a URL; use a shorter one") from None
@@ -307,6 +322,8 @@ class Session:
             if isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
                 request.may_be_applied = before
             raise _silence(peer, error) from None
+        finally:
+            request.has_progressed = patience.has_progressed
         response = reply.response
         status = response.status_code
         refused = None if status == 200 else refusal(status, reply.content)
@@ -315,6 +332,7 @@ class Session:
             request.may_be_applied = before
         genesis, slash, _ = response.headers.get("quorate-cursor", "").partition("/")
         if slash and self._genesis not in (None, genesis):
+            request.has_progressed = False
             await self.runtime.discard(response)
             raise _other_history(peer, genesis, self._genesis)
         if refused:
@@ -323,37 +341,26 @@ class Session:
             self._genesis = genesis
         return reply
 
-    async def _exchange(self, peer: str, target: str, request: Request, times: "_Times") -> Reply:
-        runtime, limit = self.runtime, times.limit
-        timeouts = {
-            "connect": min(limit, _CONNECT_TIME),
-            "write": limit,
-            "read": limit + times.wait,
-        }
+    def _patience(self, request: Request, step: float, wait: float) -> Patience:
+        left = _left(request.until)
+        silence = request.silence or max(min(self.timeout, left), step)
+        return Patience(step, step + wait, silence, monotonic() + left + OVERTIME)
+
+    async def _exchange(
+        self, peer: str, target: str, request: Request, patience: Patience
+    ) -> Reply:
+        transfers, is_stream = self._loop.transfers, request.silence is not None
         outgoing = httpx.Request(
             request.method,
             f"{peer}{target}",
             headers=self._headers | request.headers,
             content=request.content,
-            extensions={"timeout": timeouts},
         )
-        reply = Reply(*await runtime.open(outgoing, request.silence is not None), peer)
-        if request.silence is not None and reply.response.status_code == 200:
-            # httpx looks this up again when the body is first read.
-            timeouts["read"] = request.silence
-            return reply
-        content = bytearray()
-        try:
-            while chunk := await runtime.read(reply.chunks):
-                content += chunk
-                if len(content) > RESPONSE_BYTES:
-                    raise foreign(f"it is longer than {RESPONSE_BYTES} bytes")
-                if monotonic() > times.end:
-                    raise httpx.ReadTimeout("its response is too slow")
-        finally:
-            await runtime.discard(reply.response)
-        reply.content = bytes(content)
-        return reply
+        response, chunks = await transfers.open(peer, outgoing, patience, is_stream)
+        if is_stream and response.status_code == 200:
+            return Reply(response, chunks, peer)
+        content = await transfers.read(response, chunks, patience, RESPONSE_BYTES)
+        return Reply(response, chunks, peer, content)
 
     async def _choose(self, deadline: float) -> str:
         loop = self._loop
@@ -381,9 +388,9 @@ class Session:
         return peer
 
     async def _status(self, peer: str) -> Status:
-        times = _Times(self.timeout / 3, 0, monotonic() + self.timeout)
+        patience = Patience(self.timeout / 3, self.timeout / 3, self.timeout / 3)
         try:
-            work = self._exchange(peer, "/v1/status", Request("GET", ""), times)
+            work = self._exchange(peer, "/v1/status", Request("GET", ""), patience)
             reply = await self.runtime.exchange(work)
         except (httpx.TransportError, ssl.SSLError) as error:
             raise _silence(peer, error) from None
@@ -418,15 +425,6 @@ class Session:
             request = Request("DELETE", f"/v1/clients/{quote(client.id)}")
             with contextlib.suppress(QuorateError):
                 await self.attempt(peer, request, monotonic())
-
-
-@dataclasses.dataclass
-class _Times:
-    # How long each step of an exchange may be silent, and how much longer a long poll may be.
-    limit: float
-    wait: float
-    # When a response that still trickles in is given up.
-    end: float
 
 
 def _left(deadline: float) -> float:
