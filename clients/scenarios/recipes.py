@@ -3,24 +3,29 @@
 Usage: recipes.py QUORATE NODE_DIRECTORY. The npm package must be installed in the directory.
 """
 
+import contextlib
+import itertools
 import re
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
-from cluster import Cluster, wait_until
-from quorate import Client
+from cluster import PATIENCE, Cluster, wait_until
+from quorate import Client, QuorateError
 
 BOOK = Path(__file__).parents[2] / "book/src"
 # The pages' limit on deliveries.
 DELIVERIES = 5
 PYTHON = """
 import logging, sys, quorate
-group, run = quorate.Client(sys.argv[1]), lambda value: 60 // value
+group = quorate.Client(sys.argv[1])
+run = lambda value: "x" * 1000 if value == "large" else 60 // value
 """
 NODE = """
 import { Client } from "quorate";
-const [group, run] = [new Client(process.argv[1]), (value) => 60n / BigInt(value)];
+const group = new Client(process.argv[1]);
+const run = (value) => (value === "large" ? "x".repeat(1000) : 60n / BigInt(value));
 """
 
 
@@ -49,9 +54,40 @@ def check(group, command, directory):
         collection.drop()
 
 
+def check_full_quota(group: Client, command: list[str], directory: str) -> None:
+    jobs, results = group.queue("jobs"), group.map("results")
+    # The result is larger than its job, so the quota refuses it.
+    job = jobs.push("large")
+    keys = (f"fill/{number}" for number in itertools.count())
+    for size in (10_000, 100, 1):
+        with contextlib.suppress(QuorateError):
+            while True:
+                group.kv.put(next(keys), "x" * size)
+    with subprocess.Popen(command, cwd=directory, stderr=subprocess.PIPE, text=True) as worker:
+        # Killing the worker ends the wait for its lines.
+        deadline = threading.Timer(PATIENCE, worker.kill)
+        deadline.start()
+        try:
+            refusals = (line for line in worker.stderr if "--max-state-bytes" in line)
+            assert len(list(itertools.islice(refusals, 3))) == 3
+            assert [found.deliveries for found in jobs.items()] == [1]
+            group.kv.delete_prefix("fill/")
+            wait_until("the result", lambda: results.get(str(job)))
+        finally:
+            deadline.cancel()
+            worker.kill()
+    for collection in (jobs, results):
+        collection.drop()
+
+
 binary, directory = sys.argv[1:]
-with Cluster(binary, size=1) as cluster, Client(url := cluster.ready()[0].url) as group:
-    check(group, [sys.executable, "-c", PYTHON + recipe("python.md"), url], directory)
+with (
+    Cluster(binary, size=1, options=["--max-state-bytes", "100kB"]) as cluster,
+    Client(url := cluster.ready()[0].url) as group,
+):
+    python = [sys.executable, "-c", PYTHON + recipe("python.md"), url]
     node = ["node", "--input-type=module", "-e", NODE + recipe("typescript.md"), url]
-    check(group, node, directory)
+    for command in (python, node):
+        check(group, command, directory)
+        check_full_quota(group, command, directory)
 print("ok: the workers of both pages")

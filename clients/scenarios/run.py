@@ -11,10 +11,15 @@ import time
 
 import scenarios
 from cluster import PATIENCE, Cluster
+from link import thin_link
 
 BENCH_ROUNDS = 9
 BENCH_WRITES = 1000
 ADMINISTRATOR = secrets.token_hex(16)
+# Drivers on thin links start one after another. Their large writes would otherwise all arrive at
+# once, and a busy machine would not commit them within the short timeout.
+STAGGERED = asyncio.Lock()
+STAGGER = 0.1
 
 
 class Driver:
@@ -54,11 +59,22 @@ class Client:
         self.environment = os.environ | {"SCENARIO_TIMEOUT": str(timeout)}
         if token:
             self.environment["SCENARIO_TOKEN"] = token
-        self.processes = []
+        self.processes, self.links = [], []
 
     async def start(self, peers=None):
         """Starts a driver that knows all peers, or the given number of them."""
-        pipe, urls = asyncio.subprocess.PIPE, [it.url for it in self.peers[:peers]]
+        return await self._start([peer.url for peer in self.peers[:peers]])
+
+    async def start_on_thin_link(self) -> Driver:
+        """Starts a driver that reaches the leader over a link of its own."""
+        link = await thin_link(self.peers[0].port)
+        self.links.append(link)
+        async with STAGGERED:
+            await asyncio.sleep(STAGGER)
+            return await self._start([f"http://127.0.0.1:{link.sockets[0].getsockname()[1]}"])
+
+    async def _start(self, urls: list[str]) -> Driver:
+        pipe = asyncio.subprocess.PIPE
         process = await asyncio.create_subprocess_exec(
             *self.command, *urls, env=self.environment, stdin=pipe, stdout=pipe, limit=16 << 20
         )
@@ -74,6 +90,8 @@ class Client:
             # After a failure, a scenario may still be reading the output.
             process.stdin.close()
             await process.wait()
+        for link in self.links:
+            link.close()
 
 
 class Barrier:
@@ -123,13 +141,14 @@ def narrow_token(peer, prefix, listed):
 
 
 async def run_phase(cluster, commands, phase, timeout, begin, listed):
-    """Runs each client twice, at the same time: as the administrator, and with a narrow token."""
+    """Runs each client as the administrator, and with a narrow token if the scenarios have one."""
     peers, began = cluster.ready(), time.monotonic()
     tokens = {}
     for name in commands:
         narrow = f"{name}-narrow-{phase}"
         tokens[name, f"{name}-{phase}"] = ADMINISTRATOR
-        tokens[name, narrow] = narrow_token(peers[0], narrow, listed)
+        if all(hasattr(scenario, "grants") for scenario in listed):
+            tokens[name, narrow] = narrow_token(peers[0], narrow, listed)
     # The check's reads make every peer apply the tokens.
     peers = cluster.ready()
     clients = [Client(it, commands[name], peers, timeout, tokens[name, it]) for name, it in tokens]
@@ -170,6 +189,7 @@ async def bench(cluster, commands):
 async def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bench", action="store_true", help="run the benchmark instead")
+    parser.add_argument("--phase", choices=[name for name, *_ in scenarios.PHASES], help="run one")
     parser.add_argument("quorate", help="the path of the command")
     parser.add_argument("drivers", nargs="+", metavar="NAME=COMMAND", help="a client's driver")
     options = parser.parse_args()
@@ -181,7 +201,8 @@ async def main():
             await bench(cluster, commands)
         else:
             for phase in scenarios.PHASES:
-                await run_phase(cluster, commands, *phase)
+                if options.phase in (None, phase[0]):
+                    await run_phase(cluster, commands, *phase)
 
 
 asyncio.run(main())

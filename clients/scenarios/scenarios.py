@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 # The TTL of a lease that must survive: an attempt on a paused peer and an election fit into it.
 TTL = 16
@@ -11,6 +13,9 @@ DOCUMENT = {
     "numbers": [0, -1, 1.5, BIG, -(2**63), 2**64 - 1],
     "nested": {"none": None, "flag": True, "empty": [], "__proto__": 1, "value_base64": "YQ=="},
 }
+# About the largest value of a collection, and the most bytes of a key and its value in `kv`.
+LARGEST = "v" * 999_990
+LARGEST_PAIR = 2**20 - 15
 ODD = "a/b c+d%2F?e#f&g=é"
 
 
@@ -469,6 +474,52 @@ async def waits_outlast_the_outage(driver, fault):
     assert await waits[2] > 0
 
 
+async def largest_bodies_cross_a_thin_link(driver: Any) -> None:
+    """Each request takes longer than the client's timeout. They run at once, on several links."""
+    name = driver.name
+
+    async def key_value(far: Any) -> None:
+        kv, key = far.collection("kv", ""), name("largest")
+        value = "k" * (LARGEST_PAIR - len(key))
+        await kv("put", key=key, value=value)
+        await gives(kv("get", key=key), [value])
+
+    async def collection(far: Any) -> None:
+        await far.collection("map", "map")("insert", key="a", value=LARGEST)
+        await gives(far.collection("map", "map")("get", key="a"), [LARGEST])
+
+    async def job(far: Any) -> None:
+        pushed = await far.collection("queue", "jobs")("push", value=LARGEST)
+        # The job arrives later than its TTL.
+        await gives(claim(far, "jobs", "job", ttl=10.5), [pushed, LARGEST, 1])
+        await far.send("ack", claim="job")
+
+    async def transaction(far: Any) -> None:
+        # JSON takes six bytes for this character, so the body has almost 2 MiB.
+        insert = {"op": "insert", "name": name("escaped"), "key": "a", "value": "\x01" * 349_000}
+        await gives(transact(far, then=[insert]), True)
+
+    async def listings(far: Any) -> None:
+        key = name("page/")
+        await driver.collection("list", "page")("push", value=LARGEST, end="back")
+        await driver.collection("kv", "")("put", key=key, value=LARGEST)
+        await gives(far.collection("list", "page")("items"), [LARGEST])
+        await gives(far.collection("kv", "")("items", prefix=key), [[key, LARGEST]])
+
+    async def watch_and_result_of_a_write(far: Any) -> None:
+        await far.send("watch", as_="watch", kind="map", name=name("watched"))
+        await driver.collection("map", "watched")("insert", key="a", value=LARGEST)
+        await gives(change(far, "watch"), ["put", "a", LARGEST])
+        await driver.collection("list", "popped")("push", value=LARGEST, end="back")
+        await gives(far.collection("list", "popped")("pop", end="back"), [LARGEST])
+
+    async def run(kind: Callable[[Any], Awaitable[None]]) -> None:
+        await kind(await driver.client.start_on_thin_link())
+
+    kinds = [listings, transaction, key_value, collection, job, watch_and_result_of_a_write]
+    await asyncio.gather(*map(run, kinds))
+
+
 OPERATIONS = [
     *(maps, sets, lists, cells, counters, priority_queues, queues),
     *(create_and_drop, pages, bad_input, transactions, key_values, watches, leases),
@@ -483,6 +534,7 @@ NO_QUORUM = [
 # and its scenarios. The timeout is short only where a scenario waits for an attempt to time out.
 PHASES = [
     ("healthy", 60, None, OPERATIONS),
+    ("thin-link", 9, None, [largest_bodies_cross_a_thin_link]),
     ("killed", 30, lambda peers: peers[0].kill(), FAILOVER),
     ("paused", 12, lambda peers: peers[0].pause(), FAILOVER),
     ("no-quorum", 9, lambda peers: [peer.pause() for peer in peers[:2]], NO_QUORUM),
