@@ -368,7 +368,8 @@ pub enum Verdict {
         /// The resume point if the chunk ends inside a leaf that is too large for one chunk: the
         /// rank of the leaf's first item, and the offset after this part.
         unfinished: Option<(u64, u64)>,
-        /// The large values that still need their pieces, as (rank, number of pieces).
+        /// The large values that still need pieces, as (rank, number of pieces). The number ends at
+        /// the last missing piece, because local data may have the others.
         pieces: Vec<(u64, u64)>,
         /// The size of the delivered keys and values, in bytes.
         bytes: u64,
@@ -377,9 +378,9 @@ pub enum Verdict {
     Outlined {
         /// Ranks that local data already has. The restore reuses them.
         here: Vec<(u64, u64)>,
-        /// Inner nodes that differ from local data. Some of their children may still match.
+        /// Nodes that differ from local data. Some of their children or items may still match.
         nodes: Vec<(u64, u64)>,
-        /// Leaves that must be fetched.
+        /// Ranges that can be fetched whole. A leaf that is in `nodes` too may be repaired instead.
         leaves: Vec<(u64, u64)>,
     },
     /// The chunk is valid but adds nothing new.

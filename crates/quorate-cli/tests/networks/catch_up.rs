@@ -1,6 +1,6 @@
-//! Restores over a slow link: bytes sent, optional compression and BBR congestion control.
+//! Restores over a slow link: bytes sent, compression, BBR, a lost snapshot, and faster writes.
 
-use quorate_tests::{Up, settles};
+use quorate_tests::{Request, Up, settles};
 
 use crate::lan::{Host, Lan, ticket, wait_for_group};
 
@@ -67,4 +67,90 @@ fn a_provider_with_bbr_outlives_a_joiner_that_dies_during_its_restore() {
     });
     let _joiner = lan.hosts[2].up(&join);
     wait_for_state(&lan.hosts[2]);
+}
+
+#[test]
+fn a_joiner_that_outlives_its_snapshot_fetches_only_the_rest_and_the_changed_values() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let (host, late) = (&lan.hosts[0], &lan.hosts[1]);
+    let (keys, value_bytes) = (400, 8_000);
+    host.throttle("8mbit");
+    let provider = host.up(&format!("{UP} --bootstrap alone --no-compression"));
+    let ticket = ticket(&provider);
+    let join = format!("--data-dir data --listen 0.0.0.0:7000 --reader --peer {ticket}");
+    for key in (0..keys).chain(0..keys / 10) {
+        host.put(&format!("key-{key}"), &vec![0; value_bytes]);
+    }
+    let state_bytes = (keys * value_bytes) as u64;
+    let has_state = |status: &serde_json::Value| status["items"].as_u64() >= Some(keys as u64);
+
+    let joiner = late.up(&join);
+    settles("three quarters are restored", || {
+        let status = late.get("/v1/status");
+        let is_far = status["session"]["bytes"].as_u64() >= Some(state_bytes * 3 / 4);
+        (is_far || has_state(&status))
+            .then_some(())
+            .ok_or_else(|| status.to_string())
+    });
+    drop(joiner);
+    settles("the snapshot has expired", || {
+        match metric(host, "quorate_sync_snapshots_held") {
+            Some(0) => Ok(()),
+            held => Err(format!("{held:?} snapshots are held")),
+        }
+    });
+    // Nearly every leaf has one of these keys.
+    for key in (0..keys).step_by(16) {
+        host.put(&format!("key-{key}"), &vec![1; value_bytes]);
+    }
+
+    let before = host.sent();
+    let _joiner = late.up(&join);
+    late.assert_value("key-16", &vec![1; value_bytes]);
+    let sent = host.sent() - before;
+    assert!(sent < state_bytes * 6 / 10, "{sent} of {state_bytes} bytes");
+}
+
+#[test]
+fn writes_that_outrun_the_link_are_reported_with_both_rates_until_they_end() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let (host, late) = (&lan.hosts[0], &lan.hosts[1]);
+    let (_provider, join) = provider(host, "--no-compression");
+    host.throttle("1mbit");
+    let joiner = late.up(&join);
+    let has_rates = |text: &str| text.matches("B/s").count() == 2;
+    settles("the joiner and the leader report both rates", || {
+        host.put("key-0", &[7; 400_000]);
+        let ready = late.send(&Request::get("/readyz"));
+        let ready = ready.map(|response| String::from_utf8_lossy(&response.body).into_owned());
+        let texts = [
+            late.get("/v1/status")["lag_warning"].to_string(),
+            ready.unwrap_or_default(),
+            host.get("/v1/members").to_string(),
+        ];
+        let is_reported = texts.iter().all(|text| has_rates(text))
+            && metric(late, "quorate_sync_outrun") == Some(1);
+        is_reported.then_some(()).ok_or_else(|| texts.join("\n"))
+    });
+    settles("the joiner's log has both rates", || {
+        host.put("key-0", &[7; 400_000]);
+        let log = joiner.lines().join("\n");
+        log.lines().any(has_rates).then_some(()).ok_or(log)
+    });
+
+    host.throttle("1gbit");
+    wait_for_state(late);
+    settles("the reports have ended", || {
+        let texts = format!("{} {}", late.get("/v1/status"), host.get("/v1/members"));
+        (!texts.contains("lag_warning")).then_some(()).ok_or(texts)
+    });
+}
+
+/// Returns the value of a gauge that has one series.
+fn metric(host: &Host, name: &str) -> Option<u64> {
+    let text = String::from_utf8(host.send(&Request::get("/metrics"))?.body.to_vec()).ok()?;
+    let line = text
+        .lines()
+        .find(|line| line.starts_with(&format!("{name}{{")))?;
+    line.rsplit(' ').next()?.parse().ok()
 }

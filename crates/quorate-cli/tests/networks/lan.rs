@@ -167,7 +167,7 @@ impl Host {
     pub(crate) fn throttle(&self, rate: &str) {
         let filter = format!("tbf rate {rate} burst 64kb latency 50ms");
         self.namespace
-            .run(&format!("tc qdisc add dev eth0 root {filter}"));
+            .run(&format!("tc qdisc replace dev eth0 root {filter}"));
     }
 
     /// Returns the bytes that a throttled host has sent.

@@ -47,8 +47,8 @@ pub(super) struct CatchUp {
 /// Staged entries may take one byte for this many of the snapshot.
 ///
 /// On a shared link, a byte of entries costs the same before and after the install. Before it, the
-/// byte is wasted if the snapshot expires, and it keeps later writes to a key from replacing earlier
-/// ones in a difference.
+/// byte is wasted if the snapshot expires, and it keeps later writes to a key from replacing
+/// earlier ones in a difference.
 const STAGED_SHARE: u64 = 16;
 
 impl Group {

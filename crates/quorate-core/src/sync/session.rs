@@ -353,8 +353,8 @@ impl Session {
     pub fn on_gathered(&mut self, now: Time, more: bool, any: bool, out: &mut Vec<SyncOut>) {
         self.now = now;
         // The answer to an earlier `Gather` may have ended the wait for this one.
-        let is_awaited = matches!(self.own, LocalData::Gathering(_));
-        if !is_awaited && !(more && self.phase == Phase::Fetching) {
+        let is_unfinished = more && self.phase == Phase::Fetching;
+        if !is_unfinished && !matches!(self.own, LocalData::Gathering(_)) {
             return;
         }
         self.progressed_at = now;

@@ -59,7 +59,7 @@ pub struct Assembly {
     told: BTreeMap<(u64, u64), Sealed>,
     /// Changed leaves of which items are missing, by the rank of their first item.
     patches: BTreeMap<u64, Patch>,
-    /// The encoded items of a staging file, whose leaves are not known.
+    /// The chunks of single items in a staging file, whose leaves are not known.
     loose: Vec<Bytes>,
     /// The proofs of the received chunks, by each chunk's first rank. Used for relaying.
     skeletons: BTreeMap<u64, Skeleton>,

@@ -118,7 +118,7 @@ impl Lag {
             is_exact: false,
             received: ended.entry_bytes + ended.chunk_bytes,
         });
-        // The leader's answer comes a round trip later, and the verdict must not flicker until then.
+        // The leader's answer comes a round trip later. The verdict must not flicker until then.
         let is_behind = received < ended.commit;
         if !is_behind || !self.samples.iter().rev().take(3).any(|one| one.is_exact) {
             self.verdict = self.judge();
@@ -220,7 +220,7 @@ impl Raft {
         out.sync_messages.push((leader, message));
     }
 
-    /// On the leader: records a follower's verdict, and tells it the size of the `measured` entries.
+    /// On the leader: records a follower's verdict, and tells it the size of `measured` entries.
     pub(crate) fn on_lag(
         &mut self,
         from: Member,

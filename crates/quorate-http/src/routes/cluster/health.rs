@@ -68,7 +68,9 @@ pub(crate) async fn readyz(
     // Probes usually give up after a second, so a known stall is reported without waiting.
     let status = app.group.status();
     let stall = || status.stall().map(|stall| stall.to_string());
-    if let Some(why) = super::warnings::lag_warning(&status).or_else(stall) {
+    // Without a leader, the rates are old, and the stall says more.
+    let lag = status.leader.and(super::warnings::lag_warning(&status));
+    if let Some(why) = lag.or_else(stall) {
         return Err(not_ready(why));
     }
     // A linearizable read also proves that this peer has applied all that was committed.

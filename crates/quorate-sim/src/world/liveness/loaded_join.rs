@@ -13,7 +13,10 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use quorate_core::{Index, unstable::outrun_member};
+use quorate_core::{
+    Index,
+    unstable::{outrun_member, tunnel},
+};
 
 use crate::{
     scenario::{
@@ -89,6 +92,16 @@ impl World {
             self.require_catch_up(&mut trial, average);
         } else if plan.average_rate(Duration::ZERO) * 5 <= plan.writes * 4 {
             self.require_report(&mut trial);
+        }
+        if plan.outage == Outage::Tunnel {
+            // A write that is in a tunnel when a direct link replaces it has an unknown outcome.
+            self.heal();
+            let is_direct = |world: &Self| {
+                world
+                    .view(joiner)
+                    .is_some_and(|view| tunnel(&view).is_none())
+            };
+            self.run_until(REPORT_WITHIN * 4, is_direct);
         }
     }
 

@@ -109,10 +109,8 @@ impl Assembly {
 
     /// Keeps the items of a chunk without their leaves, for the next snapshot to find.
     pub(crate) fn keep_loose(&mut self, chunk: &[u8]) {
-        for (_, item) in parse_items(chunk) {
-            self.bytes += item.len() as u64;
-            self.loose.push(Bytes::copy_from_slice(item));
-        }
+        self.bytes += chunk.len() as u64;
+        self.loose.push(Bytes::copy_from_slice(chunk));
     }
 
     /// Keeps the patch's leaf if it is complete and correct, and adds the outcome to `result`.

@@ -9,6 +9,7 @@ use crate::tree::{
     codec::Reader,
     local_index::LocalNodeIndex,
     node::{Child, Hashed, Kind},
+    patch::parse_items,
     sketch::read_item,
 };
 
@@ -64,7 +65,10 @@ impl Assembly {
 
     /// Removes the encoded items of the leaves that are incomplete.
     pub(in crate::tree) fn take_loose(&mut self) -> Vec<Bytes> {
-        let mut loose = std::mem::take(&mut self.loose);
+        let mut loose = Vec::new();
+        for chunk in std::mem::take(&mut self.loose) {
+            loose.extend(parse_items(&chunk).map(|(_, item)| Bytes::copy_from_slice(item)));
+        }
         for patch in std::mem::take(&mut self.patches).into_values() {
             loose.extend(patch.into_loose());
         }
