@@ -1,7 +1,7 @@
 //! A group of `quorate up` processes, and the peers that join it.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicU16, Ordering::Relaxed},
     time::Instant,
 };
@@ -18,11 +18,16 @@ use crate::{
     wait,
 };
 
+/// The allocator's settings that the book recommends for a peer with little memory.
+const SMALL_PEER: &str = "MIMALLOC_ALLOW_THP=0 MIMALLOC_PURGE_DELAY=0";
+
 /// A `quorate` binary, and the user's options for its peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     pub(crate) path: PathBuf,
     pub(crate) flags: Vec<String>,
+    /// The memory limit that each peer sees.
+    pub(crate) memory_mib: Option<u64>,
 }
 
 impl Program {
@@ -32,6 +37,28 @@ impl Program {
             self.flags.push("--profile=wan".to_owned());
         }
         self
+    }
+
+    pub(crate) fn with_memory(mut self, mib: u64) -> Self {
+        self.memory_mib = Some(mib);
+        self
+    }
+
+    fn start(&self, host: &Host, port: u16, arguments: &[String]) -> anyhow::Result<Server> {
+        let Some(mib) = self.memory_mib else {
+            return Server::start(host, port, &self.path, arguments);
+        };
+        // A private mount shows the limit as that of a cgroup, so the machine's cgroups stay as
+        // they are. Nothing enforces the limit, and a row reports the peak instead.
+        let script = format!(
+            "mount -t tmpfs limit /sys/fs/cgroup && echo {} > /sys/fs/cgroup/memory.max && \
+             exec env {SMALL_PEER} \"$0\" \"$@\"",
+            mib << 20
+        );
+        let path = self.path.to_str().context("the path is not UTF-8")?;
+        let wrapper = ["--mount", "sh", "-c", &script, path].map(str::to_owned);
+        let arguments = [&wrapper, arguments].concat();
+        Server::start(host, port, Path::new("unshare"), &arguments)
     }
 }
 
@@ -86,8 +113,8 @@ impl Group {
     ///
     /// The state is written twice, so that a joiner restores a snapshot instead of the longer log.
     pub(crate) fn load(&self, state: &State) -> anyhow::Result<()> {
-        self.import(state)?;
-        self.import(state)?;
+        self.import(state.entries())?;
+        self.import(state.entries())?;
         self.flush()?;
         wait::pause(SETTLE)
     }
@@ -122,6 +149,17 @@ impl Group {
         })
     }
 
+    pub(crate) fn is_led_by_first_member(&self) -> anyhow::Result<bool> {
+        Ok(self.members[0].status()?["role"] == "leader")
+    }
+
+    /// Returns the highest peak RSS among the members.
+    pub(crate) fn peak_rss_mib(&self) -> anyhow::Result<u64> {
+        self.members.iter().try_fold(0, |highest, member| {
+            Ok(highest.max(member.0.peak_rss_mib()?))
+        })
+    }
+
     /// Members start one at a time, because the handshakes of twelve would starve two cores.
     fn add_member(&mut self, host: &Host) -> anyhow::Result<()> {
         let member = if self.members.is_empty() {
@@ -152,11 +190,15 @@ impl Group {
         let words = [&["up", "--json", &listen, &http, storage], role].concat();
         let mut arguments = Vec::from_iter(words.into_iter().map(str::to_owned));
         arguments.extend_from_slice(&self.program.flags);
-        Server::start(host, port, &self.program.path, &arguments).map(Peer)
+        self.program.start(host, port, &arguments).map(Peer)
     }
 
-    fn import(&self, state: &State) -> anyhow::Result<()> {
-        let (mut entries, mut body) = (state.entries().peekable(), String::new());
+    /// Writes `entries` through the first member.
+    pub(crate) fn import<'a>(
+        &self,
+        entries: impl Iterator<Item = (String, &'a [u8])>,
+    ) -> anyhow::Result<()> {
+        let (mut entries, mut body) = (entries.peekable(), String::new());
         while let Some((key, value)) = entries.next() {
             let value = BASE64.encode(value);
             body += &format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n");
@@ -177,6 +219,12 @@ impl Peer {
     pub(crate) fn read_local(&self, key: &str) -> Option<Vec<u8>> {
         let path = format!("/v1/kv/{key}?consistency=local&timeout_ms=100");
         self.0.request("GET", &path, None).ok()
+    }
+
+    /// Returns the verified share of the items during a restore.
+    pub(crate) fn restored_percent(&self) -> Option<u64> {
+        let session = &self.status().ok()?["session"];
+        (100 * session["items"].as_u64()?).checked_div(session["items_total"].as_u64()?)
     }
 
     /// Returns whether the peer has the whole state within [`JOIN`] of `began`.

@@ -9,7 +9,7 @@ use std::{
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     thread::{self, JoinHandle},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, ensure};
@@ -33,6 +33,7 @@ pub(crate) struct Link {
     pub(crate) near: Host,
     /// The host of the joiner.
     pub(crate) far: Host,
+    pub(crate) shape: Shape,
     downstream: Forwarder,
     upstream: Forwarder,
 }
@@ -44,6 +45,12 @@ pub(crate) struct Delivered {
     pub(crate) other: u64,
 }
 
+impl Delivered {
+    pub(crate) fn total(self) -> u64 {
+        self.tcp + self.other
+    }
+}
+
 impl Link {
     pub(crate) fn new(shape: Shape) -> anyhow::Result<Self> {
         let ((near, near_device), (far, far_device)) = (endpoint(1)?, endpoint(2)?);
@@ -51,9 +58,22 @@ impl Link {
         Ok(Self {
             near,
             far,
+            shape,
             downstream: Forwarder::start(near_device.clone(), far_device.clone(), bottleneck(1)),
             upstream: Forwarder::start(far_device, near_device, bottleneck(2)),
         })
+    }
+
+    /// Drops all packets for a while. The devices stay up, so neither host is told.
+    pub(crate) fn fail_for(&self, time: Duration) -> anyhow::Result<()> {
+        let set_down = |is_down| {
+            self.downstream.shared.is_down.store(is_down, Relaxed);
+            self.upstream.shared.is_down.store(is_down, Relaxed);
+        };
+        set_down(true);
+        wait::pause(time)?;
+        set_down(false);
+        Ok(())
     }
 
     /// Fails if the link has stopped, so that a broken link is not reported as a slow join.
@@ -88,6 +108,7 @@ struct Forwarder {
 #[derive(Default, Debug)]
 struct Shared {
     stop: AtomicBool,
+    is_down: AtomicBool,
     tcp: AtomicU64,
     other: AtomicU64,
 }
@@ -133,6 +154,9 @@ fn forward(
             Err(error) => return Err(error.into()),
         }
         while let Some(packet) = bottleneck.pop(Instant::now()) {
+            if shared.is_down.load(Relaxed) {
+                continue;
+            }
             let counter = if is_tcp(&packet) {
                 &shared.tcp
             } else {

@@ -19,6 +19,7 @@ mod server;
 mod state;
 mod table;
 mod wait;
+mod writer;
 
 use std::{process::ExitCode, time::Instant};
 

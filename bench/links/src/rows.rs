@@ -2,11 +2,14 @@
 
 mod crowd;
 mod fairness;
+mod heavy_writes;
 mod large_group;
+mod outages;
 mod received;
+mod thin_uplink;
 mod wire_time;
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use clap::ValueEnum;
 
@@ -28,6 +31,22 @@ pub(crate) enum Row {
     LinkWrites,
     /// 20 MB over 50 Mbit/s and 50 ms with 1 % loss, from 3 members
     LinkLoss,
+    /// 1 MB over 256 kbit/s and 600 ms, from 9 members
+    LinkSatellite,
+    /// The elections that joins cause while the leader has an uplink of 256 kbit/s
+    ThinUplink,
+    /// The time from the end of an outage until a restore transfers again
+    Reconnect,
+    /// Copies of 10 MB received over a link that is up for 10 s and down for 12 s
+    Flapping,
+    /// Copies received after a joiner was stopped at 90 % for 15 s
+    #[value(name = "resume-15s")]
+    Resume15s,
+    /// The same after 5 minutes
+    #[value(name = "resume-5min")]
+    Resume5min,
+    /// 75 MB over 40 Mbit/s while writes take 75 % of the link, with 512 MiB per peer
+    HeavyWrites,
     /// Copies of the state that a joiner receives from 3 members
     #[value(name = "copies-3")]
     Copies3,
@@ -53,7 +72,7 @@ pub(crate) enum Row {
 const CLEAN: Case = Case {
     keys: 20_000,
     members: 3,
-    shape: shape(20, 50, 0),
+    shape: Shape::clean(20_000, 50),
     write_percent: 0,
     target: "at most 1.3",
 };
@@ -61,12 +80,12 @@ const CLEAN: Case = Case {
 const THIN: Case = Case {
     keys: 8_000,
     members: 5,
-    shape: shape(4, 50, 0),
+    shape: Shape::clean(4_000, 50),
     ..CLEAN
 };
 
 const THINNEST: Case = Case {
-    shape: shape(2, 100, 0),
+    shape: Shape::clean(2_000, 100),
     ..THIN
 };
 
@@ -77,9 +96,20 @@ const WRITTEN: Case = Case {
 };
 
 const LOSSY: Case = Case {
-    shape: shape(50, 50, 1),
-    target: "at most 2",
+    shape: Shape {
+        loss_percent: 1,
+        ..Shape::clean(50_000, 50)
+    },
+    target: "at most 1.7",
     ..CLEAN
+};
+
+const SATELLITE: Case = Case {
+    keys: 1_000,
+    members: 9,
+    shape: Shape::clean(256, 600),
+    write_percent: 0,
+    target: "at most 2",
 };
 
 impl Row {
@@ -90,6 +120,13 @@ impl Row {
             Self::Link20 => wire_time::measure(options, CLEAN),
             Self::LinkWrites => wire_time::measure(options, WRITTEN),
             Self::LinkLoss => wire_time::measure(options, LOSSY),
+            Self::LinkSatellite => wire_time::measure(options, SATELLITE),
+            Self::ThinUplink => thin_uplink::measure(options),
+            Self::Reconnect => outages::reconnect(options),
+            Self::Flapping => outages::flapping(options),
+            Self::Resume15s => outages::resume(options, Duration::from_secs(15)),
+            Self::Resume5min => outages::resume(options, Duration::from_secs(300)),
+            Self::HeavyWrites => heavy_writes::measure(options),
             Self::Copies3 => received::copies(options, 3),
             Self::Copies12 => received::copies(options, 12),
             Self::Crowd => return crowd::measure(options),
@@ -107,13 +144,5 @@ impl fmt::Display for Row {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let value = self.to_possible_value().expect("no row is hidden");
         out.write_str(value.get_name())
-    }
-}
-
-const fn shape(mbit: u32, round_trip_ms: u64, loss_percent: u8) -> Shape {
-    Shape {
-        mbit,
-        round_trip_ms,
-        loss_percent,
     }
 }

@@ -2,9 +2,9 @@
 
 use std::{
     fs::{self, File},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
 
@@ -22,6 +22,8 @@ use crate::{
 pub(crate) struct Server {
     host: Host,
     port: u16,
+    program: PathBuf,
+    arguments: Vec<String>,
     agent: Agent,
     process: Mutex<Child>,
     directory: TempDir,
@@ -36,24 +38,39 @@ impl Server {
         arguments: &[String],
     ) -> anyhow::Result<Self> {
         let directory = TempDir::with_prefix("bench-links-")?;
-        let (mut command, path) = (Command::new(program), directory.path());
-        // The server must not find the user's own peers, secrets or options.
-        command.env_clear().current_dir(path).args(arguments);
-        command.env("HOME", path).env("XDG_RUNTIME_DIR", path);
-        command.stdin(Stdio::null());
-        command.stdout(File::create(path.join("stdout"))?);
-        command.stderr(File::create(path.join("stderr"))?);
-        let process = host.namespace.enter(|| Ok(command.spawn()?));
-        let process = process.with_context(|| format!("cannot start {}", program.display()))?;
+        let process = spawn(host, directory.path(), program, arguments)?;
         let config = Agent::config_builder().timeout_global(Some(REQUEST));
         let config = config.proxy(None).http_status_as_error(false);
         Ok(Self {
             host: host.clone(),
             port,
+            program: program.to_owned(),
+            arguments: arguments.to_vec(),
             agent: config.build().into(),
             process: Mutex::new(process),
             directory,
         })
+    }
+
+    /// Ends the process as a crash would, and keeps its directory.
+    pub(crate) fn kill(&self) {
+        let mut process = self.process();
+        // The only possible error is that the process has already ended.
+        drop(process.kill().and_then(|()| process.wait()));
+    }
+
+    /// Starts a killed process again, in the same directory.
+    pub(crate) fn restart(&self) -> anyhow::Result<()> {
+        let directory = self.directory.path();
+        *self.process() = spawn(&self.host, directory, &self.program, &self.arguments)?;
+        Ok(())
+    }
+
+    pub(crate) fn peak_rss_mib(&self) -> anyhow::Result<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.process().id()))?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        let kibibytes = line.and_then(|line| line.split_whitespace().next());
+        Ok(kibibytes.context("the process has ended")?.parse::<u64>()? >> 10)
     }
 
     /// Returns the body of the response. Any status other than 2xx is an error.
@@ -95,8 +112,7 @@ impl Server {
     }
 
     pub(crate) fn ensure_running(&self) -> anyhow::Result<()> {
-        let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
-        match process.try_wait()? {
+        match self.process().try_wait()? {
             None => Ok(()),
             Some(status) => bail!("a server ended with {status}:\n{}", self.log()),
         }
@@ -104,6 +120,10 @@ impl Server {
 
     pub(crate) fn stdout(&self) -> String {
         self.read("stdout")
+    }
+
+    fn process(&self) -> MutexGuard<'_, Child> {
+        self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn log(&self) -> String {
@@ -119,9 +139,18 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let process = self.process.get_mut();
-        let process = process.unwrap_or_else(PoisonError::into_inner);
-        // The only possible error is that the process has already ended.
-        drop(process.kill().and_then(|()| process.wait()));
+        self.kill();
     }
+}
+
+fn spawn(host: &Host, path: &Path, program: &Path, arguments: &[String]) -> anyhow::Result<Child> {
+    let mut command = Command::new(program);
+    // The server must not find the user's own peers, secrets or options.
+    command.env_clear().current_dir(path).args(arguments);
+    command.env("HOME", path).env("XDG_RUNTIME_DIR", path);
+    command.stdin(Stdio::null());
+    command.stdout(File::create(path.join("stdout"))?);
+    command.stderr(File::create(path.join("stderr"))?);
+    let process = host.namespace.enter(|| Ok(command.spawn()?));
+    process.with_context(|| format!("cannot start {}", program.display()))
 }

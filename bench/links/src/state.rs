@@ -13,7 +13,11 @@ pub(crate) struct State {
 impl State {
     /// Makes incompressible values of 1,000 bytes.
     pub(crate) fn random(keys: usize) -> Self {
-        Self::generate(keys, |random| random_bytes(random, 1000))
+        Self::random_values(keys, 1000)
+    }
+
+    pub(crate) fn random_values(keys: usize, value_bytes: usize) -> Self {
+        Self::generate(keys, |random| random_bytes(random, value_bytes))
     }
 
     /// Makes JSON documents of about 450 bytes: orders with four lines each.
@@ -23,7 +27,16 @@ impl State {
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (String, &[u8])> {
         let numbered = self.values.iter().enumerate();
-        numbered.map(|(number, value)| (format!("k{number:07}"), &value[..]))
+        numbered.map(|(number, value)| (key(number), &value[..]))
+    }
+
+    pub(crate) fn keys(&self) -> usize {
+        self.values.len()
+    }
+
+    /// Returns the mean size of a value.
+    pub(crate) fn value_bytes(&self) -> usize {
+        self.bytes() / self.keys()
     }
 
     /// Returns the bytes of the values, which are one copy of the state.
@@ -45,6 +58,10 @@ impl State {
         let values = (0..keys).map(|_| value(&mut random)).collect();
         Self { values }
     }
+}
+
+pub(crate) fn key(number: usize) -> String {
+    format!("k{number:07}")
 }
 
 pub(crate) fn random_bytes(random: &mut Rng, length: usize) -> Vec<u8> {

@@ -20,6 +20,7 @@ use crate::{limits::REQUEST, link::Link, options::Options, state::State, table::
 const HEAD_START: Duration = Duration::from_secs(5);
 
 pub(super) fn measure(options: &Options, case: Case) -> anyhow::Result<Line> {
+    let case = case.with(options);
     let state = State::random(options.scaled(case.keys));
     let link = Link::new(case.shape)?;
     let group = loaded_group(options, case, &link, &state)?;
@@ -45,7 +46,7 @@ pub(super) fn measure(options: &Options, case: Case) -> anyhow::Result<Line> {
             "{share:.0} % ({restore:.1} against {tcp:.1} Mbit/s, {seconds:.1} s{end})"
         ),
         etcd: None,
-        target: "about 50 %",
+        target: "at most 65 %",
         elections: group.term()? - term,
     })
 }

@@ -15,11 +15,12 @@ use crate::{
     etcd::{self, Etcd},
     group::{Group, Storage},
     limits::JOIN,
-    link::Link,
+    link::{Delivered, Link},
     options::Options,
     state::{LAST_KEY, State, random_bytes},
     table::{Line, figure},
     wait,
+    writer::is_current,
 };
 
 /// The size of a value that is written during a join.
@@ -27,9 +28,6 @@ const WRITE_BYTES: usize = 16_000;
 
 /// The writes cycle through this many keys, so that the state hardly grows.
 const WRITE_KEYS: usize = 50;
-
-/// Under writes, a joiner is current once it lags by less than this.
-const CURRENT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Case {
@@ -41,7 +39,19 @@ pub(super) struct Case {
     pub(super) target: &'static str,
 }
 
+impl Case {
+    /// Applies the options that change a row's link and members.
+    pub(super) fn with(self, options: &Options) -> Self {
+        Self {
+            members: options.members(self.members),
+            shape: options.shape(self.shape),
+            ..self
+        }
+    }
+}
+
 pub(super) fn measure(options: &Options, case: Case) -> anyhow::Result<Line> {
+    let case = case.with(options);
     let state = State::random(options.scaled(case.keys));
     let (quorate, elections) = join_quorate(options, case, &state)?;
     let etcd = options.etcd.as_deref();
@@ -129,7 +139,7 @@ impl Join {
             Ok(Self {
                 took,
                 is_finished: is_finished?,
-                received: delivered.map(|bytes| bytes.tcp + bytes.other)?,
+                received: delivered.map(Delivered::total)?,
                 written: writer.join().expect("the writer does not panic")?,
             })
         })
@@ -179,9 +189,4 @@ fn write_until(
         }
     }
     Ok(written)
-}
-
-fn is_current(stamp: &[u8], began: Instant) -> bool {
-    let millis = String::from_utf8_lossy(stamp).parse();
-    millis.is_ok_and(|millis| began.elapsed() < Duration::from_millis(millis) + CURRENT)
 }
