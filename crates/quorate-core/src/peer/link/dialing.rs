@@ -177,9 +177,16 @@ impl Links {
     }
 
     /// Schedules another attempt after a failed dial.
+    ///
+    /// The short backoff counts from the start of that dial. A dial that timed out is thus repeated
+    /// at once, and a network that returns never waits for a backoff.
     pub(crate) fn dial_failed(&mut self, peer: PeerId, now: Time, random: &mut Random) {
+        let began = self.known.get(&peer).and_then(|known| known.dialed_at);
         self.end_dial(peer, now);
         self.dial_later(peer, now, MAX_BACKOFF, random);
+        if let (Some(known), Some(began)) = (self.known.get_mut(&peer), began) {
+            known.dial_at = began.after(known.dial_at.since(now)).max(now);
+        }
         self.refresh();
     }
 

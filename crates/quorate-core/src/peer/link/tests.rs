@@ -302,3 +302,17 @@ fn long_absent_peers_share_one_backoff_until_they_are_found_again() {
     links.found(PeerId([5; 32]), at(902));
     assert!(links.due(at(902)).contains(&PeerId([5; 32])));
 }
+
+#[test]
+fn a_dial_that_timed_out_is_repeated_at_once_and_a_refused_one_backs_off() {
+    let (timeout, refusal) = (Duration::from_secs(5), Duration::from_millis(1));
+    for (dial_time, is_repeated_at_once) in [(timeout, true), (refusal, false)] {
+        let (mut links, mut random) = among_ten(Need::None);
+        for _ in 0..10 {
+            let began = links.deadline();
+            let (due, failed) = (links.due(began), began.after(dial_time));
+            links.dial_failed(due[0], failed, &mut random);
+            assert_eq!(links.deadline() == failed, is_repeated_at_once);
+        }
+    }
+}
