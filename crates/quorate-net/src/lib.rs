@@ -25,7 +25,6 @@
 mod address;
 mod any_transport;
 mod blocked;
-mod burst_limit;
 mod causes;
 #[doc(hidden)]
 pub mod clients;
@@ -33,9 +32,11 @@ mod codes;
 mod compat;
 #[cfg(feature = "compression")]
 mod compression;
+mod congestion;
 mod deframer;
 mod endpoint;
 mod inbox;
+mod initial_rtt;
 mod introduction;
 mod lan;
 pub mod limits;
@@ -52,6 +53,7 @@ mod reachability;
 mod reader;
 #[doc(hidden)]
 pub mod received;
+mod redial;
 pub mod rendezvous;
 mod simulated;
 mod transport;

@@ -245,6 +245,10 @@ impl Link {
         }
     }
 
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.proven.load(Ordering::Acquire)
+    }
+
     /// Lifts the limits on unauthenticated peers.
     pub(crate) fn authenticate(&self) {
         self.proven.store(true, Ordering::Release);
@@ -271,9 +275,14 @@ impl Link {
         self.control.end();
     }
 
-    pub(crate) fn stats(&self) -> LinkStats {
+    /// Returns QUIC's estimate for the selected path, if there is one.
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
         let paths = self.connection.paths();
-        let path = paths.iter().find(|path| path.is_selected());
+        let path = paths.iter().find(|path| path.is_selected())?;
+        Some(path.rtt())
+    }
+
+    pub(crate) fn stats(&self) -> LinkStats {
         let lanes = self
             .entries
             .lock()
@@ -283,7 +292,7 @@ impl Link {
             link: self.id,
             peer: self.peer,
             proven: self.proven.load(Ordering::Acquire),
-            round_trip: path.map(|path| path.rtt()),
+            round_trip: self.round_trip(),
             queued: self.control.bytes() + self.bulk.bytes() + entries,
             received: self.connection.stats().udp_rx.bytes,
             received_entries: self.arrived.entries.load(Ordering::Relaxed),

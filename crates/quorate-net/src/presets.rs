@@ -33,15 +33,15 @@ use futures::future::BoxFuture;
 use iroh::{
     Endpoint, SecretKey,
     endpoint::{
-        Builder, NetReportConfig, PortmapperConfig, QuicTransportConfig,
+        Builder, MtuDiscoveryConfig, NetReportConfig, PortmapperConfig, QuicTransportConfig,
         QuicTransportConfigBuilder, VarInt,
         presets::{Minimal, Preset},
     },
 };
-use noq_proto::congestion::{Bbr3Config, ControllerFactory, CubicConfig};
+use noq_proto::congestion::{Bbr3Config, ControllerFactory};
 
 use crate::{
-    burst_limit::BurstLimit,
+    congestion::CubicFactory,
     limits::{BULK_STREAMS, ENTRIES_LANES, HANDSHAKE_WINDOW, STREAM_WINDOW},
 };
 
@@ -60,7 +60,8 @@ pub struct Tuning {
     pub idle: Duration,
     /// The idle time after which a keep-alive is sent.
     pub keep_alive: Duration,
-    /// The round-trip time that is assumed until one is measured.
+    /// The round-trip time that is assumed until one is measured. A value far below the real one
+    /// repeats handshake packets and path probes, which can fill a thin link.
     pub initial_rtt: Duration,
     /// The UDP payload size before path MTU discovery raises it. A value that does not fit the path
     /// stalls the link for seconds.
@@ -76,11 +77,14 @@ pub struct Tuning {
 pub enum CongestionControl {
     /// CUBIC (RFC 9438), which shares a link evenly with most TCP. It takes every lost packet for
     /// congestion, so random loss leaves most of a long link idle.
-    #[default]
     Cubic,
     /// BBRv3, which follows the measured rate and tolerates about 2 % of loss. The QUIC library
     /// calls it experimental.
     Bbr,
+    /// CUBIC that ignores a loss unless the round trip shows a queue, or the loss is heavy. It
+    /// fills a link that loses a few percent of its packets at random.
+    #[default]
+    LossTolerant,
 }
 
 impl Tuning {
@@ -92,7 +96,7 @@ impl Tuning {
             bulk_in_flight: 2 << 20,
             idle: Duration::from_secs(5),
             keep_alive: Duration::from_secs(1),
-            initial_rtt: Duration::from_millis(20),
+            initial_rtt: INITIAL_RTT,
             initial_mtu: MIN_MTU,
             initial_window: 256 << 10,
         }
@@ -107,7 +111,7 @@ impl Tuning {
             bulk_in_flight: 16 << 20,
             idle: Duration::from_secs(15),
             keep_alive: Duration::from_secs(4),
-            initial_rtt: Duration::from_millis(333),
+            initial_rtt: INITIAL_RTT,
             initial_mtu: MIN_MTU,
             initial_window: 12_000,
         }
@@ -136,11 +140,10 @@ impl Tuning {
 
     fn builder(&self, controller: CongestionControl) -> QuicTransportConfigBuilder {
         let congestion: Arc<dyn ControllerFactory + Send + Sync> = match controller {
-            CongestionControl::Cubic => {
-                let mut cubic = CubicConfig::default();
-                cubic.initial_window(self.initial_window);
-                Arc::new(BurstLimit(Arc::new(cubic)))
-            }
+            CongestionControl::Cubic | CongestionControl::LossTolerant => Arc::new(CubicFactory {
+                initial_window: self.initial_window,
+                filters_loss: controller == CongestionControl::LossTolerant,
+            }),
             CongestionControl::Bbr => {
                 let mut bbr = Bbr3Config::default();
                 bbr.initial_window(self.initial_window);
@@ -151,10 +154,13 @@ impl Tuning {
         let idle = idle
             .try_into()
             .expect("an hour in milliseconds fits a QUIC integer");
+        let mut mtu_discovery = MtuDiscoveryConfig::default();
+        mtu_discovery.minimum_change(MTU_STEP);
         QuicTransportConfig::builder()
             .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
             .send_window(self.send_window)
             .initial_mtu(self.initial_mtu)
+            .mtu_discovery_config(Some(mtu_discovery))
             .initial_rtt(self.initial_rtt)
             .congestion_controller_factory(congestion)
             .keep_alive_interval(self.keep_alive)
@@ -172,6 +178,14 @@ impl Tuning {
 /// The UDP payload that every QUIC path must carry. It fits VPNs and overlays, whose MTU is as low
 /// as 1,280 bytes.
 const MIN_MTU: u16 = 1_200;
+
+/// The initial round-trip time of RFC 9002. A LAN's peers use it too, because an endpoint has one
+/// value for all incoming connections, and any of them may come over a slow link.
+const INITIAL_RTT: Duration = Duration::from_millis(333);
+
+/// The precision of path MTU discovery, in bytes. A new connection then sends two probes of full
+/// size instead of four, and still finds Ethernet's MTU exactly.
+const MTU_STEP: u16 = 64;
 
 /// The longest intervals iroh accepts for a path.
 const PATH_KEEP_ALIVE: Duration = Duration::from_secs(5);

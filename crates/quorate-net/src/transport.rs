@@ -11,23 +11,24 @@ use std::{
     collections::BTreeSet,
     net::{SocketAddr, UdpSocket},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use dashmap::DashMap;
 use iroh::{
     Endpoint, EndpointAddr, EndpointId,
-    endpoint::{ConnectOptions, Connection, QuicTransportConfig, RecvStream, SendStream},
+    endpoint::{ConnectOptions, Connection, RecvStream, SendStream},
     protocol::{AcceptError, ProtocolHandler, Router, RouterBuilder},
 };
 use quorate_core::{CloseCode, Lane, LinkId, PeerId};
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::{debug, error};
 
@@ -39,11 +40,13 @@ use crate::{
     causes::with_causes,
     clients,
     codes::{self, Closing},
+    congestion::stall,
     inbox::{Event, Events, Inbox},
-    introduction,
+    initial_rtt, introduction,
     limits::{DIAL_TIME, DIALS, FLUSH_TIME, HANDSHAKE_TIMEOUT, LINKS, UNAUTHENTICATED_LINKS},
     link::{self, CONTROL_TAG, Link, LinkPath, LinkStats, SendError, Startup},
     presets::{CongestionControl, Tuning},
+    redial::{Outage, Redial},
     unanswered::{SINGLE_PACKET_RTT, Unanswered},
     writer::StreamLane,
 };
@@ -70,10 +73,9 @@ pub struct Transport {
 struct Inner {
     endpoint: Endpoint,
     tuning: Tuning,
-    quic: QuicTransportConfig,
-    /// The parameters of a dial to an absent peer.
-    single_packet: QuicTransportConfig,
+    controller: CongestionControl,
     unanswered: Unanswered,
+    redial: Redial,
     runtime: Handle,
     inbox: Inbox,
     /// The links by id. No decision depends on the iteration order.
@@ -120,15 +122,11 @@ impl Transport {
         controller: CongestionControl,
     ) -> (Self, Events) {
         let (inbox, events) = Inbox::new();
-        let single_packet = Tuning {
-            initial_rtt: SINGLE_PACKET_RTT,
-            ..tuning
-        };
         let inner = Inner {
             endpoint,
-            quic: tuning.exclusive_quic(controller),
-            single_packet: single_packet.exclusive_quic(controller),
+            controller,
             unanswered: Unanswered::default(),
+            redial: Redial::default(),
             tuning,
             runtime: Handle::current(),
             inbox,
@@ -144,12 +142,11 @@ impl Transport {
             #[cfg(feature = "mesh")]
             has_own_router: AtomicBool::new(false),
         };
-        (
-            Self {
-                inner: Arc::new(inner),
-            },
-            events,
-        )
+        let inner = Arc::new(inner);
+        inner
+            .runtime
+            .spawn(probe_stalled_links(Arc::downgrade(&inner)));
+        (Self { inner }, events)
     }
 
     /// Spawns a router that serves only this transport. Dropping the router stops accepting links,
@@ -199,7 +196,7 @@ impl Transport {
     }
 
     /// Returns the idle time after which a link sends a keep-alive.
-    pub fn keep_alive(&self) -> std::time::Duration {
+    pub fn keep_alive(&self) -> Duration {
         self.inner.tuning.keep_alive
     }
 
@@ -389,23 +386,55 @@ impl Transport {
     ) -> Result<Connection, String> {
         let id = EndpointId::from_bytes(&peer.0)
             .map_err(|_| "the peer id is not a valid public key".to_owned())?;
+        let inner = &self.inner;
+        let is_local = initial_rtt::is_local(&addresses, &self.addresses());
         let addr = EndpointAddr::from_parts(id, addresses.into_iter().map(Into::into));
-        if self.inner.unanswered.has_timed_out(peer) {
+        if inner.unanswered.has_timed_out(peer) {
             self.reset_stale_path(peer);
         }
-        let quic = match self.inner.unanswered.dial(peer) {
-            true => &self.inner.single_packet,
-            false => &self.inner.quic,
+        let is_absent = inner.unanswered.dial(peer);
+        let round_trip = if is_absent {
+            SINGLE_PACKET_RTT
+        } else if is_local {
+            inner.tuning.initial_rtt.min(initial_rtt::LOCAL)
+        } else {
+            let links = inner.links.iter().filter_map(|link| link.round_trip());
+            initial_rtt::remote(inner.tuning.initial_rtt, links)
         };
-        let options = ConnectOptions::new().with_transport_config(quic.clone());
-        let connecting = self
-            .inner
-            .endpoint
-            .connect_with_opts(addr, alpn, options)
-            .await;
-        let connected = connecting.map_err(with_causes)?.await;
-        let connected = connected.inspect(|_| self.inner.unanswered.connected(peer));
-        connected.map_err(with_causes)
+        let attempt = |round_trip| self.attempt(addr.clone(), alpn, round_trip);
+        // No network can fail within one machine, and only a group's links are urgent.
+        let connected = if is_local || alpn != ALPN {
+            attempt(round_trip).await
+        } else {
+            let further = || attempt(SINGLE_PACKET_RTT);
+            let outage = || Outage {
+                silence: inner.unanswered.silence(peer),
+                is_isolated: inner.links.is_empty(),
+            };
+            inner
+                .redial
+                .race(attempt(round_trip), further, outage)
+                .await
+        };
+        connected.inspect(|_| inner.unanswered.connected(peer))
+    }
+
+    /// Makes one QUIC handshake.
+    async fn attempt(
+        &self,
+        addr: EndpointAddr,
+        alpn: &[u8],
+        initial_rtt: Duration,
+    ) -> Result<Connection, String> {
+        let tuning = Tuning {
+            initial_rtt,
+            ..self.inner.tuning
+        };
+        let quic = tuning.exclusive_quic(self.inner.controller);
+        let options = ConnectOptions::new().with_transport_config(quic);
+        let connecting = self.inner.endpoint.connect_with_opts(addr, alpn, options);
+        let connecting = Box::pin(connecting).await.map_err(with_causes)?;
+        Box::pin(connecting).await.map_err(with_causes)
     }
 
     /// Closes the connections to `peer` if none of them has the path that iroh has selected.
@@ -490,6 +519,9 @@ impl Transport {
         let inner = &self.inner;
         let id = LinkId(inner.next_link.fetch_add(1, Ordering::Relaxed));
         let (link, gate) = Link::new(id, connection);
+        if inner.links.is_empty() {
+            inner.redial.on_first_link();
+        }
         inner.links.insert(id, Arc::clone(&link));
         // The peer may have been blocked since the last check.
         self.abort_if_blocked(&link);
@@ -615,6 +647,21 @@ impl ProtocolHandler for Transport {
 
     async fn shutdown(&self) {
         Self::shutdown(self).await;
+    }
+}
+
+/// Runs until the transport is dropped. One task serves all links, so an idle peer rarely wakes.
+async fn probe_stalled_links(transport: Weak<Inner>) {
+    while let Some(inner) = transport.upgrade() {
+        let links = inner.links.iter().filter(|link| link.is_authenticated());
+        let connections = Vec::from_iter(links.map(|link| link.connection.clone()));
+        let pause = if stall::probe(&connections, inner.tuning.link_window) {
+            stall::PROBE_INTERVAL
+        } else {
+            stall::SEARCH_INTERVAL
+        };
+        drop((inner, connections));
+        sleep(pause).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The peers that have not answered their last dials.
 //!
-//! QUIC repeats an unanswered first packet about ten times within one dial. That suits a peer that
-//! is probably there, and wastes 12 kB on one that has long been gone. A dial to such a peer
+//! QUIC repeats an unanswered first packet four to ten times within one dial. That suits a peer
+//! that is probably there, and is wasted on one that has long been gone. A dial to such a peer
 //! therefore sends its packet once, and one more when it gives up.
 
 use std::{
@@ -53,10 +53,15 @@ impl Unanswered {
         since.elapsed() >= ABSENCE
     }
 
+    /// Returns the time since the first unanswered dial to `peer`, or zero if there is none.
+    pub(crate) fn silence(&self, peer: PeerId) -> Duration {
+        let since = self.dials().first.get(&peer).copied();
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Returns true if `peer` has not answered for the time of a whole dial.
     pub(crate) fn has_timed_out(&self, peer: PeerId) -> bool {
-        let since = self.dials().first.get(&peer).copied();
-        since.is_some_and(|it| it.elapsed() >= DIAL_TIME)
+        self.silence(peer) >= DIAL_TIME
     }
 
     /// Records a connection to or from `peer`.

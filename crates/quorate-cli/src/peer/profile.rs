@@ -15,6 +15,8 @@ pub(crate) enum Profile {
 /// A congestion controller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Controller {
+    /// Like cubic, but ignore a lost packet unless the link shows congestion.
+    LossTolerant,
     /// Share a link evenly with TCP, and slow down at every lost packet.
     Cubic,
     /// Follow the measured rate, for links that lose packets at random.
@@ -24,6 +26,7 @@ pub(crate) enum Controller {
 impl From<Controller> for CongestionControl {
     fn from(controller: Controller) -> Self {
         match controller {
+            Controller::LossTolerant => Self::LossTolerant,
             Controller::Cubic => Self::Cubic,
             Controller::Bbr => Self::Bbr,
         }

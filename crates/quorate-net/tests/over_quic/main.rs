@@ -12,3 +12,4 @@ mod lanes;
 mod memory;
 mod mounting;
 mod rendezvous;
+mod slow_links;

@@ -73,7 +73,12 @@ pub(crate) struct UpArgs {
     )]
     pub(crate) profile: Profile,
     /// The congestion controller of the data that this peer sends.
-    #[arg(long, value_name = "NAME", default_value = "cubic", ignore_case = true)]
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "loss-tolerant",
+        ignore_case = true
+    )]
     pub(crate) congestion_control: Controller,
     /// Never compress the snapshots that this peer sends or receives.
     ///

@@ -302,7 +302,8 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets the congestion controller of the data that this peer sends. The default is CUBIC.
+    /// Sets the congestion controller of the data that this peer sends. The default is
+    /// [`CongestionControl::LossTolerant`].
     ///
     /// After [`Self::mount`], it applies only to the links that this peer dials.
     pub fn congestion_control(mut self, controller: CongestionControl) -> Self {

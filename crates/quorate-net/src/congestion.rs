@@ -1,0 +1,194 @@
+//! The congestion controller: the QUIC library's CUBIC, with three additions.
+//!
+//! | Addition | Problem |
+//! |---|---|
+//! | [`burst_limit`] | A burst on a thin uplink delays the heartbeats of other links. |
+//! | [`loss_filter`], if enabled | CUBIC takes random loss for congestion. |
+//! | [`stall`] | After an outage, a full window waits for a probe timeout of several seconds. |
+
+mod burst_limit;
+mod loss_filter;
+pub(crate) mod stall;
+
+use std::{any::Any, sync::Arc, time::Instant};
+
+use noq_proto::{
+    RttEstimator,
+    congestion::{Controller, ControllerFactory, ControllerMetrics, CubicConfig},
+};
+
+use self::{burst_limit::BurstLimit, loss_filter::LossFilter, stall::Stall};
+
+/// Builds a [`Cubic`] for each path.
+#[derive(Debug)]
+pub(crate) struct CubicFactory {
+    /// The initial congestion window, in bytes.
+    pub(crate) initial_window: u64,
+    /// Whether losses without a sign of congestion are ignored.
+    pub(crate) filters_loss: bool,
+}
+
+#[derive(Debug)]
+struct Cubic {
+    inner: Box<dyn Controller>,
+    limit: BurstLimit,
+    filter: Option<LossFilter>,
+    /// Whether `inner` was told of the last loss.
+    saw_last_loss: bool,
+    stall: Stall,
+}
+
+impl ControllerFactory for CubicFactory {
+    fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
+        let mut config = CubicConfig::default();
+        config.initial_window(self.initial_window);
+        Box::new(Cubic {
+            inner: Arc::new(config).build(now, current_mtu),
+            limit: BurstLimit::new(now),
+            filter: self.filters_loss.then(|| LossFilter::new(now)),
+            saw_last_loss: false,
+            stall: Stall::new(now),
+        })
+    }
+}
+
+// CUBIC ignores the trait's other events.
+impl Controller for Cubic {
+    fn on_packet_sent(&mut self, now: Instant, _: u16, _: u64) {
+        self.stall.on_sent(now);
+    }
+
+    fn on_ack(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        bytes: u64,
+        packet: u64,
+        app_limited: bool,
+        rtt: &RttEstimator,
+    ) {
+        self.limit.on_ack(now, sent, bytes, rtt.min());
+        if let Some(filter) = &mut self.filter {
+            filter.on_ack(now, now.saturating_duration_since(sent));
+        }
+        (self.inner).on_ack(now, sent, bytes, packet, app_limited, rtt);
+    }
+
+    fn on_end_acks(&mut self, now: Instant, in_flight: u64, _: bool, _: Option<u64>) {
+        self.limit.on_end_acks(in_flight);
+        self.stall.on_end_acks(now, in_flight);
+    }
+
+    fn on_packet_lost(&mut self, _: u16, _: u64, _: Instant) {
+        if let Some(filter) = &mut self.filter {
+            filter.on_packet_lost();
+        }
+    }
+
+    fn on_congestion_event(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        is_persistent: bool,
+        is_ecn: bool,
+        lost_bytes: u64,
+        last_lost: u64,
+    ) {
+        let is_certain = is_persistent || is_ecn;
+        let filter = self.filter.as_mut();
+        self.saw_last_loss = filter.is_none_or(|filter| filter.is_congestion(now, is_certain));
+        if self.saw_last_loss {
+            let inner = &mut self.inner;
+            inner.on_congestion_event(now, sent, is_persistent, is_ecn, lost_bytes, last_lost);
+        }
+    }
+
+    fn on_spurious_congestion_event(&mut self) {
+        // After an ignored loss, CUBIC would undo its response to an earlier, real one.
+        if self.saw_last_loss {
+            self.inner.on_spurious_congestion_event();
+        }
+    }
+
+    fn on_mtu_update(&mut self, mtu: u16) {
+        self.limit.on_mtu_update(mtu);
+        self.inner.on_mtu_update(mtu);
+    }
+
+    fn window(&self) -> u64 {
+        if self.stall.is_probe_allowed() {
+            return u64::from(u32::MAX);
+        }
+        self.inner.window().min(self.limit.window())
+    }
+
+    /// The pacer follows CUBIC's own window. With the limited one, slow start would be much slower.
+    fn metrics(&self) -> ControllerMetrics {
+        self.inner.metrics()
+    }
+
+    fn clone_box(&self) -> Box<dyn Controller> {
+        Box::new(Self {
+            inner: self.inner.clone_box(),
+            stall: self.stall.clone(),
+            ..*self
+        })
+    }
+
+    fn initial_window(&self) -> u64 {
+        self.inner.initial_window()
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOW: u64 = 120_000;
+
+    fn controller(filters_loss: bool, now: Instant) -> Box<dyn Controller> {
+        let factory = CubicFactory {
+            initial_window: WINDOW,
+            filters_loss,
+        };
+        Arc::new(factory).build(now, 1_200)
+    }
+
+    #[test]
+    fn only_the_filter_ignores_a_loss_and_it_never_ignores_ecn_or_persistent_congestion() {
+        for (filters_loss, is_persistent, is_ecn, shrinks) in [
+            (false, false, false, true),
+            (true, false, false, false),
+            (true, true, false, true),
+            (true, false, true, true),
+        ] {
+            let now = Instant::now();
+            let mut cubic = controller(filters_loss, now)
+                .into_any()
+                .downcast::<Cubic>()
+                .unwrap();
+            if let Some(filter) = &mut cubic.filter {
+                filter.on_ack(now, std::time::Duration::from_millis(50));
+            }
+            cubic.on_packet_lost(1_200, 1, now);
+            cubic.on_congestion_event(now, now, is_persistent, is_ecn, 1_200, 1);
+            assert_eq!(cubic.metrics().congestion_window < WINDOW, shrinks);
+        }
+    }
+
+    #[test]
+    fn a_probe_allowed_through_a_copy_opens_the_window_for_one_packet() {
+        let now = Instant::now();
+        let mut cubic = controller(true, now);
+        let window = cubic.window();
+        let copy = cubic.clone_box().into_any().downcast::<Cubic>().unwrap();
+        copy.stall.allow_probe();
+        assert!(cubic.window() > 1 << 30);
+        cubic.on_packet_sent(now, 1_200, 1);
+        assert_eq!(cubic.window(), window);
+    }
+}
