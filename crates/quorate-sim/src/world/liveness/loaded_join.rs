@@ -14,7 +14,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use quorate_core::{
-    Index,
+    GroupView, Index,
     unstable::{outrun_member, tunnel},
 };
 
@@ -97,9 +97,8 @@ impl World {
             // A write that is in a tunnel when a direct link replaces it has an unknown outcome.
             self.heal();
             let is_direct = |world: &Self| {
-                world
-                    .view(joiner)
-                    .is_some_and(|view| tunnel(&view).is_none())
+                let route = |view: GroupView<'_>| tunnel(&view, view.leader?);
+                world.view(joiner).and_then(route).is_none()
             };
             self.run_until(REPORT_WITHIN * 4, is_direct);
         }

@@ -22,6 +22,9 @@ enum Work {
     Whole(Part),
 }
 
+/// Returns the request for a range that a comparison lists in `nodes`.
+type WorkFor = fn((u64, u64)) -> Work;
+
 /// A peer that restores one snapshot after another.
 struct Restorer {
     local_index: LocalNodeIndex,
@@ -64,7 +67,7 @@ impl Restorer {
 
     /// Makes one request, and returns the work that its answer leads to.
     fn request(&mut self, work: Work, snapshot: &Tree, assembly: &mut Assembly) -> Vec<Work> {
-        let (result, lacking): (Comparison, fn((u64, u64)) -> Work) = match work {
+        let (result, lacking): (Comparison, WorkFor) = match work {
             Work::Whole(part) => return self.fetch(part, snapshot, assembly),
             Work::Outline(range, told) => {
                 let chunk = snapshot.read_outline(range, 1_024, told).unwrap();
