@@ -223,9 +223,11 @@ impl Scan {
     /// Classifies the bad bytes as a torn tail or as damage. `told` is the superblock's seal.
     pub(crate) fn verdict(&self, told: Position) -> Verdict {
         let seal = self.seal();
-        let torn = self.bad.iter().find(|bad| bad.at >= seal);
+        // A seal lies between two batches. A batch that begins before it and claims bytes after it
+        // is a misdirected write, and those bytes belong to a later batch that may be intact.
+        let torn = self.bad.iter().find(|bad| bad.batch >= seal);
         let mut damage = self.gaps.clone();
-        damage.extend(self.bad.iter().filter(|bad| bad.at < seal));
+        damage.extend(self.bad.iter().filter(|bad| bad.batch < seal));
         let mut cut_short = Vec::new();
         for (segment, sealed) in &self.seals {
             let length = self.lengths.get(segment).copied();
@@ -243,7 +245,7 @@ impl Scan {
         damage.extend(&cut_short);
         damage.sort_by_key(|bad| bad.at);
         let damaged_upto = damage.last().map_or(0, |last| {
-            let next = self.behind.iter().find(|(at, _)| *at >= last.at);
+            let next = self.behind.iter().find(|(at, _)| *at >= last.batch);
             match next {
                 Some((_, sequence)) => sequence.saturating_sub(1),
                 // A truncated file may have lost more than the sealed bytes.

@@ -399,6 +399,37 @@ fn a_batch_in_the_place_of_another_hides_nothing_behind_it() {
 }
 
 #[test]
+fn a_shifted_batch_that_claims_bytes_after_the_seal_hides_no_later_batch() {
+    let mut driver = Driver::start(options(1 << 20), MemoryFiles::new()).expect("it is new");
+    driver.submit(group(1), DiskWrite::Genesis(genesis(group(1), 7)));
+    driver.settle();
+    let name = &segments(&driver.files)[0];
+    let length = |driver: &Driver| driver.files.content(name).expect("it is there").len();
+    let start = length(&driver);
+    append(&mut driver, 1, 0);
+    append(&mut driver, 1, 1);
+    driver.seal();
+    driver.settle();
+    let seal = length(&driver);
+    append(&mut driver, 1, 2);
+    let whole = recover(&mut driver.files.clone()).expect("nothing is wrong with it");
+    let content = driver.files.content(name).expect("it is there");
+    for place in start + 1..seal {
+        let moved = start..start + (seal - place);
+        let mut rotten = content.clone();
+        rotten[moved.clone()].fill(0);
+        rotten[place..seal].copy_from_slice(&content[moved]);
+        let mut files = driver.files.clone();
+        files.replace(name, rotten);
+        let opened = recover(&mut files).expect("what is left is a log");
+        let context = format!("shifted from {start} to {place}");
+        assert_eq!(opened.report.torn, None, "{context}");
+        check_damaged(&opened, &whole.recovered, &whole.recovered, &context);
+        check_mended(&mut files, &opened);
+    }
+}
+
+#[test]
 fn a_segment_of_another_past_is_damage() {
     let mut driver = Driver::start(options(SEGMENT), MemoryFiles::new()).expect("it is new");
     driver.submit(group(1), DiskWrite::Genesis(genesis(group(1), 7)));
