@@ -67,9 +67,9 @@ pub(super) fn crowd(seed: u64, (nodes, seconds): (usize, u64), rng: &mut Rng) ->
 }
 
 /// Draws a scenario in which a learner catches up with three members under load.
-pub(super) fn loaded_joiner(seed: u64, rng: &mut Rng) -> Scenario {
+pub(super) fn loaded_joiner(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario {
     let mut scenario = members_with_state(seed, (3, 1, 0), 0, rng);
-    scenario.safety = FILLED;
+    scenario.safety = Duration::from_secs(seconds);
     scenario.peers[3].reader = true;
     let one_way = rng.scaled(100, 50_000);
     scenario.network.delay = DurationRange::micros(one_way, one_way + one_way / 16);

@@ -228,7 +228,7 @@ impl AnyFamily {
                 finish(placement::partial_connectivity(seed, (nodes, seconds), rng))
             }
             Self::DyingParents => finish(placement::dying_parents(seed, (nodes, seconds), rng)),
-            Self::LoadedJoiner => finish(bandwidth::loaded_joiner(seed, rng)),
+            Self::LoadedJoiner => finish(bandwidth::loaded_joiner(seed, seconds, rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }
     }
