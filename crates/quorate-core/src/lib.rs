@@ -54,6 +54,7 @@ pub mod profile;
 mod raft;
 pub mod random;
 mod scratch;
+mod selection;
 pub mod state_op;
 pub mod sync;
 pub mod time;

@@ -309,6 +309,18 @@ impl Membership {
     }
 }
 
+/// The two rates of a peer that cannot catch up, because the group writes faster than it receives.
+///
+/// Both are averages over about 20 seconds, or over the last periods of a link that keeps failing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub struct Outrun {
+    /// The bytes of entries that the group commits per second.
+    pub written: u64,
+    /// The bytes of entries and of new snapshot data that the peer receives per second.
+    pub received: u64,
+}
+
 /// One member of a [`Membership`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -331,7 +343,7 @@ pub struct MemberStatus {
     /// The number of committed entries that the member has not acknowledged, if the leader knows.
     pub lag: Option<u64>,
     /// The rates of a member that cannot catch up with the writes. Only the leader knows them.
-    pub outrun: Option<crate::sync::Outrun>,
+    pub outrun: Option<Outrun>,
     /// The member that passes entries on to this learner. `None` if the leader sends them over a
     /// link of its own, or has not answered.
     pub parent: Option<PeerId>,

@@ -95,7 +95,6 @@ mod rate_limiter;
 mod repairs;
 mod requests;
 mod restore;
-pub(crate) mod selection;
 mod session;
 mod sources;
 mod swarm;
@@ -117,7 +116,7 @@ use crate::{
 
 pub use crate::event::DivergenceState;
 pub use offers::SnapshotMeta;
-pub use progress::{Outrun, Progress, SourceProgress};
+pub use progress::{Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
 pub use requests::{Requests, pass_on};
 pub(crate) use session::Arrival;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 pub use crate::group::view::{has_unchecked_entries, leader_commit, outrun_member, parent, tunnel};
 use crate::id::Member;
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
-pub use crate::sync::selection::{Comparison, Query, is_itemize};
+pub use crate::selection::{Comparison, Query, is_itemize};
 use crate::wire::{
     Address, Append, Encoder, EntriesFrame, Extension, Malformed, decode_entries_frame,
 };

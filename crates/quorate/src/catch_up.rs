@@ -1,3 +1,3 @@
 //! Types that describe the catch-up of a lagging peer.
 
-pub use quorate_core::sync::Outrun;
+pub use quorate_core::membership::Outrun;

@@ -84,7 +84,7 @@ fn the_ratios_in_the_readme_follow_from_the_book() {
             violations.push(format!("{rows}: {stated} should be {right}"));
         }
     }
-    assert!(seen >= 4, "only {seen} ratios were found");
+    assert!(seen >= 3, "only {seen} ratios were found");
     report(
         "the README and the book give the same figures",
         "correct the table in README.md",

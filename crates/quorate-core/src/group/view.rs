@@ -90,7 +90,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns the two rates while [`Self::is_outrun`] is true.
-    pub fn outrun(&self) -> Option<crate::sync::Outrun> {
+    pub fn outrun(&self) -> Option<crate::membership::Outrun> {
         self.raft()?.outrun()
     }
 
@@ -299,7 +299,7 @@ pub fn leader_commit(view: &GroupView<'_>) -> Index {
 }
 
 /// On the leader: returns the rates of `member` if it cannot catch up with the writes.
-pub fn outrun_member(view: &GroupView<'_>, member: Member) -> Option<crate::sync::Outrun> {
+pub fn outrun_member(view: &GroupView<'_>, member: Member) -> Option<crate::membership::Outrun> {
     view.raft()?.outrun_member(member)
 }
 

@@ -15,12 +15,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    ranges::Ranges,
-    repairs::Repairs,
+use super::{ranges::Ranges, repairs::Repairs};
+use crate::{
+    limits,
     selection::{Comparison, Selection},
+    state_op::Part,
 };
-use crate::{limits, state_op::Part};
 
 /// The most ranges among which a swarm's rarest ranks are sought. Delta sync may have many more.
 const WANTED_RANGES: usize = 256;

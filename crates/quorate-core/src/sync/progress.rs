@@ -44,15 +44,3 @@ pub struct SourceProgress {
     /// The end of the provider's backoff, if it is in backoff.
     pub aside_until: Option<Time>,
 }
-
-/// The two rates of a peer that cannot catch up, because the group writes faster than it receives.
-///
-/// Both are averages over about 20 seconds, or over the last periods of a link that keeps failing.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
-pub struct Outrun {
-    /// The bytes of entries that the group commits per second.
-    pub written: u64,
-    /// The bytes of entries and of new snapshot data that the peer receives per second.
-    pub received: u64,
-}

@@ -1,4 +1,4 @@
-//! The unassigned work of repairing changed leaves item by item; see [`super::selection`].
+//! The unassigned work of repairing changed leaves item by item; see [`crate::selection`].
 //!
 //! A changed leaf first waits for its fingerprints. The items that were not found locally then wait
 //! to be fetched. The replica reports the leaf as verified when the last of them has arrived, or as
@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    ranges::Ranges,
+use super::ranges::Ranges;
+use crate::{
+    limits,
     selection::{Comparison, Query, Selection},
 };
-use crate::limits;
 
 /// The changed leaves of one snapshot, as far as no fetch in flight covers them.
 #[derive(Clone, Hash, Debug, Default)]

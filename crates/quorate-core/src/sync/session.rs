@@ -30,7 +30,6 @@ use super::{
     Progress, SourceProgress, SyncOut,
     offers::{Offers, SnapshotMeta},
     restore::{Restore, back_off},
-    selection::itemize,
     sources::{Route, Sources},
 };
 use crate::{
@@ -39,6 +38,7 @@ use crate::{
     event::{GroupEvent, Refusal},
     id::{Digest, GenesisId, Member, SessionId},
     profile::GroupProfile,
+    selection::itemize,
     state_op::{Restored, StateOp},
     time::Time,
 };

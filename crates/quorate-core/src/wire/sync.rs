@@ -9,7 +9,7 @@ use super::{Address, Capabilities, Malformed};
 use crate::{
     cursor::{Cursor, Index},
     id::{Member, SessionId},
-    sync::selection::Query,
+    selection::Query,
 };
 
 /// The extension kind of this module.

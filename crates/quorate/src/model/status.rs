@@ -78,7 +78,7 @@ pub struct GroupStatus {
     /// them. The peer cannot catch up while that lasts.
     pub is_outrun: bool,
     /// The rates of the writes and of this peer, while `is_outrun` is true.
-    pub outrun: Option<quorate_core::sync::Outrun>,
+    pub outrun: Option<quorate_core::membership::Outrun>,
     /// The catch-up in progress on this peer, if any.
     pub session: Option<SessionView>,
     /// The progress of that catch-up.

@@ -17,9 +17,9 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 use crate::{
     cursor::Index,
     id::Member,
+    membership::Outrun,
     outbox::Outbox,
     raft::{Raft, role::RoleState},
-    sync::Outrun,
     time::Time,
     wire::SyncMessage,
 };

@@ -31,8 +31,8 @@ use crate::{
     cursor::{Cursor, Index},
     id::Member,
     limits,
+    membership::Outrun,
     raft::{membership::connectivity::FollowerLinks, tree::assignment::Branch},
-    sync::Outrun,
     time::Time,
     versions::Versions,
 };

@@ -10,11 +10,9 @@ use crate::{
     event::{GroupEvent, Refusal},
     id::{Member, SessionId},
     limits,
+    selection::{Query, Selection},
     state_op::{FetchId, Part, StateOp},
-    sync::{
-        SyncOut,
-        selection::{Query, Selection},
-    },
+    sync::SyncOut,
     time::Time,
     wire::Message,
 };

@@ -579,7 +579,7 @@ fn edge() -> impl Strategy<Value = u64> {
 
 #[test]
 fn the_ranges_of_a_query_are_read_in_turn_and_sent_as_one_chunk_within_the_limit() {
-    use crate::sync::selection::{Query, Selection};
+    use crate::selection::{Query, Selection};
 
     let mut peer = Peer::with(100, 20);
     let (query, ranges) = (Query::Items, vec![(1, 2), (5, 7), (50, 51)]);

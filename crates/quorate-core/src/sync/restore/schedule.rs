@@ -20,12 +20,12 @@ use super::{Fetch, Restore};
 use crate::{
     id::{Member, SessionId},
     limits,
+    selection::{Query, Selection},
     state_op::Part,
     sync::{
         SyncOut,
         missing::OutlineRequest,
         ranges::Ranges,
-        selection::{Query, Selection},
         sources::{Route, Source, Sources},
         swarm::SwarmView,
     },

@@ -10,13 +10,9 @@ use crate::{
     cursor::Cursor,
     event::{GroupEvent, Refusal},
     id::{Member, SessionId},
+    selection::{Comparison, Query},
     state_op::{FetchId, StateOp, Verdict},
-    sync::{
-        SyncOut,
-        missing::Kept,
-        restore::back_off,
-        selection::{Comparison, Query},
-    },
+    sync::{SyncOut, missing::Kept, restore::back_off},
     time::Time,
     wire::SyncMessage,
 };

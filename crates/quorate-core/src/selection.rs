@@ -69,7 +69,7 @@ const ITEMIZE: Part = Part::Items {
 
 /// Returns the operation after which the replica treats every missing leaf as changed, so that it
 /// is fetched item by item. Its answer belongs to no fetch.
-pub(super) fn itemize(session: SessionId) -> StateOp {
+pub(crate) fn itemize(session: SessionId) -> StateOp {
     StateOp::Verify {
         session,
         fetch: FetchId(0),
