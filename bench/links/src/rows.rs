@@ -1,6 +1,7 @@
 //! The rows, with their parameters and targets.
 
 mod crowd;
+mod difference;
 mod fairness;
 mod heavy_writes;
 mod large_group;
@@ -47,6 +48,8 @@ pub(crate) enum Row {
     Resume5min,
     /// 75 MB over 40 Mbit/s while writes take 75 % of the link, with 512 MiB per peer
     HeavyWrites,
+    /// Bytes of a catch-up by differences for small values, relative to their entries
+    Difference,
     /// Copies of the state that a joiner receives from 3 members
     #[value(name = "copies-3")]
     Copies3,
@@ -127,6 +130,7 @@ impl Row {
             Self::Resume15s => outages::resume(options, Duration::from_secs(15)),
             Self::Resume5min => outages::resume(options, Duration::from_secs(300)),
             Self::HeavyWrites => heavy_writes::measure(options),
+            Self::Difference => difference::measure(options),
             Self::Copies3 => received::copies(options, 3),
             Self::Copies12 => received::copies(options, 12),
             Self::Crowd => return crowd::measure(options),
