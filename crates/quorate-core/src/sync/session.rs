@@ -121,6 +121,8 @@ pub struct Session {
     brought: bool,
     /// Whether even the leaves that were never fetched come item by item.
     is_itemized: bool,
+    /// Whether the link is thin and has failed during this session.
+    has_fragile_link: bool,
     next_fetch: u64,
     /// When to repeat the snapshot request, or `None` if no request is pending.
     ask_at: Option<Time>,
@@ -157,6 +159,7 @@ impl Session {
             own: LocalData::Empty,
             brought: false,
             is_itemized: false,
+            has_fragile_link: false,
             next_fetch: 0,
             ask_at: None,
             progressed_at: now,
@@ -401,7 +404,7 @@ impl Session {
             restore.swarm.forget(member);
         }
         back_off(now, member, Refusal::TimedOut, &mut self.sources, out);
-        self.consider_itemizing(out);
+        self.adapt_to_outage(out);
         self.advance(out);
     }
 

@@ -24,6 +24,7 @@
 //! | the provider sends wrong entries | the follower rejects and reports the provider |
 //! | the provider is silent, or a message is lost | the window times out |
 //! | the leader or the link to it changes | pending delegations are dropped |
+//! | two links in a row end before the gap is closed | the leader sends the rest itself |
 //!
 //! After a reject or a timeout the leader sends the rest of the gap itself, so a bad provider costs
 //! one timeout.

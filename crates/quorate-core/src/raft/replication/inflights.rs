@@ -99,6 +99,11 @@ impl Inflights {
         };
     }
 
+    /// Makes the window begin its growth at the smallest size.
+    pub(crate) fn start_small(&mut self) {
+        self.size = limits::WINDOW_LEAST;
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.flights.is_empty()
     }

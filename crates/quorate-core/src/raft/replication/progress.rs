@@ -81,6 +81,10 @@ pub(crate) struct Progress {
     pub(crate) requested: Index,
     /// The end of the last gap that was delegated.
     delegated_upto: Index,
+    /// Whether the follower has a large gap that was found on this link.
+    is_replaying: bool,
+    /// The number of links in a row that have ended with such a gap.
+    interrupted_replays: u8,
     /// The provider of the last delegated append.
     pub(crate) provider: Option<Member>,
     pub(crate) links: FollowerLinks,
@@ -96,6 +100,10 @@ pub(crate) struct Progress {
 
 /// Bytes of entries sent along with a probe, which may be sent in vain.
 const PROBE_BYTES: usize = 16 << 10;
+
+/// The number of interrupted replays from which the leader sends a gap itself. Delegated appends
+/// arrive out of order, so an outage takes most of the window. The leader's arrive in order.
+const INTERRUPTED_REPLAYS: u8 = 2;
 
 /// How entries are sent to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -137,6 +145,8 @@ impl Progress {
             behind_at: Index(0),
             requested: Index(0),
             delegated_upto: Index(0),
+            is_replaying: false,
+            interrupted_replays: 0,
             provider: None,
             links: FollowerLinks::default(),
             branch: Branch::default(),
@@ -213,6 +223,13 @@ impl Progress {
         self.delegated_upto = Index(0);
         (self.known_directory, self.knows_tolerance) = (0, false);
         self.inflights.relink(now);
+        if std::mem::take(&mut self.is_replaying) {
+            // This link may end soon too, and the append that is then arriving is lost.
+            self.interrupted_replays = self.interrupted_replays.saturating_add(1);
+            self.inflights.start_small();
+        } else {
+            self.interrupted_replays = 0;
+        }
     }
 
     /// Forgets the appends in flight, and continues from `next` in `mode`.
@@ -252,6 +269,7 @@ impl Progress {
             Mode::Replicate => {
                 self.inflights.answered(matched, now, append_timeout);
                 self.next = self.next.max(self.matched.next());
+                self.is_replaying &= !self.is_idle();
                 if matched < self.matched && self.is_idle() {
                     // A delayed message of an older stream has reset the follower's match index.
                     // Without a new probe, it could not advance its commit index.
@@ -263,6 +281,7 @@ impl Progress {
                 self.inflights.answered(matched, now, append_timeout * 2);
                 self.next = self.next.max(self.matched.next());
                 if self.matched >= upto {
+                    self.is_replaying = false;
                     self.restart(Mode::Replicate, self.matched.next());
                 }
                 return false;
@@ -298,14 +317,17 @@ impl Progress {
         }
     }
 
-    /// Delegates the entries up to `upto`. Returns false if that was already tried for this gap.
+    /// Delegates the entries up to `upto`. Returns false if that was already tried for this gap,
+    /// or if the follower's link keeps failing.
     pub(crate) fn delegate(&mut self, upto: Index) -> bool {
+        self.is_replaying = true;
         let untried = self.matched >= self.delegated_upto;
-        if untried {
+        let delegates = untried && self.interrupted_replays < INTERRUPTED_REPLAYS;
+        if delegates {
             (self.mode, self.delegated_upto) = (Mode::Delegate(upto), upto);
             self.inflights.reset_timeout();
         }
-        untried
+        delegates
     }
 
     /// Returns the end of the delegated gap, if another delegated append may be sent now.

@@ -129,11 +129,12 @@ impl Session {
         self.fetch(out);
     }
 
-    /// Starts the snapshot again, item by item, if a thin link has just lost its last provider.
+    /// Keeps less in flight from now on, if a thin link has just lost its last provider.
     ///
-    /// A leaf that is still arriving is lost with its link. A link that fails once may fail again,
-    /// and its working periods may be too short for a large leaf.
-    pub(super) fn consider_itemizing(&mut self, out: &mut Vec<SyncOut>) {
+    /// A chunk that is still arriving is lost with its link. A link that fails once may fail again,
+    /// and its working periods may be too short for a large leaf, or for several pieces at once.
+    /// Large leaves therefore come item by item, for which the snapshot starts again.
+    pub(super) fn adapt_to_outage(&mut self, out: &mut Vec<SyncOut>) {
         let Some(restore) = self.restore.as_ref().filter(|_| !self.is_itemized) else {
             return;
         };
@@ -142,7 +143,11 @@ impl Session {
         let is_thin = piece_time.is_none_or(|time| time > THIN_PIECE_TIME);
         let helps = ITEMIZED_BYTES.contains(&(meta.bytes / meta.items.max(1)));
         let is_cut_off = !self.sources.iter().any(|(_, source)| source.is_linked());
-        if self.phase == Phase::Fetching && is_cut_off && is_thin && helps {
+        if self.phase != Phase::Fetching || !is_cut_off || !is_thin {
+            return;
+        }
+        self.has_fragile_link = true;
+        if helps {
             out.push(SyncOut::Mark("session.itemized"));
             self.is_itemized = true;
             let choice = Choice {
@@ -259,6 +264,7 @@ impl Session {
             providers: &providers,
             me: self.start.me,
             fetch_timeout: self.profile.fetch_timeout,
+            has_fragile_link: self.has_fragile_link,
         };
         let next = &mut self.next_fetch;
         restore.schedule(self.now, &around, &mut self.sources, next, out);

@@ -109,3 +109,25 @@ fn a_pause_ends_what_counts_as_steady() {
     one.note_contact(late, pause);
     assert_eq!((one.stable_since, one.last_contact), (late, late));
 }
+
+#[test]
+fn a_replay_that_outages_interrupt_gets_small_appends_and_then_comes_from_the_leader() {
+    let mut one = streaming();
+    let usual = one.append();
+    let reconnect = |one: &mut Progress| {
+        one.relink(one.stream_id + 1, Time(2));
+        one.restart(Mode::Replicate, Index(5));
+    };
+    assert!(one.delegate(Index(900)));
+    reconnect(&mut one);
+    assert!(one.append() < usual);
+    assert!(one.delegate(Index(900)), "one outage may be the only one");
+    reconnect(&mut one);
+    assert!(!one.delegate(Index(900)));
+
+    one.sent(Index(900), 10, Time(2), MAX_TIMEOUT);
+    one.acked(Index(900), Index(0), Time(3), MAX_TIMEOUT);
+    reconnect(&mut one);
+    assert_eq!(one.append(), usual);
+    assert!(one.delegate(Index(2_000)));
+}

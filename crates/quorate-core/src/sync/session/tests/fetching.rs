@@ -10,8 +10,8 @@ use crate::{
     profile::GroupProfile,
     state_op::{StateOp, Verdict},
     sync::{
-        Arrival, Phase, SyncOut,
-        testing::{at, marked, member, ops},
+        Arrival, Phase, SnapshotMeta, SyncOut,
+        testing::{at, digest, marked, member, ops},
     },
 };
 
@@ -391,4 +391,41 @@ fn who_sends_true_chunks_that_nobody_asked_for_is_set_aside_too() {
             "what is true is kept"
         );
     }
+}
+
+#[test]
+fn after_an_outage_of_a_thin_link_large_values_come_one_at_a_time() {
+    let concurrent_fetches = |has_outage: bool| {
+        let mut rig = Rig::new();
+        rig.authorize(20);
+        let meta = SnapshotMeta {
+            items: 1_000,
+            bytes: 1_000 << 20,
+            digest: digest(1),
+        };
+        let providers = [2, 1, 0].map(member);
+        for provider in providers {
+            let offer = (at(20), meta);
+            rig.session
+                .on_offer(rig.now, provider, SessionId(7), offer, &mut rig.out);
+        }
+        if has_outage {
+            for provider in providers {
+                rig.session.on_peer_down(rig.now, provider, &mut rig.out);
+            }
+            rig.out.clear();
+            for provider in providers {
+                rig.session.on_peer_up(rig.now, provider, &mut rig.out);
+            }
+        }
+        for _ in 0..100 {
+            for provider in providers {
+                rig.session.on_arrival(rig.now, provider, Arrival::Chunks);
+            }
+            rig.pass(50);
+        }
+        rig.asked().len()
+    };
+    assert!(concurrent_fetches(false) > 1);
+    assert_eq!(concurrent_fetches(true), 1);
 }
