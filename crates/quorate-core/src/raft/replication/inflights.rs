@@ -114,8 +114,13 @@ impl Inflights {
     }
 
     /// Returns true if another append may be sent.
+    ///
+    /// An entry cannot be split, so one append may take most of the window. It does not count once
+    /// it is the oldest, because the link would otherwise be idle until its response arrives.
     pub(crate) fn has_room(&self) -> bool {
-        self.flights.len() < limits::INFLIGHT_FRAMES && self.bytes < self.size
+        let oldest = self.flights.front().map_or(0, |flight| flight.bytes);
+        let uncounted = if oldest > self.size / 2 { oldest } else { 0 };
+        self.flights.len() < limits::INFLIGHT_FRAMES && self.bytes - uncounted < self.size
     }
 
     /// Returns the number of appends in flight, and the bytes of their entries.

@@ -76,6 +76,8 @@ struct Way {
     answers: VecDeque<(Time, Index)>,
     /// The longest queueing delay so far.
     queue: Duration,
+    /// The sizes of entries that each make an append, in turn. Without any, entries are small.
+    entries: Vec<usize>,
 }
 
 impl Way {
@@ -89,6 +91,7 @@ impl Way {
             free: Time(1),
             answers: VecDeque::new(),
             queue: Duration::ZERO,
+            entries: Vec::new(),
         }
     }
 
@@ -99,7 +102,8 @@ impl Way {
         self.queue = Duration::ZERO;
         loop {
             while self.inflights.has_room() {
-                let bytes = self.inflights.append();
+                let entry = (self.last as usize).checked_rem(self.entries.len());
+                let bytes = entry.map_or(self.inflights.append(), |turn| self.entries[turn]);
                 self.last += 1;
                 self.inflights
                     .sent(Index(self.last), bytes, self.now, MAX_TIMEOUT);
@@ -242,4 +246,27 @@ fn few_small_writes_say_nothing_of_what_a_window_may_be() {
     let mut new = empty();
     write(&mut new, Time(1), 40);
     assert_eq!(new.size, limits::WINDOW_FIRST);
+}
+
+#[test]
+fn an_entry_that_fills_the_window_is_followed_by_only_one_more() {
+    let mut one = empty();
+    one.sent(Index(1), limits::WINDOW_FIRST, Time(1), MAX_TIMEOUT);
+    assert!(one.has_room());
+    one.sent(Index(2), limits::WINDOW_FIRST, Time(1), MAX_TIMEOUT);
+    assert!(!one.has_room());
+}
+
+#[test]
+fn large_entries_keep_a_link_busy() {
+    const RATE: u64 = 5_000_000;
+    let mut shares = Vec::new();
+    for entries in [vec![330_000, 55_000], vec![400_000], vec![1_000_000]] {
+        for delay in [20, 50, 80] {
+            let mut way = Way::new(RATE, millis(delay));
+            way.entries = entries.clone();
+            shares.push(way.run(Duration::from_secs(60)) * 100 / (60 * RATE));
+        }
+    }
+    assert!(shares.iter().all(|percent| *percent >= 90), "{shares:?}");
 }
