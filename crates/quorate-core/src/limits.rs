@@ -92,6 +92,17 @@ pub const ENTRIES_FRAME: usize = APPEND_BYTES + COMMAND + (64 << 10);
 /// A frame on the bulk lane: a batch rounded up to a leaf, or a piece, with its proof.
 pub const BULK_FRAME: usize = 4 << 20;
 
+/// Bytes of one fragment of a large frame: half a second of a 256 kbit/s link.
+pub(crate) const FRAGMENT: usize = 16 << 10;
+
+/// Fragments that one link carries. A link that has lasted for 8 MiB loses little with one frame.
+pub(crate) const LINK_FRAGMENTS: usize = 512;
+
+/// Fragments of incomplete frames that a peer keeps for its next links.
+pub(crate) const HELD_FRAGMENTS: usize = 128;
+
+const _: () = assert!(HELD_FRAGMENTS * FRAGMENT > ENTRIES_FRAME);
+
 /// Unacknowledged bytes of entries per follower: half the connection's window.
 pub const INFLIGHT_BYTES: usize = 8 << 20;
 

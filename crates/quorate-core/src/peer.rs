@@ -12,6 +12,7 @@ mod admission;
 mod boots;
 mod disk_space;
 mod flush;
+mod fragments;
 mod frames;
 mod keys;
 mod link;
@@ -28,8 +29,9 @@ use bytes::Bytes;
 
 use self::{
     boots::Boots,
+    fragments::Fragments,
     keys::{Identity, Keys},
-    link::{Greeting, Links, NewLink},
+    link::{Greeting, Link, Links, NewLink},
     timers::TimerQueue,
 };
 use crate::{
@@ -90,6 +92,7 @@ pub struct Peer {
     recovered: BTreeMap<GroupId, RecoveredGroup>,
     keys: Keys,
     links: Links,
+    fragments: Fragments,
     boots: Boots,
     /// Whether an earlier incarnation of the data directory has ended. This one then never
     /// bootstraps.
@@ -145,6 +148,7 @@ impl Peer {
             recovered: groups,
             keys: Keys::default(),
             links: Links::new(identity),
+            fragments: Fragments::default(),
             boots: Boots::new(recovered.lineage, recovered.remembered),
             succeeds: recovered.succeeds,
             restarted: recovered.restarted,
@@ -184,13 +188,14 @@ impl Peer {
         self
     }
 
-    /// Makes this peer report no links, so that it counts as reachable for all. A model checker
-    /// then has fewer messages to order. The method has no stable API.
+    /// Makes this peer report no links, so that it counts as reachable for all, and ask for no
+    /// fragments. A model checker then has fewer messages to order. The method has no stable API.
     #[doc(hidden)]
     #[must_use]
     pub fn without_link_reports(mut self) -> Self {
         self.links.withhold(Capabilities::PLACEMENT);
         self.links.withhold(Capabilities::REPLICATION_TREE);
+        self.links.withhold(Capabilities::FRAGMENTS);
         self
     }
 
@@ -581,6 +586,9 @@ impl Peer {
             .links
             .get(link)
             .is_some_and(|link| !link.proven.is_empty());
+        let was_used = self.links.get(link).is_some_and(Link::was_used);
+        self.fragments
+            .on_link_down(link, was_used && code.is_none());
         // An unlisted peer accepts the other side's proof, so its link is up before the refusal.
         let unlisted_by = peer.filter(|_| code == Some(CloseCode::NotAdmitted));
         if let Some(peer) = unlisted_by {
@@ -646,6 +654,7 @@ impl Peer {
             if !rerouted.changed {
                 return;
             }
+            self.request_fragments(link, effects);
             groups = self
                 .links
                 .get(link)

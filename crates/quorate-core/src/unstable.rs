@@ -7,7 +7,7 @@ use crate::id::Member;
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
 pub use crate::selection::{Comparison, Query, is_itemize};
 use crate::wire::{
-    Address, Append, Encoder, EntriesFrame, Extension, Malformed, decode_entries_frame,
+    Address, Append, Encoder, EntriesFrame, Extension, Fragment, Malformed, decode_entries_frame,
 };
 
 /// Decodes any frame of an entries lane, and returns a parent's entries if it has them.
@@ -15,10 +15,18 @@ use crate::wire::{
 /// # Errors
 /// Fails if the frame is malformed.
 pub fn decode_relayed(frame: Bytes) -> Result<Option<(Address, Append)>, Malformed> {
+    if is_fragment(&frame) {
+        return Ok(None);
+    }
     Ok(match decode_entries_frame(frame)? {
         (address, EntriesFrame::Relayed(append)) => Some((address, append)),
         _ => None,
     })
+}
+
+/// Returns true if a frame of an entries lane or of the bulk lane is a fragment of a larger one.
+pub fn is_fragment(frame: &Bytes) -> bool {
+    matches!(Fragment::decode(frame.clone()), Ok(Some(_)))
 }
 
 /// Encodes a parent's entries.

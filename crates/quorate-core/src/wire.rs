@@ -10,7 +10,7 @@
 //! by the exchange that starts with [`Message::Behind`].
 //!
 //! A message that was added after wire version 1 is an extension frame on the control lane, or a
-//! new kind on the entries lane. It is sent only to a peer that has announced the matching
+//! new kind on another lane. It is sent only to a peer that has announced the matching
 //! [`Capabilities`].
 //!
 //! Any frame may come from an unauthenticated peer. Decoding never panics, and never allocates more
@@ -22,6 +22,7 @@ mod codec;
 mod control;
 mod control_frame;
 mod extension;
+mod fragment;
 mod log_fetch;
 mod membership;
 mod placement;
@@ -42,6 +43,7 @@ pub use control::{
 pub(crate) use control_frame::encode_control_in;
 pub use control_frame::{decode_control, decode_control_into, encode_control};
 pub(crate) use extension::Extension;
+pub(crate) use fragment::{Fragment, FragmentContent, FragmentHash};
 pub use log_fetch::{LogFetch, LogReply, LogRequest};
 pub(crate) use membership::{MemberMessage, Report, Row};
 pub(crate) use placement::{

@@ -121,32 +121,32 @@ impl Peer {
             let lane = Lane::Entries(group);
             for (to, message) in out.frames.drain(..) {
                 if let Some(link) = self.links.to(to, group) {
-                    let frame = encoder.encode(&address(to, genesis), message);
-                    effects.push(Effect::Send { link, lane, frame });
+                    let address = address(to, genesis);
+                    let frame = encoder.encode(&address, message);
+                    self.fragments.send(link, lane, address, frame, effects);
                 }
             }
             for (to, append) in out.relayed.drain(..) {
                 if let Some(link) = self.links.to(to, group) {
-                    let frame = encoder.relayed(&address(to, genesis), append);
-                    effects.push(Effect::Send { link, lane, frame });
+                    let address = address(to, genesis);
+                    let frame = encoder.relayed(&address, append);
+                    self.fragments.send(link, lane, address, frame, effects);
                 }
             }
             self.scratch.give_bytes(encoder.into_room());
         }
         for chunk in out.chunks.drain(..) {
             if let Some(link) = self.links.to(chunk.to, group) {
+                let address = address(chunk.to, genesis);
                 let frame = encode_bulk(&BulkChunk {
-                    address: address(chunk.to, genesis),
+                    address,
                     session: chunk.session,
                     fetch: chunk.fetch,
                     anchor: chunk.anchor,
                     chunk: chunk.chunk,
                 });
-                effects.push(Effect::Send {
-                    link,
-                    lane: Lane::Bulk,
-                    frame,
-                });
+                self.fragments
+                    .send(link, Lane::Bulk, address, frame, effects);
             }
         }
     }

@@ -32,6 +32,11 @@ impl Peer {
         if self.links.get(link).is_none() {
             return;
         }
+        let bytes = match self.reassemble(link, lane, bytes) {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return,
+            Err(_) => return self.refuse(now, link, CloseCode::BadFrame, effects),
+        };
         let read = match lane {
             Lane::Control
                 if Extension::is_frame(&bytes) && bytes.len() <= limits::CONTROL_FRAME =>
@@ -77,6 +82,7 @@ impl Peer {
     fn on_extension(&mut self, now: Now, link: LinkId, message: Extension, effects: &mut Effects) {
         match message {
             Extension::RoundTrip(time) => self.on_round_trip(now, link, time, effects),
+            Extension::Resume(hashes) => self.on_resume(link, hashes),
             Extension::Release => self.on_release(now, link, effects),
             Extension::Member(address, _) | Extension::Sync(address, _) => {
                 if let Some(from) = self.sender(link, address) {

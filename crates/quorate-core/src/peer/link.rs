@@ -99,6 +99,12 @@ impl Link {
         self.proven.is_empty() || self.barred
     }
 
+    /// Returns true if the link was authenticated, and is not the duplicate of a simultaneous dial.
+    pub(crate) fn was_used(&self) -> bool {
+        let has_lasted = |replaced: Time| replaced.since(self.up_at) > HANDSHAKE_TIMEOUT;
+        !self.is_idle() && self.superseded.is_none_or(has_lasted)
+    }
+
     pub(crate) fn is_barred(&self) -> bool {
         self.barred
     }

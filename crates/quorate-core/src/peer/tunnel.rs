@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::Peer;
 use crate::{
     access::Progress,
-    effect::{Effect, Effects, Lane},
+    effect::{Effects, Lane},
     id::{GenesisId, GroupId, LinkId, Member, PeerId},
     limits,
     time::Now,
@@ -87,8 +87,9 @@ impl Peer {
             self.extensions.extend(fits.then_some((link, frame)));
         } else {
             let frame = encode_tunneled(&address, &tunneled);
-            let fits = frame.len() <= limits::ENTRIES_FRAME;
-            effects.extend(fits.then_some(Effect::Send { link, lane, frame }));
+            if frame.len() <= limits::ENTRIES_FRAME {
+                self.fragments.send(link, lane, address, frame, effects);
+            }
         }
     }
 

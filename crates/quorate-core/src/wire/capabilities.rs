@@ -52,6 +52,8 @@ impl Capabilities {
     pub(crate) const REPLICATION_TREE: Self = Self(1 << 12);
     /// The peer serves fingerprints and single items, and exchanges measurements of a lag.
     pub(crate) const SYNC_3: Self = Self(1 << 13);
+    /// The peer sends large frames in fragments if it is asked to.
+    pub(crate) const FRAGMENTS: Self = Self(1 << 14);
     /// The peer decodes tokens that have the grant `Monitor`.
     pub const MONITOR: Self = Self(1 << 16);
     /// All capabilities of this build that do not depend on its transport.
@@ -66,6 +68,7 @@ impl Capabilities {
             | Self::MONITOR.0
             | Self::SYNC_2.0
             | Self::SYNC_3.0
+            | Self::FRAGMENTS.0
             | Self::PLACEMENT.0
             | Self::REPLICATION_TREE.0,
     );

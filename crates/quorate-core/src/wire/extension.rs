@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    AccessState, Address, Capabilities, Malformed, MemberMessage, QuiescenceMessage, Reader,
-    SyncMessage, Tunneled, access, membership, quiescence,
+    AccessState, Address, Capabilities, FragmentHash, Malformed, MemberMessage, QuiescenceMessage,
+    Reader, SyncMessage, Tunneled, access, fragment, membership, quiescence,
     replication::{put_address, take_address},
     sync, tunnel,
 };
@@ -42,6 +42,8 @@ pub(crate) enum Extension {
     Release,
     /// A control frame between two peers that have no link.
     Tunnel(Address, Tunneled),
+    /// The sender wants large frames in fragments, and holds those with these hashes.
+    Resume(Vec<FragmentHash>),
 }
 
 impl Extension {
@@ -57,6 +59,7 @@ impl Extension {
             Self::Quiescence(_) => Capabilities::QUIESCENCE,
             Self::Access(_) => Capabilities::ACCESS,
             Self::Sync(_, message) => message.requires(),
+            Self::Resume(_) => Capabilities::FRAGMENTS,
         }
     }
 
@@ -77,6 +80,11 @@ impl Extension {
                 let mut frame = vec![TAG, tunnel::KIND];
                 put_address(&mut frame, address);
                 tunneled.encode(&mut frame);
+                frame.into()
+            }
+            Self::Resume(hashes) => {
+                let mut frame = vec![TAG, fragment::RESUME];
+                fragment::put_hashes(&mut frame, hashes);
                 frame.into()
             }
             Self::Release => Bytes::from_static(&[TAG, RELEASE]),
@@ -124,6 +132,10 @@ impl Extension {
                     take_address(reader)?,
                     Tunneled::decode(reader)?,
                 )))
+            }
+            [TAG, fragment::RESUME, ref payload @ ..] => {
+                let reader = &mut Reader::new(Bytes::copy_from_slice(payload));
+                Ok(Some(Self::Resume(fragment::take_hashes(reader)?)))
             }
             [TAG, RELEASE, ..] => Ok(Some(Self::Release)),
             [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),

@@ -164,6 +164,7 @@ const CHUNK: u8 = 4;
 const REPLAYED: u8 = 5;
 const RELAYED: u8 = 6;
 const TUNNELED: u8 = 7;
+pub(super) const FRAGMENT: u8 = 8;
 
 /// A frame of an entries lane. [`Replication`] is exhaustive, and has only the released messages.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -111,6 +111,9 @@ pub(crate) fn frame(lane: Lane, frame: &Bytes) -> String {
                 false => texts.join("; "),
             }
         }),
+        _ if quorate_core::unstable::is_fragment(frame) => {
+            Ok(format!("fragment of {} bytes", frame.len()))
+        }
         Lane::Entries(_) => match wire::decode_replication(frame.clone()) {
             Ok((_, message)) => Ok(message.text()),
             Err(_) => quorate_core::unstable::decode_relayed(frame.clone()).map(|it| match it {
