@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-pub use crate::group::view::{has_unchecked_entries, leader_commit, outrun_member, parent, tunnel};
+pub use crate::group::view::{
+    has_unchecked_entries, is_lagging, leader_commit, outrun_member, parent, tunnel,
+};
 use crate::id::Member;
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
 pub use crate::selection::{Comparison, Query, is_itemize};

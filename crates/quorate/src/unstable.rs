@@ -32,6 +32,11 @@ pub fn limit_backlogs<M>(mut builder: GroupBuilder<M>, bytes: usize) -> GroupBui
     builder
 }
 
+/// Returns true if the peer is a follower that still fetches entries that it has missed.
+pub fn is_replaying(status: &crate::GroupStatus) -> bool {
+    status.is_replaying()
+}
+
 /// Returns the machine's keys that `batch` changes.
 pub fn changed_keys(batch: &GroupBatch) -> Vec<bytes::Bytes> {
     batch.changes.iter().map(|it| it.key.clone()).collect()

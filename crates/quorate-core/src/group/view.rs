@@ -298,6 +298,11 @@ pub fn leader_commit(view: &GroupView<'_>) -> Index {
     view.raft().map_or(view.commit, Raft::leader_commit)
 }
 
+/// Returns true if this peer has lacked a committed entry for several seconds.
+pub fn is_lagging(view: &GroupView<'_>) -> bool {
+    view.raft().is_some_and(Raft::is_lagging)
+}
+
 /// On the leader: returns the rates of `member` if it cannot catch up with the writes.
 pub fn outrun_member(view: &GroupView<'_>, member: Member) -> Option<crate::membership::Outrun> {
     view.raft()?.outrun_member(member)

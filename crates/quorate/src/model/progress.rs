@@ -37,6 +37,43 @@ pub struct SessionProgress {
     ranges: Arc<Vec<RestoredRange>>,
     /// When the catch-up started, or last verified anything.
     pub(crate) advanced: DateTime<Utc>,
+    pub(crate) attempts: Attempts,
+}
+
+/// The snapshots that a catch-up has begun and lost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Attempts {
+    /// The bytes that all of them have fetched.
+    bytes: u64,
+    /// The fewest items that any of them has left unverified.
+    least_missing: Option<u64>,
+    /// The number of the latest ones that have not lowered `least_missing`.
+    futile: u32,
+}
+
+impl Attempts {
+    /// Returns true if the catch-up is unlikely to end while its link keeps failing.
+    pub(crate) fn are_futile(&self) -> bool {
+        self.futile >= 2
+    }
+
+    /// Adds the snapshot whose restore has ended at `progress`.
+    fn with(mut self, progress: &SessionProgress) -> Self {
+        self.bytes = self.bytes.saturating_add(progress.bytes);
+        // Ranges that were never fetched come first, and the others are not counted meanwhile.
+        if progress.bytes == 0 || self.bytes < progress.bytes_total {
+            return self;
+        }
+        let missing = progress.items_total.saturating_sub(progress.items);
+        // Without a missing item, the restore fetches pieces of large values, which add up.
+        if missing == 0 || self.least_missing.is_none_or(|least| missing < least) {
+            self.least_missing = Some(missing);
+            self.futile = 0;
+        } else {
+            self.futile = self.futile.saturating_add(1);
+        }
+        self
+    }
 }
 
 /// Consecutive items of a snapshot that one provider served.
@@ -142,6 +179,7 @@ impl Sessions {
                 bytes,
                 ..
             } => {
+                progress.attempts = progress.attempts.with(progress);
                 progress.phase = SessionPhase::Restoring;
                 progress.anchor = Some(*anchor);
                 (progress.items_total, progress.bytes_total) = (*items, *bytes);
@@ -177,6 +215,7 @@ impl Sessions {
                 add_range(Arc::make_mut(&mut progress.ranges), range);
             }
             GroupEvent::Restored { .. } => {
+                progress.attempts = Attempts::default();
                 progress.phase = SessionPhase::Replaying;
                 progress.items = progress.items_total;
                 progress.left = None;
@@ -254,6 +293,7 @@ impl SessionProgress {
             left: None,
             ranges: Arc::default(),
             advanced: since,
+            attempts: Attempts::default(),
         }
     }
 
@@ -390,6 +430,19 @@ mod tests {
         let sources = progress.sources.iter();
         let sources = sources.map(|it| (it.peer.0[0], it.items, it.rate));
         assert_eq!(sources.collect::<Vec<_>>(), [(1, 100, 250), (2, 300, 750)]);
+    }
+
+    #[test]
+    fn snapshots_that_get_no_further_are_futile_once_a_whole_copy_has_arrived() {
+        let are_futile = |verified: &[u64]| {
+            let attempt = |items: &u64| [(0, brought(1, 300, *items)), (0, started(1_000))];
+            let mut events = vec![(0, started(1_000))];
+            events.extend(verified.iter().flat_map(attempt));
+            follow(&events).progress().unwrap().attempts.are_futile()
+        };
+        assert!(!are_futile(&[300, 300, 300, 600, 500]));
+        assert!(are_futile(&[300, 300, 300, 600, 500, 600]));
+        assert!(!are_futile(&[300, 300, 300, 600, 500, 600, 700]));
     }
 
     #[test]

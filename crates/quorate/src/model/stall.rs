@@ -58,6 +58,8 @@ enum Obstacle {
     Outrun,
     /// The restore has verified nothing for [`SILENT_RESTORE`].
     Silence,
+    /// Snapshots keep expiring, and the restore gets no further in the next ones.
+    NoHeadway,
 }
 
 /// The time without progress after which a restore is no longer expected to end by itself.
@@ -75,6 +77,12 @@ impl Obstacle {
             Some(Self::Outrun)
         } else if status.progress.as_ref().is_some_and(is_silent) {
             Some(Self::Silence)
+        } else if status
+            .progress
+            .as_ref()
+            .is_some_and(|progress| progress.attempts.are_futile())
+        {
+            Some(Self::NoHeadway)
         } else {
             None
         }
@@ -86,6 +94,10 @@ impl Obstacle {
             Self::Outrun => {
                 "the group writes faster than this peer receives: write less, or give the peer a \
                  faster link or disk"
+            }
+            Self::NoHeadway => {
+                "the restore keeps being interrupted, and gets no further than before: keep the \
+                 link up for longer, write less, or upgrade the members of release 0.1.3 or earlier"
             }
             Self::Silence => {
                 "the restore has not advanced for over 20 s: check this peer's disk and its links \
@@ -196,8 +208,12 @@ pub enum StallReason {
 const INCARNATION_ENDED: &str =
     "this peer's previous incarnation has ended, and no peer to join has been discovered";
 
-/// The next step for a peer that is being admitted, or whose catch-up advances.
+/// The next step for a peer that is being admitted.
 const NO_ACTION: &str = "no action is needed while the group has a quorum";
+
+/// The next step for a catch-up without a known obstacle. An outage or a full disk takes seconds to
+/// notice, so the text promises nothing.
+const WAIT: &str = "wait, and check this peer's links and disk if it stops advancing";
 
 /// The next step for [`StallReason::GroupFull`].
 const MAKE_ROOM: &str = "stop a learner, and remove it with `quorate member remove` or wait until \
@@ -392,9 +408,8 @@ impl Stall {
             StallReason::Dissolved { .. } => {
                 "start its members or restore the network to them, and this peer will join it"
             }
-            StallReason::NotAdmitted | StallReason::CatchingUp { .. } => {
-                self.obstacle.map_or(NO_ACTION, Obstacle::help)
-            }
+            StallReason::NotAdmitted => self.obstacle.map_or(NO_ACTION, Obstacle::help),
+            StallReason::CatchingUp { .. } => self.obstacle.map_or(WAIT, Obstacle::help),
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
                 "start the missing voters with their data directories, or restore the network to \
                  them; if their data is gone for good, see `quorate recover --help`"
@@ -535,10 +550,11 @@ fn describe_catch_up(
     (items, total): (u64, u64),
     (bytes, total_bytes): (u64, u64),
 ) -> fmt::Result {
+    let has_large_items = total_bytes / total.max(1) > quorate_state::limits::INLINE_VALUE;
     match phase {
         SessionPhase::Asking => write!(f, "requesting a snapshot"),
         // The pieces of large values arrive after their items.
-        SessionPhase::Restoring if items == total && bytes < total_bytes => {
+        SessionPhase::Restoring if (items == total || has_large_items) && bytes < total_bytes => {
             write!(f, "{bytes} of at most {total_bytes} bytes restored")
         }
         SessionPhase::Restoring => write!(f, "{items} of {total} items restored"),

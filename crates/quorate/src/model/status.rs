@@ -147,6 +147,8 @@ pub struct GroupStatus {
     pub(super) is_group_full: bool,
     /// Whether the log is known to match the leader's.
     log_caught_up: bool,
+    /// Whether this peer has lacked a committed entry for several seconds.
+    is_lagging: bool,
     /// The voters that take no part although a link to their peers is up.
     pub(super) absent: Vec<(PeerId, Absence)>,
     /// The reason for the current stall, and when it began.
@@ -270,6 +272,7 @@ impl GroupStatus {
             closed: false,
             last_catch_up: None,
             log_caught_up: false,
+            is_lagging: false,
             absent: Vec::new(),
             stalled: None,
         }
@@ -321,6 +324,11 @@ impl GroupStatus {
             && self.leader.is_some()
             && self.session.is_none()
             && self.applied.index >= self.commit
+    }
+
+    /// Returns true if this follower still fetches entries that it has missed.
+    pub(crate) fn is_replaying(&self) -> bool {
+        !self.is_leader() && (self.is_lagging || self.is_outrun || !self.log_caught_up)
     }
 
     /// Returns true if this member follows no leader and reaches too few voters to elect one.
@@ -455,6 +463,7 @@ impl GroupStatus {
             poisoned: view.poisoned,
             last_catch_up: shown.last_catch_up.cloned(),
             log_caught_up: view.is_log_caught_up(),
+            is_lagging: quorate_core::unstable::is_lagging(view),
             absent: shown.absent(view),
             stalled: self.stalled.clone(),
             peer: self.peer,

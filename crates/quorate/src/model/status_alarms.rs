@@ -86,6 +86,10 @@ impl StatusAlarms {
                 target: TARGET, group = self.group.as_str(), written, received,
                 "the group writes more bytes per second than this peer receives"
             );
+        } else if self.is_outrun && !status.is_outrun {
+            // The end has the level of the warning, so that no filter shows only one of them.
+            let group = self.group.as_str();
+            warn!(target: TARGET, group, "the group's writes no longer outrun this peer");
         }
         self.is_outrun = status.is_outrun;
     }

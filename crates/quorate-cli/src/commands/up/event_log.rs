@@ -66,6 +66,9 @@ const ADMISSION: Duration = Duration::from_secs(3);
 /// The minimum interval between two reads of a status that keeps changing.
 const STATUS_PAUSE: Duration = Duration::from_millis(50);
 
+/// The longest interval between two reads of the status during a restore.
+const RESTORE_CHECK: Duration = Duration::from_secs(1);
+
 /// The time between two drawings of the progress line.
 const REDRAW: Duration = Duration::from_millis(50);
 
@@ -76,6 +79,8 @@ const GET_INVITED: &str = "run `quorate invite` on a member, and start this peer
     INVITATION; a revoked peer also needs an empty data directory";
 
 const RETURNING: &str = "connecting to the other members of the group";
+
+const REPLAYING: &str = "catching up: fetching the entries that this peer has missed";
 
 const STEPPED_ASIDE: &str = "this peer has stepped aside, and waits to join another history of \
     the group: start a peer of that history, or pass its address with --peer";
@@ -404,7 +409,12 @@ async fn next_state(group: &Group, words: &Formatter, state: &State) -> Option<S
         if next != *state {
             return Some(next);
         }
-        let changed = group.when().holds(move |now| *now != status).await.ok()?;
+        let is_restoring = status.progress.is_some();
+        let changed = tokio::select! {
+            changed = group.when().holds(move |now| *now != status) => changed.ok()?,
+            // The status of a restore that has stopped does not change, but its next step does.
+            () = sleep(RESTORE_CHECK), if is_restoring => group.status(),
+        };
         // Every write changes the status, and must not wake this task.
         if words.state(&changed) == *state {
             sleep(STATUS_PAUSE).await;
@@ -458,6 +468,9 @@ impl Formatter {
             return State::of(format!("ALARM: disk: {what}"));
         }
         let Some(stall) = status.stall() else {
+            if quorate::unstable::is_replaying(status) {
+                return State::of(REPLAYING.to_owned());
+            }
             return State::of(self.ready(status));
         };
         if status.genesis.is_none() && matches!(stall.refused, Some((_, CloseCode::NotAdmitted))) {

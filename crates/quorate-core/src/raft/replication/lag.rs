@@ -41,6 +41,8 @@ pub(in crate::raft) struct Lag {
     backlog_end: Index,
     /// The mean size of the latest entries that have arrived from after the backlog.
     entry_size: u64,
+    /// An index that the leader had committed at least one interval ago.
+    overdue: Index,
     samples: VecDeque<Sample>,
     verdict: Option<Outrun>,
 }
@@ -84,6 +86,11 @@ impl Lag {
         if received >= commit {
             *self = Self::default();
             return None;
+        }
+        if let Some(current) = self.current
+            && now.since(current.since) >= INTERVAL
+        {
+            self.overdue = current.commit;
         }
         // One chunk or large entry may take longer than the interval.
         let is_running = |current: Measurement| {
@@ -161,10 +168,12 @@ impl Lag {
         let has_outage = |sample: &Sample| sample.took > INTERVAL * 2;
         let newest_first = self.samples.iter().rev().copied();
         let first_outage = self.samples.iter().position(has_outage);
-        let outages = self.samples.iter().filter(|one| has_outage(one)).count();
-        if let Some(first) = first_outage.filter(|_| outages > 1) {
-            // Whole periods lie between the ends of the first and the last outage.
-            return newest_first.take(self.samples.len() - first - 1).collect();
+        let last_outage = self.samples.iter().rposition(has_outage);
+        if let Some((first, last)) = first_outage.zip(last_outage)
+            && first < last
+        {
+            // This many samples cover whole periods, wherever in a period they end.
+            return newest_first.take((last - first).max(2)).collect();
         }
         let mut window = Vec::new();
         for sample in newest_first.filter(|sample| sample.took <= WINDOW) {
@@ -262,6 +271,11 @@ impl Raft {
     /// Returns the highest index that this peer knows to be committed.
     pub(crate) fn leader_commit(&self) -> Index {
         self.reported_commit.max(self.commit)
+    }
+
+    /// Returns true if this follower has lacked a committed entry for several seconds.
+    pub(crate) fn is_lagging(&self) -> bool {
+        !self.is_leader() && self.commit < self.lag.overdue
     }
 
     /// Returns the rates if the group commits data faster than this follower receives it.

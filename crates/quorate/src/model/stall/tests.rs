@@ -266,7 +266,7 @@ fn a_catch_up_needs_no_action_only_while_it_advances() {
         advancing.contains("300 of at most 900 bytes"),
         "{advancing}"
     );
-    assert!(advancing.ends_with(NO_ACTION), "{advancing}");
+    assert!(advancing.ends_with(WAIT), "{advancing}");
 
     progress.advanced -= SILENT_RESTORE * 2;
     status.progress = Some(progress);
