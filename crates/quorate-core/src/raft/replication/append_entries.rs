@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::{
     Stream,
+    inflights::timeout_for,
     progress::{Mode, Progress},
 };
 use crate::{
@@ -58,15 +59,19 @@ impl Raft {
             let on_its_way = self.timeouts.round_trip_to(*member).as_nanos() as u64;
             if progress.timed_out(Time(now.0.saturating_sub(on_its_way))) {
                 out.mark("raft.entries_without_an_answer");
-                progress.check_for_loss();
+                if now.since(progress.last_contact) < self.profile.election_max {
+                    progress.check_slow_follower(now, while_away);
+                } else {
+                    progress.check_for_loss();
+                }
                 let away = now.since(progress.last_contact) >= while_away;
                 if away && matches!(progress.mode, Mode::Stage(_)) {
                     // The snapshot that the follower was restoring has expired too.
                     out.mark("staging.silent_for_too_long");
                     progress.fall_behind(last);
                 }
-                // The follower no longer pins entries, so compaction may proceed even if the log
-                // does not grow.
+                // The follower may no longer pin entries, so compaction may proceed even if the
+                // log does not grow.
                 self.next_scan = Default::default();
             }
         }
@@ -135,6 +140,7 @@ impl Raft {
         let from = self.answer_of(from);
         let (last, base) = (self.log.last().index, self.log.base().index);
         let (sequence, append_timeout) = (self.reads.sequence(), self.append_timeout());
+        let commit = self.commit;
         let assumes_requested = self.planted.has(Canary::Cockroach87581);
         let Some(progress) = self.accept_reply(now, from, stream, out) else {
             return;
@@ -149,6 +155,8 @@ impl Raft {
         progress.stateless = ack.stateless;
         progress.versions = Some(ack.versions);
         let probed = progress.mode == Mode::Probe;
+        let has_backlog = progress.mode == Mode::Replicate && progress.next <= commit;
+        let append_timeout = timeout_for(has_backlog, append_timeout);
         let restored = progress.acked(matched, base, now, append_timeout);
         if restored && assumes_requested {
             let believed = progress.matched.max(progress.requested);

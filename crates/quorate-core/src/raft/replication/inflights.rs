@@ -30,6 +30,22 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which the base delay is measured again.
 const EPOCH: Duration = Duration::from_secs(10);
 
+/// The least append timeout of a stream that has a backlog.
+const BACKLOG_TIMEOUT: Duration = Duration::from_millis(600);
+
+/// Returns the append timeout of a stream, which also sets the delay that its window may cause.
+///
+/// A stream has a *backlog* if committed entries are still unsent. No commit waits for such a
+/// stream, and it gains on the writes only while its link is busy. Its window must therefore also
+/// cover large entries and the follower's slow fsyncs.
+pub(in crate::raft) fn timeout_for(has_backlog: bool, append_timeout: Duration) -> Duration {
+    if has_backlog {
+        append_timeout.max(BACKLOG_TIMEOUT)
+    } else {
+        append_timeout
+    }
+}
+
 /// The window of one replication stream.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Inflights {
@@ -194,6 +210,12 @@ impl Inflights {
     /// Resets the timeout, because the last sample may include the follower's downtime.
     pub(crate) fn reset_timeout(&mut self) {
         self.append_timeout = Duration::ZERO;
+    }
+
+    /// Returns for how long no append has been answered.
+    pub(crate) fn waited(&self, now: Time) -> Duration {
+        self.waiting_since
+            .map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// Ends the current wait without taking a sample.

@@ -71,7 +71,9 @@ pub(crate) struct Progress {
     staged_in: u64,
     /// Whether the next append is an empty one that checks for lost entries.
     check_due: bool,
-    /// The last index that such a check has asked about while the follower stages.
+    /// Whether the probe only checks a slow follower, whose entries must stay in the log.
+    is_slow: bool,
+    /// The last index that a check has asked about while the follower stages.
     checked: Index,
     /// When `Behind` was last sent.
     told_behind: Time,
@@ -140,6 +142,7 @@ impl Progress {
             staged: Index(0),
             staged_in: 0,
             check_due: false,
+            is_slow: false,
             checked: Index(0),
             told_behind: Time(0),
             behind_at: Index(0),
@@ -237,6 +240,7 @@ impl Progress {
         self.mode = mode;
         self.next = next;
         self.check_due = false;
+        self.is_slow = false;
         self.checked = Index(0);
         self.inflights.clear();
     }
@@ -299,6 +303,7 @@ impl Progress {
             // The follower is still writing the staged entries, and more may be in flight.
             self.restart(Mode::Probe, self.next);
             self.check_due = true;
+            self.is_slow = true;
         } else if proven {
             self.inflights.proven(now, append_timeout);
             self.restart(Mode::Replicate, self.matched.next());
@@ -393,6 +398,8 @@ impl Progress {
         self.behind_at = self.matched.max(in_flight.unwrap_or_default());
         self.requested = last;
         self.inflights.stop_waiting();
+        // The entries after the snapshot are a backlog, which would fill a large window at once.
+        self.inflights.start_small();
         self.restart(Mode::Behind, self.next);
     }
 
@@ -409,6 +416,14 @@ impl Progress {
         self.check_due = true;
     }
 
+    /// Like [`Self::check_for_loss`], for a follower that answers heartbeats. Its entries are
+    /// probably still arriving, so the next ones stay in the log for up to `limit`.
+    pub(crate) fn check_slow_follower(&mut self, now: Time, limit: Duration) {
+        let was_pinning = self.needs().is_some();
+        self.check_for_loss();
+        self.is_slow = was_pinning && self.inflights.waited(now) < limit;
+    }
+
     /// Returns true, at most once per `every`, if `Behind` should be repeated.
     pub(crate) fn behind_due(&mut self, now: Time, every: Duration) -> bool {
         let due = now.since(self.told_behind) >= every;
@@ -423,6 +438,7 @@ impl Progress {
         match self.mode {
             Mode::Replicate | Mode::Delegate(_) => Some(self.matched.next()),
             Mode::Stage(_) => Some(self.staged.next()),
+            Mode::Probe if self.is_slow => Some(self.matched.next()),
             Mode::Probe | Mode::Behind => None,
         }
     }

@@ -3,7 +3,10 @@
 //! A child names its commit index, and all members agree on the entries up to there. So a parent
 //! needs no probe, and may send entries that it has not made durable yet.
 
-use super::super::{Raft, replication::inflights::Inflights};
+use super::super::{
+    Raft,
+    replication::inflights::{Inflights, timeout_for},
+};
 use crate::{
     canary::Bug,
     cursor::{Cursor, Index},
@@ -60,6 +63,7 @@ impl Raft {
         let timeout = self.append_timeout();
         if let Some(child) = self.tree.children.get_mut(&from).filter(|it| it.id == id) {
             (child.sent, child.received) = (child.sent.max(upto), child.received.max(upto));
+            let timeout = timeout_for(child.sent < self.commit, timeout);
             child.inflights.answered(upto, now, timeout);
         }
     }

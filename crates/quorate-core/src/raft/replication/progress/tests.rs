@@ -131,3 +131,19 @@ fn a_replay_that_outages_interrupt_gets_small_appends_and_then_comes_from_the_le
     assert_eq!(one.append(), usual);
     assert!(one.delegate(Index(2_000)));
 }
+
+#[test]
+fn a_timeout_keeps_the_entries_of_a_follower_that_answers_heartbeats_for_a_while() {
+    let (start, limit) = (Time(1), Duration::from_secs(10));
+    let mut slow = Progress::new(1, Index(1), start);
+    slow.restart(Mode::Replicate, Index(1));
+    slow.sent(Index(5), 500_000, start, limit / 50);
+    slow.check_slow_follower(start.after(limit / 2), limit);
+    assert_eq!(slow.needs(), Some(Index(1)));
+
+    let mut silent = slow.clone();
+    silent.check_for_loss();
+    assert_eq!(silent.needs(), None);
+    slow.check_slow_follower(start.after(limit), limit);
+    assert_eq!(slow.needs(), None);
+}
