@@ -144,6 +144,12 @@ impl Group {
             .session
             .snapshot_meta()
             .map_or(0, |meta| meta.bytes);
+        // A difference may be smaller than the staged entries, and each round or restart would
+        // stage them again.
+        let is_large = state_bytes > limits::APPEND_BYTES as u64;
+        if !is_free && is_large && catch_up.session.has_local_data() {
+            return raft.stop_staging();
+        }
         let share = if is_free {
             u64::MAX
         } else {

@@ -122,10 +122,12 @@ impl Missing {
 
     /// Restarts with an outline of the whole snapshot, because local data may contain parts of it.
     pub(super) fn start_with_outlines(&mut self) {
+        let sketching = self.repairs.sketching;
         *self = Self {
             first_outline: self.first_outline,
             ..Self::new(self.total)
         };
+        self.repairs.sketching = sketching;
         self.todo = Ranges::default();
         let whole = PendingOutline::outline(self.total, limits::OUTLINE_NODES, false);
         self.nodes = BTreeMap::from([(0, whole)]);
@@ -134,10 +136,12 @@ impl Missing {
     /// Makes the outlines begin where those of an `earlier` snapshot have stopped. The ranges that
     /// were compared longest ago have the most changes, and so the least overhead per change.
     pub(super) fn continue_after(&mut self, earlier: &Self) {
-        let after = earlier.verified.gaps(earlier.first_outline, earlier.total);
-        let before = earlier.verified.gaps(0, earlier.first_outline);
+        let complete = earlier.complete();
+        let after = complete.gaps(earlier.first_outline, earlier.total);
+        let before = complete.gaps(0, earlier.first_outline);
         let first_gap = after.into_iter().chain(before).next();
         self.first_outline = first_gap.map_or(0, |(start, _)| start);
+        self.repairs.sketching.save_bytes();
     }
 
     /// Returns how many items are verified.
@@ -254,7 +258,7 @@ impl Missing {
             self.todo.insert(start, end);
         }
         while let Some((start, end)) = self.repairs.take_leaf() {
-            if may_sketch && !self.repairs.are_dense {
+            if may_sketch && self.repairs.sketching.try_leaf(end - start) {
                 // A node with one child has the range of that leaf.
                 self.outlined.remove(&(start, end));
                 return Some(OutlineRequest {
@@ -444,6 +448,9 @@ impl Missing {
             absent,
         } = outline;
         self.keep_reused(here);
+        if here[..] == [(start, end)] {
+            self.repairs.sketching.on_rebuilt(end - start);
+        }
         if nodes[..] == [(start, end)]
             && let Some(most) = self.sketched.remove(&(start, end))
         {
@@ -497,7 +504,7 @@ impl Missing {
             }
         }
         if ranks > 0 {
-            self.repairs.are_dense = ranks > listed - listed / 4;
+            self.repairs.sketching.on_outline(ranks, listed);
         }
     }
 

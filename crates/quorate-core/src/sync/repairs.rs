@@ -19,8 +19,58 @@ pub(super) struct Repairs {
     leaves: BTreeMap<u64, u64>,
     /// The items that leaves with fingerprints still lack.
     items: Ranges,
+    pub(super) sketching: Sketching,
+}
+
+/// Decides between a leaf's sketch and the whole leaf, for a provider that answers no queries.
+#[derive(Clone, Copy, Hash, Debug, Default)]
+pub(super) struct Sketching {
     /// Whether the latest changed leaves are so many that each probably has several changes.
-    pub(super) are_dense: bool,
+    are_dense: bool,
+    /// The items that sketches of such leaves may still waste. `None` prefers whole leaves, which
+    /// need fewer round trips.
+    credit: Option<u64>,
+}
+
+/// The size of a leaf's sketch, in items: four of parity, and about one of fingerprints.
+const SKETCH_ITEMS: u64 = 5;
+
+/// The largest credit, which pays for the sketches that three providers can have in flight.
+const SKETCH_CREDIT: u64 = 3 * limits::FETCHES_IN_FLIGHT as u64 * SKETCH_ITEMS;
+
+impl Sketching {
+    /// Uses sketches for as long as they save bytes. On a link that keeps failing, a restore ends
+    /// only once all repairs fit into one working period.
+    pub(super) fn save_bytes(&mut self) {
+        self.credit = Some(SKETCH_CREDIT);
+    }
+
+    /// Records that `changed` of an outline's `listed` ranks are in changed leaves.
+    pub(super) fn on_outline(&mut self, changed: u64, listed: u64) {
+        self.are_dense = changed > listed - listed / 4;
+    }
+
+    /// Returns true if the sketch of a leaf with this many items should be requested.
+    pub(super) fn try_leaf(&mut self, items: u64) -> bool {
+        let Some(credit) = self.credit.as_mut().filter(|_| self.are_dense) else {
+            return !self.are_dense;
+        };
+        let is_tried = items > SKETCH_ITEMS && *credit >= SKETCH_ITEMS;
+        if is_tried {
+            *credit -= SKETCH_ITEMS;
+        } else {
+            // Later leaves may have fewer changes, so a few of them are tried.
+            *credit += 1;
+        }
+        is_tried
+    }
+
+    /// Records that a sketch has rebuilt a leaf with this many items.
+    pub(super) fn on_rebuilt(&mut self, items: u64) {
+        if let Some(credit) = &mut self.credit {
+            *credit = credit.saturating_add(items).min(SKETCH_CREDIT);
+        }
+    }
 }
 
 impl Repairs {
@@ -141,6 +191,22 @@ mod tests {
             nodes,
             ..Comparison::default()
         }
+    }
+
+    #[test]
+    fn after_a_lost_snapshot_dense_changes_are_sketched_while_that_saves_bytes() {
+        let mut sketching = Sketching::default();
+        sketching.on_outline(90, 100);
+        assert!(!sketching.try_leaf(24));
+        sketching.save_bytes();
+        for leaf in 0..1_000 {
+            assert!(sketching.try_leaf(24));
+            if leaf % 3 == 0 {
+                sketching.on_rebuilt(24);
+            }
+        }
+        let failed = (0..1_000).filter(|_| sketching.try_leaf(24)).count();
+        assert!((100..250).contains(&failed), "{failed}");
     }
 
     #[test]

@@ -121,7 +121,8 @@ pub struct Session {
     brought: bool,
     /// Whether even the leaves that were never fetched come item by item.
     is_itemized: bool,
-    /// Whether the link is thin and has failed during this session.
+    /// Whether the link is thin and has failed during this session, or the session resumes
+    /// the work of an earlier process.
     has_fragile_link: bool,
     next_fetch: u64,
     /// When to repeat the snapshot request, or `None` if no request is pending.
@@ -192,6 +193,11 @@ impl Session {
     /// Returns the description of the snapshot being restored, once one is chosen.
     pub fn snapshot_meta(&self) -> Option<SnapshotMeta> {
         self.restore.as_ref().map(|restore| restore.meta)
+    }
+
+    /// Returns true if the restore may need only the differences to local data.
+    pub(crate) fn has_local_data(&self) -> bool {
+        self.own != LocalData::Empty
     }
 
     /// Plants a bug, for simulations.
@@ -367,6 +373,9 @@ impl Session {
         if self.is_itemized {
             out.push(SyncOut::State(itemize(self.start.session)));
         }
+        // Without a state, the first local data can only be chunks that were stored.
+        let is_first = self.next_fetch == 0 && self.start.have == Cursor::ZERO;
+        self.has_fragile_link |= any && is_first;
         let any = any || self.is_itemized;
         self.own = if any {
             LocalData::Hashed

@@ -211,7 +211,7 @@ impl LocalNodeIndex {
     /// Returns true if the index holds at most one small leaf, and so is not worth using.
     pub fn is_empty(&self) -> bool {
         let is_small = match &self.tree.root.node.kind {
-            Kind::Leaf(leaf) => leaf.encoded().len() as u64 <= limits::INLINE_VALUE,
+            Kind::Leaf(leaf) => leaf.bytes() <= limits::INLINE_VALUE,
             Kind::Inner(_) => false,
         };
         is_small && self.loose.is_empty()

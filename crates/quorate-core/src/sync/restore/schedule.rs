@@ -77,7 +77,7 @@ pub(in crate::sync) struct ScheduleContext<'a> {
     /// The providers of the whole snapshot, and the swarm peers.
     pub(in crate::sync) providers: &'a [Member],
     pub(in crate::sync) fetch_timeout: Duration,
-    /// Whether the link is thin and has failed before.
+    /// Whether the link is thin and has failed before, or the process has ended during a restore.
     pub(in crate::sync) has_fragile_link: bool,
 }
 
@@ -209,7 +209,7 @@ impl Restore {
         // One fetch may be larger than the window, and a second one keeps a fast link busy.
         let wants_more = are_late || (fetches < 2 && window.has_grown());
         // Large answers that share a link all end late, so one outage would take all of them.
-        let is_risky = around.has_fragile_link && bytes >= limits::PIECE / 2;
+        let is_risky = around.has_fragile_link && (are_late || bytes >= limits::PIECE / 2);
         let has_room = fits || (wants_more && !is_risky);
         has_room && self.under_way.values().map(|it| it.bytes).sum::<u64>() < limits::ASKED_BYTES
     }
