@@ -23,6 +23,8 @@ pub(crate) struct LoadedJoin {
     /// The bytes per second that the entries of the writes take on a link.
     pub(crate) writes: u64,
     pub(crate) outage: Outage,
+    /// The number of writes that the peer has missed, if it has had the state before.
+    pub(crate) missed: Option<u32>,
 }
 
 /// What happens in an outage.
@@ -63,12 +65,21 @@ impl LoadedJoin {
             value: positive("value")?,
             writes: field("writes")?.parse::<u32>().ok()?.into(),
             outage: *outage,
+            missed: positive("missed"),
         })
     }
 
     /// Returns the bytes of the state's keys and values.
     pub(crate) fn state_bytes(&self) -> u64 {
         u64::from(self.keys) * (u64::from(self.value) + KEY_BYTES)
+    }
+
+    /// Returns the bytes that the peer lacks at the start.
+    pub(crate) fn missing_bytes(&self) -> u64 {
+        match self.missed {
+            Some(writes) => u64::from(writes) * self.entry_bytes(),
+            None => self.state_bytes(),
+        }
     }
 
     /// Returns the bytes that the entry of one write takes on a link.
@@ -131,6 +142,8 @@ impl fmt::Display for LoadedJoin {
             f,
             "rate={rate} up={up} down={down} keys={keys} value={value} writes={writes} \
              outage={outage}"
-        )
+        )?;
+        self.missed
+            .map_or(Ok(()), |missed| write!(f, " missed={missed}"))
     }
 }

@@ -84,16 +84,28 @@ pub(super) fn loaded_joiner(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario 
         (Outage::Restart, Storage::Memory) => Outage::Cut,
         (outage, _) => outage,
     };
-    let (rate, value) = (rng.scaled(100_000, 300_000), rng.scaled(1_000, 100_000));
+    // An entry that is still arriving is lost with the process, and with its leader's term.
+    let has_large_values = matches!(outage, Outage::Cut | Outage::Tunnel) && rng.below(2) == 0;
+    let (rate, value) = if has_large_values {
+        (rng.scaled(32_000, 300_000), rng.between(100_000, 1_000_000))
+    } else {
+        (rng.scaled(100_000, 300_000), rng.scaled(1_000, 100_000))
+    };
     let mut plan = LoadedJoin {
         rate,
         up: Duration::ZERO,
         down: Duration::ZERO,
-        keys: (rate * rng.between(8, 24)).div_ceil(value) as u32,
+        keys: (rate * rng.between(8, 24)).div_ceil(value).max(4) as u32,
         value: value as u32,
         writes: 0,
         outage,
+        missed: None,
     };
+    if rng.below(3) == 0 {
+        // The log still has the missed entries, so the catch-up is a replay.
+        plan.missed = Some(plan.keys / 2);
+        scenario.profile.reserve_entries = 100_000;
+    }
     let setup = plan.setup_time(&scenario);
     plan.up = Duration::from_millis(setup.as_millis() as u64) + millis(rng, 4_000, 12_000);
     if rng.below(4) > 0 {

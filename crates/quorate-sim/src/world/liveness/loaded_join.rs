@@ -34,6 +34,9 @@ const STEP: Duration = Duration::from_millis(10);
 /// The time within which a catch-up that cannot finish must be reported.
 const REPORT_WITHIN: Duration = Duration::from_secs(30);
 
+/// The entries whose time on the link adds to [`REPORT_WITHIN`].
+const MEASURED_ENTRIES: u64 = 4;
+
 /// The bytes that may be received, in percent of the state and the writes together.
 const RECEIVED_PERCENT: u64 = 130;
 
@@ -64,9 +67,14 @@ impl World {
         let Some((joiner, plan)) = self.loaded_join.take() else {
             return;
         };
+        if plan.missed.is_some() {
+            self.store_keys(joiner, plan.keys, plan.value);
+        }
         if !self.run_until(PATIENCE * 10, |world| world.divided().is_none()) {
             return self.missing("convergence before a join", PATIENCE * 10);
         }
+        // Entries are resent after each outage, and `catch-up-bytes` limits those that arrive.
+        self.amplification = None;
         let ways = self.ways_of(joiner);
         self.cut(&ways);
         self.store_state(joiner, plan);
@@ -104,18 +112,21 @@ impl World {
         }
     }
 
-    /// Writes the plan's state while the joiner is cut off, and limits the members' logs.
+    /// Writes what the joiner misses while it is cut off, and limits the members' logs.
     fn store_state(&mut self, joiner: usize, plan: LoadedJoin) {
         // The links must time out, or they would deliver the state's entries later.
         self.run_for(Duration::from_nanos(self.scenario.network.idle.high) * 2);
-        if self.scenario.storage == Storage::Disk {
+        if self.scenario.storage == Storage::Disk && plan.missed.is_none() {
             self.limit_logs((plan.state_bytes() / 2).max(1 << 20));
         }
+        self.store_keys(joiner, plan.missed.unwrap_or(plan.keys), plan.value);
+    }
+
+    fn store_keys(&mut self, joiner: usize, keys: u32, size: u32) {
         let member = (joiner + 1) % self.peers();
-        let batch = (200_000 / plan.value).clamp(1, 1_000);
-        for first in (0..plan.keys).step_by(batch as usize) {
-            let size = plan.value;
-            let asked: Vec<usize> = (first..plan.keys.min(first + batch))
+        let batch = (200_000 / size).clamp(1, 1_000);
+        for first in (0..keys).step_by(batch as usize) {
+            let asked: Vec<usize> = (first..keys.min(first + batch))
                 .filter_map(|key| self.ask(member, Action::Insert { key, size }, PATIENCE))
                 .collect();
             let is_done = |world: &Self| asked.iter().all(|op| world.client_result(*op).is_some());
@@ -125,7 +136,7 @@ impl World {
 
     fn require_catch_up(&mut self, trial: &mut Trial, average: u64) {
         let LoadedJoin { up, down, .. } = trial.plan;
-        let state = trial.plan.state_bytes();
+        let state = trial.plan.missing_bytes();
         let limit = Duration::from_millis(state * 1_000 / (average - trial.plan.writes));
         let start = trial.plan.setup_time(&self.scenario);
         let periods = if down.is_zero() {
@@ -167,6 +178,9 @@ impl World {
             // One long outage says nothing about the next.
             allowed += up + down;
         }
+        // A rate can be measured only over several entries.
+        let average = trial.plan.average_rate(Duration::ZERO).max(1);
+        allowed += Duration::from_secs(MEASURED_ENTRIES * trial.plan.entry_bytes() / average);
         let joiner = trial.joiner;
         let is_reported = |world: &Self| {
             let leader = world.leader().and_then(|leader| world.view(leader));

@@ -71,6 +71,26 @@ fn working_periods_that_cannot_carry_a_leaf_carry_its_items() {
 }
 
 #[test]
+fn an_entry_or_a_piece_that_needs_several_working_periods_arrives() {
+    for start in ["", "missed=2"] {
+        for outage in ["cut", "tunnel"] {
+            let link = "rate=32000 up=7000 down=20000";
+            let plan = format!("{link} keys=3 value=700000 writes=0 outage={outage} {start}");
+            let world = join(&plan, GroupProfile::lan());
+            assert!(world.marks().contains_key("link.fragment_reused"), "{plan}");
+        }
+    }
+}
+
+#[test]
+fn a_joiner_that_is_killed_every_few_seconds_stages_entries_only_once() {
+    let plan = "rate=105000 up=6500 down=1100 keys=1000 value=2200 writes=20000 outage=restart";
+    let world = join(plan, GroupProfile::lan());
+    assert!(world.marks().get("staging.given_up") <= Some(&2));
+    assert!(copies(&world, 2_200_000) < 2.0);
+}
+
+#[test]
 fn writes_that_take_four_fifths_of_the_link_and_overflow_the_log_are_overtaken_in_rounds() {
     let plan = "rate=500000 up=1000 down=0 keys=750 value=10000 writes=400000 outage=cut";
     let world = join(plan, GroupProfile::lan());
