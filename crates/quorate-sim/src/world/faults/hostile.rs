@@ -179,6 +179,9 @@ fn harm(
 ) -> Option<(&'static str, String)> {
     for effect in effects {
         match effect {
+            // A leader that states another hash of its entries lies about the log. The learner
+            // cannot tell that from a wrong log of its own, and must stop.
+            Effect::Mark("tree.check_failed") => return None,
             Effect::Close { link: other, code } if is_anothers(*other) && code.blames() => {
                 let detail = text!(
                     "a frame on {} makes the peer close {}: {}",
