@@ -479,6 +479,13 @@ impl Raft {
         self.election_at = now.after(self.profile.heartbeat.saturating_mul(turns));
     }
 
+    /// Forgets the leader, because only a learner without one opens a new tunnel. The election
+    /// timeout would do the same, but may outlast the link's next working period.
+    pub(crate) fn on_tunnel_lost(&mut self, out: &mut Outbox) {
+        out.mark("tunnel.lost");
+        self.set_leader(None, out);
+    }
+
     /// Records the size of the state.
     pub(crate) fn note_state(&mut self, bytes: u64) {
         self.state_bytes = Some(bytes);

@@ -20,7 +20,7 @@ impl Group {
     ///
     /// A peer that is not `trusted` can be a learner but not a voter.
     pub(crate) fn on_peer(&mut self, now: Now, member: Member, trusted: bool, out: &mut Outbox) {
-        self.on_tunnel_link(member.peer);
+        self.on_tunnel_link(member.peer, out);
         self.peers.retain(|other| other.peer != member.peer);
         self.peers.push(member);
         self.peers.sort_unstable();
@@ -78,7 +78,7 @@ impl Group {
         };
         let member = self.peers.remove(place);
         self.note_link(now.time, peer);
-        self.on_tunnel_link(peer);
+        self.on_tunnel_link(peer, out);
         self.untrusted.remove(&peer);
         self.set_round_trip(peer, Duration::ZERO);
         self.formation.on_gone(peer);

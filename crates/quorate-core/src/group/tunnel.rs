@@ -210,7 +210,13 @@ impl Group {
     }
 
     /// Closes the tunnels to and through `peer`, because a link to it has opened or closed.
-    pub(super) fn on_tunnel_link(&mut self, peer: PeerId) {
+    pub(super) fn on_tunnel_link(&mut self, peer: PeerId, out: &mut Outbox) {
+        let voter = self.leader().and_then(|leader| self.tunnels.via(leader));
+        if voter.is_some_and(|voter| voter.peer == peer)
+            && let Some(raft) = &mut self.raft
+        {
+            raft.on_tunnel_lost(out);
+        }
         self.tunnels.unreached.take_if(|it| it.0.peer == peer);
         self.tunnels.last_remote.take_if(|remote| *remote == peer);
         // The round trip of a new link is already in place of the tunnel's.

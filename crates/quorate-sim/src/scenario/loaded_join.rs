@@ -94,8 +94,8 @@ impl LoadedJoin {
         let dial = Duration::from_nanos(scenario.network.dial_timeout.high) + DIAL_BACKOFF;
         // A learner without a leader asks for one once per election timeout.
         let request = match self.outage {
-            Outage::Tunnel | Outage::Transfer => scenario.profile.election_max,
-            Outage::Cut | Outage::Restart => Duration::ZERO,
+            Outage::Transfer => scenario.profile.election_max,
+            Outage::Cut | Outage::Tunnel | Outage::Restart => Duration::ZERO,
         };
         dial + round_trip * SETUP_ROUND_TRIPS + request
     }

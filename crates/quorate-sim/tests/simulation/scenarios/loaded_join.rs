@@ -91,6 +91,18 @@ fn a_joiner_that_is_killed_every_few_seconds_stages_entries_only_once() {
 }
 
 #[test]
+fn a_tunnel_reopens_in_each_working_period_although_the_election_timeout_is_longer() {
+    let profile = GroupProfile {
+        election_min: Duration::from_secs(28),
+        election_max: Duration::from_secs(30),
+        ..GroupProfile::wan()
+    };
+    let plan = "rate=200000 up=7000 down=20000 keys=3000 value=1000 writes=0 outage=tunnel";
+    let world = join(plan, profile);
+    assert!(world.marks().get("tunnel.lost") >= Some(&2));
+}
+
+#[test]
 fn writes_that_take_four_fifths_of_the_link_and_overflow_the_log_are_overtaken_in_rounds() {
     let plan = "rate=500000 up=1000 down=0 keys=750 value=10000 writes=400000 outage=cut";
     let world = join(plan, GroupProfile::lan());
