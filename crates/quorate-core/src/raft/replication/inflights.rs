@@ -139,6 +139,11 @@ impl Inflights {
         self.flights.len() < limits::INFLIGHT_FRAMES && self.bytes - uncounted < self.size
     }
 
+    /// Returns true if the bytes in flight fill the window, including those of a large entry.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= self.size
+    }
+
     /// Returns the number of appends in flight, and the bytes of their entries.
     pub(crate) fn in_flight(&self) -> (usize, usize) {
         (self.flights.len(), self.bytes)

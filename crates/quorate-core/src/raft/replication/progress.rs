@@ -337,7 +337,8 @@ impl Progress {
 
     /// Returns the end of the delegated gap, if another delegated append may be sent now.
     pub(crate) fn to_delegate(&self) -> Option<Index> {
-        let room = self.inflights.has_room() && self.in_flight().0 < limits::DELEGATED_APPENDS;
+        // Large entries from several providers would share the link, and be lost together.
+        let room = !self.inflights.is_full() && self.in_flight().0 < limits::DELEGATED_APPENDS;
         match self.mode {
             Mode::Delegate(upto) if room && self.next <= upto => Some(upto),
             _ => None,

@@ -147,3 +147,13 @@ fn a_timeout_keeps_the_entries_of_a_follower_that_answers_heartbeats_for_a_while
     slow.check_slow_follower(start.after(limit), limit);
     assert_eq!(slow.needs(), None);
 }
+
+#[test]
+fn a_delegated_entry_that_fills_the_window_has_the_link_to_itself() {
+    let mut progress = Progress::new(1, Index(1), Time(1));
+    assert!(progress.delegate(Index(3)));
+    progress.sent(Index(1), limits::COMMAND, Time(1), Duration::from_secs(1));
+    assert_eq!(progress.to_delegate(), None);
+    progress.acked(Index(1), Index(0), Time(2), Duration::from_secs(1));
+    assert_eq!(progress.to_delegate(), Some(Index(3)));
+}
