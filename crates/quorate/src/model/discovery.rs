@@ -261,7 +261,10 @@ fn describe_refusal(f: &mut fmt::Formatter<'_>, code: CloseCode) -> fmt::Result 
     match code {
         CloseCode::WrongKey => f.write_str(" has another secret; use the same --key-file on both"),
         CloseCode::WrongNetwork => f.write_str(" is in another network; check --network"),
-        CloseCode::Stranger => f.write_str(" runs another group; check --group and the secret"),
+        CloseCode::Stranger => f.write_str(
+            " runs another group, or its link failed during the handshake; check --group and the \
+             secret",
+        ),
         code => write!(f, " cannot be connected: {}; check its log", code.reason()),
     }
 }

@@ -44,7 +44,7 @@ pub struct SessionProgress {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Attempts {
     /// The bytes that all of them have fetched.
-    bytes: u64,
+    pub(crate) bytes: u64,
     /// The fewest items that any of them has left unverified.
     least_missing: Option<u64>,
     /// The number of the latest ones that have not lowered `least_missing`.

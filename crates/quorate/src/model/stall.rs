@@ -48,6 +48,8 @@ pub struct Stall {
     obstacle: Option<Obstacle>,
     /// The bytes that a restore has fetched, and those of its snapshot.
     restored_bytes: (u64, u64),
+    /// The bytes that the restore has fetched of snapshots that have expired.
+    earlier_bytes: u64,
 }
 
 /// The reason why a peer does not catch up.
@@ -58,6 +60,7 @@ enum Obstacle {
     Outrun,
     /// The restore has verified nothing for [`SILENT_RESTORE`].
     Silence,
+    NoLeader,
     /// Snapshots keep expiring, and the restore gets no further in the next ones.
     NoHeadway,
 }
@@ -73,6 +76,8 @@ impl Obstacle {
         };
         if status.lacks_space {
             Some(Self::FullDisk)
+        } else if status.leader.is_none() {
+            Some(Self::NoLeader)
         } else if status.is_outrun {
             Some(Self::Outrun)
         } else if status.progress.as_ref().is_some_and(is_silent) {
@@ -95,6 +100,7 @@ impl Obstacle {
                 "the group writes faster than this peer receives: write less, or give the peer a \
                  faster link or disk"
             }
+            Self::NoLeader => AWAIT_LEADER,
             Self::NoHeadway => {
                 "the restore keeps being interrupted, and gets no further than before: keep the \
                  link up for longer, write less, or upgrade the members of release 0.1.3 or earlier"
@@ -208,8 +214,10 @@ pub enum StallReason {
 const INCARNATION_ENDED: &str =
     "this peer's previous incarnation has ended, and no peer to join has been discovered";
 
-/// The next step for a peer that is being admitted.
-const NO_ACTION: &str = "no action is needed while the group has a quorum";
+/// The next step for a peer that is being admitted, or has lost its leader during its first
+/// catch-up.
+const AWAIT_LEADER: &str =
+    "if this lasts, check this peer's links to the members, and that they have a quorum";
 
 /// The next step for a catch-up without a known obstacle. An outage or a full disk takes seconds to
 /// notice, so the text promises nothing.
@@ -245,8 +253,10 @@ impl StallReason {
         }
         let quorum = || status.configuration.quorum(|it| status.reaches(it.peer));
         let led = status.leader.is_some() && (status.role != Role::Leader || quorum());
+        // A joiner learns the membership only from its snapshot.
+        let is_joining = status.configuration.voters.is_empty() && !status.left;
         match &status.progress {
-            Some(progress) if led => Some(Self::CatchingUp {
+            Some(progress) if led || is_joining => Some(Self::CatchingUp {
                 phase: progress.phase,
                 items: progress.items,
                 total: progress.items_total,
@@ -326,6 +336,7 @@ impl Stall {
             conflict: status.conflict.is_some(),
             stepped_aside: status.stepped_aside,
             obstacle: Obstacle::of(status),
+            earlier_bytes: (status.progress.as_ref()).map_or(0, |progress| progress.attempts.bytes),
             restored_bytes: (status.progress.as_ref())
                 .map_or((0, 0), |progress| (progress.bytes, progress.bytes_total)),
         }
@@ -408,7 +419,7 @@ impl Stall {
             StallReason::Dissolved { .. } => {
                 "start its members or restore the network to them, and this peer will join it"
             }
-            StallReason::NotAdmitted => self.obstacle.map_or(NO_ACTION, Obstacle::help),
+            StallReason::NotAdmitted => self.obstacle.map_or(AWAIT_LEADER, Obstacle::help),
             StallReason::CatchingUp { .. } => self.obstacle.map_or(WAIT, Obstacle::help),
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
                 "start the missing voters with their data directories, or restore the network to \
@@ -483,7 +494,7 @@ impl Stall {
                 total,
             } => {
                 write!(f, "catching up for {ago}: ")?;
-                describe_catch_up(f, *phase, (*items, *total), self.restored_bytes)
+                self.describe_catch_up(f, *phase, *items, *total)
             }
             cause @ (StallReason::NobodyInSight
             | StallReason::EarlierLifeOver
@@ -491,6 +502,32 @@ impl Stall {
             | StallReason::Founding { .. }
             | StallReason::NoGroup { .. }
             | StallReason::Dissolved { .. }) => describe_waiting(f, cause, &ago),
+        }
+    }
+
+    fn describe_catch_up(
+        &self,
+        f: &mut fmt::Formatter<'_>,
+        phase: SessionPhase,
+        items: u64,
+        total: u64,
+    ) -> fmt::Result {
+        let (bytes, total_bytes) = self.restored_bytes;
+        let has_large_items = total_bytes / total.max(1) > quorate_state::limits::INLINE_VALUE;
+        match phase {
+            SessionPhase::Asking => write!(f, "requesting a snapshot"),
+            // The pieces of large values arrive after their items.
+            SessionPhase::Restoring
+                if (items == total || has_large_items) && bytes < total_bytes =>
+            {
+                write!(f, "{bytes} of at most {total_bytes} bytes restored")
+            }
+            SessionPhase::Restoring => write!(f, "{items} of {total} items restored"),
+            SessionPhase::Replaying => write!(f, "applying the entries after the snapshot"),
+        }?;
+        match self.earlier_bytes {
+            0 => Ok(()),
+            bytes => write!(f, ", and {bytes} bytes from earlier snapshots to reuse"),
         }
     }
 }
@@ -541,24 +578,6 @@ fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StallReason, ago: &Ago) 
             )
         }
         _ => write!(f, "waiting for {ago}"),
-    }
-}
-
-fn describe_catch_up(
-    f: &mut fmt::Formatter<'_>,
-    phase: SessionPhase,
-    (items, total): (u64, u64),
-    (bytes, total_bytes): (u64, u64),
-) -> fmt::Result {
-    let has_large_items = total_bytes / total.max(1) > quorate_state::limits::INLINE_VALUE;
-    match phase {
-        SessionPhase::Asking => write!(f, "requesting a snapshot"),
-        // The pieces of large values arrive after their items.
-        SessionPhase::Restoring if (items == total || has_large_items) && bytes < total_bytes => {
-            write!(f, "{bytes} of at most {total_bytes} bytes restored")
-        }
-        SessionPhase::Restoring => write!(f, "{items} of {total} items restored"),
-        SessionPhase::Replaying => write!(f, "applying the entries after the snapshot"),
     }
 }
 

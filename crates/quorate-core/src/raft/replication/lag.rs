@@ -41,8 +41,8 @@ pub(in crate::raft) struct Lag {
     backlog_end: Index,
     /// The mean size of the latest entries that have arrived from after the backlog.
     entry_size: u64,
-    /// An index that the leader had committed at least one interval ago.
-    overdue: Index,
+    /// Whether an entry has taken an interval to arrive, and none a third of that since.
+    is_lagging: bool,
     samples: VecDeque<Sample>,
     verdict: Option<Outrun>,
 }
@@ -87,10 +87,13 @@ impl Lag {
             *self = Self::default();
             return None;
         }
-        if let Some(current) = self.current
-            && now.since(current.since) >= INTERVAL
-        {
-            self.overdue = current.commit;
+        if let Some(current) = self.current {
+            let age = now.since(current.since);
+            if received < current.commit {
+                self.is_lagging |= age >= INTERVAL;
+            } else if age <= INTERVAL / 3 {
+                self.is_lagging = false;
+            }
         }
         // One chunk or large entry may take longer than the interval.
         let is_running = |current: Measurement| {
@@ -275,7 +278,7 @@ impl Raft {
 
     /// Returns true if this follower has lacked a committed entry for several seconds.
     pub(crate) fn is_lagging(&self) -> bool {
-        !self.is_leader() && self.commit < self.lag.overdue
+        !self.is_leader() && self.lag.is_lagging && self.commit < self.reported_commit
     }
 
     /// Returns the rates if the group commits data faster than this follower receives it.
@@ -341,6 +344,20 @@ mod tests {
         assert_eq!((rates.written, rates.received), (120_000, 100_000));
         link.run(12, 10, Some(100));
         assert_eq!(link.lag.verdict, None);
+    }
+
+    #[test]
+    fn a_follower_lags_from_a_delay_of_three_seconds_until_one_of_a_second() {
+        let (mut lag, mut second) = (Lag::default(), 10);
+        for (delay, is_lagging) in [(2, false), (4, true), (2, true), (1, false)] {
+            for _ in 0..9 {
+                second += 1;
+                lag.note_entries(1, 100);
+                let now = Time(0).after(Duration::from_secs(second));
+                lag.observe(now, Index(second), Index(second - delay));
+            }
+            assert_eq!(lag.is_lagging, is_lagging, "{delay} s");
+        }
     }
 
     #[test]

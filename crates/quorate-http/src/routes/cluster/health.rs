@@ -74,7 +74,14 @@ pub(crate) async fn readyz(
         return Err(not_ready(why));
     }
     // A linearizable read also proves that this peer has applied all that was committed.
-    let response = serve_read(&app, timeout).await?;
+    let response = serve_read(&app, timeout).await.map_err(|error| {
+        let status = app.group.status();
+        if status.leader.is_some() && quorate::unstable::is_replaying(&status) {
+            not_ready("this peer still fetches the entries that it has missed")
+        } else {
+            error
+        }
+    })?;
     let membership = app.group.members().await;
     let membership = membership.map_err(|error| not_ready(error.to_string()))?;
     let status = app.group.status();

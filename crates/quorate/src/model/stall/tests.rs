@@ -273,4 +273,11 @@ fn a_catch_up_needs_no_action_only_while_it_advances() {
     assert!(text(&status).ends_with(Obstacle::Silence.help()));
     status.is_outrun = true;
     assert!(text(&status).ends_with(Obstacle::Outrun.help()));
+
+    status.leader = None;
+    status.configuration = Default::default();
+    status.progress.as_mut().unwrap().attempts.bytes = 500;
+    let cut_off = text(&status);
+    assert!(cut_off.contains("500 bytes from earlier"), "{cut_off}");
+    assert!(cut_off.ends_with(AWAIT_LEADER), "{cut_off}");
 }
