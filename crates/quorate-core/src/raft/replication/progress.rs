@@ -226,6 +226,10 @@ impl Progress {
         self.delegated_upto = Index(0);
         (self.known_directory, self.knows_tolerance) = (0, false);
         self.inflights.relink(now);
+        if matches!(self.mode, Mode::Stage(_)) {
+            // The snapshot has probably expired, and the entries after it would delay the next one.
+            self.inflights.start_small();
+        }
         if std::mem::take(&mut self.is_replaying) {
             // This link may end soon too, and the append that is then arriving is lost.
             self.interrupted_replays = self.interrupted_replays.saturating_add(1);

@@ -157,3 +157,11 @@ fn a_delegated_entry_that_fills_the_window_has_the_link_to_itself() {
     progress.acked(Index(1), Index(0), Time(2), Duration::from_secs(1));
     assert_eq!(progress.to_delegate(), Some(Index(3)));
 }
+
+#[test]
+fn staging_resumes_on_a_new_link_with_the_smallest_window() {
+    let mut progress = Progress::new(1, Index(1), Time(1));
+    progress.stage(Cursor::ZERO);
+    progress.relink(3, Time(2));
+    assert_eq!(progress.append(), limits::WINDOW_LEAST / 4);
+}
