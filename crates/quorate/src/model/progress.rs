@@ -60,8 +60,7 @@ impl Attempts {
     /// Adds the snapshot whose restore has ended at `progress`.
     fn with(mut self, progress: &SessionProgress) -> Self {
         self.bytes = self.bytes.saturating_add(progress.bytes);
-        // Ranges that were never fetched come first, and the others are not counted meanwhile.
-        if progress.bytes == 0 || self.bytes < progress.bytes_total {
+        if progress.bytes == 0 {
             return self;
         }
         let missing = progress.items_total.saturating_sub(progress.items);
@@ -69,7 +68,8 @@ impl Attempts {
         if missing == 0 || self.least_missing.is_none_or(|least| missing < least) {
             self.least_missing = Some(missing);
             self.futile = 0;
-        } else {
+        } else if self.bytes >= progress.bytes_total {
+            // Until then, ranges that were never fetched come first, and only they are counted.
             self.futile = self.futile.saturating_add(1);
         }
         self
@@ -441,6 +441,7 @@ mod tests {
             follow(&events).progress().unwrap().attempts.are_futile()
         };
         assert!(!are_futile(&[300, 300, 300, 600, 500]));
+        assert!(are_futile(&[400, 300, 300, 310, 320]));
         assert!(are_futile(&[300, 300, 300, 600, 500, 600]));
         assert!(!are_futile(&[300, 300, 300, 600, 500, 600, 700]));
     }
