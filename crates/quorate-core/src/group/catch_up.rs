@@ -116,6 +116,16 @@ impl Group {
         }
     }
 
+    /// Tells the session of a link's first measurement. An offer on a new link arrives before it,
+    /// and a window for a provider at no distance would leave a long link idle.
+    pub(super) fn on_first_round_trip(&mut self, peer: PeerId, time: Duration) {
+        if let Some(CatchUp { session, .. }) = &mut self.state_sync.session
+            && let Some(provider) = self.peers.iter().find(|member| member.peer == peer)
+        {
+            session.note_round_trip(*provider, time);
+        }
+    }
+
     fn route_to(&self, provider: Member) -> Route {
         if self.tunnels.via(provider).is_some() {
             Route::Tunnel

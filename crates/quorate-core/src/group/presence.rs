@@ -41,8 +41,8 @@ impl Group {
     pub(crate) fn set_round_trip(&mut self, peer: PeerId, time: Duration) {
         if time.is_zero() {
             self.round_trips.remove(&peer);
-        } else {
-            self.round_trips.insert(peer, time);
+        } else if self.round_trips.insert(peer, time).is_none() {
+            self.on_first_round_trip(peer, time);
         }
         if let Some(raft) = &mut self.raft {
             raft.set_round_trips(&self.round_trips);
