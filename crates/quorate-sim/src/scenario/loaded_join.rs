@@ -5,6 +5,8 @@
 
 use std::{fmt, time::Duration};
 
+use quorate_core::limits;
+
 use super::Scenario;
 
 /// The conditions under which one peer must catch up.
@@ -102,6 +104,11 @@ impl LoadedJoin {
 
     /// Returns the link's average rate, if each working period loses `setup` to handshakes.
     pub(crate) fn average_rate(&self, setup: Duration) -> u64 {
+        if self.down.is_zero() && self.outage == Outage::Transfer && !setup.is_zero() {
+            // Each transfer wastes the former leader's window, and the append that exceeds it.
+            let wasted = 3 * limits::WINDOW_LEAST as u64 / 2;
+            return (self.rate).saturating_sub(wasted * 1_000 / self.up.as_millis() as u64);
+        }
         if self.down.is_zero() {
             return self.rate;
         }
