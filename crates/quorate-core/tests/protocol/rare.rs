@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Bootstrap, ClientOp, ClientSequence, Command, Cursor, Digest, Index, Reply, RequestId,
-    Versions, limits, wire::Message,
+    Bootstrap, ClientOp, ClientSequence, Command, Cursor, Digest, Effect, Index, Input, PeerInput,
+    Reply, RequestId, SessionView, StateDone, Versions, limits,
+    wire::{Control, Message, decode_control},
 };
 
 use crate::common::{Wire, assert_committed, member};
@@ -24,12 +25,12 @@ fn hand_to(wire: &mut Wire, target: usize) {
     assert_eq!(wire.answer(leader, request), Reply::Done);
 }
 
-/// A released leader has entries on their way when it sends `Behind`, and sends more after an ack.
-#[test]
-fn entries_end_a_restore_only_once_they_reach_its_anchor() {
-    let mut wire = Wire::new(3, Bootstrap::Expect(3));
-    let leader = led(&mut wire);
-    assert_committed(&wire.write(leader, "first"), "first");
+fn session_of(wire: &Wire, peer: usize) -> Option<SessionView> {
+    wire.nodes[peer].peer.view(wire.group)?.session()
+}
+
+/// Makes the peer after `leader` choose a snapshot that is three entries ahead. Returns its anchor.
+fn begin_restore(wire: &mut Wire, leader: usize) -> Cursor {
     let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
     wire.lost_control = |message| {
         use Message::{Authorize, Fetch, SnapshotRequest, StageFrom};
@@ -38,8 +39,10 @@ fn entries_end_a_restore_only_once_they_reach_its_anchor() {
             SnapshotRequest { .. } | Authorize { .. } | StageFrom { .. } | Fetch { .. }
         )
     };
-    let session_of = |wire: &Wire| wire.nodes[late].peer.view(wire.group).unwrap().session();
-    let view = wire.nodes[leader].peer.view(wire.group).unwrap();
+    let view = wire.nodes[leader]
+        .peer
+        .view(wire.group)
+        .expect("it is open");
     let (term, commit) = (view.ballot.term, view.commit);
     let behind = Message::Behind {
         term,
@@ -49,14 +52,14 @@ fn entries_end_a_restore_only_once_they_reach_its_anchor() {
     };
     wire.inject(leader, late, behind);
     wire.quiet();
-    let session = session_of(&wire).unwrap().session;
+    let session = session_of(wire, late).expect("it was told").session;
     let anchor = Cursor::new(term, Index(commit.0 + 3));
     for from in [leader, other] {
         let offer = Message::Offer {
             session,
             anchor,
-            items: 1,
-            bytes: 1,
+            items: 10_000,
+            bytes: 1_000_000,
             digest: Digest([1; 32]),
         };
         wire.inject(from, late, offer);
@@ -69,14 +72,59 @@ fn entries_end_a_restore_only_once_they_reach_its_anchor() {
         voters: (0..3).map(member).collect(),
     };
     wire.inject(leader, late, authorized);
-    for index in commit.0 + 1..=anchor.index.0 {
+    wire.quiet();
+    anchor
+}
+
+#[test]
+fn a_round_trip_that_is_measured_after_the_offers_paces_the_first_fetches() {
+    for is_measured in [false, true] {
+        let mut wire = Wire::new(3, Bootstrap::Expect(3));
+        let leader = led(&mut wire);
+        let late = (leader + 1) % 3;
+        begin_restore(&mut wire, leader);
+        let session = session_of(&wire, late).unwrap().session;
+        let (node, sample) = (&mut wire.nodes[late], Duration::from_millis(100));
+        for &link in wire.links.keys().filter(|_| is_measured) {
+            node.handle(wire.now, PeerInput::RoundTrip { link, sample });
+        }
+        let done = StateDone::Gathered {
+            session,
+            more: false,
+            any: false,
+        };
+        let group = wire.group;
+        node.handle(wire.now, Input::State { group, done });
+        let mut fetches = 0;
+        for effect in node.handle(wire.now, PeerInput::Settle) {
+            let Effect::Send { frame, .. } = effect else {
+                continue;
+            };
+            for control in decode_control(&frame).unwrap() {
+                if let Control::Group(envelope) = control {
+                    fetches += usize::from(matches!(envelope.message, Message::Fetch { .. }));
+                }
+            }
+        }
+        assert_eq!(fetches, if is_measured { 1 } else { 2 });
+    }
+}
+
+/// A released leader has entries on their way when it sends `Behind`, and sends more after an ack.
+#[test]
+fn entries_end_a_restore_only_once_they_reach_its_anchor() {
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
+    let leader = led(&mut wire);
+    assert_committed(&wire.write(leader, "first"), "first");
+    let (late, anchor) = ((leader + 1) % 3, begin_restore(&mut wire, leader));
+    for index in anchor.index.0 - 2..=anchor.index.0 {
         wire.quiet();
-        assert_eq!(session_of(&wire).unwrap().anchor, Some(anchor));
+        assert_eq!(session_of(&wire, late).unwrap().anchor, Some(anchor));
         assert_committed(&wire.write(leader, "more"), "more");
         let is_applied = |wire: &Wire| wire.nodes[late].applied == index;
         assert!(wire.run(Duration::from_secs(3), is_applied));
     }
-    assert!(session_of(&wire).is_none());
+    assert!(session_of(&wire, late).is_none());
 }
 
 #[test]
