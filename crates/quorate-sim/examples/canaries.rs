@@ -197,15 +197,18 @@ fn run_clean(seeds: Range<u64>, names: &[&String]) -> ExitCode {
         if !names.is_empty() && names.iter().all(|name| *name != family.name()) {
             continue;
         }
+        let mut trace_hash = 0_u128;
         for seed in seeds.clone() {
             let report = run_scenario(family.draw(seed, SHORT.0, SHORT.1), SHORT.1, Keep::Nothing);
+            trace_hash = trace_hash.rotate_left(1) ^ report.trace_hash;
             for violation in report.violations {
                 let (name, invariant) = (family.name(), violation.invariant);
                 println!("{name}, seed {seed}: {invariant}: {}", violation.detail);
                 found += 1;
             }
         }
-        println!("{}: seeds {seeds:?}", family.name());
+        let name = family.name();
+        println!("{name}: seeds {seeds:?}, trace hash {trace_hash:032x}");
     }
     if found == 0 {
         ExitCode::SUCCESS
