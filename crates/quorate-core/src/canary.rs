@@ -8,8 +8,11 @@
 //! Only the simulator enables the feature, and only a run that names a bug plants it. The `quorate`
 //! binary contains the simulator, but never plants a bug in a real peer.
 
+pub(crate) mod part;
 #[cfg(feature = "canary")]
 mod stories;
+
+pub(crate) use self::part::PartBug;
 
 #[cfg(feature = "canary")]
 use stories::describe;
@@ -136,6 +139,9 @@ pub enum Bug {
     UntrustedParent,
     /// The leader gives a learner one of its own descendants as its parent.
     ParentCycle,
+    /// A bug in private state. The variant has no stable API.
+    #[doc(hidden)]
+    Part(PartBug),
 }
 
 /// The bug that is planted in one peer, if any.
@@ -164,6 +170,20 @@ impl Planted {
     /// Returns true if `bug` is planted. Always false without the feature `canary`.
     #[cfg(not(feature = "canary"))]
     pub const fn has_bug(self, _: Bug) -> bool {
+        false
+    }
+
+    #[inline]
+    pub(crate) fn has_part_bug(self, bug: PartBug) -> bool {
+        self.has_bug(Bug::Part(bug))
+    }
+
+    /// Returns true if the planted bug is one that the simulator's own checkers must find.
+    pub(crate) fn is_for_checkers(self) -> bool {
+        #[cfg(feature = "canary")]
+        if let Some(bug) = self.0 {
+            return !matches!(bug, Bug::Part(_));
+        }
         false
     }
 }
@@ -211,6 +231,15 @@ impl Bug {
             Self::RelayedLogUnchecked,
             Self::UntrustedParent,
             Self::ParentCycle,
+            Self::Part(PartBug::CampaignKeepsLeader),
+            Self::Part(PartBug::HeartbeatMatches),
+            Self::Part(PartBug::FormerMemberFollowed),
+            Self::Part(PartBug::ProbesPipelined),
+            Self::Part(PartBug::DeposedDropsReads),
+            Self::Part(PartBug::ProposedChangeWaits),
+            Self::Part(PartBug::ParentResends),
+            Self::Part(PartBug::PoisonedKeepsLeader),
+            Self::Part(PartBug::ChunkForgotten),
         ])
     }
 

@@ -65,6 +65,7 @@ use crate::{
     fate::HistoryStatus,
     id::{GenesisId, GroupId, Member, PeerId},
     input::OpenGroup,
+    invariant::{BrokenInvariant, in_part},
     outbox::Outbox,
     profile::GroupProfile,
     raft::{Raft, RaftStart, membership::directory::Directory},
@@ -272,13 +273,13 @@ impl Group {
             configuration: Configuration::default(),
             entries: Vec::new(),
             vote_floor: None,
+            has_distinct_terms: self.has_distinct_terms,
         };
         self.genesis = Some(genesis);
         let mut raft = Raft::new(with(start), now);
-        raft.is_among(&self.peers, &self.untrusted);
+        raft.set_links(&self.peers, &self.untrusted);
         raft.set_round_trips(&self.round_trips);
         raft.set_directory(&self.directory);
-        raft.has_distinct_terms = self.has_distinct_terms;
         self.raft = Some(raft);
         self.forget_history();
         out.state.push(StateOp::Begin { genesis });
@@ -564,6 +565,13 @@ impl Group {
 
     pub(crate) fn role(&self) -> Role {
         self.raft.as_ref().map_or(Role::Follower, Raft::role)
+    }
+
+    pub(crate) fn check_invariants(&self) -> Result<(), BrokenInvariant> {
+        if let Some(catch_up) = &self.state_sync.session {
+            in_part("restore-state", catch_up.session.check_invariants())?;
+        }
+        self.raft.as_ref().map_or(Ok(()), Raft::check_invariants)
     }
 }
 

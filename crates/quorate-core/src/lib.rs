@@ -46,6 +46,7 @@ pub mod fate;
 mod group;
 pub mod id;
 pub mod input;
+mod invariant;
 pub mod limits;
 pub mod membership;
 mod outbox;

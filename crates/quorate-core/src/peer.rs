@@ -43,6 +43,7 @@ use crate::{
     group::{Group, Owner, quiescence::QuiescentSets},
     id::{GroupId, LinkId, Member, NetworkId, PeerId},
     input::{Bootstrap, Input, OpenGroup, PeerInput},
+    invariant::BrokenInvariant,
     limits,
     membership::MemberError,
     outbox::Outbox,
@@ -403,6 +404,14 @@ impl Peer {
     /// any other group is unchanged, apart from [`MemberView::heard`].
     pub fn unsettled_groups(&self) -> &[GroupId] {
         &self.touched
+    }
+
+    pub(crate) fn check_invariants(&self) -> Result<(), BrokenInvariant> {
+        // A check here would end the run before the bug has tested the checker that it is for.
+        if self.planted.is_for_checkers() {
+            return Ok(());
+        }
+        self.groups.values().try_for_each(Group::check_invariants)
     }
 
     /// Updates the deadline of a group that has settled.

@@ -2,15 +2,26 @@
 
 use bytes::Bytes;
 
+pub use crate::canary::part::PartBug;
 pub use crate::group::view::{
     has_unchecked_entries, is_lagging, leader_commit, outrun_member, parent, tunnel,
 };
 use crate::id::Member;
+pub use crate::invariant::BrokenInvariant;
+use crate::peer::Peer;
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
 pub use crate::selection::{Comparison, Query, is_itemize};
 use crate::wire::{
     Address, Append, Encoder, EntriesFrame, Extension, Fragment, Malformed, decode_entries_frame,
 };
+
+/// Checks the private state of every group of `peer`, in time proportional to that state's size.
+///
+/// # Errors
+/// Returns the first invariant that does not hold.
+pub fn check_invariants(peer: &Peer) -> Result<(), BrokenInvariant> {
+    peer.check_invariants()
+}
 
 /// Decodes any frame of an entries lane, and returns a parent's entries if it has them.
 ///

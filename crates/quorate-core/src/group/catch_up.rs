@@ -24,7 +24,7 @@ use crate::{
     id::{Member, PeerId, SessionId},
     limits,
     outbox::Outbox,
-    raft::Raft,
+    raft::{Raft, health::StatePresence},
     random::Purpose,
     state_op::{Restored, StateOp},
     sync::{Arrival, Phase, Route, Session, SessionStart, SnapshotMeta},
@@ -305,8 +305,14 @@ impl Group {
             || self.applier.is_passed_over();
         // A peer that is loading a checkpoint has no state either. It may wait for ever, for
         // example if a newer binary wrote the checkpoint.
-        let lacks = begins_late || awaits_checkpoint || self.state_sync.divergence.contradicted;
-        raft.note_lack(now.time, lacks, begins_late && !awaits_checkpoint);
+        let presence = if begins_late && !awaits_checkpoint {
+            StatePresence::Lost
+        } else if awaits_checkpoint || self.state_sync.divergence.contradicted {
+            StatePresence::Uncertain
+        } else {
+            StatePresence::Present
+        };
+        raft.note_presence(now.time, presence);
         if let Some(behind) = raft.take_behind() {
             self.on_behind(now, behind.first, out);
         } else if begins_late && !awaits_checkpoint && !leads {

@@ -29,7 +29,7 @@ impl Group {
         self.untrusted.extend((!trusted).then_some(member.peer));
         out.send(member, Message::Standing(self.announcement()));
         if let Some(raft) = &mut self.raft {
-            raft.is_among(&self.peers, &self.untrusted);
+            raft.set_links(&self.peers, &self.untrusted);
             raft.on_link(now.time, member);
         }
         self.on_source_up(now, member, out);
@@ -83,7 +83,7 @@ impl Group {
         self.set_round_trip(peer, Duration::ZERO);
         self.formation.on_gone(peer);
         if let Some(raft) = &mut self.raft {
-            raft.is_among(&self.peers, &self.untrusted);
+            raft.set_links(&self.peers, &self.untrusted);
             if goodbye {
                 raft.on_goodbye(now.time, member, out);
             }

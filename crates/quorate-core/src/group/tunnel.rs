@@ -259,8 +259,8 @@ impl Group {
 
     fn publish_tunnels(&mut self) {
         if let Some(raft) = &mut self.raft {
-            raft.is_among(&self.peers, &self.untrusted);
-            raft.tunnels.clone_from(&self.tunnels.routes);
+            raft.set_links(&self.peers, &self.untrusted);
+            raft.set_tunnels(&self.tunnels.routes);
         }
     }
 }

@@ -4,7 +4,7 @@
 //! snapshot. It also retains the entries that live snapshots, healthy followers and a backup still
 //! need, up to a limit in bytes. A follower that needs compacted entries restores a snapshot.
 
-use super::{Raft, role::RoleState};
+use super::Raft;
 use crate::{
     cursor::{Cursor, Index},
     disk_op::{DiskWrite, LogBase},
@@ -14,9 +14,16 @@ use crate::{
     wire::entry_size,
 };
 
+/// The inputs and the schedule of compaction.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Compaction {
+    retention: Retention,
+    next_scan: NextScan,
+}
+
 /// The limits that the free disk space puts on the log.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(super) struct Retention {
+struct Retention {
     /// Bytes of applied entries that are retained at most.
     retained_bytes: u64,
     /// Bytes of entries that followers and snapshots may pin at most.
@@ -27,18 +34,20 @@ pub(super) struct Retention {
     hold: Option<(Index, u64)>,
 }
 
-impl Retention {
-    pub(super) const UNLIMITED: Self = Self {
-        retained_bytes: u64::MAX,
-        pinned_bytes: u64::MAX,
-        drop_upto: Index(0),
-        hold: None,
-    };
+impl Default for Retention {
+    fn default() -> Self {
+        Self {
+            retained_bytes: u64::MAX,
+            pinned_bytes: u64::MAX,
+            drop_upto: Index(0),
+            hold: None,
+        }
+    }
 }
 
 /// When the log is scanned again after a scan that could drop nothing.
 #[derive(Clone, Copy, Hash, Debug, Default)]
-pub(super) struct NextScan {
+struct NextScan {
     /// Once the log has more bytes than this.
     above: u64,
     /// Once the entries up to this index can be dropped. An idle log never grows.
@@ -53,17 +62,17 @@ impl Raft {
         pinned_bytes: u64,
         drop_upto: Index,
     ) {
-        self.disk.retention = Retention {
+        self.compaction.retention = Retention {
             retained_bytes,
             pinned_bytes,
             drop_upto,
-            ..self.disk.retention
+            ..self.compaction.retention
         };
     }
 
     /// Pins the entries after an index, up to a number of bytes, or ends the pin with `None`.
     pub(crate) fn hold_log(&mut self, hold: Option<(Index, u64)>) {
-        self.disk.retention.hold = hold;
+        self.compaction.retention.hold = hold;
         self.force_compaction_check();
     }
 
@@ -85,18 +94,18 @@ impl Raft {
         let most = most.min(Index(
             base.0.saturating_add(limits::PRUNED_ENTRIES.max(retained)),
         ));
-        let NextScan { above, upto } = self.next_scan;
+        let NextScan { above, upto } = self.compaction.next_scan;
         if above > 0 && self.unpinned(applied, oldest_anchor) >= upto {
             self.force_compaction_check();
         }
         let over_entries = applied.index.since(base) > retained.saturating_add(retained / 4);
-        let retention = self.disk.retention;
+        let retention = self.compaction.retention;
         let reserve_bytes = self.profile.reserve_bytes.min(retention.retained_bytes);
         let slack = reserve_bytes / 4;
         let over_bytes = self.log.bytes()
             > reserve_bytes
                 .saturating_add(slack)
-                .max(self.next_scan.above);
+                .max(self.compaction.next_scan.above);
         let forced = retention.drop_upto > base;
         if !over_entries && !over_bytes && !forced {
             return;
@@ -107,7 +116,7 @@ impl Raft {
             keep_after = keep_after.max(self.within_bytes(reserve_bytes, most));
         }
         // Finding the new base scans the log, which must not be repeated while nothing has changed.
-        self.next_scan = NextScan {
+        self.compaction.next_scan = NextScan {
             above: self.log.bytes().saturating_add(slack),
             upto: keep_after,
         };
@@ -145,7 +154,7 @@ impl Raft {
         });
         self.log.compact_log(base);
         self.configurations.compact_log(keep_after);
-        self.next_scan = NextScan::default();
+        self.compaction.next_scan = NextScan::default();
     }
 
     /// Rewrites the log so that the store can delete its older records. Returns false if the log is
@@ -170,12 +179,12 @@ impl Raft {
 
     /// Forces a full scan at the next compaction check, because more entries may now be removable.
     pub(crate) fn force_compaction_check(&mut self) {
-        self.next_scan = NextScan::default();
+        self.compaction.next_scan = NextScan::default();
     }
 
     /// Returns the index up to which the entries are applied, durable and not pinned.
     fn unpinned(&self, applied: Cursor, oldest_anchor: Option<Index>) -> Index {
-        let held = self.disk.retention.hold.map(|(after, _)| after);
+        let held = self.compaction.retention.hold.map(|(after, _)| after);
         let pins = [oldest_anchor, self.needed_by_followers(), held];
         let last = applied.index.min(self.log.durable().index());
         pins.into_iter().flatten().fold(last, Index::min)
@@ -197,7 +206,7 @@ impl Raft {
 
     /// Returns the index before the first entry that a responsive follower or a child still needs.
     fn needed_by_followers(&self) -> Option<Index> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return self.received_by_children();
         };
         leader

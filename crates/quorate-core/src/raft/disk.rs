@@ -22,11 +22,12 @@
 
 use std::time::Duration;
 
-use super::{Raft, RoleState, compaction::Retention, role::Cause};
+use super::{Raft, role::Cause};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
     disk_op::{DiskId, DiskWrite},
+    event::Role,
     outbox::Outbox,
     time::Time,
 };
@@ -44,16 +45,12 @@ pub(super) struct Disk {
     full: bool,
     /// The most bytes of pending appends that the free space allows.
     append_limit: u64,
-    /// How the free space limits the log.
-    pub(super) retention: Retention,
     /// On a leader: its oldest pending write, and when that write was first seen to be the oldest.
     oldest: Option<(DiskId, Time)>,
     /// On a leader: a commit index that was ahead of its durable log, and when that was seen.
     lag: Option<(Index, Time)>,
     /// The earliest time of the next slow-disk transfer. The other voters' disks may be no faster.
     next_transfer_at: Time,
-    /// When the current campaign's hard state write was submitted.
-    campaigns_since: Time,
 }
 
 impl Disk {
@@ -62,11 +59,9 @@ impl Disk {
             vote_floor,
             full: false,
             append_limit: u64::MAX,
-            retention: Retention::UNLIMITED,
             oldest: None,
             lag: None,
             next_transfer_at: Time(0),
-            campaigns_since: Time(0),
         }
     }
 
@@ -135,7 +130,7 @@ impl Raft {
 
     /// Handles the disk becoming full, or having space again.
     pub(crate) fn on_space(&mut self, now: Time, enough: bool, out: &mut Outbox) {
-        if self.poisoned.is_some() || self.disk.full != enough {
+        if self.health.is_poisoned() || self.disk.full != enough {
             return;
         }
         self.disk.full = !enough;
@@ -148,21 +143,9 @@ impl Raft {
         if self.is_leader() {
             out.mark("disk.no_space_leader_steps_down");
         }
-        if !matches!(self.role, RoleState::Follower) {
-            self.become_follower(now, Cause::NoSpace, self.hard_state.term, None, out);
+        if self.role() != Role::Follower {
+            self.become_follower(now, Cause::NoSpace, self.hard_state.term(), None, out);
         }
-    }
-
-    /// Records when the campaign's hard state write was submitted.
-    pub(super) fn note_campaign(&mut self, now: Time) {
-        self.disk.campaigns_since = now;
-    }
-
-    /// Extends the election timer once the campaign's hard state is durable. The voters' writes may
-    /// take as long as the local one did, and their replies need time too.
-    pub(super) fn wait_for_votes(&mut self, now: Time) {
-        let took = now.since(self.disk.campaigns_since);
-        self.election_at = self.election_at.max(now.after(took * 2));
     }
 
     /// On a leader with a slow disk: transfers leadership, or steps down if it cannot.
@@ -174,7 +157,7 @@ impl Raft {
         if !self.is_established_leader() {
             if took >= self.profile.election_max * SLOW_DISK_TIMEOUTS {
                 out.mark("disk.hung_leader_gives_up");
-                self.become_follower(now, Cause::NoQuorum, self.hard_state.term, None, out);
+                self.become_follower(now, Cause::NoQuorum, self.hard_state.term(), None, out);
             }
         } else if now >= self.disk.next_transfer_at {
             self.transfer_before_leave(now, out);
@@ -209,7 +192,8 @@ impl Raft {
         match self.disk.lag {
             Some((index, since)) if durable < index => now.since(since),
             _ => {
-                self.disk.lag = (durable < self.commit).then_some((self.commit, now));
+                self.disk.lag =
+                    (durable < self.commit.index()).then_some((self.commit.index(), now));
                 Duration::ZERO
             }
         }
@@ -226,9 +210,9 @@ impl Raft {
             .disk
             .vote_floor
             .is_some_and(|vote_floor| vote_floor.index == Index(u64::MAX));
-        let here = self.matched.min(self.log.durable().index());
-        let own = self.log.term_at(commit) == Some(self.hard_state.term);
-        if is_unbounded && self.stream_id != 0 && own && here >= commit {
+        let here = self.stream.matched().min(self.log.durable().index());
+        let own = self.log.term_at(commit) == Some(self.hard_state.term());
+        if is_unbounded && self.stream.is_open() && own && here >= commit {
             out.mark("disk.doubt_lifted");
             self.disk.vote_floor = None;
             // Nothing waits for this write. If a crash loses it, the floor is cleared again later.

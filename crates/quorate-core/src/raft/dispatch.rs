@@ -27,7 +27,7 @@ impl Raft {
         message: Message,
         out: &mut Outbox,
     ) {
-        if self.poisoned.is_some() || !self.is_plausible_term(from, message_term(&message), out) {
+        if self.health.is_poisoned() || !self.is_plausible_term(from, message_term(&message), out) {
             return;
         }
         match message {
@@ -167,7 +167,7 @@ impl Raft {
                 Term(0)
             }
         };
-        if self.poisoned.is_some() || !self.is_plausible_term(from, term, out) {
+        if self.health.is_poisoned() || !self.is_plausible_term(from, term, out) {
             return;
         }
         match message {
@@ -183,7 +183,7 @@ impl Raft {
     /// Adopting a huge term could leave no higher term to campaign in. Closing the sender's link
     /// keeps the group able to hold elections.
     pub(super) fn is_plausible_term(&mut self, from: Member, term: Term, out: &mut Outbox) -> bool {
-        let believed = term.0.saturating_sub(self.hard_state.term.0) <= limits::TERM_JUMP;
+        let believed = term.0.saturating_sub(self.hard_state.term().0) <= limits::TERM_JUMP;
         if !believed {
             out.mark("raft.unbelievable_term");
             out.misbehaved.push(from.peer);

@@ -23,57 +23,82 @@
 //! Rejected alternative: every peer with a log campaigns. That is also safe, but all learners would
 //! request votes whenever a group has lost its quorum.
 
+mod timer;
+
 use std::{collections::BTreeSet, ops::Range};
 
-use super::{
-    Raft,
-    role::{Cause, RoleState},
-};
+use super::{Raft, role::Cause};
 use crate::{
-    canary::{Bug, Canary},
+    canary::{Bug, Canary, PartBug},
     cursor::{Cursor, Term},
-    disk_op::{DiskId, HardState},
+    disk_op::DiskId,
     entry::Genesis,
-    event::GroupEvent,
+    event::{GroupEvent, Role},
     id::Member,
+    invariant::{Checked, ensure},
     limits,
     outbox::Outbox,
-    random::Purpose,
     time::Time,
     wire::Message,
 };
+
+/// The leader that this peer knows, and the timer that replaces a silent one.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct Election {
+    /// The leader of the current term, which may be this peer. A timeout forgets it.
+    leader: Option<Member>,
+    leader_contact: Time,
+    /// When the election timer expires.
+    deadline: Time,
+    /// The randomized election timeout.
+    timeout_nanos: u64,
+    /// Whether a candidate counts this peer as a voter, and only this peer can lead; until a leader
+    /// is heard from.
+    is_counted: bool,
+    /// Whether the history's first election skips to a term that depends on the history's id.
+    has_distinct_terms: bool,
+}
 
 /// The state of a pre-vote or an election in progress.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Campaign {
     /// The term that this peer campaigns for.
-    pub(crate) term: Term,
+    term: Term,
     /// The peers that granted their vote. A candidate adds itself once its hard state is durable.
     granted: BTreeSet<Member>,
     /// The peers that have answered.
     answered: BTreeSet<Member>,
     /// When to resend the request to the voters that have not answered.
-    pub(crate) ask_again_at: Time,
+    ask_again_at: Time,
+    /// When a candidate submitted the write of its own vote.
+    since: Time,
+    /// Whether a leadership transfer has started the election.
+    is_transfer: bool,
 }
 
-/// A vote that waits for its hard state to be durable.
-#[derive(Clone, Hash, Debug)]
-pub(crate) struct VoteDue {
-    write: DiskId,
-    to: Member,
-    term: Term,
-}
-
-/// A hard state that is known to be durable. Only a completed disk write produces this token.
-struct DurableHardState(HardState);
-
-impl DurableHardState {
-    /// Builds the response that grants the vote recorded in the hard state.
-    fn grant(&self) -> Message {
-        Message::Voted {
-            term: self.0.term,
-            granted: true,
+impl Election {
+    pub(super) fn new(has_distinct_terms: bool) -> Self {
+        Self {
+            leader: None,
+            leader_contact: Time(0),
+            deadline: Time::NEVER,
+            timeout_nanos: 0,
+            is_counted: false,
+            has_distinct_terms,
         }
+    }
+
+    pub(super) fn leader(&self) -> Option<Member> {
+        self.leader
+    }
+
+    pub(super) fn leader_contact(&self) -> Time {
+        self.leader_contact
+    }
+
+    /// Forgets the leader without an event, because this peer has stopped.
+    pub(super) fn stop(&mut self) {
+        self.leader = None;
     }
 }
 
@@ -81,30 +106,28 @@ impl Raft {
     /// Starts a pre-vote at the election timeout, and resends requests during a campaign.
     pub(super) fn tick_campaign(&mut self, now: Time, out: &mut Outbox) {
         if !self.may_campaign() {
-            if matches!(
-                self.role,
-                RoleState::PreCandidate(_) | RoleState::Candidate(_)
-            ) {
+            if self.role.campaign().is_some() {
                 self.change_role(Cause::NotVoter, out);
             }
             // A learner never campaigns. It only forgets its silent leader, which makes it ask to
             // join again: it may have been removed while it was unreachable.
-            if self.leader.is_some() && !self.is_leader() && now >= self.election_at {
+            if self.election.leader.is_some() && !self.is_leader() && now >= self.election.deadline
+            {
                 self.reset_election(now);
                 self.set_leader(None, out);
             }
             return;
         }
-        if now >= self.election_at {
-            if self.pending_hard_states.is_empty() {
-                self.pre_campaign(now, out);
-            } else {
+        if now >= self.election.deadline {
+            if self.hard_state.is_writing() {
                 out.mark("raft.election_waits_for_a_ballot");
                 self.put_off_election(now);
+            } else {
+                self.pre_campaign(now, out);
             }
             return;
         }
-        if let RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) = &self.role
+        if let Some(campaign) = self.role.campaign()
             && now >= campaign.ask_again_at
         {
             self.ask(now, out);
@@ -118,8 +141,10 @@ impl Raft {
             return self.campaign(now, Cause::PreVotes, out);
         }
         self.reset_election(now);
-        self.set_leader(None, out);
-        if matches!(self.role, RoleState::Candidate(_)) {
+        if !self.planted.has_part_bug(PartBug::CampaignKeepsLeader) {
+            self.set_leader(None, out);
+        }
+        if self.role() == Role::Candidate {
             out.mark("raft.election_without_a_winner");
         }
         self.change_role(Cause::ElectionTimeout, out);
@@ -132,8 +157,10 @@ impl Raft {
 
     /// Returns the term of this peer's next campaign. Raft allows any later term.
     pub(super) fn next_term(&self) -> Term {
-        let term = self.hard_state.term;
-        if !self.has_distinct_terms || term.max(self.log.last().term) > Genesis::CURSOR.term {
+        let term = self.hard_state.term();
+        if !self.election.has_distinct_terms
+            || term.max(self.log.last().term) > Genesis::CURSOR.term
+        {
             return term.next();
         }
         let [a, b, c, d, ..] = self.genesis.0;
@@ -144,20 +171,21 @@ impl Raft {
     /// Starts an election in the next term. This peer's own vote counts once it is durable.
     fn campaign(&mut self, now: Time, cause: Cause, out: &mut Outbox) {
         let term = self.next_term();
-        self.hard_state = HardState {
-            term,
-            voted_for: Some(self.me),
-        };
-        self.write_hard_state(out);
-        self.note_campaign(now);
+        self.hard_state.vote_for_self(term, self.me, out);
         self.reset_election(now);
         self.set_leader(None, out);
         self.change_role(cause, out);
+        if let Some(campaign) = self.role.campaign_mut() {
+            campaign.since = now;
+        }
     }
 
     /// Handles TimeoutNow: campaigns at once, because the leader is transferring leadership.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: Member, term: Term, out: &mut Outbox) {
-        if term == self.hard_state.term && self.leader == Some(from) && self.may_campaign() {
+        if term == self.hard_state.term()
+            && self.election.leader == Some(from)
+            && self.may_campaign()
+        {
             out.mark("raft.told_to_campaign");
             self.campaign(now, Cause::TimeoutNow, out);
         }
@@ -168,16 +196,15 @@ impl Raft {
         let last = self.log.last();
         let voters = self.configurations.latest().1.all_voters();
         let again = now.after(self.profile.heartbeat * 2);
-        let (campaign, pre) = match &mut self.role {
-            RoleState::PreCandidate(campaign) => (campaign, true),
-            RoleState::Candidate(campaign) => (campaign, false),
-            _ => return,
+        let is_pre_vote = self.role() == Role::PreCandidate;
+        let Some(campaign) = self.role.campaign_mut() else {
+            return;
         };
         campaign.ask_again_at = again;
         let term = campaign.term;
         for voter in voters {
             if voter != self.me && !campaign.answered.contains(&voter) {
-                let message = if pre {
+                let message = if is_pre_vote {
                     Message::PreVote { term, last }
                 } else {
                     Message::Vote { term, last }
@@ -197,13 +224,13 @@ impl Raft {
         out: &mut Outbox,
     ) {
         let leader_active = self.is_leader()
-            || (self.leader.is_some_and(|leader| leader != from)
+            || (self.election.leader.is_some_and(|leader| leader != from)
                 && now.since(self.last_leader_contact()) < self.profile.election_min);
         let up_to_date = self.is_up_to_date(last, out) || self.planted.has(Canary::VoteByTermAlone);
         // On a full disk the real vote could not be written. The candidate would wait for it in
         // vain and keep raising its term.
         let writes = !self.disk.is_full();
-        let granted = term > self.hard_state.term && up_to_date && !leader_active && writes;
+        let granted = term > self.hard_state.term() && up_to_date && !leader_active && writes;
         if !writes {
             out.mark("disk.no_space_no_pre_vote");
         } else if leader_active {
@@ -216,7 +243,7 @@ impl Raft {
             from,
             Message::PreVoted {
                 asked: term,
-                term: self.hard_state.term,
+                term: self.hard_state.term(),
                 granted,
             },
         );
@@ -225,9 +252,9 @@ impl Raft {
     /// Lets a non-voter campaign after it has refused a candidate with a shorter log. The candidate
     /// counts this peer as a voter, so this peer may be the only one that can win.
     fn note_counted_as_voter(&mut self, now: Time, out: &mut Outbox) {
-        if !self.configurations.votes() && !self.counted {
+        if !self.configurations.votes() && !self.election.is_counted {
             out.mark("raft.counted_as_a_voter");
-            self.counted = !self.planted.has(Canary::RemovedIsSilent);
+            self.election.is_counted = !self.planted.has(Canary::RemovedIsSilent);
             self.reset_election(now);
         }
     }
@@ -242,13 +269,13 @@ impl Raft {
         granted: bool,
         out: &mut Outbox,
     ) {
-        if term > self.hard_state.term {
+        if term > self.hard_state.term() {
             out.mark("raft.term_learned_from_a_refusal");
             self.become_follower(now, Cause::HigherTerm, term, None, out);
             return;
         }
         let from = self.answer_of(from);
-        let RoleState::PreCandidate(campaign) = &mut self.role else {
+        let Some(campaign) = self.role.pre_candidate_mut() else {
             return;
         };
         if campaign.term != asked {
@@ -275,25 +302,28 @@ impl Raft {
     ) {
         let unread = (self.is_leader() && self.planted.has(Canary::Openraft1220))
             || self.planted.has(Canary::VoteByTermAlone);
-        if term > self.hard_state.term {
+        if term > self.hard_state.term() {
             self.become_follower(now, Cause::HigherTerm, term, None, out);
         }
-        let free = self.hard_state.voted_for.is_none_or(|voted| voted == from)
+        let free = self
+            .hard_state
+            .voted_for()
+            .is_none_or(|voted| voted == from)
             || self.planted.has(Canary::SecondVote);
-        let granted = term == self.hard_state.term
+        let granted = term == self.hard_state.term()
             && free
-            && matches!(self.role, RoleState::Follower | RoleState::PreCandidate(_))
+            && matches!(self.role(), Role::Follower | Role::PreCandidate)
             && (unread || self.is_up_to_date(last, out));
         if !granted {
-            if term == self.hard_state.term && !free {
+            if term == self.hard_state.term() && !free {
                 out.mark("raft.vote_was_given_away");
-            } else if term == self.hard_state.term && last < self.log.last() {
+            } else if term == self.hard_state.term() && last < self.log.last() {
                 out.mark("raft.vote_refused_to_a_shorter_log");
             }
             out.send(
                 from,
                 Message::Voted {
-                    term: self.hard_state.term,
+                    term: self.hard_state.term(),
                     granted: false,
                 },
             );
@@ -303,83 +333,38 @@ impl Raft {
             out.mark("raft.vote_of_a_non_voter");
         }
         self.change_role(Cause::VoteGiven, out);
-        let write = if self.hard_state.voted_for != Some(from) {
+        if self.hard_state.voted_for() != Some(from) {
             self.reset_election(now);
-            self.hard_state.voted_for = Some(from);
-            self.write_hard_state(out)
-        } else {
-            // This is a repeated request. The write that records the vote may still be pending.
-            out.mark("raft.vote_asked_for_again");
-            self.pending_hard_states
-                .keys()
-                .next_back()
-                .copied()
-                .unwrap_or(self.durable_hard_state.0)
-        };
-        self.votes_due.push(VoteDue {
-            write,
-            to: from,
-            term,
-        });
-    }
-
-    /// Sends the votes whose hard states are durable.
-    pub(super) fn flush_votes(&mut self, out: &mut Outbox) {
-        if self.votes_due.is_empty() {
-            return;
         }
-        let (durable_id, durable) = self.durable_hard_state;
-        let hard_state = self.hard_state;
-        self.votes_due.retain(|due| {
-            if self.planted.has(Canary::VoteBeforeSync) {
-                out.send(due.to, DurableHardState(hard_state).grant());
-                return false;
-            }
-            if due.write > durable_id {
-                return true;
-            }
-            let token = DurableHardState(durable);
-            if durable == hard_state
-                && due.term == durable.term
-                && durable.voted_for == Some(due.to)
-            {
-                out.send(due.to, token.grant());
-            }
-            false
-        });
+        self.hard_state.grant_vote(from, out);
     }
 
     /// Handles a completed hard state write. A candidate now counts its own vote and requests the
     /// others.
-    pub(super) fn on_hard_state_durable(
-        &mut self,
-        now: Time,
-        id: DiskId,
-        hard_state: HardState,
-        out: &mut Outbox,
-    ) {
-        if id < self.durable_hard_state.0 {
+    pub(super) fn on_hard_state_durable(&mut self, now: Time, id: DiskId, out: &mut Outbox) {
+        let Some(hard_state) = self.hard_state.on_written(id) else {
             return;
-        }
-        self.durable_hard_state = (id, hard_state);
+        };
         // The vote can be sent only now, so give the candidate a full timeout from here. A new term
         // without a vote does not restart the timer. Otherwise a candidate that cannot win could
         // keep the one that can from ever campaigning.
         let voted = hard_state.voted_for.is_some();
-        if voted && self.pending_hard_states.is_empty() && !self.is_leader() {
+        if voted && !self.hard_state.is_writing() && !self.is_leader() {
             self.put_off_election(now);
         }
         let me = self.me;
-        if let RoleState::Candidate(campaign) = &mut self.role
+        if let Some(campaign) = self.role.candidate_mut()
             && campaign.term == hard_state.term
             && hard_state.voted_for == Some(me)
             && campaign.granted.insert(me)
         {
             campaign.answered.insert(me);
+            let took = now.since(campaign.since);
             if self.won() {
                 self.lead(now, out);
             } else {
-                self.wait_for_votes(now);
+                // The voters' writes may take as long as the local one, and so may their replies.
+                self.election.deadline = self.election.deadline.max(now.after(took * 2));
                 self.ask(now, out);
             }
         }
@@ -394,12 +379,12 @@ impl Raft {
         granted: bool,
         out: &mut Outbox,
     ) {
-        if term > self.hard_state.term {
+        if term > self.hard_state.term() {
             self.become_follower(now, Cause::HigherTerm, term, None, out);
             return;
         }
         let from = self.answer_of(from);
-        let RoleState::Candidate(campaign) = &mut self.role else {
+        let Some(campaign) = self.role.candidate_mut() else {
             return;
         };
         if campaign.term != term && !self.planted.has_bug(Bug::StaleVoteCounted) {
@@ -416,8 +401,7 @@ impl Raft {
 
     /// Returns true if this peer and a quorum have granted their votes.
     fn won(&self) -> bool {
-        let (RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign)) = &self.role
-        else {
+        let Some(campaign) = self.role.campaign() else {
             return false;
         };
         let counted = self.counted();
@@ -425,58 +409,70 @@ impl Raft {
             && counted.quorum(|voter| campaign.granted.contains(&voter))
     }
 
-    /// Restarts the election timer with a new random timeout.
-    pub(super) fn reset_election(&mut self, now: Time) {
-        self.draw_election_wait();
-        self.put_off_election(now);
-    }
-
-    /// Draws the randomized election timeout.
-    pub(super) fn draw_election_wait(&mut self) {
-        let nanos =
-            |duration: std::time::Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        let wait = self.random.between(
-            Purpose::Election,
-            nanos(self.profile.election_min),
-            nanos(self.profile.election_max),
-        );
-        self.election_wait = wait;
-    }
-
-    /// Restarts the election timer with the timeout that was drawn last.
-    ///
-    /// A new draw for each message from the leader is unnecessary. One draw per campaign is enough
-    /// to keep two peers from campaigning in lockstep.
-    pub(super) fn put_off_election(&mut self, now: Time) {
-        let start = if self.is_too_old() || self.lacks_state {
-            // Let peers that can serve clients campaign first.
-            now.after(self.profile.election_max)
-        } else {
-            now
-        };
-        self.election_at =
-            Time(start.0.saturating_add(self.election_wait)).after(self.tree_slack());
-    }
-
     /// Becomes the leader and appends a no-op, whose commit also commits all earlier entries.
     fn lead(&mut self, now: Time, out: &mut Outbox) {
-        let term = self.hard_state.term;
-        self.election_at = Time::NEVER;
+        let term = self.hard_state.term();
+        self.election.deadline = Time::NEVER;
         if self.configurations.latest().1.is_joint() {
             out.mark("raft.elected_while_joint");
         }
         self.change_role(Cause::Votes, out);
         self.count_uncommitted();
-        self.transfer_since = None;
-        self.staging = None;
-        self.leader = Some(self.me);
+        self.stop_staging();
+        self.election.leader = Some(self.me);
         self.reads.ask_again();
         out.event(GroupEvent::LeaderChanged {
             term,
-            leader: self.leader,
+            leader: self.election.leader,
         });
         self.append_noop(out);
         self.refresh_followers(now);
+    }
+
+    /// Returns true if this peer may request votes.
+    fn may_campaign(&self) -> bool {
+        !self.has_left()
+            && self.disk.lets_campaign()
+            && !self.log.is_empty()
+            && self.can_be_needed()
+    }
+
+    /// Returns true if this peer is a voter by its own log, or may be the only peer that can win.
+    pub(super) fn can_be_needed(&self) -> bool {
+        let may_not_be = self.configurations.latest().0 > self.commit.index()
+            && !self.planted.has(Canary::RemovedIsSilent);
+        self.configurations.votes()
+            || self.election.is_counted
+            || (may_not_be && self.configurations.voted())
+    }
+
+    pub(super) fn check_election(&self) -> Checked {
+        self.hard_state.check_invariants()?;
+        let names_itself = self.election.leader == Some(self.me);
+        ensure(
+            names_itself == self.is_leader(),
+            "exactly a leader takes itself for the leader",
+        )?;
+        if matches!(self.role(), Role::Candidate | Role::Leader) {
+            let vote = self.hard_state.voted_for();
+            ensure(
+                vote == Some(self.me),
+                "a candidate or a leader has its own vote",
+            )?;
+        }
+        let Some(campaign) = self.role.campaign() else {
+            return Ok(());
+        };
+        ensure(
+            self.election.leader.is_none(),
+            "a peer that campaigns has no leader",
+        )?;
+        let term = self.hard_state.term();
+        if self.role() == Role::Candidate {
+            ensure(campaign.term == term, "an election is for the current term")
+        } else {
+            ensure(campaign.term > term, "a pre-vote is for a later term")
+        }
     }
 }
 
@@ -488,16 +484,24 @@ impl Campaign {
             granted: BTreeSet::from([me]),
             answered: BTreeSet::from([me]),
             ask_again_at: Time::NEVER,
+            since: Time::NEVER,
+            is_transfer: false,
         }
     }
 
     /// Starts an election in `term`. Requests are sent once this peer's own vote is durable.
-    pub(super) fn for_votes(term: Term) -> Self {
+    pub(super) fn for_votes(term: Term, cause: Cause) -> Self {
         Self {
             term,
             granted: BTreeSet::new(),
             answered: BTreeSet::new(),
             ask_again_at: Time::NEVER,
+            since: Time::NEVER,
+            is_transfer: cause == Cause::TimeoutNow,
         }
+    }
+
+    pub(super) fn is_transfer(&self) -> bool {
+        self.is_transfer
     }
 }

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{Raft, membership::change::joint, role::RoleState};
+use super::{Raft, membership::change::joint};
 use crate::{
     canary::{Canary, Planted},
     configuration::Configuration,
     cursor::Index,
     id::Member,
-    outbox::Outbox,
     time::Time,
 };
 
@@ -117,7 +116,7 @@ impl Raft {
         if !self.planted.has(Canary::ConfigurationCountsLate) {
             return latest;
         }
-        let known = self.configurations.at(self.commit);
+        let known = self.configurations.at(self.commit.index());
         if known.voters.is_empty() {
             latest
         } else {
@@ -147,18 +146,16 @@ impl Raft {
         }
         let configuration = self.configurations.latest().1;
         let own = self.log.durable().index();
-        let RoleState::Leader(leader) = &mut self.role else {
-            return None;
-        };
+        let leader = self.role.leader_mut()?;
         if configuration.is_joint() {
             return None;
         }
         let voters = &configuration.voters;
-        let mut reached = self.commit;
-        leader.planted_progress.reached = leader.planted_progress.reached.max(self.commit);
+        let mut reached = self.commit.index();
+        leader.planted_progress.reached = leader.planted_progress.reached.max(self.commit.index());
         for voter in voters {
             let value = match leader.followers.get(voter) {
-                Some(progress) => progress.matched,
+                Some(progress) => progress.matched(),
                 None if *voter == self.me => own,
                 None => continue,
             };
@@ -187,21 +184,12 @@ impl Raft {
 
     /// With the bug, resets the followers' read confirmations at the start of a round.
     pub(super) fn forget_confirmations(&mut self) {
-        if let RoleState::Leader(leader) = &mut self.role
+        if let Some(leader) = self.role.leader_mut()
             && self.planted.has(Canary::Etcd20418)
         {
-            for progress in leader.followers.values_mut() {
-                progress.read = 0;
+            for (_, progress) in leader.followers.iter_mut() {
+                progress.forget_confirmation();
             }
-        }
-    }
-
-    /// Writes a new term. With the bug, the term counts as durable without a write.
-    pub(super) fn write_term(&mut self, out: &mut Outbox) {
-        if self.planted.has(Canary::TermNotWritten) {
-            self.durable_hard_state.1 = self.hard_state;
-        } else {
-            self.write_hard_state(out);
         }
     }
 
@@ -210,7 +198,7 @@ impl Raft {
         if self.planted.has(Canary::CommitPastMatch) {
             self.log.last().index
         } else {
-            self.matched
+            self.stream.matched()
         }
     }
 

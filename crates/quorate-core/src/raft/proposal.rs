@@ -37,7 +37,7 @@ pub(crate) mod outcome;
 pub(crate) mod queue;
 
 use self::queue::{Origin, Queued};
-use super::{Raft, role::RoleState};
+use super::Raft;
 use crate::{
     client::{Reply, RequestId},
     cursor::{Cursor, Index},
@@ -46,7 +46,7 @@ use crate::{
     limits,
     outbox::Outbox,
     state_op::{Applied, Recalled, StateOp},
-    time::Time,
+    time::{Time, Wall},
     wire::{Forward, ForwardOutcome, Outcomes, Proposal},
 };
 
@@ -66,7 +66,7 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        if self.poisoned.is_some() {
+        if self.health.is_poisoned() {
             out.reply(request, Reply::Closed);
         } else if is_too_large(&proposal) {
             out.reply(request, Reply::TooLarge);
@@ -92,14 +92,14 @@ impl Raft {
     /// commit entries faster than the leader writes them, and the log cannot be compacted past its
     /// durable index.
     fn open_bytes(&self) -> usize {
-        match &self.role {
-            RoleState::Leader(leader) => leader.uncommitted.max(self.log.writing_bytes()),
-            _ => 0,
-        }
+        let leader = self.role.leader();
+        leader.map_or(0, |leader| {
+            leader.uncommitted().max(self.log.writing_bytes())
+        })
     }
 
     /// On the leader: appends the queued proposals, as far as the limits allow.
-    pub(super) fn append_proposals(&mut self, out: &mut Outbox) {
+    pub(super) fn append_proposals(&mut self, at: Wall, out: &mut Outbox) {
         if !self.proposals.has_queued() {
             return;
         }
@@ -111,7 +111,7 @@ impl Raft {
             out.mark("proposal.waits_for_room");
             return;
         }
-        let (term, at) = (self.hard_state.term, self.wall);
+        let term = self.hard_state.term();
         let first = Cursor::new(term, self.log.last().index.next());
         let entries = self
             .proposals
@@ -132,7 +132,7 @@ impl Raft {
     /// Handles proposals that a follower forwards. Only the leader of their term accepts them.
     pub(super) fn on_forward(&mut self, from: Member, mut forward: Forward, out: &mut Outbox) {
         self.proposals.skip_taken(from, &mut forward);
-        let refusal = if !self.is_leader() || forward.term != self.hard_state.term {
+        let refusal = if !self.is_leader() || forward.term != self.hard_state.term() {
             Some(ForwardOutcome::NotLeader)
         } else if self.is_full()
             || self.proposals.appended_len() >= limits::ORDERED
@@ -159,7 +159,7 @@ impl Raft {
             }
         }
         if !self.is_leader() {
-            self.proposals.flush_outcomes(self.hard_state.term, out);
+            self.proposals.flush_outcomes(self.hard_state.term(), out);
         }
     }
 
@@ -170,8 +170,8 @@ impl Raft {
     /// of the network.
     pub(super) fn on_outcomes(&mut self, from: Member, outcomes: Outcomes, out: &mut Outbox) {
         let refuses = |(_, outcome): &(u64, ForwardOutcome)| *outcome == ForwardOutcome::NotLeader;
-        let leads_no_more = self.leader == Some(from)
-            && outcomes.term >= self.hard_state.term
+        let leads_no_more = self.leader() == Some(from)
+            && outcomes.term >= self.hard_state.term()
             && outcomes.outcomes.iter().any(refuses);
         let again = outcomes
             .outcomes
@@ -219,7 +219,7 @@ impl Raft {
         if !self.is_established_leader() || self.is_transferring() {
             return None;
         }
-        let term = self.hard_state.term;
+        let term = self.hard_state.term();
         let index = self.append_own(vec![Entry { term, body }], out);
         Some(Cursor::new(term, index))
     }
@@ -231,10 +231,7 @@ impl Raft {
 
     /// Returns the bytes of uncommitted entries on a leader, and 0 on any other peer.
     pub(crate) fn uncommitted_bytes(&self) -> usize {
-        match &self.role {
-            RoleState::Leader(leader) => leader.uncommitted,
-            _ => 0,
-        }
+        self.role.leader().map_or(0, |leader| leader.uncommitted())
     }
 }
 

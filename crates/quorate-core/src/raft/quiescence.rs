@@ -16,13 +16,10 @@
 
 use std::time::Duration;
 
-use super::{
-    Raft,
-    replication::progress::{Mode, Progress},
-    role::RoleState,
-};
+use super::{Raft, replication::progress::Progress};
 use crate::{
     cursor::Index,
+    event::Role,
     id::Member,
     limits,
     outbox::Outbox,
@@ -39,10 +36,22 @@ const SKIPPED_HEARTBEATS: u32 = 19;
 /// Counts a leader's idle heartbeats.
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct IdleCounter {
-    /// The log's base, its last index and the read sequence at the last heartbeat.
-    seen: (Index, Index, u64),
+    /// The activity up to the last heartbeat.
+    seen: Activity,
     heartbeats: u32,
 }
+
+/// The counters that a write, a read or a compaction raises.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct Activity {
+    base: Index,
+    last: Index,
+    read_sequence: u64,
+}
+
+/// Holds a record while link heartbeats stand in for the group's own.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Quiescence(Option<Quiescent>);
 
 /// The record of a quiescent group.
 #[derive(Clone, Copy, Hash, Debug)]
@@ -60,18 +69,18 @@ pub(crate) struct Quiescent {
 impl Raft {
     /// Returns the group's record if it is quiescent.
     pub(crate) fn quiescent(&self) -> Option<Quiescent> {
-        self.quiescent
+        self.quiescence.0
     }
 
     /// Counts the heartbeat that a leader has just sent.
     pub(super) fn count_idle_heartbeat(&mut self, now: Time) {
-        let seen = (
-            self.log.base().index,
-            self.log.last().index,
-            self.reads.sequence(),
-        );
+        let seen = Activity {
+            base: self.log.base().index,
+            last: self.log.last().index,
+            read_sequence: self.reads.sequence(),
+        };
         let is_idle = self.is_idle_leader(now);
-        if let RoleState::Leader(leader) = &mut self.role {
+        if let Some(leader) = self.role.leader_mut() {
             let unchanged = std::mem::replace(&mut leader.idle.seen, seen) == seen;
             let count = leader.idle.heartbeats + 1;
             leader.idle.heartbeats = if is_idle && unchanged { count } else { 0 };
@@ -82,8 +91,8 @@ impl Raft {
     /// that stays awake is not checked at every step.
     #[inline]
     pub(crate) fn take_quiesce_due(&mut self, now: Time) -> bool {
-        match &mut self.role {
-            RoleState::Leader(leader) if leader.idle.heartbeats >= IDLE_HEARTBEATS => {
+        match self.role.leader_mut() {
+            Some(leader) if leader.idle.heartbeats >= IDLE_HEARTBEATS => {
                 leader.idle.heartbeats = 0;
                 self.is_idle_leader(now)
             }
@@ -93,31 +102,36 @@ impl Raft {
 
     /// Returns a leader's linked followers, each with the message that quiesces it.
     pub(crate) fn quiesce_messages(&self, slot: Slot) -> Vec<(Member, Quiesce)> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return Vec::new();
         };
         let message = |to: Member, progress: &Progress| Quiesce {
             slot,
-            term: self.hard_state.term,
-            stream_id: progress.stream_id,
-            commit: self.commit,
+            term: self.hard_state.term(),
+            stream_id: progress.stream_id(),
+            commit: self.commit.index(),
             slack: self.slack(to),
         };
         let followers = leader.followers.iter();
-        let followers = followers.filter(|(to, _)| self.linked.contains(to));
-        followers.map(|(to, it)| (*to, message(*to, it))).collect()
+        let followers = followers.filter(|(to, _)| self.peers.is_linked(**to));
+        followers
+            .map(|(to, progress)| (*to, message(*to, progress)))
+            .collect()
     }
 
     /// Returns the slack of the link heartbeats between this peer and `member`.
     pub(crate) fn slack(&self, member: Member) -> Duration {
-        let RoleState::Leader(leader) = &self.role else {
-            return self.quiescent.map_or(Duration::ZERO, |it| it.slack);
+        let Some(leader) = self.role.leader() else {
+            return self
+                .quiescence
+                .0
+                .map_or(Duration::ZERO, |record| record.slack);
         };
-        let is_idle = |it: &Progress| it.links.requested.is_empty();
+        let is_idle = |progress: &Progress| progress.links.is_idle();
         let has_slack = self.is_sparse()
             && self.configurations.latest().1.is_learner(member)
-            && self.linked.contains(&member)
-            && self.directory.has(member.peer, Capabilities::PLACEMENT)
+            && self.peers.is_linked(member)
+            && self.peers.has(member.peer, Capabilities::PLACEMENT)
             && leader.followers.get(&member).is_some_and(is_idle);
         let heartbeats = if has_slack { SKIPPED_HEARTBEATS } else { 0 };
         (self.profile.heartbeat.saturating_mul(heartbeats)).min(limits::IDLE_SLACK)
@@ -132,23 +146,24 @@ impl Raft {
     ) -> bool {
         // The link takes over the election timeout, so it must be current.
         self.adapt_timeouts(out);
-        matches!(self.role, RoleState::Follower)
-            && self.leader == Some(from)
-            && (self.hard_state.term, self.stream_id) == (quiesce.term, quiesce.stream_id)
-            && (self.matched, self.commit) == (quiesce.commit, quiesce.commit)
+        self.role() == Role::Follower
+            && self.leader() == Some(from)
+            && (self.hard_state.term(), self.stream.id()) == (quiesce.term, quiesce.stream_id)
+            && (self.stream.matched(), self.commit.index()) == (quiesce.commit, quiesce.commit)
             && self.is_at_rest()
     }
 
     /// Stops the group's heartbeat and election timers. `slack` is a follower's.
     pub(crate) fn quiesce(&mut self, now: Time, slot: Slot, slack: Duration) {
         let mut until = Time::NEVER;
-        if let RoleState::Leader(leader) = &self.role {
+        if let Some(leader) = self.role.leader() {
             let followers = leader.followers.iter();
-            let absent = followers.filter(|(member, _)| !self.linked.contains(member));
-            let deadlines = absent.map(|(member, it)| self.absence_deadline(*member, it));
+            let absent = followers.filter(|(member, _)| !self.peers.is_linked(**member));
+            let deadlines =
+                absent.map(|(member, progress)| self.absence_deadline(*member, progress));
             until = deadlines.filter(|at| *at > now).min().unwrap_or(until);
         }
-        self.quiescent = Some(Quiescent {
+        self.quiescence.0 = Some(Quiescent {
             slot,
             since: now,
             until,
@@ -160,19 +175,19 @@ impl Raft {
     ///
     /// A leader's heartbeat is usually overdue then, and is sent at once.
     pub(crate) fn wake(&mut self, now: Time, mut heard: impl FnMut(Member) -> Option<Time>) {
-        if let RoleState::Leader(leader) = &self.role {
-            let slacks = Vec::from_iter(leader.followers.keys().map(|it| self.slack(*it)));
-            if let RoleState::Leader(leader) = &mut self.role {
+        if let Some(leader) = self.role.leader() {
+            let slacks = Vec::from_iter(leader.followers.keys().map(|member| self.slack(*member)));
+            if let Some(leader) = self.role.leader_mut() {
                 for ((member, progress), slack) in leader.followers.iter_mut().zip(slacks) {
                     let at = heard(*member).unwrap_or_default();
-                    progress.last_contact = progress.last_contact.max(at).after(slack).min(now);
+                    let contact = progress.last_contact().max(at).after(slack);
+                    progress.assume_contact(contact.min(now));
                 }
             }
-        } else if let Some(leader) = self.leader {
-            self.leader_contact = heard(leader).unwrap_or(self.leader_contact);
-            self.put_off_election(self.last_leader_contact().after(self.slack(leader)));
+        } else if let Some(leader) = self.leader() {
+            self.resume_election_timer(leader, heard(leader));
         }
-        self.quiescent = None;
+        self.quiescence.0 = None;
     }
 
     /// Absorbs an ack that tells a quiescent leader nothing new. Returns false for any other
@@ -181,24 +196,24 @@ impl Raft {
     /// The acks to the last ordinary heartbeats arrive after the leader has quiesced, and must not
     /// wake it.
     pub(crate) fn absorb_ack(&mut self, now: Time, from: Member, message: &Message) -> bool {
-        let (RoleState::Leader(leader), Some(_)) = (&mut self.role, self.quiescent) else {
+        if self.quiescence.0.is_none() {
+            return false;
+        }
+        let Some(progress) = self.role.progress_mut(from) else {
             return false;
         };
-        let Some(progress) = leader.followers.get_mut(&from) else {
-            return false;
-        };
-        let expected = progress.versions.map(|versions| Message::Ack {
-            term: self.hard_state.term,
-            run: progress.stream_id,
-            matched: progress.matched,
-            read: progress.read,
-            reader: progress.reader,
-            stateless: progress.stateless,
+        let expected = progress.versions().map(|versions| Message::Ack {
+            term: self.hard_state.term(),
+            run: progress.stream_id(),
+            matched: progress.matched(),
+            read: progress.read(),
+            reader: progress.reader(),
+            stateless: progress.stateless(),
             versions,
         });
         let is_expected = expected.as_ref() == Some(message);
         if is_expected {
-            progress.last_contact = now;
+            progress.assume_contact(now);
         }
         is_expected
     }
@@ -206,34 +221,36 @@ impl Raft {
     /// Returns true if the whole log is durable, committed and applied, and no request waits.
     fn is_at_rest(&self) -> bool {
         let last = self.log.last().index;
-        self.commit == last
+        self.commit.index() == last
             && self.log.durable().index() == last
-            && self.active_version.upto == last
-            && self.pending_hard_states.is_empty()
+            && self.active_version.upto() == last
+            && !self.hard_state.is_writing()
             && !self.has_requests()
-            && self.staging.is_none()
+            && !self.restore.is_staging()
             && self.disk.lets_campaign()
-            && self.poisoned.is_none()
-            && !self.left
-            && !self.lacks_state
+            && !self.health.is_poisoned()
+            && !self.has_left()
+            && !self.health.lacks_state()
             && self.serves_clients()
     }
 
     fn is_idle_leader(&self, now: Time) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         let is_level = |(member, progress): (&Member, &Progress)| {
-            if !self.linked.contains(member) {
+            if !self.peers.is_linked(*member) {
                 // The leader's timers stop the log from being kept for an absent member.
-                return now.since(progress.last_contact) >= self.profile.election_max
-                    && progress.needs().is_none_or(|index| index > self.commit);
+                return now.since(progress.last_contact()) >= self.profile.election_max
+                    && progress
+                        .needs()
+                        .is_none_or(|index| index > self.commit.index());
             }
-            progress.mode == Mode::Replicate
-                && progress.matched == self.commit
-                && (progress.read == self.reads.sequence() || progress.is_relayed())
+            progress.is_replicating()
+                && progress.matched() == self.commit.index()
+                && (progress.read() == self.reads.sequence() || progress.is_relayed())
                 && !progress.branch.is_pending()
-                && !progress.stateless
+                && !progress.stateless()
                 // Promotions and transfers by priority wait until a member has been stable.
                 && self.is_steady(now, *member, progress)
                 && !self.has_higher_priority(*member)
@@ -242,12 +259,9 @@ impl Raft {
             && self.is_established_leader()
             && !self.configurations.latest().1.is_joint()
             && !self.is_transferring()
-            && self.joins.is_empty()
-            && self.leaves.is_empty()
-            && leader.operator.is_empty()
-            && !leader.connectivity.is_pending
+            && leader.membership.is_idle()
             && (self.configurations.latest().1)
-                .quorum(|it| it == self.me || self.linked.contains(&it))
+                .quorum(|voter| voter == self.me || self.peers.is_linked(voter))
             && leader.followers.iter().all(is_level)
     }
 }

@@ -8,12 +8,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{Raft, planted::Contexts, role::RoleState};
+use super::{Raft, planted::Contexts};
 use crate::{
     canary::{Canary, Planted},
     client::{Freshness, Reply, RequestId},
     cursor::{Cursor, Index},
     id::Member,
+    invariant::{Checked, ensure},
     limits,
     outbox::Outbox,
     time::Time,
@@ -23,10 +24,7 @@ use crate::{
 /// The reads that wait on one peer for one group.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Reads {
-    /// On the leader: reads that wait for the next round.
-    arrived: Vec<Asker>,
-    /// On the leader: the round in progress.
-    round: Option<Round>,
+    /// The number of the latest round, in any term.
     sequence: u64,
     /// For a planted bug.
     contexts: Contexts,
@@ -37,7 +35,17 @@ pub(crate) struct Reads {
     next_request: u64,
     /// Reads that wait until the state has applied an index.
     until: BTreeMap<Index, Vec<Local>>,
+    /// The number of local reads, including those in [`ReadRounds`].
     waiting: usize,
+}
+
+/// The reads that wait for a quorum to confirm this leader.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct ReadRounds {
+    /// The reads that wait for the next round.
+    arrived: Vec<Asker>,
+    /// The round in progress.
+    round: Option<Round>,
 }
 
 #[derive(Clone, Hash, Debug)]
@@ -95,36 +103,33 @@ impl Reads {
         self.sequence
     }
 
-    /// Starts a round if reads are waiting, none is in progress, and the leader has committed an
-    /// entry of its term (`established`). Returns true if a round was started.
-    pub(super) fn start_round(&mut self, established: bool, commit: Index) -> bool {
-        if !established || self.arrived.is_empty() || self.round.is_some() {
+    /// Takes over the reads from before the election. Then starts a round if reads are waiting,
+    /// none is in progress, and the leader has committed an entry of its term (`established`).
+    /// Returns true if a round was started.
+    pub(super) fn start_round(
+        &mut self,
+        rounds: &mut ReadRounds,
+        established: bool,
+        commit: Index,
+    ) -> bool {
+        rounds
+            .arrived
+            .extend(self.unasked.drain(..).map(Asker::Local));
+        if !established || rounds.arrived.is_empty() || rounds.round.is_some() {
             return false;
         }
         self.sequence += 1;
-        let askers = std::mem::take(&mut self.arrived);
+        let askers = std::mem::take(&mut rounds.arrived);
         let remote = askers.iter().filter_map(|asker| match asker {
             Asker::Local(_) => None,
             Asker::Remote(member, id) => Some((*member, *id)),
         });
         let sequence = self.contexts.number(remote, self.sequence);
-        self.round = Some(Round {
+        rounds.round = Some(Round {
             sequence,
             index: commit,
             askers,
         });
-        true
-    }
-
-    /// Cancels the round in progress. Its reads wait for the next round, which has a new sequence.
-    ///
-    /// Returns true if there was a round.
-    pub(super) fn put_back(&mut self) -> bool {
-        let Some(round) = self.round.take() else {
-            return false;
-        };
-        let later = std::mem::replace(&mut self.arrived, round.askers);
-        self.arrived.extend(later);
         true
     }
 
@@ -178,20 +183,14 @@ impl Reads {
         }
     }
 
-    /// Answers the reads whose deadline has passed.
-    pub(super) fn expire(&mut self, now: Time, out: &mut Outbox) {
-        self.end(|read| read.deadline <= now, &Reply::Unavailable, out);
-    }
-
-    /// Answers all local reads with `reply`. Other peers' requests continue.
-    pub(super) fn refuse(&mut self, reply: &Reply, out: &mut Outbox) {
-        if !self.is_empty() {
-            self.end(|_| true, reply, out);
-        }
-    }
-
     /// Answers the local reads that match `over` with `reply`.
-    fn end(&mut self, over: impl Fn(&Local) -> bool, reply: &Reply, out: &mut Outbox) {
+    fn end(
+        &mut self,
+        rounds: Option<&mut ReadRounds>,
+        over: impl Fn(&Local) -> bool,
+        reply: &Reply,
+        out: &mut Outbox,
+    ) {
         let mut ended = Vec::new();
         let mut keep = |read: &Local| {
             let stays = !over(read);
@@ -207,12 +206,15 @@ impl Reads {
         self.until
             .values_mut()
             .for_each(|reads| reads.retain(&mut keep));
-        let round = self.round.as_mut().map(|round| &mut round.askers);
-        for askers in [Some(&mut self.arrived), round].into_iter().flatten() {
-            askers.retain(|asker| match asker {
+        if let Some(ReadRounds { arrived, round }) = rounds {
+            let mut keep = |asker: &Asker| match asker {
                 Asker::Local(read) => keep(read),
                 Asker::Remote(..) => true,
-            });
+            };
+            arrived.retain(&mut keep);
+            if let Some(round) = round {
+                round.askers.retain(keep);
+            }
         }
         self.asked.retain(|_, pending| !pending.reads.is_empty());
         self.until.retain(|_, reads| !reads.is_empty());
@@ -224,13 +226,13 @@ impl Reads {
 
     /// Requeues local reads for the next leader, and tells other peers that this one is not the
     /// leader.
-    pub(super) fn lose_leadership(&mut self, out: &mut Outbox) {
-        let round = self
+    pub(super) fn lose_leadership(&mut self, rounds: &mut ReadRounds, out: &mut Outbox) {
+        let round = rounds
             .round
             .take()
             .map(|round| round.askers)
             .unwrap_or_default();
-        for asker in std::mem::take(&mut self.arrived).into_iter().chain(round) {
+        for asker in std::mem::take(&mut rounds.arrived).into_iter().chain(round) {
             match asker {
                 Asker::Local(read) => self.unasked.push(read),
                 Asker::Remote(member, id) => {
@@ -239,16 +241,19 @@ impl Reads {
             }
         }
     }
+}
 
-    /// Answers all pending reads at shutdown.
-    pub(super) fn close(&mut self, reply: &Reply, out: &mut Outbox) {
-        self.ask_again();
-        self.lose_leadership(out);
-        let until = std::mem::take(&mut self.until).into_values().flatten();
-        for read in std::mem::take(&mut self.unasked).into_iter().chain(until) {
-            out.reply(read.request, reply.clone());
-        }
-        self.waiting = 0;
+impl ReadRounds {
+    /// Cancels the round in progress. Its reads wait for the next round, which has a new sequence.
+    ///
+    /// Returns true if there was a round.
+    pub(super) fn put_back(&mut self) -> bool {
+        let Some(round) = self.round.take() else {
+            return false;
+        };
+        let later = std::mem::replace(&mut self.arrived, round.askers);
+        self.arrived.extend(later);
+        true
     }
 }
 
@@ -263,7 +268,7 @@ impl Raft {
         applied: Option<Cursor>,
         out: &mut Outbox,
     ) {
-        if self.poisoned.is_some() {
+        if self.health.is_poisoned() {
             out.reply(request, Reply::Closed);
             return;
         }
@@ -284,10 +289,10 @@ impl Raft {
                 }
                 self.reads.until.entry(cursor.index).or_default().push(read);
             }
-            Freshness::Linearizable if self.is_leader() => {
-                self.reads.arrived.push(Asker::Local(read));
-            }
-            Freshness::Linearizable => self.reads.unasked.push(read),
+            Freshness::Linearizable => match self.role.leader_mut() {
+                Some(leader) => leader.reads.arrived.push(Asker::Local(read)),
+                None => self.reads.unasked.push(read),
+            },
         }
         self.reads.waiting += 1;
     }
@@ -297,8 +302,10 @@ impl Raft {
         if self.is_leader() && !self.is_established_leader() {
             out.mark("read.waits_for_own_term");
         }
-        if self.is_leader() && self.reads.arrived.len() < limits::WAITING {
-            self.reads.arrived.push(Asker::Remote(from, id));
+        if let Some(leader) = self.role.leader_mut()
+            && leader.reads.arrived.len() < limits::WAITING
+        {
+            leader.reads.arrived.push(Asker::Remote(from, id));
         } else {
             out.send(from, Message::ReadAt { id, index: None });
         }
@@ -326,10 +333,10 @@ impl Raft {
 
     /// On the leader: ends the round if a quorum has confirmed its sequence.
     pub(super) fn confirm_reads(&mut self, out: &mut Outbox) {
-        let Some(round) = &self.reads.round else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(round) = &leader.reads.round else {
             return;
         };
         let confirmed = self.configurations.latest().1.quorum(|voter| {
@@ -338,12 +345,12 @@ impl Raft {
                 || leader
                     .followers
                     .get(&voter)
-                    .is_some_and(|progress| progress.read >= round.sequence)
+                    .is_some_and(|progress| progress.read() >= round.sequence)
         });
         if !confirmed {
             return;
         }
-        let Some(Round { index, askers, .. }) = self.reads.round.take() else {
+        let Some(Round { index, askers, .. }) = leader.reads.round.take() else {
             return;
         };
         for asker in askers {
@@ -362,12 +369,58 @@ impl Raft {
         }
     }
 
-    /// On the leader: moves the reads that arrived before its election into the next round.
-    pub(super) fn adopt_reads(&mut self) {
-        if !self.reads.unasked.is_empty() {
-            let mine = std::mem::take(&mut self.reads.unasked);
-            let mine = mine.into_iter().map(Asker::Local);
-            self.reads.arrived.extend(mine);
+    /// Answers the reads whose deadline has passed.
+    pub(super) fn expire_reads(&mut self, now: Time, out: &mut Outbox) {
+        let rounds = self.role.leader_mut().map(|leader| &mut leader.reads);
+        let is_late = |read: &Local| read.deadline <= now;
+        self.reads.end(rounds, is_late, &Reply::Unavailable, out);
+    }
+
+    /// Answers all local reads with `reply`. Other peers' requests continue.
+    pub(super) fn refuse_reads(&mut self, reply: &Reply, out: &mut Outbox) {
+        if !self.reads.is_empty() {
+            let rounds = self.role.leader_mut().map(|leader| &mut leader.reads);
+            self.reads.end(rounds, |_| true, reply, out);
         }
+    }
+
+    /// Answers all pending reads at shutdown.
+    pub(super) fn close_reads(&mut self, reply: &Reply, out: &mut Outbox) {
+        self.reads.ask_again();
+        if let Some(leader) = self.role.leader_mut() {
+            self.reads.lose_leadership(&mut leader.reads, out);
+        }
+        self.refuse_reads(reply, out);
+    }
+
+    pub(super) fn check_reads(&self) -> Checked {
+        let reads = &self.reads;
+        let asked = reads.asked.values().map(|request| &request.reads);
+        let lists = asked.chain(reads.until.values());
+        let mut listed = reads.unasked.len() + lists.map(Vec::len).sum::<usize>();
+        if let Some(leader) = self.role.leader() {
+            let is_local = |asker: &&Asker| matches!(asker, Asker::Local(_));
+            ensure(
+                reads.asked.is_empty(),
+                "a leader asks no other peer for a read index",
+            )?;
+            listed += leader.reads.arrived.iter().filter(is_local).count();
+            if let Some(round) = &leader.reads.round {
+                listed += round.askers.iter().filter(is_local).count();
+                ensure(
+                    round.sequence == reads.sequence,
+                    "a round has the latest sequence",
+                )?;
+                let own_commits = leader.first()..=self.commit.index();
+                ensure(
+                    own_commits.contains(&round.index),
+                    "a read index is a committed entry of the leader's term",
+                )?;
+            }
+        }
+        ensure(
+            listed == reads.waiting,
+            "each unanswered read is in exactly one list",
+        )
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod install_snapshot;
 pub(crate) mod lag;
 pub(crate) mod leader;
 pub(crate) mod progress;
+pub(crate) mod stream;
 
 use crate::cursor::Term;
 

@@ -49,19 +49,27 @@
 //!
 //! A peer with an empty log, such as a joining peer, is a follower that never campaigns.
 
-use super::{Raft, election::Campaign, replication::leader::Leader};
+use super::{
+    Raft,
+    election::Campaign,
+    replication::{leader::Leader, progress::Progress},
+};
 use crate::{
-    cursor::{Index, Term},
-    disk_op::HardState,
+    canary::PartBug,
+    cursor::Term,
     event::{GroupEvent, Role},
     id::Member,
     outbox::Outbox,
     time::Time,
 };
 
+/// This peer's role. Only [`Raft::change_role`] can replace it.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct CurrentRole(RoleState);
+
 /// A role, with the state that a peer has only in that role.
 #[derive(Clone, Hash, Debug)]
-pub(super) enum RoleState {
+enum RoleState {
     Follower,
     PreCandidate(Campaign),
     Candidate(Campaign),
@@ -173,6 +181,62 @@ pub(super) fn next_role(from: Role, cause: Cause) -> Option<Role> {
         .map(|transition| transition.to)
 }
 
+impl CurrentRole {
+    pub(super) const FOLLOWER: Self = Self(RoleState::Follower);
+
+    pub(super) fn leader(&self) -> Option<&Leader> {
+        match &self.0 {
+            RoleState::Leader(leader) => Some(leader),
+            _ => None,
+        }
+    }
+
+    pub(super) fn leader_mut(&mut self) -> Option<&mut Leader> {
+        match &mut self.0 {
+            RoleState::Leader(leader) => Some(leader),
+            _ => None,
+        }
+    }
+
+    /// On the leader: returns the progress of another member.
+    pub(super) fn progress(&self, member: Member) -> Option<&Progress> {
+        self.leader()?.followers.get(&member)
+    }
+
+    pub(super) fn progress_mut(&mut self, member: Member) -> Option<&mut Progress> {
+        self.leader_mut()?.followers.get_mut(&member)
+    }
+
+    /// Returns the pre-vote or the election in progress.
+    pub(super) fn campaign(&self) -> Option<&Campaign> {
+        match &self.0 {
+            RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) => Some(campaign),
+            _ => None,
+        }
+    }
+
+    pub(super) fn campaign_mut(&mut self) -> Option<&mut Campaign> {
+        match &mut self.0 {
+            RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) => Some(campaign),
+            _ => None,
+        }
+    }
+
+    pub(super) fn pre_candidate_mut(&mut self) -> Option<&mut Campaign> {
+        match &mut self.0 {
+            RoleState::PreCandidate(campaign) => Some(campaign),
+            _ => None,
+        }
+    }
+
+    pub(super) fn candidate_mut(&mut self) -> Option<&mut Campaign> {
+        match &mut self.0 {
+            RoleState::Candidate(campaign) => Some(campaign),
+            _ => None,
+        }
+    }
+}
+
 impl Raft {
     /// Applies the transition for `cause`. Returns false if the current role has none.
     pub(super) fn change_role(&mut self, cause: Cause, out: &mut Outbox) -> bool {
@@ -180,26 +244,29 @@ impl Raft {
         let Some(to) = next_role(was, cause) else {
             return false;
         };
-        self.role = match to {
+        let is_transfer = self.role.campaign().is_some_and(Campaign::is_transfer);
+        let entered = match to {
             Role::Follower => RoleState::Follower,
             Role::PreCandidate => {
                 RoleState::PreCandidate(Campaign::asking(self.next_term(), self.me))
             }
-            Role::Candidate => RoleState::Candidate(Campaign::for_votes(self.hard_state.term)),
-            Role::Leader => RoleState::Leader(Box::new(Leader::new(self.log.last().index.next()))),
+            Role::Candidate => {
+                RoleState::Candidate(Campaign::for_votes(self.hard_state.term(), cause))
+            }
+            Role::Leader => {
+                let first = self.log.last().index.next();
+                RoleState::Leader(Box::new(Leader::new(first, is_transfer)))
+            }
         };
-        if to == Role::Candidate {
-            self.elected_by_transfer = cause == Cause::TimeoutNow;
-        }
-        if was == Role::Leader {
+        if let RoleState::Leader(mut leader) = std::mem::replace(&mut self.role.0, entered) {
             self.proposals.lose_leadership(&self.log, out);
-            self.reads.lose_leadership(out);
-            self.joins.clear();
-            self.leaves.clear();
+            if !self.planted.has_part_bug(PartBug::DeposedDropsReads) {
+                self.reads.lose_leadership(&mut leader.reads, out);
+            }
         }
         if was != to {
             out.event(GroupEvent::RoleChanged {
-                term: self.hard_state.term,
+                term: self.hard_state.term(),
                 role: to,
             });
         }
@@ -217,12 +284,8 @@ impl Raft {
     ) {
         // A pre-candidate that stays in its term keeps its replication stream. The leader already
         // knows its match index, and would not probe it again before the next write.
-        let keeps_stream = term == self.hard_state.term && self.role() == Role::PreCandidate;
-        if term > self.hard_state.term {
-            let voted_for = None;
-            self.hard_state = HardState { term, voted_for };
-            self.write_term(out);
-        }
+        let keeps_stream = term == self.hard_state.term() && self.role() == Role::PreCandidate;
+        self.hard_state.adopt_term(term, self.planted, out);
         let led = self.is_leader();
         if led && cause == Cause::HigherTerm {
             out.mark("raft.leader_deposed");
@@ -234,15 +297,13 @@ impl Raft {
             self.reset_election(now);
         }
         if !keeps_stream {
-            self.stream_id = 0;
-            self.matched = Index(0);
-            self.read_seen = 0;
+            self.stream.end();
         }
         self.set_leader(leader, out);
     }
 
     pub(crate) fn role(&self) -> Role {
-        match self.role {
+        match self.role.0 {
             RoleState::Follower => Role::Follower,
             RoleState::PreCandidate(_) => Role::PreCandidate,
             RoleState::Candidate(_) => Role::Candidate,
@@ -251,15 +312,13 @@ impl Raft {
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        matches!(self.role, RoleState::Leader(_))
+        self.role.leader().is_some()
     }
 
     /// Tells whether this peer leads and has committed an entry of its term.
     pub(crate) fn is_established_leader(&self) -> bool {
-        match &self.role {
-            RoleState::Leader(leader) => self.commit >= leader.first,
-            _ => false,
-        }
+        let leader = self.role.leader();
+        leader.is_some_and(|leader| self.commit.index() >= leader.first())
     }
 }
 

@@ -6,40 +6,27 @@
 //! | the genesis was dropped | unknown, although no entry was ever appended |
 //! | the history was dissolved | superseded: no entry of that history takes effect any more |
 
-use super::{Raft, role::Cause};
-use crate::{
-    client::Reply, event::GroupEvent, membership::MemberError, outbox::Outbox, time::Time,
-};
+use super::Raft;
+use crate::{client::Reply, membership::MemberError, outbox::Outbox, time::Time};
 
 impl Raft {
-    /// Stops taking part in the group, because this peer's durable state cannot be trusted.
-    pub(crate) fn poison(&mut self, reason: &'static str, out: &mut Outbox) {
-        if self.poisoned.is_none() {
-            self.poisoned = Some(reason);
-            self.change_role(Cause::Poisoned, out);
-            self.leader = None;
-            self.close(out);
-            out.event(GroupEvent::Poisoned { reason });
-        }
-    }
-
     /// Answers all pending requests, because this peer stops taking part.
     pub(crate) fn close(&mut self, out: &mut Outbox) {
         self.proposals.close(&Reply::Closed, &Reply::Unknown, out);
-        self.reads.close(&Reply::Closed, out);
+        self.close_reads(&Reply::Closed, out);
         self.close_transfer_requests(&Reply::Closed, out);
         self.close_leaving(&Reply::Closed, out);
-        self.member_requests.close(MemberError::Closed, out);
+        self.close_member_requests(MemberError::Closed, out);
     }
 
     /// Answers all pending requests, because the genesis was dropped before any entry followed it.
     pub(crate) fn disband(&mut self, out: &mut Outbox) {
         self.proposals
             .close(&Reply::Unavailable, &Reply::Unknown, out);
-        self.reads.close(&Reply::Unavailable, out);
+        self.close_reads(&Reply::Unavailable, out);
         self.close_transfer_requests(&Reply::Unavailable, out);
         self.close_leaving(&Reply::Unavailable, out);
-        self.member_requests.close(MemberError::Unavailable, out);
+        self.close_member_requests(MemberError::Unavailable, out);
     }
 
     /// Answers all pending requests, because the history was dissolved and no pending write can
@@ -50,9 +37,9 @@ impl Raft {
         }
         let (superseded, unavailable) = (Reply::Superseded, Reply::Unavailable);
         self.proposals.close(&superseded, &superseded, out);
-        self.reads.close(&unavailable, out);
+        self.close_reads(&unavailable, out);
         self.close_transfer_requests(&unavailable, out);
-        self.member_requests.close(MemberError::Unavailable, out);
+        self.close_member_requests(MemberError::Unavailable, out);
         // A dissolved history has no members, so a pending leave is complete.
         self.close_leaving(&Reply::Done, out);
     }

@@ -19,7 +19,11 @@
 //! earlier release, keeps following. Check-quorum and leadership transfer use the adapted values.
 //! No safety property depends on any of them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    ops::{Deref, Range},
+    time::Duration,
+};
 
 use super::Raft;
 use crate::{
@@ -43,11 +47,29 @@ const MAX_DOUBLINGS: u64 = 3;
 /// For how many of the longest election timeouts bulk data can stand in for heartbeats.
 const BULK_TIMEOUTS: u32 = 4;
 
+/// The group's profile with the election timeouts in effect. Other modules can only read it.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct AdaptedProfile(GroupProfile);
+
+impl From<GroupProfile> for AdaptedProfile {
+    fn from(profile: GroupProfile) -> Self {
+        Self(profile)
+    }
+}
+
+impl Deref for AdaptedProfile {
+    type Target = GroupProfile;
+
+    fn deref(&self) -> &GroupProfile {
+        &self.0
+    }
+}
+
 /// The inputs from which the election timeouts follow.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Timeouts {
     /// The profile's own `election_min` and `election_max`.
-    configured: (Duration, Duration),
+    configured: Range<Duration>,
     /// Round-trip times of linked peers; a peer without an entry is near.
     round_trips: BTreeMap<PeerId, Duration>,
     /// The last term known to have committed an entry, or the term at the start.
@@ -59,7 +81,7 @@ pub(super) struct Timeouts {
 impl Timeouts {
     pub(super) fn new(profile: &GroupProfile, term: Term) -> Self {
         Self {
-            configured: (profile.election_min, profile.election_max),
+            configured: profile.election_min..profile.election_max,
             round_trips: BTreeMap::new(),
             stable_term: term,
             leader_traffic: Time(0),
@@ -84,17 +106,22 @@ impl Raft {
 
     /// Returns true if a round trip of `time` could lengthen the election timeouts.
     pub(crate) fn is_long_round_trip(&self, time: Duration) -> bool {
-        time * ROUND_TRIPS > self.timeouts.configured.0
+        time * ROUND_TRIPS > self.timeouts.configured.start
     }
 
     /// Postpones the election if the data of `peer` was arriving at `at`, and `peer` is the leader
     /// or passes its frames on.
     pub(crate) fn on_bulk_traffic(&mut self, peer: PeerId, at: Time) {
         self.on_parent_traffic(peer);
-        let path = (self.leader).map(|leader| *self.tunnels.get(&leader).unwrap_or(&leader));
-        let from_leader = path.is_some_and(|it| it.peer == peer);
+        let path = self
+            .leader()
+            .map(|leader| *self.peers.tunnels().get(&leader).unwrap_or(&leader));
+        let from_leader = path.is_some_and(|hop| hop.peer == peer);
         let limit = self.profile.election_max.saturating_mul(BULK_TIMEOUTS);
-        if from_leader && at > self.last_leader_contact() && at.since(self.leader_contact) < limit {
+        if from_leader
+            && at > self.last_leader_contact()
+            && at.since(self.election.leader_contact()) < limit
+        {
             self.timeouts.leader_traffic = at;
             self.put_off_election(at);
         }
@@ -102,7 +129,9 @@ impl Raft {
 
     /// Returns when the leader was last known to be sending.
     pub(super) fn last_leader_contact(&self) -> Time {
-        self.leader_contact.max(self.timeouts.leader_traffic)
+        self.election
+            .leader_contact()
+            .max(self.timeouts.leader_traffic)
     }
 
     /// Returns the profile with the election timeouts that are in effect.
@@ -112,22 +141,22 @@ impl Raft {
 
     /// Recomputes the election timeouts, and moves a running election timer by the difference.
     pub(super) fn adapt_timeouts(&mut self, out: &mut Outbox) {
-        let term = self.hard_state.term;
-        if term != self.timeouts.stable_term && self.log.term_at(self.commit) == Some(term) {
+        let term = self.hard_state.term();
+        if term != self.timeouts.stable_term && self.log.term_at(self.commit.index()) == Some(term)
+        {
             self.timeouts.stable_term = term;
         }
-        let current = (self.profile.election_min, self.profile.election_max);
-        let (min, max) = self.timeouts.configured;
+        let current = self.profile.election_min..self.profile.election_max;
+        let configured = &self.timeouts.configured;
         let failed = term.0.saturating_sub(self.timeouts.stable_term.0);
-        if failed <= FREE_TERMS && self.timeouts.round_trips.is_empty() && current == (min, max) {
+        if failed <= FREE_TERMS && self.timeouts.round_trips.is_empty() && current == *configured {
             return;
         }
         let factor = 1 << failed.saturating_sub(FREE_TERMS).min(MAX_DOUBLINGS);
         let measured = self.quorum_round_trip() * ROUND_TRIPS;
-        let adapted = (
-            min.saturating_mul(factor).max(measured),
-            max.saturating_mul(factor).max(measured * 2),
-        );
+        let shortest = configured.start.saturating_mul(factor).max(measured);
+        let longest = configured.end.saturating_mul(factor).max(measured * 2);
+        let adapted = shortest..longest;
         if adapted == current {
             return;
         }
@@ -137,13 +166,9 @@ impl Raft {
         if !measured.is_zero() {
             out.mark("raft.timeouts_follow_round_trip");
         }
-        (self.profile.election_min, self.profile.election_max) = adapted;
-        let before = self.election_wait;
-        self.draw_election_wait();
-        if self.election_at != Time::NEVER {
-            let later = self.election_at.0.saturating_add(self.election_wait);
-            self.election_at = Time(later.saturating_sub(before));
-        }
+        self.profile.0.election_min = adapted.start;
+        self.profile.0.election_max = adapted.end;
+        self.redraw_election_wait();
     }
 
     /// Returns the round trip to the leader or to a majority of the other voters, whichever is
@@ -151,12 +176,12 @@ impl Raft {
     fn quorum_round_trip(&self) -> Duration {
         let time = |member| self.timeouts.round_trip_to(member);
         let voters = self.configurations.latest().1.all_voters();
-        let linked = voters.iter().filter(|voter| self.linked.contains(voter));
+        let linked = voters.iter().filter(|voter| self.peers.is_linked(**voter));
         let mut times: Vec<Duration> = linked.copied().map(time).collect();
         times.sort_unstable();
         // This peer is part of its own majority, so the count leaves room for one failed voter.
         times.truncate(voters.len() / 2 + 1);
-        let longest = times.last().copied().max(self.leader.map(time));
+        let longest = times.last().copied().max(self.leader().map(time));
         longest.unwrap_or_default()
     }
 }

@@ -33,6 +33,8 @@ use super::Raft;
 use crate::{
     cursor::Index,
     id::Member,
+    invariant::{Checked, ensure},
+    limits,
     outbox::Outbox,
     time::Time,
     wire::{TreeMessage, TreeStatus},
@@ -40,16 +42,18 @@ use crate::{
 
 /// A follower's place in the tree.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct Tree {
+pub(super) struct TreePosition {
     subscription: Option<Subscription>,
     children: BTreeMap<Member, Child>,
-    /// The stream and the revision of the latest assignment.
-    assigned: (u64, u64),
+    /// The stream in which the latest assignment came.
+    assigned_in: u64,
+    /// The revision of that assignment.
+    revision: u64,
     slack: Duration,
     /// The end of the last append that came from the leader itself.
-    pub(super) direct_upto: Index,
+    direct_upto: Index,
     /// The range of entries that a parent may have sent, and that no leader has confirmed.
-    unchecked: Option<(Index, Index)>,
+    unchecked: Option<Unchecked>,
     /// Whether a parent has sent entries since the start.
     has_relayed: bool,
     reported: Option<TreeStatus>,
@@ -57,18 +61,39 @@ pub(super) struct Tree {
     is_asked: bool,
 }
 
-impl Tree {
+/// The entries after one index, up to and including another.
+#[derive(Clone, Copy, Hash, Debug)]
+struct Unchecked {
+    after: Index,
+    upto: Index,
+}
+
+impl TreePosition {
     /// Returns the state after a start. The log does not record which entries were relayed, so all
     /// entries of a learner count.
     pub(super) fn recovered(last: Index, votes: bool) -> Self {
         Self {
-            unchecked: (!votes && last > Index(0)).then_some((Index(0), last)),
+            unchecked: (!votes && last > Index(0)).then_some(Unchecked {
+                after: Index(0),
+                upto: last,
+            }),
             ..Self::default()
         }
     }
 
     fn ask_for_status(&mut self) {
-        (self.reported, self.is_asked) = (None, true);
+        self.reported = None;
+        self.is_asked = true;
+    }
+
+    pub(super) fn note_direct_append(&mut self, upto: Index) {
+        self.direct_upto = upto;
+    }
+
+    /// Returns true if the leader waits for an ack of the entry after `durable`. Relayed entries
+    /// are acknowledged only with the leader's heartbeats.
+    pub(super) fn is_ack_awaited(&self, durable: Index) -> bool {
+        self.subscription.is_none() || durable < self.direct_upto
     }
 }
 
@@ -81,13 +106,13 @@ impl Raft {
         message: TreeMessage,
         out: &mut Outbox,
     ) {
-        if self.poisoned.is_some() {
+        if self.health.is_poisoned() {
             return;
         }
-        let stream = self.leader.map(|leader| (leader, self.stream_id));
+        let stream = self.leader().map(|leader| (leader, self.stream.id()));
         match message {
-            TreeMessage::Assign(it) if stream == Some((from, it.stream_id)) => {
-                self.on_assign(now, it, out);
+            TreeMessage::Assign(assignment) if stream == Some((from, assignment.stream_id)) => {
+                self.on_assign(now, assignment, out);
             }
             TreeMessage::Check {
                 stream_id,
@@ -95,8 +120,8 @@ impl Raft {
                 last,
                 hash,
             } if stream == Some((from, stream_id)) => self.on_check(previous, last, hash, out),
-            TreeMessage::Parents { number, rows } if self.leader == Some(from) => {
-                self.member_requests.parents = (number, rows);
+            TreeMessage::Parents { number, rows } if self.leader() == Some(from) => {
+                self.on_parent_rows(number, rows);
             }
             TreeMessage::Status(status) => self.on_tree_status(now, from, status, out),
             TreeMessage::Subscribe { id, after } => self.on_subscribe(now, from, id, after, out),
@@ -118,5 +143,26 @@ impl Raft {
         if !self.tree.children.is_empty() {
             self.relay_entries(now, out);
         }
+    }
+
+    pub(super) fn check_tree(&self) -> Checked {
+        ensure(
+            self.parent() != Some(self.me),
+            "a peer is not its own parent",
+        )?;
+        ensure(
+            self.tree.children.len() <= limits::CHILDREN,
+            "the children are within their limit",
+        )?;
+        if let Some(unchecked) = self.tree.unchecked {
+            ensure(
+                unchecked.after < unchecked.upto,
+                "the unchecked range has an entry",
+            )?;
+        }
+        self.tree
+            .children
+            .values()
+            .try_for_each(Child::check_invariants)
     }
 }

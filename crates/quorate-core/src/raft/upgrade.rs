@@ -59,7 +59,7 @@
 //! A binary that has dropped support for a version cannot replay that version's commands. It needs
 //! a snapshot from a peer that has applied them.
 
-use super::{Raft, replication::progress::Progress, role::RoleState};
+use super::{Raft, replication::progress::Progress};
 use crate::{
     canary::Canary,
     client::{Reply, RequestId},
@@ -76,11 +76,11 @@ use crate::{
 #[derive(Clone, Copy, Hash, Debug)]
 pub(super) struct ActiveVersion {
     /// The versions that the local machine supports.
-    pub(super) versions: Versions,
+    versions: Versions,
     /// The version after the entry at `upto`.
     version: u32,
     /// The last entry that was passed to the state machine.
-    pub(super) upto: Index,
+    upto: Index,
     /// The cursor of the last upgrade that this peer proposed. Another leader may have replaced it.
     proposed: Cursor,
     /// When this peer first held a command back for the upgrade of a new group.
@@ -98,6 +98,10 @@ impl ActiveVersion {
             held_since: None,
         }
     }
+
+    pub(super) fn upto(&self) -> Index {
+        self.upto
+    }
 }
 
 impl Raft {
@@ -106,13 +110,13 @@ impl Raft {
         self.active_version.upto = upto;
         self.active_version.version = version;
         if self.is_too_old() {
-            self.reads.refuse(&Reply::TooOld, out);
+            self.refuse_reads(&Reply::TooOld, out);
         }
     }
 
     /// Returns the active version, or `None` if the local state does not connect to the log.
     pub(super) fn version_in_effect(&self) -> Option<u32> {
-        let known = !self.lacks_state && self.active_version.upto >= self.log.base().index;
+        let known = !self.health.lacks_state() && self.active_version.upto >= self.log.base().index;
         known.then_some(self.active_version.version)
     }
 
@@ -122,7 +126,7 @@ impl Raft {
         let ActiveVersion {
             versions, version, ..
         } = self.active_version;
-        let held = self.directory.own.held_version;
+        let held = self.peers.directory().own.held_version;
         let last = held.map_or(u32::MAX, |held| held.max(version).max(versions.first()));
         Versions::new(versions.first()..=versions.last().min(last)).unwrap_or(versions)
     }
@@ -153,7 +157,7 @@ impl Raft {
     /// is unknown.
     pub(super) fn runs_what_is_in_effect(&self, follower: &Progress) -> bool {
         self.version_in_effect().is_none_or(|version| {
-            let stated = follower.versions;
+            let stated = follower.versions();
             stated.is_some_and(|versions| versions.contains(version))
         })
     }
@@ -161,19 +165,22 @@ impl Raft {
     /// On the leader: returns true if the group has access records and `member` may be too old to
     /// have applied them.
     pub(super) fn cannot_check_tokens(&self, member: Member) -> bool {
-        let (RoleState::Leader(leader), Some(version)) = (&self.role, self.version_in_effect())
-        else {
+        let (Some(leader), Some(version)) = (self.role.leader(), self.version_in_effect()) else {
             return false;
         };
-        if !self.directory.uses_access || version == Versions::BEGINNING {
+        if !self.peers.directory().uses_access || version == Versions::BEGINNING {
             return false;
         }
-        match leader.followers.get(&member).and_then(|it| it.versions) {
+        match leader
+            .followers
+            .get(&member)
+            .and_then(|progress| progress.versions())
+        {
             Some(stated) => stated.last() < version,
             // A write can overtake the first ack. Only an earlier release sends it without a guard,
             // and a group that is being upgraded is still below the leader's last version.
             None => {
-                self.directory.lacks(member.peer, Capabilities::SYNC_2)
+                self.peers.lacks(member.peer, Capabilities::SYNC_2)
                     && version == self.active_version.versions.last()
             }
         }
@@ -215,16 +222,22 @@ impl Raft {
 
     /// Returns true if the log has no command, and no member is known to lack a newer version.
     fn can_upgrade_before_first_command(&self) -> bool {
-        let (RoleState::Leader(leader), Some(version)) = (&self.role, self.version_in_effect())
-        else {
+        let (Some(leader), Some(version)) = (self.role.leader(), self.version_in_effect()) else {
             return false;
         };
         let has_newer = |versions: Versions| versions.last() > version;
-        let mut stated = leader.followers.values().filter_map(|it| it.versions);
+        let mut stated = leader
+            .followers
+            .values()
+            .filter_map(|progress| progress.versions());
         has_newer(self.accepted_versions())
             && self.log.base() == Cursor::ZERO
             && stated.all(has_newer)
-            && !self.log.entries().iter().any(|it| it.body.is_command())
+            && !self
+                .log
+                .entries()
+                .iter()
+                .any(|entry| entry.body.is_command())
     }
 
     fn propose_upgrade(&mut self, version: u32, out: &mut Outbox) {
@@ -248,13 +261,12 @@ impl Raft {
 
     /// Returns the highest version that all members support, if an upgrade to it is due.
     fn next_version(&self, now: Time) -> Option<u32> {
-        let RoleState::Leader(leader) = &self.role else {
-            return None;
-        };
-        let (versions, upto) = (self.accepted_versions(), self.active_version.upto);
+        let leader = self.role.leader()?;
+        let versions = self.accepted_versions();
+        let upto = self.active_version.upto;
         let version = self.version_in_effect()?;
         let (changed_at, configuration) = self.configurations.latest();
-        if upto < leader.first || self.is_upgrade_pending() || changed_at > self.commit {
+        if upto < leader.first() || self.is_upgrade_pending() || changed_at > self.commit.index() {
             return None;
         }
         if self.planted.has(Canary::UpgradeUnheard) {
@@ -264,10 +276,10 @@ impl Raft {
         for member in configuration.members() {
             if member != self.me {
                 let other = leader.followers.get(&member)?;
-                if now.since(other.last_contact) >= self.profile.election_min {
+                if now.since(other.last_contact()) >= self.profile.election_min {
                     return None;
                 }
-                common = common.common_with(other.versions?)?;
+                common = common.common_with(other.versions()?)?;
             }
         }
         Some(common.last()).filter(|last| *last > version)

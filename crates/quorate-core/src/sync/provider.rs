@@ -33,6 +33,7 @@ use crate::{
     limits,
     profile::GroupProfile,
     state_op::{FetchId, Part, StateOp},
+    sync::sources::Amount,
     time::Time,
     wire::Message,
 };
@@ -105,7 +106,7 @@ struct Snapshot {
     /// The members that were sent the offer, each with its latest session.
     offered: BTreeMap<Member, SessionId>,
     /// The numbers of items and bytes, once the replica has reported them.
-    size: Option<(u64, u64)>,
+    size: Option<Amount>,
     digest: Option<Digest>,
     /// When the snapshot was last hashed, offered, served or renewed.
     used: Time,
@@ -255,7 +256,7 @@ impl Provider {
     /// Records the size of a new snapshot, and starts hashing it.
     pub fn on_cut(&mut self, anchor: Cursor, items: u64, bytes: u64, out: &mut Vec<SyncOut>) {
         if let Some(snapshot) = self.kept.get_mut(&anchor) {
-            snapshot.size = Some((items, bytes));
+            snapshot.size = Some(Amount { items, bytes });
             out.push(SyncOut::Event(GroupEvent::SnapshotCut { anchor, items }));
         }
         self.hash(out);
@@ -470,7 +471,7 @@ impl Provider {
         let Some(snapshot) = self.kept.get_mut(&anchor) else {
             return;
         };
-        let (Some((items, _)), Some(digest)) = (snapshot.size, snapshot.digest) else {
+        let (Some(Amount { items, .. }), Some(digest)) = (snapshot.size, snapshot.digest) else {
             return;
         };
         for to in std::mem::take(&mut snapshot.swarm) {
@@ -513,7 +514,7 @@ impl Snapshot {
         leading: Option<Leading<'_>>,
         out: &mut Vec<SyncOut>,
     ) {
-        let (Some((items, bytes)), Some(digest)) = (self.size, self.digest) else {
+        let (Some(Amount { items, bytes }), Some(digest)) = (self.size, self.digest) else {
             return;
         };
         if let Some(leading) = leading {

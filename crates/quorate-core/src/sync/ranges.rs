@@ -5,6 +5,10 @@
 
 use std::collections::BTreeMap;
 
+/// The ranks from the first number up to, but not including, the second. The wire format and the
+/// released [`crate::Verdict`] carry a range in this form.
+pub(super) type RankRange = (u64, u64);
+
 /// Ranks, kept as the fewest half-open ranges.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Ranges {
@@ -13,8 +17,8 @@ pub(super) struct Ranges {
     count: u64,
 }
 
-impl FromIterator<(u64, u64)> for Ranges {
-    fn from_iter<I: IntoIterator<Item = (u64, u64)>>(all: I) -> Self {
+impl FromIterator<RankRange> for Ranges {
+    fn from_iter<I: IntoIterator<Item = RankRange>>(all: I) -> Self {
         let mut ranges = Self::default();
         for (start, end) in all {
             ranges.insert(start, end);
@@ -41,25 +45,25 @@ impl Ranges {
     }
 
     /// Returns the lowest range.
-    pub(super) fn first(&self) -> Option<(u64, u64)> {
+    pub(super) fn first(&self) -> Option<RankRange> {
         self.ends
             .first_key_value()
             .map(|(start, end)| (*start, *end))
     }
 
     /// Returns the highest range.
-    pub(super) fn last(&self) -> Option<(u64, u64)> {
+    pub(super) fn last(&self) -> Option<RankRange> {
         let (start, end) = self.ends.last_key_value()?;
         Some((*start, *end))
     }
 
     /// Returns the ranges in order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+    pub(super) fn iter(&self) -> impl Iterator<Item = RankRange> + '_ {
         self.ends.iter().map(|(start, end)| (*start, *end))
     }
 
     /// Returns the ranges of the intersection with `other`, in order.
-    pub(super) fn within<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (u64, u64)> + 'a {
+    pub(super) fn within<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = RankRange> + 'a {
         other.iter().flat_map(|(start, end)| {
             let before = self.ends.range(..start).next_back();
             let near = before.into_iter().chain(self.ends.range(start..end));
@@ -80,7 +84,7 @@ impl Ranges {
 
     /// Returns the set without its lowest `count` ranks.
     pub(super) fn skip(&self, mut count: u64) -> Self {
-        let rest = |(start, end): (u64, u64)| {
+        let rest = |(start, end): RankRange| {
             let skipped = count.min(end - start);
             count -= skipped;
             (start + skipped, end)
@@ -122,7 +126,7 @@ impl Ranges {
             return;
         }
         let before = self.ends.range(..start).next_back();
-        let touched: Vec<(u64, u64)> = before
+        let touched: Vec<RankRange> = before
             .into_iter()
             .filter(|(_, reach)| **reach > start)
             .chain(self.ends.range(start..end))
@@ -143,7 +147,7 @@ impl Ranges {
     }
 
     /// Returns the parts of `start..end` that are not in the set.
-    pub(super) fn gaps(&self, start: u64, end: u64) -> Vec<(u64, u64)> {
+    pub(super) fn gaps(&self, start: u64, end: u64) -> Vec<RankRange> {
         let mut rest = Self::of(start, end);
         let before = self.ends.range(..start).next_back();
         for (first, reach) in before

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::ranges::Ranges;
+use super::ranges::{Ranges, RankRange};
 use crate::{
     limits,
     selection::{Comparison, Query, Selection},
@@ -78,7 +78,7 @@ impl Repairs {
         self.leaves.is_empty() && self.items.is_empty()
     }
 
-    pub(super) fn add_leaf(&mut self, (start, end): (u64, u64)) {
+    pub(super) fn add_leaf(&mut self, (start, end): RankRange) {
         self.leaves.insert(start, end);
     }
 
@@ -93,12 +93,12 @@ impl Repairs {
     }
 
     /// Assigns one leaf to a provider that answers no queries.
-    pub(super) fn take_leaf(&mut self) -> Option<(u64, u64)> {
+    pub(super) fn take_leaf(&mut self) -> Option<RankRange> {
         self.leaves.pop_first()
     }
 
     /// Takes the first missing items, which a provider that answers no queries sends as leaves.
-    pub(super) fn take_run(&mut self) -> Option<(u64, u64)> {
+    pub(super) fn take_run(&mut self) -> Option<RankRange> {
         let (start, end) = self.items.first()?;
         self.items.remove(start, end);
         Some((start, end))
@@ -185,7 +185,7 @@ impl Repairs {
 mod tests {
     use super::*;
 
-    fn lacking(nodes: &[(u64, u64)]) -> Comparison {
+    fn lacking(nodes: &[RankRange]) -> Comparison {
         let nodes = nodes.to_vec();
         Comparison {
             nodes,

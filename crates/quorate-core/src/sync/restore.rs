@@ -24,6 +24,7 @@ use crate::{
     cursor::Cursor,
     event::Refusal,
     id::Member,
+    invariant::Checked,
     limits,
     selection::{Comparison, Query, Selection},
     state_op::Part,
@@ -119,6 +120,10 @@ impl Restore {
         }
     }
 
+    pub(super) fn check_invariants(&self) -> Checked {
+        self.missing.check_invariants(&self.elsewhere())
+    }
+
     /// Makes the restore start with outlines, unless fetching has already begun.
     pub(super) fn start_with_outlines(&mut self) {
         if self.missing.verified() == 0 && self.under_way.is_empty() {
@@ -170,7 +175,7 @@ impl Restore {
 
     /// Tells the swarm of newly verified ranges, if that is due.
     pub(super) fn announce(&mut self, now: Time, out: &mut Vec<SyncOut>) {
-        let (held, total) = (self.missing.held_count(), self.meta.items);
+        let (held, total) = (self.missing.servable_count(), self.meta.items);
         if self.swarm.take_announcement(now, held, total) {
             self.swarm.tell(&self.holds(), out);
         }
@@ -181,7 +186,7 @@ impl Restore {
         Message::Holds {
             anchor: self.anchor,
             digest: self.meta.digest,
-            ranks: self.missing.held(),
+            ranks: self.missing.servable(),
         }
     }
 

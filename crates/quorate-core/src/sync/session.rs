@@ -37,6 +37,7 @@ use crate::{
     cursor::{Cursor, Term},
     event::{GroupEvent, Refusal},
     id::{Digest, GenesisId, Member, SessionId},
+    invariant::Checked,
     profile::GroupProfile,
     selection::itemize,
     state_op::{Restored, StateOp},
@@ -203,6 +204,12 @@ impl Session {
     /// Plants a bug, for simulations.
     pub(crate) fn plant(&mut self, planted: Planted) {
         self.offers.planted = planted;
+    }
+
+    pub(crate) fn check_invariants(&self) -> Checked {
+        self.restore
+            .as_ref()
+            .map_or(Ok(()), Restore::check_invariants)
     }
 
     /// Updates the term and the leader, which may be a peer that forwards requests to the leader.
@@ -552,8 +559,8 @@ impl Session {
         let restore = self.restore.as_ref();
         let source = |(member, source): (Member, &super::sources::Source)| SourceProgress {
             member,
-            items: source.brought.0,
-            bytes: source.brought.1,
+            items: source.brought.items,
+            bytes: source.brought.bytes,
             rate: source.rate,
             busy: restore.map_or(0, |restore| restore.busy(member)),
             aside_until: source.backoff_until(self.now),
@@ -564,7 +571,7 @@ impl Session {
             confirmed: restore.is_some_and(|restore| restore.confirmed),
             verified: restore.map_or(0, Restore::verified),
             total: restore.map_or(0, |restore| restore.meta.items),
-            bytes: self.sources.iter().map(|(_, s)| s.brought.1).sum(),
+            bytes: self.sources.iter().map(|(_, s)| s.brought.bytes).sum(),
             total_bytes: restore.map_or(0, |restore| restore.meta.bytes),
             strays: self.strays,
             sources: self.sources.iter().map(source).collect(),

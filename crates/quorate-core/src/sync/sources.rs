@@ -53,9 +53,9 @@ pub(crate) enum Route {
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Source {
     /// The new, verified items and bytes that the provider has delivered.
-    pub(super) brought: (u64, u64),
+    pub(super) brought: Amount,
     /// The most items and bytes per fetch.
-    pub(super) batch: (u64, u64),
+    pub(super) batch: Amount,
     /// The smoothed response time in nanoseconds; 0 before the first answer.
     typical: u64,
     /// The round-trip time without queueing.
@@ -98,6 +98,13 @@ pub(super) struct Sources {
     pub(super) window: Window,
 }
 
+/// A quantity of snapshot data.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Amount {
+    pub(super) items: u64,
+    pub(super) bytes: u64,
+}
+
 impl Sources {
     pub(super) fn new(profile: &GroupProfile) -> Self {
         Self {
@@ -117,11 +124,11 @@ impl Sources {
             return false;
         }
         let source = self.known.entry(member).or_insert_with(|| Source {
-            brought: (0, 0),
-            batch: (
-                profile.batch_items.clamp(1, limits::FETCH_ITEMS),
-                profile.batch_bytes.clamp(1, EFFICIENT_FETCH),
-            ),
+            brought: Amount::default(),
+            batch: Amount {
+                items: profile.batch_items.clamp(1, limits::FETCH_ITEMS),
+                bytes: profile.batch_bytes.clamp(1, EFFICIENT_FETCH),
+            },
             typical: 0,
             round_trip: Duration::ZERO,
             rate: 0,
@@ -310,19 +317,19 @@ impl Source {
         self.missed = 0;
         self.revive();
         if took < self.target() {
-            self.batch.0 = self.batch.0.saturating_mul(2).min(limits::FETCH_ITEMS);
+            self.batch.items = self.batch.items.saturating_mul(2).min(limits::FETCH_ITEMS);
             // A small answer says little about a large one.
-            let proven = (self.batch.1 * 2).min(bytes.saturating_mul(4));
-            self.batch.1 = self.batch.1.max(proven).min(limits::FETCH_BYTES);
+            let proven = (self.batch.bytes * 2).min(bytes.saturating_mul(4));
+            self.batch.bytes = self.batch.bytes.max(proven).min(limits::FETCH_BYTES);
         } else if took > self.target() * 2 {
-            self.batch.1 = self.batch.1.min(bytes.max(LEAST_BYTES));
+            self.batch.bytes = self.batch.bytes.min(bytes.max(LEAST_BYTES));
             self.halve();
         }
     }
 
     fn halve(&mut self) {
-        self.batch.0 = (self.batch.0 / 2).max(LEAST_ITEMS.min(self.batch.0));
-        self.batch.1 = (self.batch.1 / 2).max(LEAST_BYTES.min(self.batch.1));
+        self.batch.items = (self.batch.items / 2).max(LEAST_ITEMS.min(self.batch.items));
+        self.batch.bytes = (self.batch.bytes / 2).max(LEAST_BYTES.min(self.batch.bytes));
     }
 }
 
@@ -415,11 +422,23 @@ mod tests {
         for _ in 0..20 {
             source.on_answer(Duration::from_millis(1), 1 << 20);
         }
-        assert_eq!(source.batch, (limits::FETCH_ITEMS, limits::FETCH_BYTES));
+        assert_eq!(
+            source.batch,
+            Amount {
+                items: limits::FETCH_ITEMS,
+                bytes: limits::FETCH_BYTES
+            }
+        );
         for _ in 0..40 {
             source.on_answer(Duration::from_secs(3), 1 << 10);
         }
-        assert_eq!(source.batch, (LEAST_ITEMS, LEAST_BYTES));
+        assert_eq!(
+            source.batch,
+            Amount {
+                items: LEAST_ITEMS,
+                bytes: LEAST_BYTES
+            }
+        );
     }
 
     #[test]

@@ -15,7 +15,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{SyncOut, ranges::Ranges, sources::Sources};
+use super::{
+    SyncOut,
+    ranges::{Ranges, RankRange},
+    sources::Sources,
+};
 use crate::{id::Member, limits, time::Time, wire::Message};
 
 /// The number of announcements of a fast restore. More would flood a thin peer of the swarm.
@@ -44,7 +48,7 @@ pub(super) struct SwarmView<'a> {
 
 impl SwarmPeers {
     /// Records the ranks that a swarm peer holds. Returns true if the peer was added.
-    pub(super) fn note(&mut self, swarm_peer: Member, ranks: &[(u64, u64)]) -> bool {
+    pub(super) fn note(&mut self, swarm_peer: Member, ranks: &[RankRange]) -> bool {
         if self.holds.len() >= limits::SWARM_PEERS && !self.holds.contains_key(&swarm_peer) {
             return false;
         }
@@ -145,7 +149,7 @@ impl SwarmView<'_> {
                 ranks = rarer;
             }
         }
-        let follows = |(start, _): &(u64, u64)| *start > 0 && verified.contains(start - 1);
+        let follows = |(start, _): &RankRange| *start > 0 && verified.contains(start - 1);
         let adjacent: Ranges = ranks.iter().filter(follows).collect();
         if !adjacent.is_empty() {
             return adjacent;

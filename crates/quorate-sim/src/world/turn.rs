@@ -286,6 +286,12 @@ impl World {
         {
             living.member_replies.append(&mut output.member_replies);
         }
+        if let Some(living) = self.nodes[number].process.as_ref()
+            && let Err(broken) = quorate_core::unstable::check_invariants(&living.peer)
+        {
+            let detail = format!("this does not hold: {}", broken.statement);
+            self.found_at(number, broken.part, detail);
+        }
         let spot = self.spot(number);
         if let Some(living) = self.nodes[number].process.as_ref()
             && let Some(view) = living.peer.view(self.group)

@@ -29,61 +29,20 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::placement::growth;
+use super::{join::admit, placement::growth};
 use crate::{
     canary::{Bug, Canary},
-    configuration::{
-        Configuration,
-        holds::{Decoded, is_reserved},
-    },
+    configuration::{Configuration, holds::Decoded},
     entry::{Body, Entry},
     id::{Member, PeerId},
     limits,
     membership::Hold,
     outbox::Outbox,
-    raft::{
-        Raft,
-        replication::progress::{Mode, Progress},
-        role::RoleState,
-        status::LearnerReason,
-    },
+    raft::{Raft, replication::progress::Progress, status::LearnerReason},
     time::Time,
-    wire::{Message, PlacementMessage},
 };
 
 impl Raft {
-    /// Handles a request to join as a learner, from the peer itself or forwarded by a member.
-    ///
-    /// A follower forwards only a direct request. A request could otherwise circle between peers
-    /// that take each other for the leader.
-    pub(in crate::raft) fn on_join(&mut self, from: Member, member: Member, out: &mut Outbox) {
-        let first_hand = from == member;
-        if self.is_leader() {
-            let vouched = first_hand || self.configurations.latest().1.contains(from);
-            let stays = !self.leaves.contains_key(&member.peer);
-            let configuration = self.configurations.latest().1;
-            let taken = configuration.learners.len() + self.configurations.holds().len();
-            let is_full = taken >= limits::LEARNERS && configuration.life_of(member.peer).is_none();
-            let room =
-                self.joins.len() < limits::LEARNERS || has_old_incarnation(configuration, member);
-            if is_full {
-                out.place(member, PlacementMessage::Full);
-            } else if vouched && stays && room && !is_reserved(&member) {
-                let before = self.joins.insert(member.peer, member);
-                if let RoleState::Leader(leader) = &mut self.role {
-                    leader.asked_to_join |= before != Some(member);
-                }
-            }
-        } else if let Some(leader) = self.leader.filter(|leader| first_hand && *leader != from) {
-            out.send(leader, Message::Join { member });
-        }
-    }
-
-    /// Drops the waiting join requests of the peers that `may_join` rejects.
-    pub(crate) fn retain_joins(&mut self, may_join: impl Fn(PeerId) -> bool) {
-        self.joins.retain(|peer, _| may_join(*peer));
-    }
-
     /// Proposes the next change of the configuration, if one is due and none is in flight.
     pub(in crate::raft) fn tick_membership(&mut self, now: Time, out: &mut Outbox) {
         self.judge_learners(now, out);
@@ -93,13 +52,13 @@ impl Raft {
         let (index, configuration) = self.configurations.latest();
         let early = self.planted.has(Canary::RaftSingleServer2015) && self.is_leader();
         let may = self.is_established_leader() || early;
-        if !may || self.is_transferring() || index > self.commit {
+        if !may || self.is_transferring() || index > self.commit.index() {
             return;
         }
         let mut holds = self.configurations.holds().clone();
         let next = if !configuration.is_joint() {
             if !self.is_leaving() && !self.cannot_serve() {
-                self.transfer_since = None;
+                self.cancel_step_down();
             }
             match self.next_operator_change(now, out) {
                 Some(next) => {
@@ -118,8 +77,11 @@ impl Raft {
             self.transfer_before_leave(now, out);
             return;
         };
-        let admitted = self.configurations.latest().1.clone();
-        self.joins.retain(|_, member| !admitted.contains(*member));
+        if let Some(leader) = self.role.leader_mut() {
+            let admitted = self.configurations.latest().1;
+            let joiners = &mut leader.membership.joiners;
+            joiners.retain(|member| !admitted.contains(member));
+        }
         let next = match next {
             Some(next) if self.planted.has(Canary::RaftSingleServer2015) => {
                 Some(self.single_change(&next))
@@ -132,7 +94,7 @@ impl Raft {
         {
             out.mark(self.kind_of_change(&next.members));
             let body = Body::Configuration(Box::new(stored));
-            let term = self.hard_state.term;
+            let term = self.hard_state.term();
             self.append_own(vec![Entry { term, body }], out);
             self.refresh_followers(now);
         }
@@ -146,7 +108,7 @@ impl Raft {
             now.voters.iter().any(same)
         };
         let (before, after) = (now.voters.len(), next.voters.len());
-        if now.is_joint() && self.log.term_at(index) != Some(self.hard_state.term) {
+        if now.is_joint() && self.log.term_at(index) != Some(self.hard_state.term()) {
             "membership.successor_completes_joint"
         } else if now.is_joint() {
             "membership.joint_completed"
@@ -174,7 +136,7 @@ impl Raft {
         }
         let configuration = self.configurations.latest().1;
         let forgotten = self.forget_learners(now);
-        let joins = self.joins.values().copied();
+        let joins = self.role.leader()?.membership.joiners.iter();
         let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
         admit(forgotten.as_ref().unwrap_or(configuration), joins, room)
             .or(forgotten)
@@ -186,9 +148,12 @@ impl Raft {
     fn leave_joint(&self, now: Time) -> Configuration {
         let mut next = self.configurations.latest().1.clone();
         let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
-        let is_swapped = |member: Member| match member == self.me {
-            true => !self.is_leaving() && !self.cannot_serve(),
-            false => self.reaches(now, member) && !self.leaves.contains_key(&member.peer),
+        let is_swapped = |member: Member| {
+            if member == self.me {
+                !self.is_leaving() && !self.cannot_serve()
+            } else {
+                self.reaches(now, member) && !self.has_asked_to_leave(member.peer)
+            }
         };
         for member in std::mem::take(&mut next.outgoing) {
             let stays = match self.hold(member.peer) {
@@ -207,22 +172,20 @@ impl Raft {
     pub(in crate::raft) fn absence_deadline(&self, member: Member, progress: &Progress) -> Time {
         let is_voter = self.configurations.latest().1.is_voter(member);
         let factor = if is_voter { 1 } else { FORGET_AFTER };
-        (progress.last_contact).after(self.voter_timeout().saturating_mul(factor))
+        (progress.last_contact()).after(self.voter_timeout().saturating_mul(factor))
     }
 
     /// Returns the configuration without the learners that have long been silent, if there are any.
     /// Crashed peers would otherwise fill the learner limit.
     fn forget_learners(&self, now: Time) -> Option<Configuration> {
-        let RoleState::Leader(leader) = &self.role else {
-            return None;
-        };
+        let leader = self.role.leader()?;
         let timeout = self.voter_timeout().saturating_mul(FORGET_AFTER);
         let mut next = self.configurations.latest().1.clone();
         next.learners.retain(|learner| {
             let progress = leader.followers.get(learner);
             // A demoted member lowers the target number of voters, also while it is down.
             self.hold(learner.peer) == Some(Hold::Demoted)
-                || progress.is_none_or(|learner| now.since(learner.last_contact) < timeout)
+                || progress.is_none_or(|learner| now.since(learner.last_contact()) < timeout)
         });
         (next != *self.configurations.latest().1).then_some(next)
     }
@@ -233,7 +196,7 @@ impl Raft {
         if learner.is_relayed() {
             return !self.is_late(member, learner);
         }
-        learner.mode == Mode::Replicate && self.log.last().index.since(learner.matched) <= CAUGHT_UP
+        learner.is_replicating() && self.log.last().index.since(learner.matched()) <= CAUGHT_UP
     }
 
     /// Returns true if a learner has answered recently, and without a pause for a while.
@@ -242,14 +205,14 @@ impl Raft {
     /// cost the quorum. Two heartbeats are allowed because the answer to the last one may be in
     /// flight.
     pub(in crate::raft) fn is_steady(&self, now: Time, member: Member, learner: &Progress) -> bool {
-        self.linked.contains(&member)
-            && now.since(learner.last_contact) <= self.profile.heartbeat * 2
-            && now.since(learner.stable_since) >= self.profile.heartbeat * STEADY_BEATS
+        self.peers.is_linked(member)
+            && now.since(learner.last_contact()) <= self.profile.heartbeat * 2
+            && now.since(learner.stable_since()) >= self.profile.heartbeat * STEADY_BEATS
     }
 
     /// Returns the learners that may be promoted, longest stable first.
     pub(in crate::raft) fn ready_learners(&self, now: Time) -> Vec<Member> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return Vec::new();
         };
         let mut ready: Vec<(Time, Member)> = leader
@@ -257,17 +220,17 @@ impl Raft {
             .iter()
             .filter(|(member, progress)| {
                 self.configurations.latest().1.is_learner(**member)
-                    && !self.leaves.contains_key(&member.peer)
-                    && !self.untrusted.contains(&member.peer)
-                    && !progress.reader
+                    && !self.has_asked_to_leave(member.peer)
+                    && self.peers.is_trusted(member.peer)
+                    && !progress.reader()
                     && !self.is_held(member.peer)
                     && !self.would_ignore_holds(member.peer)
-                    && !progress.stateless
+                    && !progress.stateless()
                     && self.runs_what_is_in_effect(progress)
                     && self.is_caught_up(**member, progress)
                     && self.is_steady(now, **member, progress)
             })
-            .map(|(member, progress)| (progress.stable_since, *member))
+            .map(|(member, progress)| (progress.stable_since(), *member))
             .collect();
         ready.sort_unstable();
         ready.into_iter().map(|(_, member)| member).collect()
@@ -290,26 +253,23 @@ impl Raft {
 
     /// Returns true if `peer`, as a leader, would promote the peers that have a hold.
     fn would_ignore_holds(&self, peer: PeerId) -> bool {
-        !self.configurations.holds().is_empty() && self.directory.is_too_old(peer)
+        !self.configurations.holds().is_empty() && self.peers.directory().is_too_old(peer)
     }
 
     /// Returns the reason why `member` is unfit to vote or to lead, apart from a hold.
     pub(super) fn promotion_obstacle(&self, now: Time, member: Member) -> Option<LearnerReason> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(progress) = self.role.progress(member) else {
             return Some(LearnerReason::NotSteady);
         };
-        let Some(progress) = leader.followers.get(&member) else {
-            return Some(LearnerReason::NotSteady);
-        };
-        if self.leaves.contains_key(&member.peer) {
+        if self.has_asked_to_leave(member.peer) {
             Some(LearnerReason::Leaving)
-        } else if progress.reader {
+        } else if progress.reader() {
             Some(LearnerReason::Reader)
-        } else if self.untrusted.contains(&member.peer) {
+        } else if !self.peers.is_trusted(member.peer) {
             Some(LearnerReason::Stranger)
-        } else if progress.versions.is_some() && !self.runs_what_is_in_effect(progress) {
+        } else if progress.versions().is_some() && !self.runs_what_is_in_effect(progress) {
             Some(LearnerReason::OtherVersion)
-        } else if !self.is_caught_up(member, progress) || progress.stateless {
+        } else if !self.is_caught_up(member, progress) || progress.stateless() {
             Some(LearnerReason::NotCaughtUp)
         } else if !self.is_steady(now, member, progress) {
             Some(LearnerReason::NotSteady)
@@ -320,7 +280,7 @@ impl Raft {
 
     /// Records why each learner is not a voter, for status reports.
     fn judge_learners(&mut self, now: Time, out: &mut Outbox) {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return;
         };
         let configuration = self.configurations.latest().1;
@@ -328,13 +288,18 @@ impl Raft {
         let enough = configuration.voters.len() + step > self.voter_limit();
         let company = self.ready_learners(now).len() >= step;
         let unreachable = self.unreachable_pairs(now);
-        let lacks_links = |peer| unreachable.iter().any(|it| it.0 == peer || it.1 == peer);
+        let lacks_links = |peer| {
+            unreachable
+                .iter()
+                .any(|pair| pair.0 == peer || pair.1 == peer)
+        };
         let why = |learner: &Member| {
             leader.followers.get(learner)?;
             let why = if self.is_held(learner.peer) {
                 LearnerReason::Reader
             } else if let Some(obstacle) = self.promotion_obstacle(now, *learner) {
-                let is_tunneled = self.tunnels.contains_key(learner) && self.reaches(now, *learner);
+                let is_tunneled =
+                    self.peers.tunnels().contains_key(learner) && self.reaches(now, *learner);
                 if is_tunneled && obstacle == LearnerReason::NotSteady {
                     return Some((*learner, None));
                 }
@@ -355,14 +320,16 @@ impl Raft {
         };
         let learners: BTreeMap<Member, Option<LearnerReason>> =
             configuration.learners.iter().filter_map(why).collect();
-        let was_next = |it: &Member| leader.learners.get(it) == Some(&Some(LearnerReason::Next));
+        let was_next = |learner: &Member| {
+            leader.membership.learners.get(learner) == Some(&Some(LearnerReason::Next))
+        };
         for (learner, why) in &learners {
             if was_next(learner) && *why == Some(LearnerReason::NotCaughtUp) {
                 out.mark("membership.next_voter_starts_to_lag");
             }
         }
-        if let RoleState::Leader(leader) = &mut self.role {
-            leader.learners = learners;
+        if let Some(leader) = self.role.leader_mut() {
+            leader.membership.learners = learners;
         }
     }
 
@@ -373,12 +340,12 @@ impl Raft {
     }
 
     pub(super) fn gone_voters(&self, now: Time) -> Vec<Member> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return Vec::new();
         };
         let gone_for = |member: &Member| -> Option<Duration> {
             let progress = leader.followers.get(member)?;
-            Some(now.since(progress.last_contact))
+            Some(now.since(progress.last_contact()))
         };
         let timeout = self.voter_timeout();
         let voters = &self.configurations.latest().1.voters;
@@ -387,6 +354,11 @@ impl Raft {
             .filter(|voter| gone_for(voter).is_some_and(|gone| gone >= timeout))
             .copied()
             .collect()
+    }
+
+    /// Returns the hold on `peer` in the latest configuration.
+    pub(crate) fn hold(&self, peer: PeerId) -> Option<Hold> {
+        self.configurations.holds().get(peer)
     }
 }
 
@@ -398,45 +370,6 @@ const STEADY_BEATS: u32 = 4;
 
 /// A learner is removed after this multiple of the voters' timeout. It rejoins when it returns.
 const FORGET_AFTER: u32 = 4;
-
-/// Returns true if another incarnation of the same peer is a voter.
-fn has_old_incarnation(configuration: &Configuration, member: Member) -> bool {
-    let voters = &configuration.voters;
-    voters.iter().any(|voter| voter.peer == member.peer)
-}
-
-/// Adds the new members in `joins` as learners, each in place of its older learner incarnation.
-///
-/// A voter's new incarnation is admitted first. At the learner limit it replaces another learner,
-/// because the voter could otherwise never return.
-fn admit(
-    configuration: &Configuration,
-    joins: impl Iterator<Item = Member>,
-    room: usize,
-) -> Option<Configuration> {
-    let mut next = configuration.clone();
-    let new = joins.filter(|member| !configuration.contains(*member));
-    let (first, others): (Vec<_>, Vec<_>) =
-        new.partition(|it| has_old_incarnation(configuration, *it));
-    for (member, replaces_member) in first
-        .into_iter()
-        .map(|member| (member, true))
-        .chain(others.into_iter().map(|member| (member, false)))
-    {
-        next.learners.retain(|learner| learner.peer != member.peer);
-        if next.learners.len() >= room {
-            let without = |learner: &Member| !has_old_incarnation(configuration, *learner);
-            let place = next.learners.iter().rposition(without);
-            let Some(place) = place.filter(|_| replaces_member) else {
-                continue;
-            };
-            next.learners.remove(place);
-        }
-        next.learners.push(member);
-    }
-    next.learners.sort_unstable();
-    (next != *configuration).then_some(next)
-}
 
 /// Returns the joint configuration that removes the voters `leave` and promotes `enter`.
 ///
@@ -465,37 +398,5 @@ pub(in crate::raft) fn joint(
         voters,
         outgoing: configuration.voters.clone(),
         learners,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::id::{Incarnation, PeerId};
-
-    fn member(peer: usize, incarnation: u64) -> Member {
-        let mut id = [0; 32];
-        id[..8].copy_from_slice(&(peer as u64).to_le_bytes());
-        Member {
-            peer: PeerId(id),
-            incarnation: Incarnation(incarnation),
-        }
-    }
-
-    #[test]
-    fn a_new_incarnation_of_a_voter_finds_a_place_among_the_learners() {
-        let mut full = Configuration {
-            voters: (0..3).map(|peer| member(peer, 1)).collect(),
-            outgoing: Vec::new(),
-            learners: (10..10 + limits::LEARNERS)
-                .map(|peer| member(peer, 1))
-                .collect(),
-        };
-        full.learners.sort_unstable();
-        let (restarted, new) = (member(2, 2), member(5, 1));
-        assert_eq!(admit(&full, [new].into_iter(), limits::LEARNERS), None);
-        let next = admit(&full, [new, restarted].into_iter(), limits::LEARNERS).unwrap();
-        assert_eq!(next.learners.len(), limits::LEARNERS);
-        assert!(next.learners.contains(&restarted) && !next.learners.contains(&new));
     }
 }

@@ -28,7 +28,7 @@ use crate::{
     id::{Member, PeerId},
     limits,
     outbox::Outbox,
-    raft::{Raft, replication::progress::Mode, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::{Capabilities, LISTED_PEERS, PlacementMessage, Requested},
 };
@@ -48,8 +48,11 @@ const BYTES_PER_PROVIDER: u64 = 64 << 10;
 /// The most caught-up learners that serve one restore, beside the voters.
 const LEARNER_PROVIDERS: usize = 8;
 
-/// The heartbeats between repeated requests for a promotion, and for a restore.
-const REPEAT: (u32, u32) = (4, 40);
+/// The heartbeats between repeated requests for a promotion.
+const REPEAT_FOR_PROMOTION: u32 = 4;
+
+/// The heartbeats between repeated requests for a restore.
+const REPEAT_FOR_RESTORE: u32 = 40;
 
 /// The leader's knowledge of the links between its followers.
 #[derive(Clone, Hash, Debug, Default)]
@@ -59,35 +62,42 @@ pub(in crate::raft) struct Connectivity {
     /// The next automatic change of the voters, and since when it has been that.
     pub(super) change: Option<(VoterChange, Time)>,
     /// Whether time alone may still change a decision.
-    pub(in crate::raft) is_pending: bool,
+    pub(super) is_pending: bool,
 }
 
 /// The leader's knowledge of one follower's links, in one replication stream.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct FollowerLinks {
     reported: Option<Vec<PeerId>>,
-    pub(in crate::raft) requested: Requested,
+    requested: Requested,
     repeat_at: Time,
 }
 
 /// A follower's side: the leader's request, and the last report.
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct OwnLinks {
-    pub(in crate::raft) requested: Requested,
+    requested: Requested,
     /// The stream and the configuration of the last report. `None` once a link has changed.
-    pub(in crate::raft) checked: Option<(u64, Index)>,
+    checked: Option<(u64, Index)>,
     reported: Option<(u64, Vec<PeerId>)>,
 }
 
 impl FollowerLinks {
     /// Returns false if the follower has reported that it has no link to `peer`.
     pub(in crate::raft) fn may_reach(&self, peer: PeerId) -> bool {
-        self.reported.as_ref().is_none_or(|it| it.contains(&peer))
+        self.reported
+            .as_ref()
+            .is_none_or(|peers| peers.contains(&peer))
     }
 
     /// Returns the peers to which the follower has reported links.
     pub(in crate::raft) fn reported(&self) -> impl Iterator<Item = &PeerId> {
         self.reported.iter().flatten()
+    }
+
+    /// Returns true if the leader has asked the follower for no link.
+    pub(in crate::raft) fn is_idle(&self) -> bool {
+        self.requested.is_empty()
     }
 }
 
@@ -99,12 +109,21 @@ impl Raft {
 
     /// Returns the links that the current leader has asked this peer for.
     pub(crate) fn requested_links(&self) -> &Requested {
-        &self.own_links.requested
+        &self.membership.own_links.requested
+    }
+
+    /// Drops the previous leader's request, and what that leader was told.
+    pub(in crate::raft) fn forget_link_requests(&mut self) {
+        self.membership.own_links = OwnLinks::default();
+    }
+
+    pub(in crate::raft) fn on_links_changed(&mut self) {
+        self.membership.own_links.checked = None;
     }
 
     /// Takes the leader's request, which is always answered.
     pub(super) fn on_connect(&mut self, requested: Requested) {
-        self.own_links = OwnLinks {
+        self.membership.own_links = OwnLinks {
             requested,
             ..OwnLinks::default()
         };
@@ -114,29 +133,27 @@ impl Raft {
     #[inline]
     pub(in crate::raft) fn report_links(&mut self, leader: Member, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
-        let state = (self.stream_id, index);
-        if self.own_links.checked.replace(state) == Some(state)
-            || !self.directory.has(leader.peer, Capabilities::PLACEMENT)
+        let state = (self.stream.id(), index);
+        if self.membership.own_links.checked.replace(state) == Some(state)
+            || !self.peers.has(leader.peer, Capabilities::PLACEMENT)
         {
             return;
         }
-        let mut linked = self.linked.clone();
-        linked.retain(|it| configuration.is_voter(*it) || !self.configurations.votes());
-        let is_urgent = |it: &Member| self.own_links.requested.urgent.contains(&it.peer);
-        linked.sort_by_key(|it| !configuration.is_voter(*it) && !is_urgent(it));
-        let peers = Vec::from_iter(linked.iter().take(LISTED_PEERS).map(|it| it.peer));
-        let report = Some((self.stream_id, peers.clone()));
-        if self.own_links.reported != report {
-            self.own_links.reported = report;
+        let mut linked = self.peers.linked().to_vec();
+        linked.retain(|member| configuration.is_voter(*member) || !self.configurations.votes());
+        let is_urgent = |member: &Member| self.requested_links().urgent.contains(&member.peer);
+        linked.sort_by_key(|member| !configuration.is_voter(*member) && !is_urgent(member));
+        let peers = Vec::from_iter(linked.iter().take(LISTED_PEERS).map(|member| member.peer));
+        let report = Some((self.stream.id(), peers.clone()));
+        if self.membership.own_links.reported != report {
+            self.membership.own_links.reported = report;
             out.place(leader, PlacementMessage::Links(peers));
         }
     }
 
     /// On the leader: takes a follower's report.
     pub(super) fn on_links(&mut self, from: Member, peers: Vec<PeerId>) {
-        if let RoleState::Leader(leader) = &mut self.role
-            && let Some(progress) = leader.followers.get_mut(&from)
-        {
+        if let Some(progress) = self.role.progress_mut(from) {
             progress.links.reported = Some(peers);
         }
     }
@@ -144,20 +161,20 @@ impl Raft {
     /// Returns true if either member has reported a link to the other, or cannot report any.
     pub(super) fn are_linked(&self, one: Member, other: Member) -> bool {
         let lists = |by: Member, of: Member| {
-            let reported = self.links_of(by).and_then(|it| it.reported.as_ref());
+            let reported = self.links_of(by).and_then(|links| links.reported.as_ref());
             by == self.me
-                || !self.directory.has(by.peer, Capabilities::PLACEMENT)
-                || reported.is_some_and(|it| it.contains(&of.peer))
+                || !self.peers.has(by.peer, Capabilities::PLACEMENT)
+                || reported.is_some_and(|peers| peers.contains(&of.peer))
         };
         lists(one, other) || lists(other, one)
     }
 
     /// Returns the pairs of reachable members that have failed to connect.
     pub(super) fn unreachable_pairs(&self, now: Time) -> BTreeSet<Pair> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return BTreeSet::new();
         };
-        let trials = leader.connectivity.trials.iter();
+        let trials = leader.membership.connectivity.trials.iter();
         let failed = trials.filter(|(_, since)| now.since(**since) >= self.trial_time());
         failed.map(|(pair, _)| *pair).collect()
     }
@@ -167,9 +184,9 @@ impl Raft {
         // An idle learner of a large group is heard rarely, so it must have answered a request.
         let has_answered = |new: &Member| {
             !self.is_sparse()
-                || !self.directory.has(new.peer, Capabilities::PLACEMENT)
+                || !self.peers.has(new.peer, Capabilities::PLACEMENT)
                 || (self.links_of(*new))
-                    .is_some_and(|it| it.reported.is_some() && !it.requested.is_empty())
+                    .is_some_and(|links| links.reported.is_some() && !links.requested.is_empty())
         };
         let is_linked = |(one, other): &(Member, Member)| self.are_linked(*one, *other);
         let is_ready = |new: &Member| has_answered(new) && self.has_checked_log(*new);
@@ -180,12 +197,12 @@ impl Raft {
     /// the restores need.
     pub(in crate::raft) fn tick_connectivity(&mut self, now: Time, out: &mut Outbox) {
         let (next, changes) = self.planned_changes(now);
-        for new in changes.iter().flat_map(|it| it.parts().1) {
+        for new in changes.iter().flat_map(|change| change.parts().1) {
             self.prepare_promotion(now, *new);
         }
-        let mut wanted = Vec::from_iter(changes.iter().flat_map(|it| self.pairs_of(it)));
+        let mut wanted = Vec::from_iter(changes.iter().flat_map(|change| self.pairs_of(change)));
         let mut voters = self.configurations.latest().1.voters.clone();
-        voters.retain(|it| self.linked.contains(it));
+        voters.retain(|voter| self.peers.is_linked(*voter));
         for (at, one) in voters.iter().enumerate() {
             wanted.extend(voters[..at].iter().map(|other| (*one, *other)));
         }
@@ -194,16 +211,16 @@ impl Raft {
         let mut requests = self.restore_requests();
         for change in changes
             .iter()
-            .filter(|it| self.is_sparse() || !self.has_links(it))
+            .filter(|change| self.is_sparse() || !self.has_links(change))
         {
             let voters = &self.configurations.latest().1.voters;
             for new in change.parts().1 {
                 let others = voters
                     .iter()
                     .chain(change.parts().1)
-                    .filter(|it| *it != new);
+                    .filter(|other| *other != new);
                 let urgent = &mut requests.entry(*new).or_default().urgent;
-                urgent.extend(others.map(|it| it.peer));
+                urgent.extend(others.map(|other| other.peer));
             }
         }
         for (new, voter) in &wanted {
@@ -213,15 +230,18 @@ impl Raft {
             }
         }
         self.request_links(now, requests, out);
-        let is_trying = trials.values().any(|it| now.since(*it) < self.trial_time());
-        if let RoleState::Leader(leader) = &mut self.role {
-            let state = &mut leader.connectivity;
+        let is_trying = trials
+            .values()
+            .any(|since| now.since(*since) < self.trial_time());
+        if let Some(leader) = self.role.leader_mut() {
+            let state = &mut leader.membership.connectivity;
             let before = state
                 .change
                 .take()
-                .filter(|it| Some(&it.0) == next.as_ref());
+                .filter(|planned| Some(&planned.0) == next.as_ref());
             state.change = before.or(next.map(|next| (next, now)));
-            (state.trials, state.is_pending) = (trials, is_trying || state.change.is_some());
+            state.trials = trials;
+            state.is_pending = is_trying || state.change.is_some();
         }
     }
 
@@ -230,11 +250,19 @@ impl Raft {
         let mut placement = self.placement(now);
         let next = placement.next_change();
         let leavers = self.leaving_voters();
-        let mut changes = Vec::from_iter(leavers.iter().filter_map(|it| placement.replace(*it)));
+        let mut changes = Vec::from_iter(
+            leavers
+                .iter()
+                .filter_map(|leaver| placement.replace(*leaver)),
+        );
         changes.extend(next.clone());
         if !placement.unreachable.is_empty() {
-            let is_voter =
-                |peer: &PeerId| placement.voters.iter().any(|it| it.member.peer == *peer);
+            let is_voter = |peer: &PeerId| {
+                placement
+                    .voters
+                    .iter()
+                    .any(|voter| voter.member.peer == *peer)
+            };
             let among_voters = placement.unreachable.iter().copied();
             let among_voters = among_voters.filter(|(one, other)| is_voter(one) && is_voter(other));
             placement.unreachable = among_voters.collect();
@@ -252,7 +280,7 @@ impl Raft {
         }
         let (old, entering) = change.parts();
         let mut others = self.configurations.latest().1.voters.clone();
-        others.retain(|it| Some(*it) != old && self.linked.contains(it));
+        others.retain(|voter| Some(*voter) != old && self.peers.is_linked(*voter));
         let mut pairs = Vec::new();
         for new in entering {
             pairs.extend(others.iter().map(|other| (*new, *other)));
@@ -263,11 +291,17 @@ impl Raft {
 
     /// Returns the trials of the `wanted` pairs, and the failures that are still remembered.
     fn next_trials(&self, now: Time, wanted: &[(Member, Member)]) -> BTreeMap<Pair, Time> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return BTreeMap::new();
         };
-        let linked = |peer: PeerId| self.linked.iter().copied().find(|it| it.peer == peer);
-        let before = &leader.connectivity.trials;
+        let linked = |peer: PeerId| {
+            self.peers
+                .linked()
+                .iter()
+                .copied()
+                .find(|member| member.peer == peer)
+        };
+        let before = &leader.membership.connectivity.trials;
         let mut trials = before.clone();
         trials.retain(|(one, other), since| {
             let members = linked(*one).zip(linked(*other));
@@ -282,26 +316,26 @@ impl Raft {
 
     /// Returns the links that each follower needs to catch up.
     fn restore_requests(&self) -> BTreeMap<Member, Requested> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return BTreeMap::new();
         };
         let configuration = self.configurations.latest().1;
         let (mut restoring, mut providers, mut all) = (Vec::new(), Vec::new(), BTreeMap::new());
         let voters = || Requested {
-            urgent: Vec::from_iter(configuration.all_voters().iter().map(|it| it.peer)),
+            urgent: Vec::from_iter(configuration.all_voters().iter().map(|voter| voter.peer)),
             paced: Vec::new(),
         };
-        for (member, progress) in &leader.followers {
-            let is_restoring = matches!(progress.mode, Mode::Behind | Mode::Stage(_));
-            if is_restoring && self.linked.contains(member) {
+        for (member, progress) in leader.followers.iter() {
+            let is_restoring = progress.is_restoring();
+            if is_restoring && self.peers.is_linked(*member) {
                 restoring.push(*member);
-            } else if progress.mode == Mode::Replicate && configuration.is_learner(*member) {
+            } else if progress.is_replicating() && configuration.is_learner(*member) {
                 providers.push(*member);
-            } else if matches!(progress.mode, Mode::Delegate(_)) && configuration.is_sparse() {
+            } else if progress.is_delegating() && configuration.is_sparse() {
                 all.insert(*member, voters());
             }
         }
-        let affordable = self.state_bytes.unwrap_or(0) / BYTES_PER_PROVIDER;
+        let affordable = self.health.state_bytes().unwrap_or(0) / BYTES_PER_PROVIDER;
         let affordable = affordable.min(limits::SWARM_PEERS as u64) as usize;
         let request = |(at, member): (usize, &Member)| {
             // Neighbors on a ring name each other, so the links of a crowd grow with its size.
@@ -309,12 +343,13 @@ impl Raft {
                 let distance = other.abs_diff(at);
                 (1..=affordable / 2).contains(&distance.min(restoring.len() - distance))
             });
-            let (earlier, later) = providers.split_at(providers.partition_point(|it| it < member));
+            let (earlier, later) =
+                providers.split_at(providers.partition_point(|other| other < member));
             let providers = later.iter().chain(earlier);
             let providers = providers.take(affordable.min(LEARNER_PROVIDERS));
-            let paced = ring.map(|(_, it)| it).chain(providers);
+            let paced = ring.map(|(_, other)| other).chain(providers);
             let requested = Requested {
-                paced: paced.map(|it| it.peer).collect(),
+                paced: paced.map(|other| other.peer).collect(),
                 ..voters()
             };
             (*member, requested)
@@ -326,23 +361,27 @@ impl Raft {
     /// Sends the requests that have changed, and repeats the others in case they were lost.
     fn request_links(&mut self, now: Time, mut all: BTreeMap<Member, Requested>, out: &mut Outbox) {
         let is_sparse = self.is_sparse();
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        for (member, progress) in &mut leader.followers {
+        for (member, progress) in leader.followers.iter_mut() {
+            let is_level = progress.is_replicating();
             let (links, mut requested) = (&mut progress.links, all.remove(member));
-            requested.take_if(|_| !self.directory.has(member.peer, Capabilities::PLACEMENT));
+            requested.take_if(|_| !self.peers.has(member.peer, Capabilities::PLACEMENT));
             let mut requested = requested.unwrap_or_default();
             requested.urgent.sort_unstable();
             requested.urgent.dedup();
             if requested == links.requested && (requested.is_empty() || now < links.repeat_at) {
                 continue;
             }
-            let is_level = progress.mode == Mode::Replicate;
             if is_sparse && is_level && links.requested.is_empty() && !requested.urgent.is_empty() {
                 links.reported = None;
             }
-            let heartbeats = if is_level { REPEAT.0 } else { REPEAT.1 };
+            let heartbeats = if is_level {
+                REPEAT_FOR_PROMOTION
+            } else {
+                REPEAT_FOR_RESTORE
+            };
             links.repeat_at = now.after(self.profile.heartbeat.saturating_mul(heartbeats));
             links.requested = requested.clone();
             out.mark("placement.links_requested");
@@ -355,9 +394,6 @@ impl Raft {
     }
 
     fn links_of(&self, member: Member) -> Option<&FollowerLinks> {
-        match &self.role {
-            RoleState::Leader(leader) => Some(&leader.followers.get(&member)?.links),
-            _ => None,
-        }
+        Some(&self.role.progress(member)?.links)
     }
 }

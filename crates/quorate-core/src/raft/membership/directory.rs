@@ -13,7 +13,7 @@ use crate::{
     id::{Member, PeerId},
     membership::MemberProfile,
     outbox::Outbox,
-    raft::{Raft, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::{Capabilities, DIRECTORY_ENTRIES, DirectoryEntry, PlacementMessage},
 };
@@ -57,7 +57,7 @@ impl Directory {
     /// Returns true if `peer` is known to have `capability`.
     pub(crate) fn has(&self, peer: PeerId, capability: Capabilities) -> bool {
         let contact = self.others.get(&peer);
-        contact.is_some_and(|it| it.capabilities.contains(capability))
+        contact.is_some_and(|contact| contact.capabilities.contains(capability))
     }
 
     /// Returns true if `peer` is known to lack `capability`.
@@ -70,13 +70,13 @@ impl Raft {
     /// On the leader of a large group: sends each follower the entries that it lacks.
     pub(in crate::raft) fn share_directory(&mut self, out: &mut Outbox) {
         let is_sparse = self.is_sparse();
-        let (RoleState::Leader(leader), true) = (&mut self.role, is_sparse) else {
+        let Some(leader) = self.role.leader_mut().filter(|_| is_sparse) else {
             return;
         };
-        let shared = &mut leader.directory;
+        let shared = &mut leader.membership.directory;
         let mut before = std::mem::take(&mut shared.entries);
         for member @ &Member { peer, .. } in leader.followers.keys() {
-            let Some(contact) = self.directory.others.get(&peer) else {
+            let Some(contact) = self.peers.directory().others.get(&peer) else {
                 continue;
             };
             let entry = DirectoryEntry {
@@ -84,27 +84,30 @@ impl Raft {
                 capabilities: contact.capabilities,
                 admission: contact.admission,
                 is_linked: self
-                    .linked
-                    .binary_search_by_key(&peer, |it| it.peer)
+                    .peers
+                    .linked()
+                    .binary_search_by_key(&peer, |linked| linked.peer)
                     .is_ok()
-                    || self.tunnels.contains_key(member),
+                    || self.peers.tunnels().contains_key(member),
                 profile: contact.profile.clone(),
             };
             // Two incarnations of a peer share one entry.
             shared.entries.entry(peer).or_insert_with(|| {
-                let known = before.remove(&peer).filter(|it| it.0 == entry);
+                let known = before.remove(&peer).filter(|old| old.0 == entry);
                 shared.revision += u64::from(known.is_none());
                 known.unwrap_or((entry, shared.revision))
             });
         }
-        for (member, progress) in &mut leader.followers {
-            if progress.versions.is_none() || progress.known_directory == shared.revision {
+        for (member, progress) in leader.followers.iter_mut() {
+            if progress.versions().is_none() || progress.announced.directory == shared.revision {
                 continue;
             }
-            let known = std::mem::replace(&mut progress.known_directory, shared.revision);
+            let known = std::mem::replace(&mut progress.announced.directory, shared.revision);
             let entries = shared.entries.values();
-            let news = entries.filter(|(it, at)| *at > known && it.peer != member.peer);
-            for entries in Vec::from_iter(news.map(|it| it.0.clone())).chunks(DIRECTORY_ENTRIES) {
+            let news = entries.filter(|(entry, at)| *at > known && entry.peer != member.peer);
+            for entries in
+                Vec::from_iter(news.map(|entry| entry.0.clone())).chunks(DIRECTORY_ENTRIES)
+            {
                 out.place(*member, PlacementMessage::Directory(entries.to_vec()));
             }
         }

@@ -23,8 +23,8 @@
 //! **A leaving leader** transfers leadership first, and then asks the new leader like any member.
 //! The group then always has a leader that stays, no election timeout passes, and the removal is an
 //! ordinary one that survives a leader failure. The transfer can fail, because there may be no
-//! eligible target or the target cannot campaign. After [`TRANSFER_TIMEOUTS`] election timeouts the
-//! leader therefore follows the dissertation:
+//! eligible target or the target cannot campaign. After three election timeouts the leader
+//! therefore follows the dissertation:
 //!
 //! | The leader | Counts itself | Continues when |
 //! |---|---|---|
@@ -66,29 +66,59 @@
 //! request of its own makes it a member again, it leaves again, and a client that asks it to leave
 //! waits for that removal too.
 
+use std::collections::BTreeMap;
+
 use crate::{
     client::{Reply, RequestId},
     configuration::Configuration,
     cursor::{Index, Term},
     event::GroupEvent,
-    id::Member,
+    id::{Member, PeerId},
     limits,
     outbox::Outbox,
-    raft::{
-        Raft,
-        role::{Cause, RoleState},
-    },
+    raft::{Raft, role::Cause},
     time::Time,
     wire::Message,
 };
 
-/// The election timeouts for which a departing leader tries to transfer leadership: one transfer,
-/// the pause after it, and a second transfer.
-const TRANSFER_TIMEOUTS: u32 = 3;
+/// This peer's own removal.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Departure {
+    waiting: Vec<LeaveRequest>,
+    /// The number of the latest request to leave.
+    number: u64,
+    status: Status,
+}
+
+/// Whether this incarnation has left. The status only ever rises.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+enum Status {
+    #[default]
+    Member,
+    /// The configuration at this index is the latest that is known to exclude this peer.
+    Left(Index),
+    /// This peer has ended the group as its last voter.
+    Dissolved,
+}
+
+/// The members that have asked this leader to remove them.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Leavers(BTreeMap<PeerId, Leaver>);
+
+impl Leavers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, member: Member) -> bool {
+        let leaver = self.0.get(&member.peer);
+        leaver.is_some_and(|leaver| leaver.member == member)
+    }
+}
 
 /// A client that waits until this peer has left.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(in crate::raft) struct Waiting {
+struct LeaveRequest {
     request: RequestId,
     dissolve: bool,
     deadline: Time,
@@ -96,7 +126,7 @@ pub(in crate::raft) struct Waiting {
 
 /// The leader's record of a member that asked to leave.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(in crate::raft) struct Leaver {
+struct Leaver {
     member: Member,
     number: u64,
     /// When the member first asked.
@@ -119,7 +149,8 @@ impl Raft {
     /// pass leadership back and forth before either had the other's request.
     pub(in crate::raft) fn tell_leader_of_leave(&self, leader: Member, out: &mut Outbox) {
         if self.is_leaving() {
-            let (member, number) = (self.me, self.leave_request);
+            let member = self.me;
+            let number = self.membership.departure.number;
             out.send(
                 leader,
                 Message::Leave {
@@ -132,7 +163,7 @@ impl Raft {
 
     /// Returns the number of this peer's latest request to leave.
     pub(crate) fn leave_request(&self) -> u64 {
-        self.leave_request
+        self.membership.departure.number
     }
 
     /// Queues a client's request that this peer leave.
@@ -143,17 +174,17 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        if self.poisoned.is_some() {
+        if self.health.is_poisoned() {
             out.reply(request, Reply::Closed);
-        } else if self.left && !self.is_member_again() {
+        } else if self.has_left() && !self.is_member_again() {
             out.reply(request, Reply::Done);
-        } else if self.leaving.len() >= limits::ADMIN_REQUESTS {
+        } else if self.membership.departure.waiting.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
         } else {
-            if self.leaving.is_empty() {
-                self.leave_request = request.0;
+            if self.membership.departure.waiting.is_empty() {
+                self.membership.departure.number = request.0;
             }
-            self.leaving.push(Waiting {
+            self.membership.departure.waiting.push(LeaveRequest {
                 request,
                 dissolve,
                 deadline,
@@ -163,38 +194,46 @@ impl Raft {
 
     /// Returns true if a request to leave is pending.
     pub(crate) fn is_leaving(&self) -> bool {
-        !self.leaving.is_empty()
+        !self.membership.departure.waiting.is_empty()
+    }
+
+    /// On the leader: returns true if any incarnation of `peer` waits for its removal.
+    pub(in crate::raft) fn has_asked_to_leave(&self, peer: PeerId) -> bool {
+        let leader = self.role.leader();
+        leader.is_some_and(|leader| leader.membership.leavers.0.contains_key(&peer))
     }
 
     /// Returns true if this incarnation has left.
     pub(crate) fn has_left(&self) -> bool {
-        self.left
+        self.membership.departure.status != Status::Member
     }
 
     /// Returns true if this peer dissolved the group as its last voter.
     pub(crate) fn has_ended(&self) -> bool {
-        self.left && self.out_upto == Index(u64::MAX)
+        self.membership.departure.status == Status::Dissolved
     }
 
     /// Returns true if this peer has left, and a later configuration contains it again.
     fn is_member_again(&self) -> bool {
         let (index, configuration) = self.configurations.latest();
-        self.left && index > self.out_upto && configuration.contains(self.me)
+        let status = self.membership.departure.status;
+        matches!(status, Status::Left(excluded_at) if index > excluded_at)
+            && configuration.contains(self.me)
     }
 
     /// Returns true if this peer must ask the leader to remove it.
     pub(crate) fn wants_out(&self) -> bool {
-        let led = self.left && self.leader.is_some();
+        let led = self.has_left() && self.leader().is_some();
         (self.is_leaving() || led) && !self.is_leader()
     }
 
     /// On a leaving leader: transfers leadership, or dissolves the group as its last voter.
     pub(in crate::raft) fn pursue_leave(&mut self, now: Time, out: &mut Outbox) {
-        if self.leaving.is_empty() || !self.is_established_leader() {
+        if !self.is_leaving() || !self.is_established_leader() {
             return;
         }
         let (index, configuration) = self.configurations.latest();
-        if configuration.is_joint() || index > self.commit {
+        if configuration.is_joint() || index > self.commit.index() {
             return;
         }
         if configuration.voters != [self.me] {
@@ -211,7 +250,7 @@ impl Raft {
         }
         let may_be_replaced = self.someone_may_take_over(now);
         let mut dissolved = false;
-        self.leaving.retain(|leaver| {
+        self.membership.departure.waiting.retain(|leaver| {
             dissolved |= leaver.dissolve;
             if !leaver.dissolve && !may_be_replaced {
                 out.reply(leaver.request, Reply::LastVoter);
@@ -220,35 +259,34 @@ impl Raft {
         });
         if dissolved {
             out.mark("leave.dissolved");
-            self.finish_leave(now, Index(u64::MAX), out);
+            self.finish_leave(now, Status::Dissolved, out);
         }
     }
 
     /// Returns true if a responsive learner is eligible to vote, and so may yet become ready.
     fn someone_may_take_over(&self, now: Time) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         leader.followers.iter().any(|(member, progress)| {
-            now.since(progress.last_contact) < self.profile.election_min
-                && !self.leaves.contains_key(&member.peer)
-                && !self.untrusted.contains(&member.peer)
-                && !progress.reader
+            now.since(progress.last_contact()) < self.profile.election_min
+                && !self.has_asked_to_leave(member.peer)
+                && self.peers.is_trusted(member.peer)
+                && !progress.reader()
                 && !self.is_held(member.peer)
         })
     }
 
-    /// Completes the leave and answers its clients. The configuration at `upto` excludes this peer.
-    fn finish_leave(&mut self, now: Time, upto: Index, out: &mut Outbox) {
-        self.out_upto = self.out_upto.max(upto);
-        let first = !std::mem::replace(&mut self.left, true);
+    /// Completes the leave and answers its clients.
+    fn finish_leave(&mut self, now: Time, status: Status, out: &mut Outbox) {
+        let first = !self.has_left();
+        let departure = &mut self.membership.departure;
+        departure.status = departure.status.max(status);
         if self.role() != crate::event::Role::Follower {
-            self.become_follower(now, Cause::Left, self.hard_state.term, None, out);
+            self.become_follower(now, Cause::Left, self.hard_state.term(), None, out);
         }
         self.set_leader(None, out);
-        for leaver in std::mem::take(&mut self.leaving) {
-            out.reply(leaver.request, Reply::Done);
-        }
+        self.close_leaving(&Reply::Done, out);
         if first {
             out.event(GroupEvent::Left);
         }
@@ -256,7 +294,7 @@ impl Raft {
 
     /// Fails the leave requests whose deadline has passed.
     pub(in crate::raft) fn expire_leaving(&mut self, now: Time, out: &mut Outbox) {
-        self.leaving.retain(|leaver| {
+        self.membership.departure.waiting.retain(|leaver| {
             if leaver.deadline <= now {
                 out.reply(leaver.request, Reply::Unavailable);
             }
@@ -266,7 +304,7 @@ impl Raft {
 
     /// Answers every pending leave request with `reply`.
     pub(in crate::raft) fn close_leaving(&mut self, reply: &Reply, out: &mut Outbox) {
-        for leaver in std::mem::take(&mut self.leaving) {
+        for leaver in std::mem::take(&mut self.membership.departure.waiting) {
             out.reply(leaver.request, reply.clone());
         }
     }
@@ -283,8 +321,9 @@ impl Raft {
         out: &mut Outbox,
     ) {
         let first_hand = from == member;
-        if !self.is_leader() {
-            if let Some(leader) = self.leader.filter(|leader| first_hand && *leader != from) {
+        let is_established = self.is_established_leader();
+        let Some(leader) = self.role.leader_mut() else {
+            if let Some(leader) = self.leader().filter(|leader| first_hand && *leader != from) {
                 out.send(
                     leader,
                     Message::Leave {
@@ -294,27 +333,28 @@ impl Raft {
                 );
             }
             return;
-        }
+        };
         let (index, configuration) = self.configurations.latest();
         if member == self.me || !(first_hand || configuration.is_voter(from)) {
             return;
         }
-        self.joins.retain(|_, other| *other != member);
+        leader.membership.joiners.retain(|joiner| joiner != member);
+        let leavers = &mut leader.membership.leavers.0;
         if configuration.contains(member) {
-            if self.leaves.len() < limits::LEARNERS {
+            if leavers.len() < limits::LEARNERS {
                 let asked = now;
-                let earlier = self.leaves.get(&member.peer);
+                let earlier = leavers.get(&member.peer);
                 let leaver = Leaver {
                     member,
                     number,
-                    since: earlier.map_or(now, |it| it.since),
+                    since: earlier.map_or(now, |request| request.since),
                     asked,
                 };
-                self.leaves.insert(member.peer, leaver);
+                leavers.insert(member.peer, leaver);
             }
-        } else if index <= self.commit && self.is_established_leader() {
-            self.leaves.remove(&member.peer);
-            let term = self.hard_state.term;
+        } else if index <= self.commit.index() && is_established {
+            leavers.remove(&member.peer);
+            let term = self.hard_state.term();
             say_left(
                 from,
                 Removal {
@@ -331,11 +371,14 @@ impl Raft {
     /// On the leader: sends `Left` to the members whose removal is committed.
     pub(in crate::raft) fn release(&mut self, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
-        if index > self.commit || self.leaves.is_empty() {
+        if index > self.commit.index() {
             return;
         }
-        let term = self.hard_state.term;
-        self.leaves.retain(|_, leaver| {
+        let Some(leader) = self.role.leader_mut() else {
+            return;
+        };
+        let term = self.hard_state.term();
+        leader.membership.leavers.0.retain(|_, leaver| {
             let stays = configuration.contains(leaver.member);
             if !stays {
                 let Leaver { member, number, .. } = *leaver;
@@ -378,28 +421,28 @@ impl Raft {
             index,
         } = removal;
         if member != self.me {
-            if self.leader == Some(from) {
+            if self.leader() == Some(from) {
                 say_left(member, removal, out);
             }
             return;
         }
         let (own, configuration) = self.configurations.latest();
         let believed =
-            self.leader == Some(from) || configuration.is_voter(from) || self.log.is_empty();
+            self.leader() == Some(from) || configuration.is_voter(from) || self.log.is_empty();
         let alone = self.log.term_at(own).is_some_and(|own| own < term);
         let newer = index > own || (!configuration.contains(self.me) && (index == own || alone));
-        let asked = number == self.leave_request;
-        if !asked || !believed || !newer || term < self.hard_state.term {
+        let asked = number == self.membership.departure.number;
+        if !asked || !believed || !newer || term < self.hard_state.term() {
             out.mark("leave.late_word");
             return;
         }
-        if self.left || self.is_leaving() {
-            out.mark(if self.left {
+        if self.has_left() || self.is_leaving() {
+            out.mark(if self.has_left() {
                 "leave.left_again"
             } else {
                 "leave.left"
             });
-            self.finish_leave(now, index, out);
+            self.finish_leave(now, Status::Left(index), out);
         }
     }
 
@@ -411,10 +454,11 @@ impl Raft {
         out: &mut Outbox,
     ) -> Option<Configuration> {
         let lapse = self.profile.election_max * 4;
-        self.leaves
-            .retain(|_, leaver| now.since(leaver.asked) < lapse);
+        let requests = &mut self.role.leader_mut()?.membership.leavers.0;
+        requests.retain(|_, leaver| now.since(leaver.asked) < lapse);
+        let requests = &self.role.leader()?.membership.leavers.0;
         let (_, configuration) = self.configurations.latest();
-        let leavers = self.leaves.values().map(|leaver| leaver.member);
+        let leavers = requests.values().map(|leaver| leaver.member);
         let learners = &configuration.learners;
         if leavers.clone().any(|member| learners.contains(&member)) {
             let mut next = configuration.clone();
@@ -427,11 +471,13 @@ impl Raft {
         let mut voters = voters.peekable();
         if voters.peek().is_some() {
             let waits = |leaver: &Member| {
-                let since = self.leaves.get(&leaver.peer).map_or(now, |it| it.since);
+                let since = requests
+                    .get(&leaver.peer)
+                    .map_or(now, |request| request.since);
                 self.may_await_replacement(now, since)
                     && matches!(self.best_replacement(now, *leaver), Some((_, false)))
             };
-            let mut ready = voters.filter(|it| !waits(it));
+            let mut ready = voters.filter(|voter| !waits(voter));
             return ready.find_map(|leaver| self.without(now, leaver, out));
         }
         if !self.is_leaving() && !self.cannot_serve() {
@@ -473,26 +519,11 @@ impl Raft {
     /// Returns the voters whose removal has been asked for.
     pub(super) fn leaving_voters(&self) -> Vec<Member> {
         let mut voters = self.configurations.latest().1.voters.clone();
-        voters.retain(|it| {
-            let is_own = *it == self.me && (self.is_leaving() || self.cannot_serve());
-            is_own || self.leaves.contains_key(&it.peer) || self.is_removal_requested(it.peer)
+        voters.retain(|voter| {
+            let is_own = *voter == self.me && (self.is_leaving() || self.cannot_serve());
+            is_own || self.has_asked_to_leave(voter.peer) || self.is_removal_requested(voter.peer)
         });
         voters
-    }
-
-    /// On a leader that must step down: starts a transfer to any eligible voter.
-    pub(in crate::raft) fn transfer_before_leave(&mut self, now: Time, out: &mut Outbox) {
-        self.transfer_since.get_or_insert(now);
-        if self.start_transfer(now, None, out).is_err() {
-            out.mark("transfer.nobody_else_votes");
-        }
-    }
-
-    /// Returns true if this leader has tried to transfer leadership for [`TRANSFER_TIMEOUTS`].
-    pub(in crate::raft) fn has_transfer_timed_out(&self, now: Time) -> bool {
-        let timeout = self.profile.election_max * TRANSFER_TIMEOUTS;
-        self.transfer_since
-            .is_some_and(|since| now.since(since) >= timeout)
     }
 
     /// On the leader: steps down once a configuration is committed in which it does not vote.
@@ -502,17 +533,20 @@ impl Raft {
     /// most advanced voter. Both messages only save an election timeout.
     pub(in crate::raft) fn retire(&mut self, now: Time, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
-        if index > self.commit || self.configurations.votes() || !self.is_established_leader() {
+        if index > self.commit.index()
+            || self.configurations.votes()
+            || !self.is_established_leader()
+        {
             return;
         }
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return;
         };
-        let matched = |voter: &Member| Some((leader.followers.get(voter)?.matched, *voter));
+        let matched = |voter: &Member| Some((leader.followers.get(voter)?.matched(), *voter));
         let next = configuration.voters.iter().filter_map(matched).max();
         let learns = configuration.contains(self.me);
         self.tell_commit(out);
-        let term = self.hard_state.term;
+        let term = self.hard_state.term();
         if let Some((_, next)) = next {
             out.send(next, Message::TimeoutNow { term });
         }
@@ -520,49 +554,41 @@ impl Raft {
         self.become_follower(now, Cause::Removed, term, None, out);
         // A learner that had to be elected is still a member, and keeps asking to be removed.
         if self.is_leaving() && !learns {
-            self.finish_leave(now, index, out);
+            self.finish_leave(now, Status::Left(index), out);
         }
     }
 
     /// Returns true if `member` has the state, or can build it from its log.
     pub(super) fn has_state(&self, member: Member) -> bool {
         if member == self.me {
-            return !self.lacks_state;
+            return !self.health.lacks_state();
         }
-        let RoleState::Leader(leader) = &self.role else {
-            return false;
-        };
-        let other = leader.followers.get(&member);
-        other.is_some_and(|other| !other.stateless)
+        let other = self.role.progress(member);
+        other.is_some_and(|other| !other.stateless())
     }
 
     /// Returns true if `member` is known to have the state and to run the active version, and so
     /// could serve clients as the leader.
     pub(super) fn serves(&self, member: Member) -> bool {
-        let runs = match &self.role {
-            _ if member == self.me => !self.is_version_unsupported(),
-            RoleState::Leader(leader) => {
-                let other = leader.followers.get(&member);
-                other.is_some_and(|other| self.runs_what_is_in_effect(other))
-            }
-            _ => false,
+        let runs = if member == self.me {
+            !self.is_version_unsupported()
+        } else {
+            let progress = self.role.progress(member);
+            progress.is_some_and(|progress| self.runs_what_is_in_effect(progress))
         };
         runs && self.has_state(member)
     }
 
     /// Like [`Self::serves`], but also true of a member that has not reported its versions yet.
     pub(super) fn may_serve(&self, member: Member) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
-            return false;
-        };
-        let other = leader.followers.get(&member);
-        let unsaid = other.is_some_and(|other| other.versions.is_none());
+        let other = self.role.progress(member);
+        let unsaid = other.is_some_and(|other| other.versions().is_none());
         self.serves(member) || (unsaid && self.has_state(member))
     }
 
     /// Returns true if this leader cannot serve clients, and will not recover by itself.
     pub(in crate::raft) fn cannot_serve(&self) -> bool {
-        self.state_is_gone || self.stays_version_unsupported()
+        self.health.is_state_lost() || self.stays_version_unsupported()
     }
 
     /// Returns true if another responsive voter could serve clients.
@@ -574,11 +600,8 @@ impl Raft {
 
     /// Returns true if `member` has answered within two heartbeats.
     fn is_heard(&self, now: Time, member: Member) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
-            return false;
-        };
-        leader.followers.get(&member).is_some_and(|other| {
-            other.spoke && now.since(other.last_contact) <= self.profile.heartbeat * 2
+        self.role.progress(member).is_some_and(|other| {
+            other.spoke() && now.since(other.last_contact()) <= self.profile.heartbeat * 2
         })
     }
 }

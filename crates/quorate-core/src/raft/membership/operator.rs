@@ -25,16 +25,18 @@ use std::collections::VecDeque;
 
 use super::change::joint;
 use crate::{
+    canary::PartBug,
     configuration::{
         Configuration,
         holds::{Decoded, Holds},
     },
     cursor::Index,
     id::{Member, PeerId},
+    invariant::{Checked, ensure},
     limits,
     membership::{Hold, LearnerReason, MemberChange, MemberError},
     outbox::Outbox,
-    raft::{Raft, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::MemberMessage,
 };
@@ -57,6 +59,17 @@ impl OperatorQueue {
     pub(in crate::raft) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.proposed.is_none()
     }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        for request in &self.waiting {
+            let is_answered = self.answered.iter().any(|(key, _)| *key == request.key);
+            ensure(
+                !is_answered && self.proposed != Some(request.key),
+                "a waiting change is neither proposed nor answered",
+            )?;
+        }
+        Ok(())
+    }
 }
 
 #[derive(Clone, Copy, Hash, Debug)]
@@ -70,19 +83,16 @@ struct Request {
 
 impl Raft {
     fn operator_queue(&mut self) -> Option<&mut OperatorQueue> {
-        match &mut self.role {
-            RoleState::Leader(leader) => Some(&mut leader.operator),
-            _ => None,
-        }
+        Some(&mut self.role.leader_mut()?.membership.operator)
     }
 
     /// Returns true if a request to remove `peer` is waiting.
     pub(super) fn is_removal_requested(&self, peer: PeerId) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
-        let mut waiting = leader.operator.waiting.iter();
-        waiting.any(|it| (it.change, it.peer) == (MemberChange::Remove, peer))
+        let mut waiting = leader.membership.operator.waiting.iter();
+        waiting.any(|request| (request.change, request.peer) == (MemberChange::Remove, peer))
     }
 
     /// Queues a request for the current term, or repeats its answer.
@@ -94,15 +104,16 @@ impl Raft {
         peer: PeerId,
         out: &mut Outbox,
     ) {
-        let (from, configuration) = (key.0, self.configurations.latest().1);
-        let untrusted = self.untrusted.contains(&from.peer) && !configuration.is_voter(from);
+        let from = key.0;
+        let configuration = self.configurations.latest().1;
+        let untrusted = !self.peers.is_trusted(from.peer) && !configuration.is_voter(from);
         let is_member = configuration.contains(from);
         let Some(queue) = self.operator_queue() else {
             return;
         };
-        if let Some(&(_, outcome)) = queue.answered.iter().find(|it| it.0 == key) {
+        if let Some(&(_, outcome)) = queue.answered.iter().find(|answer| answer.0 == key) {
             self.send_answer(now, key, outcome, out);
-        } else if let Some(request) = queue.waiting.iter_mut().find(|it| it.key == key) {
+        } else if let Some(request) = queue.waiting.iter_mut().find(|request| request.key == key) {
             request.repeated = now;
         } else if queue.proposed == Some(key) {
             // The commit sends the answer.
@@ -129,7 +140,7 @@ impl Raft {
         out: &mut Outbox,
     ) {
         if let Some(queue) = self.operator_queue() {
-            queue.waiting.retain(|it| it.key != key);
+            queue.waiting.retain(|request| request.key != key);
             if queue.answered.len() >= limits::MEMBER_ANSWERS {
                 queue.answered.pop_front();
             }
@@ -146,7 +157,7 @@ impl Raft {
         out: &mut Outbox,
     ) {
         let message = MemberMessage::Changed {
-            term: self.hard_state.term,
+            term: self.hard_state.term(),
             number,
             outcome,
         };
@@ -156,9 +167,11 @@ impl Raft {
     /// Answers the proposed request once its final configuration is committed.
     pub(in crate::raft) fn confirm_operator_change(&mut self, now: Time, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
-        if index <= self.commit
+        if index <= self.commit.index()
             && !configuration.is_joint()
-            && let Some(key) = self.operator_queue().and_then(|it| it.proposed.take())
+            && let Some(key) = self
+                .operator_queue()
+                .and_then(|queue| queue.proposed.take())
         {
             self.answer_operator(now, key, Ok(index), out);
         }
@@ -172,20 +185,27 @@ impl Raft {
         // A requester that has given up stops repeating.
         queue
             .waiting
-            .retain(|it| now.since(it.repeated) < grace.saturating_mul(4));
+            .retain(|request| now.since(request.repeated) < grace.saturating_mul(4));
         let (mut removes_leader, mut undecided) = (false, false);
         for request in queue.waiting.clone() {
             // Waiting would not give a learner behind a tunnel the link that it needs.
             let is_far = request.change == MemberChange::Promote
-                && self.tunnels.keys().any(|it| it.peer == request.peer);
+                && self
+                    .peers
+                    .tunnels()
+                    .keys()
+                    .any(|member| member.peer == request.peer);
             let is_checking = self.awaits_check(now, request);
             match self.plan_change(now, request) {
                 Ok(_) if is_checking => undecided = true,
                 Ok(next) if !next.members.voters.contains(&self.me) => removes_leader = true,
                 Ok(next) => {
                     out.mark("operator.change_proposed");
+                    let stays = self.planted.has_part_bug(PartBug::ProposedChangeWaits);
                     let queue = self.operator_queue()?;
-                    queue.waiting.retain(|it| it.key != request.key);
+                    queue
+                        .waiting
+                        .retain(|other| other.key != request.key || stays);
                     queue.proposed = Some(request.key);
                     return Some(next);
                 }
@@ -208,7 +228,10 @@ impl Raft {
     /// Returns true if `request` promotes a learner whose relayed entries are still being checked.
     fn awaits_check(&mut self, now: Time, request: Request) -> bool {
         let learners = &self.configurations.latest().1.learners;
-        let learner = learners.iter().copied().find(|it| it.peer == request.peer);
+        let learner = learners
+            .iter()
+            .copied()
+            .find(|member| member.peer == request.peer);
         let Some(learner) = learner.filter(|_| request.change == MemberChange::Promote) else {
             return false;
         };
@@ -242,9 +265,14 @@ impl Raft {
                 voters: next.voters.len(),
             });
         }
-        for leaver in next.outgoing.iter().filter(|it| !next.voters.contains(it)) {
-            let last_to_serve = self.may_serve(*leaver) && !living().any(|it| self.serves(it));
-            if last_to_serve || !living().any(|it| self.has_state(it)) {
+        for leaver in next
+            .outgoing
+            .iter()
+            .filter(|voter| !next.voters.contains(voter))
+        {
+            let last_to_serve =
+                self.may_serve(*leaver) && !living().any(|voter| self.serves(voter));
+            if last_to_serve || !living().any(|voter| self.has_state(voter)) {
                 return Err(MemberError::LastWithState);
             }
         }
@@ -266,8 +294,12 @@ impl Raft {
         holds: &mut Holds,
     ) -> Result<Configuration, MemberError> {
         // Members that are down must not block each other's removal.
-        let mut present = self.linked.iter().chain(self.tunnels.keys());
-        let is_down = present.all(|it| it.peer != peer) && peer != self.me.peer;
+        let mut present = self
+            .peers
+            .linked()
+            .iter()
+            .chain(self.peers.tunnels().keys());
+        let is_down = present.all(|member| member.peer != peer) && peer != self.me.peer;
         if holds.get(peer) != Some(Hold::Removed) {
             self.check_releases(is_down)?;
         }
@@ -278,14 +310,21 @@ impl Raft {
         if leave.is_empty() {
             return Ok(current);
         }
-        let best = leave.first().and_then(|it| self.best_replacement(now, *it));
+        let best = leave
+            .first()
+            .and_then(|voter| self.best_replacement(now, *voter));
         let best = best.filter(|_| current.voters.len() <= self.voter_limit());
-        let enter = best.filter(|it| it.1 && self.has_answered_since(now, it.0, arrived));
+        let enter = best
+            .filter(|(new, has_links)| *has_links && self.has_answered_since(now, *new, arrived));
         if enter != best && self.may_await_replacement(now, arrived) {
             let reason = LearnerReason::NotSteady;
             return Err(MemberError::NotReady { reason });
         }
-        Ok(joint(&current, &leave, enter.map(|it| it.0).as_slice()))
+        Ok(joint(
+            &current,
+            &leave,
+            enter.map(|(new, _)| new).as_slice(),
+        ))
     }
 
     fn plan_demotion(&self, peer: PeerId, holds: &mut Holds) -> Result<Configuration, MemberError> {
@@ -310,7 +349,7 @@ impl Raft {
         holds: &mut Holds,
     ) -> Result<Configuration, MemberError> {
         let current = self.configurations.latest().1;
-        let Some(&learner) = current.learners.iter().find(|it| it.peer == peer) else {
+        let Some(&learner) = current.learners.iter().find(|member| member.peer == peer) else {
             return Ok(current.clone());
         };
         let mut old_incarnations = current.voters.clone();
@@ -320,7 +359,7 @@ impl Raft {
         if next.voters.len() > limits::VOTERS {
             return Err(MemberError::TooManyVoters);
         }
-        if self.directory.is_too_old(peer) && !holds.is_empty() {
+        if self.peers.directory().is_too_old(peer) && !holds.is_empty() {
             return Err(MemberError::TooOld { peer });
         }
         let obstacle = if self.has_answered_since(now, learner, arrived) {
@@ -334,7 +373,8 @@ impl Raft {
     /// Returns the voters with the key `peer`, unless there are no others.
     fn voters_of(&self, peer: PeerId) -> Result<Vec<Member>, MemberError> {
         let voters = self.configurations.latest().1.voters.iter();
-        let (own, others): (Vec<Member>, Vec<Member>) = voters.partition(|it| it.peer == peer);
+        let (own, others): (Vec<Member>, Vec<Member>) =
+            voters.partition(|member| member.peer == peer);
         if others.is_empty() {
             return Err(MemberError::LastVoter);
         }
@@ -343,18 +383,21 @@ impl Raft {
 
     /// Refuses a new hold if a member would show it as a learner, or would ignore it as a leader.
     fn check_releases(&self, only_linked: bool) -> Result<(), MemberError> {
-        if self.directory.uses_access {
+        if self.peers.directory().uses_access {
             return Ok(());
         }
         let configuration = self.configurations.latest().1;
         let mut others = configuration.members();
-        others.retain(|it| it.peer != self.me.peer && (!only_linked || self.linked.contains(it)));
+        others.retain(|member| {
+            member.peer != self.me.peer && (!only_linked || self.peers.is_linked(*member))
+        });
         for member in others {
             let peer = member.peer;
-            if self.directory.is_too_old(peer) {
+            if self.peers.directory().is_too_old(peer) {
                 return Err(MemberError::TooOld { peer });
             }
-            if configuration.is_voter(member) && !self.directory.others.contains_key(&peer) {
+            if configuration.is_voter(member) && !self.peers.directory().others.contains_key(&peer)
+            {
                 return Err(MemberError::UnknownRelease { peer });
             }
         }

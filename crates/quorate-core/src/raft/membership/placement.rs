@@ -91,7 +91,8 @@ impl<'a> Placement<'a> {
     /// Returns the next change of the voters, if one is due.
     pub(super) fn next_change(&self) -> Option<VoterChange> {
         let restart = self.ready.iter().find_map(|new| {
-            let (old, new) = (self.voter_of(new.member.peer)?, new.member);
+            let old = self.voter_of(new.member.peer)?;
+            let new = new.member;
             Some(VoterChange::Restart { old, new })
         });
         restart
@@ -136,20 +137,22 @@ impl<'a> Placement<'a> {
     }
 
     fn voter_of(&self, peer: PeerId) -> Option<Member> {
-        let mut voters = self.voters.iter().map(|it| it.member);
-        voters.find(|it| it.peer == peer)
+        let mut voters = self.voters.iter().map(|voter| voter.member);
+        voters.find(|voter| voter.peer == peer)
     }
 
     /// Returns the voters that are neither `old` nor gone.
     fn staying(&self, old: Option<Member>) -> Vec<Candidate<'a>> {
-        let stays = |it: &&Candidate<'a>| Some(it.member) != old && !self.gone.contains(&it.member);
+        let stays = |voter: &&Candidate<'a>| {
+            Some(voter.member) != old && !self.gone.contains(&voter.member)
+        };
         self.voters.iter().filter(stays).copied().collect()
     }
 
     /// Returns the learners that may join `staying`, best first, each with the resulting score.
     fn ranked(&self, staying: &[Candidate<'a>]) -> Vec<(Score, Candidate<'a>)> {
         let may_join = |new: &&Candidate<'a>| {
-            let fits = |it: &Candidate<'a>| it.member != new.member && self.reach(it, new);
+            let fits = |voter: &Candidate<'a>| voter.member != new.member && self.reach(voter, new);
             self.voter_of(new.member.peer).is_none() && staying.iter().all(fits)
         };
         let scored = |new: &Candidate<'a>| (self.score(&[staying, &[*new]].concat()), *new);
@@ -166,12 +169,12 @@ impl<'a> Placement<'a> {
 
     fn score(&self, voters: &[Candidate<'_>]) -> Score {
         let count =
-            |holds: fn(&Candidate<'_>) -> bool| voters.iter().filter(|it| holds(it)).count();
+            |holds: fn(&Candidate<'_>) -> bool| voters.iter().filter(|voter| holds(voter)).count();
         let unreached = |(at, one): (usize, &Candidate<'_>)| {
             let earlier = voters[..at].iter();
             earlier.filter(|other| !self.reach(one, other)).count()
         };
-        let mut zones = Vec::from_iter(voters.iter().filter_map(|it| it.zone));
+        let mut zones = Vec::from_iter(voters.iter().filter_map(|voter| voter.zone));
         if self.planted.has_bug(Bug::ZonesIgnored) {
             zones.clear();
         }
@@ -181,11 +184,11 @@ impl<'a> Placement<'a> {
         sizes.resize(sizes.len().max(1), 0);
         sizes[0] += voters.len() - zones.len();
         (
-            count(|it| it.is_durable),
-            count(|it| it.is_pinned),
+            count(|voter| voter.is_durable),
+            count(|voter| voter.is_pinned),
             Reverse(voters.iter().enumerate().map(unreached).sum()),
             Reverse(sizes),
-            voters.iter().map(|it| u64::from(it.priority)).sum(),
+            voters.iter().map(|voter| u64::from(voter.priority)).sum(),
         )
     }
 }

@@ -12,7 +12,7 @@
 use crate::{
     id::Member,
     outbox::Outbox,
-    raft::{Raft, replication::progress::Progress, role::RoleState},
+    raft::{Raft, replication::progress::Progress},
     time::Time,
 };
 
@@ -25,22 +25,36 @@ const PAUSE_TIMEOUTS: u32 = 120;
 /// The times that limit a leader's transfers by priority.
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct PriorityTimers {
+    /// Whether the term began with a transfer.
+    is_transferee: bool,
     /// The first heartbeat of a term that began with a transfer.
     transferred_at: Option<Time>,
     next_attempt: Time,
 }
 
+impl PriorityTimers {
+    pub(super) fn new(is_transferee: bool) -> Self {
+        Self {
+            is_transferee,
+            ..Self::default()
+        }
+    }
+}
+
 impl Raft {
     /// Starts a transfer to the best voter with a higher priority, if one is due.
     pub(in crate::raft) fn tick_priority(&mut self, now: Time, out: &mut Outbox) {
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        if self.elected_by_transfer {
-            leader.priority.transferred_at.get_or_insert(now);
+        if leader.membership.priority.is_transferee {
+            leader.membership.priority.transferred_at.get_or_insert(now);
         }
         let (index, configuration) = self.configurations.latest();
-        if now < leader.priority.next_attempt || index > self.commit || configuration.is_joint() {
+        if now < leader.membership.priority.next_attempt
+            || index > self.commit.index()
+            || configuration.is_joint()
+        {
             return;
         }
         let Some(target) = self.preferred_voter(now) else {
@@ -49,49 +63,52 @@ impl Raft {
         self.start_transfer(now, Some(target.peer), out)
             .unwrap_or_default();
         if self.transferee() == Some(target)
-            && let RoleState::Leader(leader) = &mut self.role
+            && let Some(leader) = self.role.leader_mut()
         {
             out.mark("transfer.by_priority");
             let pause = self.profile.election_max.saturating_mul(PAUSE_TIMEOUTS);
-            leader.priority.next_attempt = now.after(pause);
+            leader.membership.priority.next_attempt = now.after(pause);
         }
     }
 
     /// Returns true if a transfer made this peer the leader less than an election timeout ago.
     pub(super) fn is_recent_transferee(&self, now: Time) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         let is_recent = |at| now.since(at) < self.profile.election_max;
-        self.elected_by_transfer && leader.priority.transferred_at.is_none_or(is_recent)
+        leader.membership.priority.is_transferee
+            && leader
+                .membership
+                .priority
+                .transferred_at
+                .is_none_or(is_recent)
     }
 
     /// Returns true if `member` is a voter with a higher priority than this peer.
     pub(in crate::raft) fn has_higher_priority(&self, member: Member) -> bool {
-        let own = self.directory.own.leader_priority;
-        let contact = self.directory.others.get(&member.peer);
+        let own = self.peers.directory().own.leader_priority;
+        let contact = self.peers.directory().others.get(&member.peer);
         contact.is_some_and(|contact| contact.profile.leader_priority > own)
             && self.configurations.latest().1.is_voter(member)
     }
 
     fn preferred_voter(&self, now: Time) -> Option<Member> {
-        let RoleState::Leader(leader) = &self.role else {
-            return None;
-        };
+        let leader = self.role.leader()?;
         let timeout = self.profile.election_max;
         let rank = |(member, progress): (&Member, &Progress)| {
-            let contact = self.directory.others.get(&member.peer)?;
+            let contact = self.peers.directory().others.get(&member.peer)?;
             let priority = contact.profile.leader_priority;
-            if priority <= self.directory.own.leader_priority {
+            if priority <= self.peers.directory().own.leader_priority {
                 return None;
             }
-            let paused = Some(contact.linked_at) <= leader.priority.transferred_at;
+            let paused = Some(contact.linked_at) <= leader.membership.priority.transferred_at;
             let wait = if paused {
                 PAUSE_TIMEOUTS
             } else {
                 STABLE_TIMEOUTS
             };
-            let stable = now.since(progress.stable_since.max(contact.linked_at));
+            let stable = now.since(progress.stable_since().max(contact.linked_at));
             let fit = self.configurations.latest().1.voters.contains(member)
                 && stable >= timeout.saturating_mul(wait)
                 && self.promotion_obstacle(now, *member).is_none();

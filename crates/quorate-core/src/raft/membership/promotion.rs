@@ -17,13 +17,8 @@ use super::{
     placement::{Candidate, Placement, VoterChange},
 };
 use crate::{
-    configuration::Configuration,
-    id::Member,
-    membership::MemberProfile,
-    outbox::Outbox,
-    raft::{Raft, role::RoleState},
-    time::Time,
-    wire::Capabilities,
+    configuration::Configuration, id::Member, membership::MemberProfile, outbox::Outbox,
+    raft::Raft, time::Time, wire::Capabilities,
 };
 
 /// 2 s with the default profile.
@@ -35,8 +30,12 @@ const REPLACEMENT_WAIT: Duration = Duration::from_secs(1);
 impl Raft {
     /// Returns what this leader knows about the members that vote or could.
     pub(super) fn placement(&self, now: Time) -> Placement<'_> {
-        let candidates =
-            |members: &[Member]| members.iter().map(|it| self.candidate(*it)).collect();
+        let candidates = |members: &[Member]| {
+            members
+                .iter()
+                .map(|member| self.candidate(*member))
+                .collect()
+        };
         let voters = &self.configurations.latest().1.voters;
         Placement {
             voters: candidates(voters),
@@ -46,17 +45,17 @@ impl Raft {
             target: self.voter_limit(),
             may_swap: self.uses_placement()
                 && self.supports_placement()
-                && voters.iter().all(|it| self.is_healthy_voter(now, *it)),
+                && voters
+                    .iter()
+                    .all(|voter| self.is_healthy_voter(now, *voter)),
             planted: self.planted,
         }
     }
 
     /// Returns the joint configuration of the next automatic change of voters, if it is ready.
     pub(super) fn next_voter_change(&self, now: Time, out: &mut Outbox) -> Option<Configuration> {
-        let RoleState::Leader(leader) = &self.role else {
-            return None;
-        };
-        let (change, since) = leader.connectivity.change.as_ref()?;
+        let leader = self.role.leader()?;
+        let (change, since) = leader.membership.connectivity.change.as_ref()?;
         // A member may have failed since the last heartbeat.
         if self.placement(now).next_change().as_ref() != Some(change) || !self.has_links(change) {
             return None;
@@ -90,9 +89,9 @@ impl Raft {
 
     /// Returns true if some member has a zone or a voter priority.
     pub(super) fn uses_placement(&self) -> bool {
-        let uses = |it: &MemberProfile| it.zone.is_some() || it.voter_priority > 0;
+        let uses = |profile: &MemberProfile| profile.zone.is_some() || profile.voter_priority > 0;
         let members = self.configurations.latest().1.members();
-        (members.iter()).any(|it| self.profile_of(*it).is_some_and(uses))
+        (members.iter()).any(|member| self.profile_of(*member).is_some_and(uses))
     }
 
     /// Returns true if every member is known to have the rules of placement, and none holds a
@@ -100,11 +99,11 @@ impl Raft {
     pub(super) fn supports_placement(&self) -> bool {
         // Only the versions of the collections identify a release. Placement came with the version
         // after that of the second tree format.
-        let tree_2_version = self.directory.own.tree_2_version;
+        let tree_2_version = self.peers.directory().own.tree_2_version;
         let has_placement = |held: u32| tree_2_version.is_some_and(|version| held > version);
         let allows = |profile: &MemberProfile| profile.held_version.is_none_or(has_placement);
         let supports = |member: &Member| {
-            (*member == self.me || self.directory.has(member.peer, Capabilities::PLACEMENT))
+            (*member == self.me || self.peers.has(member.peer, Capabilities::PLACEMENT))
                 && self.profile_of(*member).is_some_and(allows)
         };
         let members = self.configurations.latest().1.members();
@@ -113,9 +112,9 @@ impl Raft {
 
     /// Returns the profile that `member` has last announced.
     pub(in crate::raft) fn profile_of(&self, member: Member) -> Option<&MemberProfile> {
-        match self.directory.others.get(&member.peer) {
-            _ if member.peer == self.me.peer => Some(&self.directory.own),
-            contact => contact.map(|it| &it.profile),
+        match self.peers.directory().others.get(&member.peer) {
+            _ if member.peer == self.me.peer => Some(&self.peers.directory().own),
+            contact => contact.map(|contact| &contact.profile),
         }
     }
 
@@ -123,19 +122,19 @@ impl Raft {
         let profile = self.profile_of(member);
         Candidate {
             member,
-            is_durable: profile.is_none_or(|it| !it.is_in_memory),
+            is_durable: profile.is_none_or(|profile| !profile.is_in_memory),
             is_pinned: self.configurations.holds().is_pinned(member.peer),
-            zone: profile.and_then(|it| it.zone.as_deref()),
-            priority: profile.map_or(0, |it| it.voter_priority),
+            zone: profile.and_then(|profile| profile.zone.as_deref()),
+            priority: profile.map_or(0, |profile| profile.voter_priority),
             leadership: (
-                profile.map_or(0, |it| it.leader_priority),
+                profile.map_or(0, |profile| profile.leader_priority),
                 member == self.me,
             ),
         }
     }
 
     fn is_healthy_voter(&self, now: Time, voter: Member) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         let is_steady = |progress| self.is_steady(now, voter, progress);

@@ -7,7 +7,7 @@ use crate::{
     cursor::Index,
     id::Member,
     membership::{LearnerReason, MemberStatus, Membership},
-    raft::{Raft, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::{Report, Row},
 };
@@ -15,25 +15,20 @@ use crate::{
 impl Raft {
     /// Returns true if this leader has a link or a tunnel to `member`, and heard it recently.
     pub(super) fn reaches(&self, now: Time, member: Member) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
-            return false;
-        };
-        let progress = leader.followers.get(&member);
-        (self.linked.contains(&member) || self.tunnels.contains_key(&member))
-            && progress.is_some_and(|it| {
-                it.spoke && now.since(it.last_contact) < self.profile.election_min
+        let progress = self.role.progress(member);
+        self.peers.has_path(member)
+            && progress.is_some_and(|progress| {
+                progress.spoke() && now.since(progress.last_contact()) < self.profile.election_min
             })
     }
 
     /// Returns the leader's report, or `None` on another peer.
     pub(super) fn member_report(&self, now: Time) -> Option<Report> {
-        let RoleState::Leader(leader) = &self.role else {
-            return None;
-        };
+        let leader = self.role.leader()?;
         let configuration = self.configurations.latest().1;
         let supported = |member: Member| match leader.followers.get(&member) {
             _ if member == self.me => Some(self.accepted_versions().last()),
-            follower => Some(follower?.versions?.last()),
+            follower => Some(follower?.versions()?.last()),
         };
         let members = configuration.members();
         let newest = members.iter().copied().map(supported).max().flatten();
@@ -43,13 +38,15 @@ impl Raft {
         let is_outdated = |last| Some(last) < newest && last <= active;
         let row = |member: Member| {
             let matched = match leader.followers.get(&member) {
-                _ if member == self.me => Some(self.commit),
-                Some(it) if it.spoke || it.matched > Index(0) => Some(it.matched),
+                _ if member == self.me => Some(self.commit.index()),
+                Some(progress) if progress.spoke() || progress.matched() > Index(0) => {
+                    Some(progress.matched())
+                }
                 _ => None,
             };
             let known = u64::from(Row::UNKNOWN_LAG - 1);
-            let lag = matched.map(|matched| self.commit.since(matched).min(known) as u32);
-            let learner = leader.learners.get(&member).copied();
+            let lag = matched.map(|matched| self.commit.index().since(matched).min(known) as u32);
+            let learner = leader.membership.learners.get(&member).copied();
             let learner = learner.filter(|_| configuration.is_learner(member));
             Row {
                 key: Row::key_of(member),
@@ -68,13 +65,13 @@ impl Raft {
 
     /// Returns, for each row of the report, the row of the member that passes it the entries.
     pub(super) fn parent_rows(&self) -> Vec<Option<u16>> {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return Vec::new();
         };
         let members = self.configurations.latest().1.members();
         let row = |member: &Member| {
             let parent = leader.followers.get(member)?.branch.confirmed_parent();
-            let parent = parent.or(self.tunnels.get(member).copied())?;
+            let parent = parent.or(self.peers.tunnels().get(member).copied())?;
             u16::try_from(members.binary_search(&parent).ok()?).ok()
         };
         members.iter().map(row).collect()
@@ -88,45 +85,48 @@ impl Raft {
 
     /// Combines the local configuration and names with the leader's latest report.
     pub(crate) fn membership(&self) -> Membership {
-        let report = self.member_requests.report.as_ref();
-        let current = |(term, _): &&(_, Report)| *term == self.hard_state.term;
+        let report = self.membership.requests.report.as_ref();
+        let current = |(term, _): &&(_, Report)| *term == self.hard_state.term();
         let report = report.filter(current).map(|(_, report)| report);
-        let report = report.filter(|_| self.leader.is_some());
+        let report = report.filter(|_| self.leader().is_some());
         let configuration = self.configurations.latest().1;
         let members = configuration.members();
-        let keys = Vec::from_iter(members.iter().map(|it| Row::key_of(*it)));
-        let rows = report.map_or(&[][..], |it| &it.rows);
+        let keys = Vec::from_iter(members.iter().map(|member| Row::key_of(*member)));
+        let rows = report.map_or(&[][..], |report| &report.rows);
         let parent_of = |at: usize| {
-            let row = rows.get(usize::from((*self.member_requests.parents.1.get(at)?)?))?;
-            Some(members[keys.iter().position(|it| *it == row.key)?].peer)
+            let row = rows.get(usize::from((*self.membership.requests.parents.get(at)?)?))?;
+            Some(members[keys.iter().position(|key| *key == row.key)?].peer)
         };
         let status = |(&member, key): (&Member, &[u8; 8])| {
             let at = rows.iter().position(|row| row.key == *key);
             let row = at.map(|at| &rows[at]);
             let profile = self.profile_of(member);
             let voter = configuration.is_voter(member);
-            let lag = row.map(|it| it.lag).filter(|it| *it != Row::UNKNOWN_LAG);
+            let lag = row
+                .map(|row| row.lag)
+                .filter(|lag| *lag != Row::UNKNOWN_LAG);
             MemberStatus {
                 member,
                 voter,
-                name: profile.and_then(|it| it.name.clone()),
-                leader_priority: profile.map_or(0, |it| it.leader_priority),
-                zone: profile.and_then(|it| it.zone.clone()),
-                voter_priority: profile.map_or(0, |it| it.voter_priority),
-                lacks_links: row.is_some_and(|it| it.lacks_links) && !voter,
+                name: profile.and_then(|profile| profile.name.clone()),
+                leader_priority: profile.map_or(0, |profile| profile.leader_priority),
+                zone: profile.and_then(|profile| profile.zone.clone()),
+                voter_priority: profile.map_or(0, |profile| profile.voter_priority),
+                lacks_links: row.is_some_and(|row| row.lacks_links) && !voter,
                 lag: lag.map(u64::from),
                 outrun: self.outrun_member(member),
                 parent: at.and_then(parent_of),
-                reachable: row.map(|it| it.reachable),
-                learner: row.and_then(|it| it.learner).filter(|_| !voter),
+                reachable: row.map(|row| row.reachable),
+                learner: row.and_then(|row| row.learner).filter(|_| !voter),
                 hold: self.configurations.holds().get(member.peer),
-                outdated: row.is_some_and(|it| it.outdated)
-                    || self.directory.is_too_old(member.peer),
+                outdated: row.is_some_and(|row| row.outdated)
+                    || self.peers.directory().is_too_old(member.peer),
             }
         };
         let mut membership = Membership {
             members: members.iter().zip(&keys).map(status).collect(),
-            target_voters: report.map_or_else(|| self.target_voters(), |it| it.target_voters),
+            target_voters: report
+                .map_or_else(|| self.target_voters(), |report| report.target_voters),
             from_leader: report.is_some(),
             awaits_promotion: false,
         };
@@ -136,7 +136,11 @@ impl Raft {
 
     fn awaits_promotion(&self, membership: &Membership) -> bool {
         use LearnerReason::{Leaving, Next, OtherVersion, Stranger};
-        let Some(me) = membership.members.iter().find(|it| it.member == self.me) else {
+        let Some(me) = membership
+            .members
+            .iter()
+            .find(|status| status.member == self.me)
+        else {
             return false;
         };
         // Until a joint configuration ends, the group still depends on the voters that it replaces.
@@ -148,9 +152,10 @@ impl Raft {
         if me.voter || me.hold.is_some() || self.profile.reader || ineligible || me.lacks_links {
             return false;
         }
-        let linked = |member: Member| self.linked.contains(&member);
-        let is_missing =
-            |it: &MemberStatus| it.voter && !it.reachable.unwrap_or_else(|| linked(it.member));
+        let linked = |member: Member| self.peers.is_linked(member);
+        let is_missing = |status: &MemberStatus| {
+            status.voter && !status.reachable.unwrap_or_else(|| linked(status.member))
+        };
         let voters = configuration.voters.len();
         let completes_odd = voters.is_multiple_of(2) && voters < membership.target_voters;
         me.learner == Some(Next) || completes_odd || membership.members.iter().any(is_missing)

@@ -25,8 +25,10 @@ pub(in crate::raft) struct MemberRequests {
     next_number: u64,
     /// The leader's answer to the latest query, and the leader's term.
     pub(super) report: Option<(Term, Report)>,
-    /// The number of a query, and the parents that the leader has sent ahead of its report.
-    pub(in crate::raft) parents: (u64, Vec<Option<u16>>),
+    /// The parents that the leader has sent ahead of its report.
+    pub(super) parents: Vec<Option<u16>>,
+    /// The number of the query that `parents` answers.
+    parents_query: u64,
 }
 
 #[derive(Clone, Hash, Debug)]
@@ -48,7 +50,8 @@ impl MemberRequests {
             pending: Vec::new(),
             next_number,
             report: None,
-            parents: (0, Vec::new()),
+            parents: Vec::new(),
+            parents_query: 0,
         }
     }
 
@@ -58,18 +61,14 @@ impl MemberRequests {
 
     /// Fails the requests whose deadline has passed.
     pub(in crate::raft) fn expire(&mut self, now: Time, out: &mut Outbox) {
-        for pending in self.pending.extract_if(.., |it| it.deadline <= now) {
+        for pending in self
+            .pending
+            .extract_if(.., |pending| pending.deadline <= now)
+        {
             if pending.change.is_none() {
                 self.report = None;
             }
             pending.fail(MemberError::Unavailable, out);
-        }
-    }
-
-    /// Fails every request.
-    pub(in crate::raft) fn close(&mut self, error: MemberError, out: &mut Outbox) {
-        for pending in self.pending.drain(..) {
-            pending.fail(error, out);
         }
     }
 }
@@ -92,10 +91,11 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        let requests = &mut self.member_requests;
+        let is_closed = self.health.is_poisoned() || self.has_left();
+        let requests = &mut self.membership.requests;
         // Queries have their own limit, so that readiness probes cannot block an operator.
-        let alike = |it: &&Pending| it.change.is_some() == change.is_some();
-        if self.poisoned.is_some() || self.left {
+        let alike = |pending: &&Pending| pending.change.is_some() == change.is_some();
+        if is_closed {
             out.member_replies.push((request, Err(MemberError::Closed)));
         } else if requests.pending.iter().filter(alike).count() >= limits::ADMIN_REQUESTS {
             out.member_replies.push((request, Err(MemberError::Busy)));
@@ -115,14 +115,16 @@ impl Raft {
 
     /// Sends the requests that are due, and answers those that need no more messages.
     pub(in crate::raft) fn drive_member_requests(&mut self, now: Time, out: &mut Outbox) {
-        if self.member_requests.is_empty() {
+        if self.membership.requests.is_empty() {
             return;
         }
-        let (term, every) = (self.hard_state.term, self.append_timeout());
-        let (latest, leader) = (self.configurations.latest().0, self.leader);
-        let too_old = leader.filter(|leader| self.directory.is_too_old(leader.peer));
+        let term = self.hard_state.term();
+        let every = self.append_timeout();
+        let latest = self.configurations.latest().0;
+        let leader = self.leader();
+        let too_old = leader.filter(|leader| self.peers.directory().is_too_old(leader.peer));
         let mut messages = Vec::new();
-        self.member_requests.pending.retain_mut(|pending| {
+        self.membership.requests.pending.retain_mut(|pending| {
             let number = pending.number;
             let outcome = match (pending.committed, pending.change, too_old) {
                 (Some(index), ..) if index > latest => return true,
@@ -187,7 +189,7 @@ impl Raft {
                 number,
                 change,
                 peer,
-            } if term == self.hard_state.term => {
+            } if term == self.hard_state.term() => {
                 self.on_change(now, (from, number), change, peer, out);
             }
             MemberMessage::Changed {
@@ -208,28 +210,36 @@ impl Raft {
                     self.send_member(now, from, MemberMessage::Report { number, report }, out);
                 }
             }
-            MemberMessage::Report { number, report } if self.leader == Some(from) => {
-                let requests = &mut self.member_requests;
-                if requests.parents.0 != number {
-                    requests.parents.1.clear();
+            MemberMessage::Report { number, report } if self.leader() == Some(from) => {
+                let requests = &mut self.membership.requests;
+                if requests.parents_query != number {
+                    requests.parents.clear();
                 }
-                requests.report = Some((self.hard_state.term, report));
-                let answered = |it: &mut Pending| it.change.is_none() && it.number <= number;
+                requests.report = Some((self.hard_state.term(), report));
+                let answered =
+                    |pending: &mut Pending| pending.change.is_none() && pending.number <= number;
                 let answered = requests.pending.extract_if(.., answered);
                 out.member_replies
-                    .extend(answered.map(|it| (it.request, Ok(()))));
+                    .extend(answered.map(|pending| (pending.request, Ok(()))));
             }
             MemberMessage::Tree(message) => self.on_tree_message(now, from, message, out),
             MemberMessage::Placement(message) => match message {
                 PlacementMessage::Links(peers) => self.on_links(from, peers),
-                PlacementMessage::Connect(it) if self.leader == Some(from) => self.on_connect(it),
-                PlacementMessage::Tolerance(term, it) if self.is_stream_leader(from) => {
-                    self.tolerance = Some((term, it));
+                PlacementMessage::Connect(requested) if self.leader() == Some(from) => {
+                    self.on_connect(requested)
+                }
+                PlacementMessage::Tolerance(term, tolerance) if self.is_stream_leader(from) => {
+                    self.membership.tolerance = Some((term, tolerance));
                 }
                 _ => {}
             },
             _ => {}
         }
+    }
+
+    pub(in crate::raft) fn on_parent_rows(&mut self, query: u64, rows: Vec<Option<u16>>) {
+        self.membership.requests.parents = rows;
+        self.membership.requests.parents_query = query;
     }
 
     fn on_changed(
@@ -241,11 +251,12 @@ impl Raft {
         out: &mut Outbox,
     ) {
         // A removed peer may have lost its leader already, but its log still names the voters.
-        if self.leader != Some(from) && !self.configurations.latest().1.is_voter(from) {
+        if self.leader() != Some(from) && !self.configurations.latest().1.is_voter(from) {
             return;
         }
-        let (me, latest) = (self.me.peer, self.configurations.latest().0);
-        self.member_requests.pending.retain_mut(|pending| {
+        let me = self.me.peer;
+        let latest = self.configurations.latest().0;
+        self.membership.requests.pending.retain_mut(|pending| {
             let attempt = pending.sent.is_some_and(|(sent_in, _)| sent_in == term);
             let Some((_, peer)) = pending
                 .change
@@ -262,5 +273,12 @@ impl Raft {
             }
             waits
         });
+    }
+
+    /// Fails every request.
+    pub(in crate::raft) fn close_member_requests(&mut self, error: MemberError, out: &mut Outbox) {
+        for pending in self.membership.requests.pending.drain(..) {
+            pending.fail(error, out);
+        }
     }
 }

@@ -6,7 +6,7 @@
 
 use crate::{
     outbox::Outbox,
-    raft::{Raft, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::{PlacementMessage, Tolerance},
 };
@@ -23,68 +23,79 @@ struct Voter<'a> {
 impl Raft {
     /// Returns what the group survives, if the current leader has said so.
     pub(crate) fn tolerance(&self) -> Option<&Tolerance> {
-        let (term, tolerance) = self.tolerance.as_ref()?;
-        (*term == self.hard_state.term && self.leader.is_some()).then_some(tolerance)
+        let (term, tolerance) = self.membership.tolerance.as_ref()?;
+        (*term == self.hard_state.term() && self.leader().is_some()).then_some(tolerance)
     }
 
     /// On the leader: updates the tolerance, and sends it to the followers that lack it.
     pub(in crate::raft) fn announce_tolerance(&mut self, now: Time, out: &mut Outbox) {
         let members = &self.configurations.latest().1.voters;
-        let voters = Vec::from_iter(members.iter().map(|one| Voter {
-            is_healthy: *one == self.me || self.reaches(now, *one),
-            zone: self.profile_of(*one).and_then(|it| it.zone.as_deref()),
-            links: bitmap(members, |other| {
-                other == one || self.are_linked(*one, *other)
-            }),
+        let voters = Vec::from_iter(members.iter().map(|one| {
+            Voter {
+                is_healthy: *one == self.me || self.reaches(now, *one),
+                zone: self
+                    .profile_of(*one)
+                    .and_then(|profile| profile.zone.as_deref()),
+                links: bitmap(members, |other| {
+                    other == one || self.are_linked(*one, *other)
+                }),
+            }
         }));
-        let (term, tolerance) = (self.hard_state.term, tolerance(&voters));
+        let term = self.hard_state.term();
+        let tolerance = tolerance(&voters);
         let is_new = self.tolerance() != Some(&tolerance);
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        for (member, progress) in &mut leader.followers {
-            progress.knows_tolerance &= !is_new;
+        for (member, progress) in leader.followers.iter_mut() {
+            progress.announced.tolerance &= !is_new;
             // A follower that has not answered in this stream may not know its leader yet.
-            if !progress.knows_tolerance && progress.versions.is_some() {
-                progress.knows_tolerance = true;
+            if !progress.announced.tolerance && progress.versions().is_some() {
+                progress.announced.tolerance = true;
                 out.place(
                     *member,
                     PlacementMessage::Tolerance(term, tolerance.clone()),
                 );
             }
         }
-        self.tolerance = Some((term, tolerance));
+        self.membership.tolerance = Some((term, tolerance));
     }
 }
 
 fn bitmap<T>(items: &[T], holds: impl Fn(&T) -> bool) -> u32 {
-    let bits = items.iter().zip(0..u32::BITS).filter(|(it, _)| holds(it));
+    let bits = items
+        .iter()
+        .zip(0..u32::BITS)
+        .filter(|(item, _)| holds(item));
     bits.map(|(_, at)| 1 << at).sum()
 }
 
 fn tolerance(voters: &[Voter<'_>]) -> Tolerance {
-    let (healthy, majority) = (bitmap(voters, |it| it.is_healthy), voters.len() / 2 + 1);
+    let (healthy, majority) = (
+        bitmap(voters, |voter| voter.is_healthy),
+        voters.len() / 2 + 1,
+    );
     let survives = |lost: u32| {
         let alive = healthy & !lost;
-        bitmap(voters, |it| {
-            (it.links & alive).count_ones() as usize >= majority
+        bitmap(voters, |voter| {
+            (voter.links & alive).count_ones() as usize >= majority
         }) & alive
             != 0
     };
-    let is_full_mesh = bitmap(voters, |it| it.links & healthy == healthy) & healthy == healthy;
-    let fatal = match is_full_mesh {
-        true => (healthy.count_ones() as usize + 1).saturating_sub(majority),
-        false => {
-            let fatal = (0..=healthy).filter(|lost| !survives(*lost));
-            fatal.map(u32::count_ones).min().unwrap_or(0) as usize
-        }
+    let is_full_mesh =
+        bitmap(voters, |voter| voter.links & healthy == healthy) & healthy == healthy;
+    let fatal = if is_full_mesh {
+        (healthy.count_ones() as usize + 1).saturating_sub(majority)
+    } else {
+        let fatal = (0..=healthy).filter(|lost| !survives(*lost));
+        fatal.map(u32::count_ones).min().unwrap_or(0) as usize
     };
-    let mut zones = Vec::from_iter(voters.iter().filter_map(|it| it.zone));
+    let mut zones = Vec::from_iter(voters.iter().filter_map(|voter| voter.zone));
     zones.sort_unstable();
     zones.dedup();
     let judge = |zone: &str| {
         // A voter without a zone may be in this one.
-        let lost = bitmap(voters, |it| it.zone.is_none_or(|own| own == zone));
+        let lost = bitmap(voters, |voter| voter.zone.is_none_or(|own| own == zone));
         (zone.to_owned(), survives(lost))
     };
     Tolerance {
@@ -109,8 +120,8 @@ mod tests {
 
     fn survived(voters: &[Voter<'_>]) -> (usize, String) {
         let Tolerance { failures, zones } = tolerance(voters);
-        let zones = zones.into_iter().filter(|it| it.1);
-        (failures, zones.map(|it| it.0).collect())
+        let zones = zones.into_iter().filter(|zone| zone.1);
+        (failures, zones.map(|zone| zone.0).collect())
     }
 
     #[test]

@@ -34,14 +34,30 @@ use crate::{
     id::{Member, PeerId},
     limits,
     outbox::Outbox,
-    raft::{Raft, replication::progress::Mode, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::Message,
 };
 
+/// The election timeouts for which a departing leader tries to transfer leadership: one transfer,
+/// the pause after it, and a second transfer.
+const TRANSFER_TIMEOUTS: u32 = 3;
+
+/// One leader's attempts to transfer leadership.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Transfers {
+    current: Option<LeaderTransfer>,
+    /// When the next transfer may start.
+    next_at: Time,
+    /// The target of the last transfer that failed.
+    failed_target: Option<Member>,
+    /// When this leader, which must step down, first tried to transfer leadership.
+    stepping_down_since: Option<Time>,
+}
+
 /// A transfer in progress, on the leader.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct LeaderTransfer {
+struct LeaderTransfer {
     target: Member,
     /// When the transfer is cancelled.
     until: Time,
@@ -78,12 +94,12 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        if self.poisoned.is_some() {
+        if self.health.is_poisoned() {
             out.reply(request, Reply::Closed);
-        } else if self.transfer_requests.len() >= limits::ADMIN_REQUESTS {
+        } else if self.membership.transfer_requests.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
         } else {
-            self.transfer_requests.push(TransferRequest {
+            self.membership.transfer_requests.push(TransferRequest {
                 request,
                 to,
                 deadline,
@@ -95,11 +111,14 @@ impl Raft {
 
     /// Answers the requests that are fulfilled or refused, and sends the others to the leader.
     pub(in crate::raft) fn drive_transfer_requests(&mut self, now: Time, out: &mut Outbox) {
-        let Some(leader) = self.leader.filter(|_| !self.transfer_requests.is_empty()) else {
+        let Some(leader) = self
+            .leader()
+            .filter(|_| !self.membership.transfer_requests.is_empty())
+        else {
             return;
         };
         let every = self.append_timeout();
-        let mut transfer_requests = std::mem::take(&mut self.transfer_requests);
+        let mut transfer_requests = std::mem::take(&mut self.membership.transfer_requests);
         transfer_requests.retain_mut(|pending| {
             let from = *pending.from.get_or_insert(leader);
             let fulfilled = match pending.to {
@@ -122,17 +141,18 @@ impl Raft {
             }
             if now >= pending.ask_at {
                 pending.ask_at = now.after(every);
-                let (term, to) = (self.hard_state.term, pending.to);
+                let term = self.hard_state.term();
+                let to = pending.to;
                 out.send(leader, Message::Transfer { term, to });
             }
             true
         });
-        self.transfer_requests = transfer_requests;
+        self.membership.transfer_requests = transfer_requests;
     }
 
     /// Fails the transfer requests whose deadline has passed.
     pub(in crate::raft) fn expire_transfer_requests(&mut self, now: Time, out: &mut Outbox) {
-        self.transfer_requests.retain(|pending| {
+        self.membership.transfer_requests.retain(|pending| {
             if pending.deadline <= now {
                 out.reply(pending.request, Reply::Unavailable);
             }
@@ -142,7 +162,7 @@ impl Raft {
 
     /// Answers every pending transfer request with `reply`.
     pub(in crate::raft) fn close_transfer_requests(&mut self, reply: &Reply, out: &mut Outbox) {
-        for pending in std::mem::take(&mut self.transfer_requests) {
+        for pending in std::mem::take(&mut self.membership.transfer_requests) {
             out.reply(pending.request, reply.clone());
         }
     }
@@ -157,7 +177,8 @@ impl Raft {
         out: &mut Outbox,
     ) {
         // A request from another term was meant for another leader.
-        let current = self.is_leader() && term == self.hard_state.term && to != Some(self.me.peer);
+        let current =
+            self.is_leader() && term == self.hard_state.term() && to != Some(self.me.peer);
         if !current || !self.configurations.latest().1.contains(from) {
             return;
         }
@@ -175,7 +196,7 @@ impl Raft {
         last_voter: bool,
         out: &mut Outbox,
     ) {
-        if self.leader != Some(from) {
+        if self.leader() != Some(from) {
             return;
         }
         let why = if last_voter {
@@ -183,7 +204,7 @@ impl Raft {
         } else {
             Impossible::NotVoter
         };
-        self.transfer_requests.retain(|pending| {
+        self.membership.transfer_requests.retain(|pending| {
             if pending.to == to {
                 out.reply(pending.request, why.reply());
             }
@@ -208,30 +229,31 @@ impl Raft {
             });
         }
         let established = self.is_established_leader();
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return Ok(());
         };
-        if !established || leader.leader_transfer.is_some() || now < leader.transfer_after {
+        let transfers = &leader.membership.transfers;
+        if !established || transfers.current.is_some() || now < transfers.next_at {
             return Ok(());
         }
         let fit = |voter: &Member| {
             let progress = leader.followers.get(voter)?;
             // A leaving voter is a target only if it was named, or if this leader cannot serve.
-            let needed = to.is_some() || self.lacks_state || self.cannot_serve();
-            let stays = needed || !self.leaves.contains_key(&voter.peer);
-            let is_recent = now.since(progress.last_contact) < self.profile.election_min;
+            let needed = to.is_some() || self.health.lacks_state() || self.cannot_serve();
+            let stays = needed || !self.has_asked_to_leave(voter.peer);
+            let is_recent = now.since(progress.last_contact()) < self.profile.election_min;
             let runs = to.is_some() || self.runs_what_is_in_effect(progress);
-            let able = runs && !progress.stateless;
-            let fit = stays && is_recent && able && progress.mode == Mode::Replicate;
+            let able = runs && !progress.stateless();
+            let fit = stays && is_recent && able && progress.is_replicating();
             // Another voter is preferred to the last target that failed.
-            let fresh = leader.failed_transferee != Some(*voter);
-            fit.then_some((fresh, progress.matched, std::cmp::Reverse(*voter)))
+            let fresh = transfers.failed_target != Some(*voter);
+            fit.then_some((fresh, progress.matched(), std::cmp::Reverse(*voter)))
         };
         let best = voters.iter().filter(|voter| wanted(voter)).filter_map(fit);
         let Some((_, _, std::cmp::Reverse(target))) = best.max() else {
             return Ok(());
         };
-        if leader.followers.get(&target).map(|one| one.matched) != Some(self.log.last().index) {
+        if leader.followers.get(&target).map(|one| one.matched()) != Some(self.log.last().index) {
             out.mark("transfer.target_lags");
         }
         if self.configurations.latest().1.is_joint() {
@@ -242,11 +264,11 @@ impl Raft {
             until: now.after(self.profile.election_max),
             call_at: now,
         };
-        if let RoleState::Leader(leader) = &mut self.role {
-            leader.leader_transfer = Some(leader_transfer);
-        }
-        if self.reads.put_back() {
-            out.mark("read.round_put_back");
+        if let Some(leader) = self.role.leader_mut() {
+            leader.membership.transfers.current = Some(leader_transfer);
+            if leader.reads.put_back() {
+                out.mark("read.round_put_back");
+            }
         }
         out.mark("transfer.begun");
         Ok(())
@@ -254,29 +276,30 @@ impl Raft {
 
     /// On the leader: advances the transfer. Returns true while one is in progress.
     pub(in crate::raft) fn drive_transfer(&mut self, now: Time, out: &mut Outbox) -> bool {
-        let term = self.hard_state.term;
+        let term = self.hard_state.term();
         let last = self.log.last().index;
         let pause = self.profile.election_max;
         let every = self.profile.heartbeat;
         let voters = &self.configurations.latest().1.voters;
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return false;
         };
-        let Some(leader_transfer) = &mut leader.leader_transfer else {
+        let transfers = &mut leader.membership.transfers;
+        let Some(leader_transfer) = &mut transfers.current else {
             return false;
         };
         let target = leader_transfer.target;
         if now >= leader_transfer.until || !voters.contains(&target) {
-            leader.leader_transfer = None;
-            leader.transfer_after = now.after(pause);
-            leader.failed_transferee = Some(target);
+            transfers.current = None;
+            transfers.next_at = now.after(pause);
+            transfers.failed_target = Some(target);
             out.mark("transfer.called_off");
             return false;
         }
         let level = leader
             .followers
             .get(&target)
-            .is_some_and(|progress| progress.matched == last);
+            .is_some_and(|progress| progress.matched() == last);
         if level && now >= leader_transfer.call_at {
             leader_transfer.call_at = now.after(every);
             out.send(target, Message::TimeoutNow { term });
@@ -291,17 +314,42 @@ impl Raft {
 
     /// Returns the target of the transfer in progress.
     pub(crate) fn transferee(&self) -> Option<Member> {
-        match &self.role {
-            RoleState::Leader(leader) => leader.leader_transfer.as_ref().map(|one| one.target),
-            _ => None,
+        let transfers = &self.role.leader()?.membership.transfers;
+        transfers.current.as_ref().map(|transfer| transfer.target)
+    }
+
+    /// On a leader that must step down: starts a transfer to any eligible voter.
+    pub(in crate::raft) fn transfer_before_leave(&mut self, now: Time, out: &mut Outbox) {
+        if let Some(leader) = self.role.leader_mut() {
+            let transfers = &mut leader.membership.transfers;
+            transfers.stepping_down_since.get_or_insert(now);
+        }
+        if self.start_transfer(now, None, out).is_err() {
+            out.mark("transfer.nobody_else_votes");
+        }
+    }
+
+    /// Returns true if this leader has tried to transfer leadership for [`TRANSFER_TIMEOUTS`].
+    pub(in crate::raft) fn has_transfer_timed_out(&self, now: Time) -> bool {
+        let timeout = self.profile.election_max * TRANSFER_TIMEOUTS;
+        let leader = self.role.leader();
+        let since = leader.and_then(|leader| leader.membership.transfers.stepping_down_since);
+        since.is_some_and(|since| now.since(since) >= timeout)
+    }
+
+    /// Records that this leader no longer has to step down.
+    pub(super) fn cancel_step_down(&mut self) {
+        if let Some(leader) = self.role.leader_mut() {
+            leader.membership.transfers.stepping_down_since = None;
         }
     }
 }
 
-impl LeaderTransfer {
+impl Transfers {
     /// Returns when [`Raft::drive_transfer`] must cancel the transfer.
-    pub(in crate::raft) fn deadline(&self) -> Time {
-        self.until
+    pub(super) fn deadline(&self) -> Time {
+        let current = self.current.as_ref();
+        current.map_or(Time::NEVER, |transfer| transfer.until)
     }
 }
 

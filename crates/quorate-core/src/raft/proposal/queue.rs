@@ -42,7 +42,7 @@ pub(crate) struct Proposals {
     next_number: u64,
     forwarded_bytes: usize,
     /// The unsent outcomes of other peers' proposals.
-    pub(in crate::raft) outcomes: BTreeMap<Member, Vec<(u64, ForwardOutcome)>>,
+    pub(super) outcomes: BTreeMap<Member, Vec<(u64, ForwardOutcome)>>,
     /// For each member, the next expected proposal number of each of its latest boots.
     taken: BTreeMap<Member, Vec<u64>>,
     planted: Planted,
@@ -223,14 +223,17 @@ impl Proposals {
     ) -> Vec<Entry> {
         let Cursor { term, index } = first;
         let in_order = self.waiters.back().is_none_or(|last| last.index < index);
-        let (mut count, mut bytes) = (self.queue.len(), self.queue_bytes);
+        let mut count = self.queue.len();
+        let mut bytes = self.queue_bytes;
         if bytes > room {
-            (count, bytes) = (0, 0);
+            count = 0;
+            bytes = 0;
             for queued in &self.queue {
                 if bytes >= room {
                     break;
                 }
-                (count, bytes) = (count + 1, bytes + queued.proposal.size());
+                count += 1;
+                bytes += queued.proposal.size();
             }
         }
         self.queue_bytes -= bytes;

@@ -10,23 +10,15 @@
 
 use std::time::Duration;
 
-use super::{
-    Stream,
-    inflights::timeout_for,
-    progress::{Mode, Progress},
-};
+use super::{Stream, inflights::timeout_for, progress::Progress};
 use crate::{
-    canary::Canary,
+    canary::{Canary, PartBug, Planted},
     cursor::{Cursor, Index, Term},
     entries::Entries,
     id::Member,
     limits,
     outbox::Outbox,
-    raft::{
-        Raft,
-        log::Log,
-        role::{Cause, RoleState},
-    },
+    raft::{Raft, log::Log, role::Cause},
     time::Time,
     versions::Versions,
     wire::{Append, Message, Replication, entry_size},
@@ -50,30 +42,35 @@ impl Raft {
 
     /// Checks each follower that has not answered in time for lost entries.
     pub(in crate::raft) fn check_for_loss(&mut self, now: Time, out: &mut Outbox) {
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        let (last, while_away) = (self.log.last().index, self.profile.snapshot_ttl);
-        for (member, progress) in &mut leader.followers {
+        let mut has_timed_out = false;
+        let last = self.log.last().index;
+        let while_away = self.profile.snapshot_ttl;
+        for (member, progress) in leader.followers.iter_mut() {
             // No answer can come sooner than a round trip, and a timeout halves the window.
             let on_its_way = self.timeouts.round_trip_to(*member).as_nanos() as u64;
             if progress.timed_out(Time(now.0.saturating_sub(on_its_way))) {
                 out.mark("raft.entries_without_an_answer");
-                if now.since(progress.last_contact) < self.profile.election_max {
+                if now.since(progress.last_contact()) < self.profile.election_max {
                     progress.check_slow_follower(now, while_away);
                 } else {
                     progress.check_for_loss();
                 }
-                let away = now.since(progress.last_contact) >= while_away;
-                if away && matches!(progress.mode, Mode::Stage(_)) {
+                let away = now.since(progress.last_contact()) >= while_away;
+                if away && progress.anchor().is_some() {
                     // The snapshot that the follower was restoring has expired too.
                     out.mark("staging.silent_for_too_long");
                     progress.fall_behind(last);
                 }
-                // The follower may no longer pin entries, so compaction may proceed even if the
-                // log does not grow.
-                self.next_scan = Default::default();
+                has_timed_out = true;
             }
+        }
+        if has_timed_out {
+            // The follower may no longer pin entries, so compaction may proceed even if the log
+            // does not grow.
+            self.force_compaction_check();
         }
     }
 
@@ -81,17 +78,17 @@ impl Raft {
     pub(in crate::raft) fn send_appends(&mut self, now: Time, out: &mut Outbox) {
         let send_appends = AppendSender {
             now,
-            term: self.hard_state.term,
-            commit: self.commit,
+            term: self.hard_state.term(),
+            commit: self.commit.index(),
             read: self.reads.sequence(),
             append_timeout: self.append_timeout(),
             log: &self.log,
-            unbounded: self.planted.has(Canary::WindowUnbounded),
+            planted: self.planted,
         };
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        for (member, progress) in &mut leader.followers {
+        for (member, progress) in leader.followers.iter_mut() {
             send_appends.send(*member, progress, out);
         }
     }
@@ -109,17 +106,15 @@ impl Raft {
             term,
             id: stream_id,
         } = stream;
-        if term > self.hard_state.term {
+        if term > self.hard_state.term() {
             self.become_follower(now, Cause::HigherTerm, term, None, out);
             return None;
         }
         let pause = self.profile.election_min;
-        let RoleState::Leader(leader) = &mut self.role else {
-            return None;
-        };
+        let leader = self.role.leader_mut()?;
         let progress = leader.followers.get_mut(&from)?;
-        let known = progress.stream_id == stream_id || self.planted.has(Canary::RaftRs571);
-        if term != self.hard_state.term || !known {
+        let known = progress.stream_id() == stream_id || self.planted.has(Canary::RaftRs571);
+        if term != self.hard_state.term() || !known {
             out.mark("raft.late_answer");
             return None;
         }
@@ -138,9 +133,11 @@ impl Raft {
     ) {
         let Ack { matched, read, .. } = ack;
         let from = self.answer_of(from);
-        let (last, base) = (self.log.last().index, self.log.base().index);
-        let (sequence, append_timeout) = (self.reads.sequence(), self.append_timeout());
-        let commit = self.commit;
+        let last = self.log.last().index;
+        let base = self.log.base().index;
+        let sequence = self.reads.sequence();
+        let append_timeout = self.append_timeout();
+        let commit = self.commit.index();
         let assumes_requested = self.planted.has(Canary::Cockroach87581);
         let Some(progress) = self.accept_reply(now, from, stream, out) else {
             return;
@@ -150,22 +147,17 @@ impl Raft {
             out.misbehaved.push(from.peer);
             return;
         }
-        progress.read = progress.read.max(read);
-        progress.reader = ack.reader;
-        progress.stateless = ack.stateless;
-        progress.versions = Some(ack.versions);
-        let probed = progress.mode == Mode::Probe;
-        let has_backlog = progress.mode == Mode::Replicate && progress.next <= commit;
+        progress.note_report(&ack);
+        let probed = progress.is_probing();
+        let has_backlog = progress.is_replicating() && progress.next() <= commit;
         let append_timeout = timeout_for(has_backlog, append_timeout);
         let restored = progress.acked(matched, base, now, append_timeout);
         if restored && assumes_requested {
-            let believed = progress.matched.max(progress.requested);
-            progress.matched = believed;
-            progress.restart(Mode::Replicate, believed.next());
+            progress.assume_requested_snapshot();
         }
-        let found = probed && progress.mode == Mode::Replicate;
-        let reached = progress.matched;
-        if let RoleState::Leader(leader) = &mut self.role {
+        let found = probed && progress.is_replicating();
+        let reached = progress.matched();
+        if let Some(leader) = self.role.leader_mut() {
             leader.furthest = leader.furthest.max(reached);
         }
         if found && self.state_is_cheaper(matched) {
@@ -179,14 +171,18 @@ impl Raft {
 
     /// Returns true if the committed entries after `matched` are larger than the whole state.
     fn state_is_cheaper(&self, matched: Index) -> bool {
-        let Some(state_bytes) = self.state_bytes.filter(|_| !self.profile.needs_whole_log()) else {
+        let Some(state_bytes) = self
+            .health
+            .state_bytes()
+            .filter(|_| !self.profile.needs_whole_log())
+        else {
             return false;
         };
         // A marker, offers and an install cost something too: short gaps are always replayed.
         let budget = state_bytes.max(REPLAY_ALWAYS_BYTES);
         // Only entries that the local state contains count, because a leader may have lost its
         // state.
-        let held = self.commit.min(self.active_version.upto);
+        let held = self.commit.index().min(self.active_version.upto());
         let place = |index: Index| usize::try_from(index.since(self.log.base().index)).ok();
         let (Some(first), Some(end)) = (place(matched), place(held)) else {
             return false;
@@ -206,15 +202,12 @@ impl Raft {
     /// Tells a follower to restore a snapshot, although the log has the entries that it needs.
     fn leave_behind(&mut self, member: Member, out: &mut Outbox) {
         let last = self.log.last().index;
-        let RoleState::Leader(leader) = &mut self.role else {
-            return;
-        };
-        let Some(progress) = leader.followers.get_mut(&member) else {
+        let Some(progress) = self.role.progress_mut(member) else {
             return;
         };
         out.mark("raft.restore_is_cheaper");
         progress.fall_behind(last);
-        let stream_id = progress.stream_id;
+        let stream_id = progress.stream_id();
         self.say_behind(member, stream_id, out);
     }
 
@@ -224,20 +217,19 @@ impl Raft {
         if !self.log.matches(after) {
             return;
         }
-        let RoleState::Leader(leader) = &mut self.role else {
-            return;
-        };
-        if let Some(progress) = leader.followers.get_mut(&to)
-            && matches!(progress.mode, Mode::Behind | Mode::Stage(_))
+        if let Some(progress) = self.role.progress_mut(to)
+            && progress.is_restoring()
         {
             out.mark("raft.level_follower_is_sent_entries");
-            progress.restart(Mode::Probe, after.index.next());
+            progress.probe(after.index.next());
         }
     }
 
     /// Sends `Behind` to a follower.
     pub(in crate::raft) fn say_behind(&self, to: Member, stream_id: u64, out: &mut Outbox) {
-        let (term, first, commit) = (self.hard_state.term, self.log.first(), self.commit);
+        let term = self.hard_state.term();
+        let first = self.log.first();
+        let commit = self.commit.index();
         out.send(
             to,
             Message::Behind {
@@ -265,22 +257,22 @@ impl Raft {
         }
         let common = self.common_with(hint, previous);
         let last = self.log.last().index;
-        let RoleState::Leader(leader) = &mut self.role else {
-            return;
-        };
-        let Some(progress) = leader.followers.get_mut(&from) else {
+        let Some(progress) = self.role.progress_mut(from) else {
             return;
         };
         // A late append has made the follower give up its restore, so it stages nothing any more.
-        if matches!(progress.mode, Mode::Stage(anchor) if previous.index >= anchor.index) {
+        if progress
+            .anchor()
+            .is_some_and(|anchor| previous.index >= anchor.index)
+        {
             progress.fall_behind(last);
             out.mark("staging.given_up");
             return self.say_behind(from, stream.id, out);
         }
         if progress.is_gap(previous) {
             out.mark("raft.logs_part");
-            let next = common.max(progress.matched).next();
-            progress.restart(Mode::Probe, next);
+            let next = common.max(progress.matched()).next();
+            progress.probe(next);
             // A probe would carry entries, whose arrival makes the follower end its restore.
             if self.state_is_cheaper(next.previous()) {
                 self.leave_behind(from, out);
@@ -312,21 +304,27 @@ struct AppendSender<'a> {
     read: u64,
     append_timeout: Duration,
     log: &'a Log,
-    /// Ignores the window; for a planted bug.
-    unbounded: bool,
+    planted: Planted,
 }
 
 impl AppendSender<'_> {
     /// Sends appends to one member until its window is full.
     fn send(&self, member: Member, progress: &mut Progress, out: &mut Outbox) {
-        let (term, commit, read) = (self.term, self.commit, self.read);
+        let term = self.term;
+        let commit = self.commit;
+        let read = self.read;
         let last = self.log.last().index;
-        let pours = self.unbounded && progress.mode == Mode::Replicate;
-        while progress.is_due(last) || (pours && progress.next <= last) {
-            let before = progress.next.previous().min(last);
+        let ignores_window = (self.planted.has(Canary::WindowUnbounded)
+            && progress.is_replicating())
+            || (self.planted.has_part_bug(PartBug::ProbesPipelined)
+                && progress.is_probing()
+                && progress.may_carry(self.log.bytes() as usize));
+        while progress.is_due(last) || (ignores_window && progress.next() <= last) {
+            let before = progress.next().previous().min(last);
             let Some(before_term) = self.log.term_at(before) else {
                 progress.fall_behind(last);
-                let (stream_id, first) = (progress.stream_id, self.log.first());
+                let stream_id = progress.stream_id();
+                let first = self.log.first();
                 out.mark("raft.follower_behind");
                 out.send(
                     member,
@@ -347,10 +345,10 @@ impl AppendSender<'_> {
             }
             let bytes = entries.bytes();
             let upto = Index(before.0 + entries.len() as u64);
-            progress.probed = previous;
+            progress.note_previous(previous);
             progress.sent(upto, bytes, self.now, self.append_timeout);
-            progress.told_commit = commit;
-            let stream_id = progress.stream_id;
+            progress.note_commit_sent(commit);
+            let stream_id = progress.stream_id();
             out.frame(
                 member,
                 Replication::Append(Append {

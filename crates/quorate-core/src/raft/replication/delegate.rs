@@ -35,10 +35,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    Stream,
-    progress::{Mode, Progress},
-};
+use super::{Stream, progress::Progress};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
@@ -47,7 +44,7 @@ use crate::{
     id::{Digest, Member},
     limits,
     outbox::Outbox,
-    raft::{Raft, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::{
         DelegatedAppend, Message, Replayed, Replication, SyncMessage, encode_entry, put_varint,
@@ -59,8 +56,9 @@ use crate::{
 pub(in crate::raft) struct Delegations {
     /// The pending appends by their previous index, each with its entries once they have arrived.
     open: BTreeMap<Index, (DelegatedAppend, Option<Entries>)>,
-    /// The start of the rate limit's window, and the bytes served in it.
-    served: (Time, usize),
+    /// The start of the rate limit's window.
+    served_since: Time,
+    served_bytes: usize,
 }
 
 impl Delegations {
@@ -77,34 +75,35 @@ impl Raft {
     /// On the leader: after a successful probe, delegates the follower's gap if it is large enough
     /// to justify another round trip.
     pub(in crate::raft) fn consider_delegating(&mut self, member: Member) {
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
         let Some(progress) = leader.followers.get_mut(&member) else {
             return;
         };
-        let gap = self.log.bytes_between(progress.matched, self.commit);
+        let gap = self
+            .log
+            .bytes_between(progress.matched(), self.commit.index());
         if gap as u64 > self.profile.batch_bytes {
-            leader.delegates |= progress.delegate(self.commit);
+            leader.delegates |= progress.delegate(self.commit.index());
         }
     }
 
     /// On the leader: sends the delegated appends that the windows have room for.
     pub(in crate::raft) fn delegate_all(&mut self, now: Time, out: &mut Outbox) {
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
         if !leader.delegates {
             return;
         }
         let (mut late, mut providers) = (Vec::new(), Vec::new());
-        for (member, one) in &leader.followers {
-            match one.mode {
-                Mode::Delegate(_) => late.push(*member),
-                Mode::Replicate if now.since(one.last_contact) < self.profile.election_min => {
-                    providers.push((*member, one.matched.min(one.told_commit)));
-                }
-                _ => {}
+        for (member, progress) in leader.followers.iter() {
+            let is_responsive = now.since(progress.last_contact()) < self.profile.election_min;
+            if progress.is_delegating() {
+                late.push(*member);
+            } else if progress.is_replicating() && is_responsive {
+                providers.push((*member, progress.matched().min(progress.told_commit())));
             }
         }
         leader.delegates = !late.is_empty();
@@ -126,14 +125,14 @@ impl Raft {
     ) -> Option<DelegatedAppend> {
         // A delegated append takes two round trips.
         let append_timeout = (self.append_timeout() + self.timeouts.round_trip_to(member)) * 2;
-        let RoleState::Leader(leader) = &mut self.role else {
-            return None;
-        };
+        let leader = self.role.leader_mut()?;
         let progress: &mut Progress = leader.followers.get_mut(&member)?;
-        let (before, upto) = (progress.next.previous(), progress.to_delegate()?);
-        let is_able = |it: &&(Member, Index)| it.1 > before && progress.links.may_reach(it.0.peer);
+        let (before, upto) = (progress.next().previous(), progress.to_delegate()?);
+        let is_able = |(provider, commit): &&(Member, Index)| {
+            *commit > before && progress.links.may_reach(provider.peer)
+        };
         let able = providers.iter().filter(is_able);
-        let turn = progress.provider;
+        let turn = progress.provider();
         let next = able.clone().find(|(other, _)| Some(*other) > turn);
         let found = next.or(able.clone().next()).zip(self.log.term_at(before));
         let Some((&(provider, has), term)) = found else {
@@ -147,11 +146,11 @@ impl Raft {
         let previous = Cursor::new(term, before);
         let last = Index(before.0 + entries.len() as u64);
         let last = Cursor::new(entries.last()?.term, last);
-        progress.provider = Some(provider);
+        progress.note_provider(provider);
         progress.sent(last.index, entries.bytes(), now, append_timeout);
         Some(DelegatedAppend {
-            term: self.hard_state.term,
-            run: progress.stream_id,
+            term: self.hard_state.term(),
+            run: progress.stream_id(),
             previous,
             last,
             hash: hash(previous, &entries),
@@ -172,13 +171,13 @@ impl Raft {
         }
         let DelegatedAppend { previous, last, .. } = delegated;
         let open = &mut self.delegations.open;
-        if last.index <= self.matched || open.contains_key(&previous.index) {
+        if last.index <= self.stream.matched() || open.contains_key(&previous.index) {
             return;
         }
         if last.term > delegated.term {
             return out.misbehaved.push(from.peer);
         }
-        if open.len() >= limits::DELEGATED_APPENDS || !self.linked.contains(&delegated.provider) {
+        if open.len() >= limits::DELEGATED_APPENDS || !self.peers.is_linked(delegated.provider) {
             out.mark("referral.provider_out_of_reach");
             return self.give_up_delegations(last, out);
         }
@@ -194,17 +193,15 @@ impl Raft {
     /// Tells the leader that the entries which it has delegated to `from` are arriving.
     pub(crate) fn on_entries_arriving(&self, from: Member, out: &mut Outbox) {
         let mut open = self.delegations.open.values();
-        if open.any(|(it, entries)| it.provider == from && entries.is_none()) {
-            let message = self.leader.map(|leader| (leader, SyncMessage::Replaying));
+        if open.any(|(append, entries)| append.provider == from && entries.is_none()) {
+            let message = self.leader().map(|leader| (leader, SyncMessage::Replaying));
             out.sync_messages.extend(message);
         }
     }
 
     /// On the leader: postpones the timeout of a follower's delegated appends.
     pub(crate) fn on_replaying(&mut self, now: Time, from: Member) {
-        if let RoleState::Leader(leader) = &mut self.role
-            && let Some(progress) = leader.followers.get_mut(&from)
-        {
+        if let Some(progress) = self.role.progress_mut(from) {
             progress.on_replaying(now);
         }
     }
@@ -219,19 +216,21 @@ impl Raft {
         last: Cursor,
         out: &mut Outbox,
     ) {
-        let served = &mut self.delegations.served;
-        if now.since(served.0) >= self.profile.heartbeat {
-            *served = (now, 0);
+        let delegations = &mut self.delegations;
+        if now.since(delegations.served_since) >= self.profile.heartbeat {
+            delegations.served_since = now;
+            delegations.served_bytes = 0;
         }
         let count = last.index.since(previous.index);
-        let held =
-            last.index <= self.commit && self.log.matches(previous) && self.log.matches(last);
+        let held = last.index <= self.commit.index()
+            && self.log.matches(previous)
+            && self.log.matches(last);
         let fits = (1..=limits::APPEND_ENTRIES as u64).contains(&count);
         let mut entries = Entries::default();
-        if held && fits && served.1 < limits::REPLAYED_BYTES {
+        if held && fits && delegations.served_bytes < limits::REPLAYED_BYTES {
             let first = previous.index.next();
             entries = self.log.slice(first, count as usize, limits::APPEND_BYTES);
-            served.1 += entries.bytes();
+            delegations.served_bytes += entries.bytes();
         }
         let replayed = Replayed {
             previous,
@@ -254,9 +253,9 @@ impl Raft {
             entries,
         } = replayed;
         let open = self.delegations.open.get_mut(&previous.index);
-        let asked = (self.hard_state.term, from, last);
-        let open = open.filter(|(it, _)| (it.term, it.provider, it.last) == asked);
-        let (Some((delegated, place @ None)), Some(leader)) = (open, self.leader) else {
+        let asked = (self.hard_state.term(), from, last);
+        let open = open.filter(|(append, _)| (append.term, append.provider, append.last) == asked);
+        let (Some((delegated, place @ None)), Some(leader)) = (open, self.election.leader()) else {
             return out.mark("referral.late_answer");
         };
         if entries.is_empty() {
@@ -276,7 +275,7 @@ impl Raft {
         });
         *place = Some(entries);
         while let Some(mut first) = self.delegations.open.first_entry()
-            && *first.key() <= self.matched
+            && *first.key() <= self.stream.matched()
             && let Some(entries) = first.get_mut().1.take()
         {
             let (DelegatedAppend { previous, last, .. }, _) = first.remove();
@@ -288,7 +287,7 @@ impl Raft {
     /// Rejects the delegation up to `last`, so that the leader sends the entries itself.
     fn give_up_delegations(&mut self, last: Cursor, out: &mut Outbox) {
         self.delegations.forget();
-        if let Some(leader) = self.leader {
+        if let Some(leader) = self.leader() {
             self.reject(leader, last, out);
         }
     }

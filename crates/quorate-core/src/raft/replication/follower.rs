@@ -7,12 +7,9 @@
 //! - The commit index never passes the entries known to match.
 //! - A committed entry is never truncated, whichever peer asks.
 
-use super::{
-    Stream,
-    install_snapshot::{Stage, Staging},
-};
+use super::Stream;
 use crate::{
-    canary::{Bug, Canary},
+    canary::{Bug, Canary, PartBug},
     cursor::{Cursor, Index},
     entries::Entries,
     event::{GroupEvent, Role},
@@ -40,12 +37,12 @@ impl Raft {
         } = stream;
         let unchecked = self.planted.has_bug(Bug::StaleLeaderAccepted)
             && self.role() == Role::Follower
-            && self.leader.is_none();
-        if term < self.hard_state.term && !unchecked {
+            && self.leader().is_none();
+        if term < self.hard_state.term() && !unchecked {
             // The term in this reject makes a deposed leader step down.
             out.mark("raft.deposed_leader_told");
             let last = self.log.last();
-            let term = self.hard_state.term;
+            let term = self.hard_state.term();
             out.send(
                 from,
                 Message::Reject {
@@ -57,32 +54,26 @@ impl Raft {
             );
             return false;
         }
-        if self.is_leader() && term == self.hard_state.term {
+        if self.is_leader() && term == self.hard_state.term() {
             // A term has only one leader, so this claim is false.
             out.mark("raft.second_leader_of_a_term");
             return false;
         }
-        if self.leader.is_some_and(|leader| leader != from) && term == self.hard_state.term {
+        if self.leader().is_some_and(|leader| leader != from) && term == self.hard_state.term() {
             out.mark("raft.second_leader_of_a_term");
             return false;
         }
-        if term > self.hard_state.term {
+        if term > self.hard_state.term() {
             self.become_follower(now, Cause::HigherTerm, term, Some(from), out);
         } else if self.role() != Role::Follower {
             self.become_follower(now, Cause::LeaderHeard, term, Some(from), out);
         }
-        self.set_leader(Some(from), out);
-        self.leader_contact = now;
-        self.counted = false;
-        self.put_off_election(now);
-        if stream_id != self.stream_id {
-            (self.stream_id, self.stream_leader) = (stream_id, Some(from));
-            self.matched = Index(0);
-            self.catch_up_target = None;
-            self.read_seen = 0;
+        self.on_leader_heard(now, from, out);
+        if stream_id != self.stream.id() {
+            self.stream.start(stream_id, from);
             self.delegations.forget();
             self.restage(out);
-            if !self.linked.contains(&from) {
+            if !self.peers.is_linked(from) {
                 // The leader has reopened a tunnel, which may have lost requests.
                 self.proposals.resend();
                 self.reads.ask_again();
@@ -102,11 +93,14 @@ impl Raft {
         out: &mut Outbox,
     ) {
         if self.accept_leader(now, from, stream, out) {
-            self.read_seen = self.read_seen.max(read);
+            self.stream.note_read(read);
+            if self.planted.has_part_bug(PartBug::HeartbeatMatches) {
+                self.stream.extend_match(commit);
+            }
             self.raise_commit(commit);
             self.clear_unbounded_vote_floor(commit, out);
             self.measure_lag(now, from, commit, out);
-            self.ack_due = true;
+            self.stream.request_ack();
         }
     }
 
@@ -137,8 +131,8 @@ impl Raft {
     ) {
         if self.accept_leader(now, from, stream, out) {
             self.raise_commit(commit);
-            self.catch_up_target = Some(commit);
-            self.behind = Some(crate::raft::Behind { first });
+            self.stream.set_catch_up_target(commit);
+            self.restore.request(first);
         }
     }
 
@@ -153,7 +147,7 @@ impl Raft {
         if !self.accept_leader(now, from, Stream::new(append.term, append.run), out) {
             return;
         }
-        self.read_seen = self.read_seen.max(append.read);
+        self.stream.note_read(append.read);
         self.delegations.forget();
         self.take_entries(from, append.previous, append.entries, append.commit, out);
     }
@@ -173,22 +167,8 @@ impl Raft {
             return;
         }
         self.lag.note_entries(entries.len(), entries.bytes());
-        // A log that contains the anchor needs no staging, because only the state is restored.
-        let held = |staging: &Staging| self.log.matches(staging.anchor());
-        let apart = !self.staging.as_ref().is_some_and(held);
-        if let Some(staging) = self.staging.as_mut().filter(|_| apart) {
-            match staging.take(previous, &entries) {
-                Stage::Taken => {
-                    self.ack_due |= self.planted.has(Canary::StagedIsAcked);
-                    return;
-                }
-                Stage::Full => {
-                    out.mark("staging.full");
-                    self.staging = None;
-                    return;
-                }
-                Stage::NotMine => {}
-            }
+        if self.stage_entries(previous, &entries, out) {
+            return;
         }
         let (previous, entries) = self.skip_known(previous, entries);
         if !self.log.matches(previous) {
@@ -199,11 +179,13 @@ impl Raft {
             return;
         }
         let end = Index(previous.index.0 + entries.len() as u64);
-        self.tree.direct_upto = self.matched.max(end);
-        self.matched = self.matched.max(end);
+        self.stream.extend_match(end);
+        self.tree.note_direct_append(self.stream.matched());
         self.raise_commit(commit);
         // Entries that are still being written are acknowledged when the write completes.
-        self.ack_due |= self.log.durable().index() >= self.matched;
+        if self.log.durable().index() >= self.stream.matched() {
+            self.stream.request_ack();
+        }
     }
 
     /// Appends the new ones of `entries`, which follow `previous` in the log, in place of any that
@@ -243,7 +225,7 @@ impl Raft {
     /// Truncates the log after `keep`. Returns false, and refuses, if that would drop a committed
     /// entry.
     fn drop_after(&mut self, keep: Index, from: Member, out: &mut Outbox) -> bool {
-        if keep < self.commit {
+        if keep < self.commit.index() {
             out.mark("raft.committed_truncation_refused");
             out.event(GroupEvent::CommittedTruncationRefused { peer: from.peer });
             out.misbehaved.push(from.peer);
@@ -299,7 +281,7 @@ impl Raft {
         let hint = match self.log.term_at(previous.index) {
             Some(conflict) if previous.index <= last.index => {
                 let mut index = previous.index;
-                while index > self.commit.max(self.log.base().index)
+                while index > self.commit.index().max(self.log.base().index)
                     && self.log.term_at(index) == Some(conflict)
                 {
                     index = index.previous();
@@ -311,8 +293,8 @@ impl Raft {
         out.send(
             to,
             Message::Reject {
-                term: self.hard_state.term,
-                run: self.stream_id,
+                term: self.hard_state.term(),
+                run: self.stream.id(),
                 previous,
                 hint,
             },
@@ -326,21 +308,20 @@ impl Raft {
         reachable: impl Fn(Member) -> bool,
         out: &mut Outbox,
     ) {
-        if let Some(leader) = self.leader.filter(|leader| reachable(*leader)) {
+        if let Some(leader) = self.leader().filter(|leader| reachable(*leader)) {
             self.report_tree_status(leader, out);
-            if self.ack_due && self.durable_hard_state.1.term == self.hard_state.term {
-                self.ack_due = false;
-                let mut matched = self.log.durable().upto(self.matched).index();
+            if self.stream.is_ack_due() && self.hard_state.is_term_durable() {
+                self.stream.on_ack_sent();
+                let mut matched = self.log.durable().upto(self.stream.matched()).index();
                 if self.planted.has(Canary::StagedIsAcked) {
-                    matched = self
-                        .staging
-                        .as_ref()
-                        .map_or(matched, |staging| staging.last().index);
+                    matched = self.restore.last_staged().unwrap_or(matched);
                 }
-                let (term, stream_id, read) =
-                    (self.hard_state.term, self.stream_id, self.read_seen);
+                let term = self.hard_state.term();
+                let stream_id = self.stream.id();
+                let read = self.stream.read_seen();
                 let reader = self.profile.reader || self.refuses_promotion(leader);
-                let (versions, stateless) = (self.accepted_versions(), self.lacks_state);
+                let versions = self.accepted_versions();
+                let stateless = self.health.lacks_state();
                 out.send(
                     leader,
                     Message::Ack {
@@ -354,10 +335,9 @@ impl Raft {
                     },
                 );
             }
-            if let Some(staging) = &mut self.staging
-                && let Some(upto) = staging.take_due()
-            {
-                let (term, stream_id) = (self.hard_state.term, self.stream_id);
+            if let Some(upto) = self.restore.take_staged_due() {
+                let term = self.hard_state.term();
+                let stream_id = self.stream.id();
                 out.send(
                     leader,
                     Message::Staged {
@@ -368,7 +348,7 @@ impl Raft {
                 );
             }
             self.report_links(leader, out);
-            self.proposals.forward(leader, self.hard_state.term, out);
+            self.proposals.forward(leader, self.hard_state.term(), out);
             self.reads.ask(now, leader, self.profile.election_min, out);
         }
     }
@@ -378,11 +358,47 @@ impl Raft {
         let (index, configuration) = self.configurations.latest();
         out.event(GroupEvent::ConfigurationChanged {
             configuration: configuration.clone(),
-            committed: index <= self.commit,
+            committed: index <= self.commit.index(),
         });
         // A peer that is no longer a voter stops campaigning.
         if self.role() != Role::Leader && !self.can_be_needed() {
             self.change_role(Cause::NotVoter, out);
         }
+    }
+
+    /// Raises the commit index to `commit`, but not beyond the entries that match the leader's.
+    fn raise_commit(&mut self, commit: Index) {
+        self.stream.note_commit(commit);
+        self.commit.note_reported(commit);
+        self.commit.raise(commit.min(self.known_to_match()));
+    }
+
+    /// Returns true if `member` leads this peer's stream. A learner with slow heartbeats may have
+    /// timed out, and must still take what its leader sends only once per stream.
+    pub(crate) fn is_stream_leader(&self, member: Member) -> bool {
+        self.stream.leader() == Some(member)
+    }
+
+    /// Returns the last index that is known to match the leader's log.
+    pub(crate) fn matched(&self) -> Index {
+        if self.is_leader() {
+            self.log.last().index
+        } else {
+            self.stream.matched()
+        }
+    }
+
+    /// Returns true once the local commit index has reached the one that the leader reported at
+    /// first contact.
+    ///
+    /// An entry of the current term must be committed too. A checkpoint also raises the commit
+    /// index, and a new leader's commit index may be stale.
+    pub(crate) fn reached_catch_up_target(&self) -> bool {
+        let has = self.is_leader()
+            || self
+                .stream
+                .catch_up_target()
+                .is_some_and(|catch_up_target| catch_up_target <= self.commit.index());
+        has && self.log.term_at(self.commit.index()) == Some(self.hard_state.term())
     }
 }

@@ -11,41 +11,41 @@
 
 use std::time::Duration;
 
-use super::progress::Mode;
 use crate::{
     canary::Canary,
     cursor::Cursor,
     entries::Entries,
     outbox::Outbox,
-    raft::{Raft, role::RoleState},
+    raft::Raft,
     time::Time,
     wire::{Append, Message, Replication},
 };
 
 impl Raft {
     pub(in crate::raft) fn quorum_active(&self, now: Time) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         self.planted.has(Canary::VisibleQuorum)
             || self.configurations.latest().1.quorum(|voter| {
                 voter == self.me
                     || leader.followers.get(&voter).is_some_and(|progress| {
-                        now.since(progress.last_contact) < self.profile.election_max
+                        now.since(progress.last_contact()) < self.profile.election_max
                     })
             })
     }
 
     /// Sends the commit index to the followers that have not been told it.
     pub(in crate::raft) fn tell_commit(&mut self, out: &mut Outbox) {
-        let (term, commit) = (self.hard_state.term, self.commit);
-        let RoleState::Leader(leader) = &mut self.role else {
+        let term = self.hard_state.term();
+        let commit = self.commit.index();
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        for (member, progress) in &mut leader.followers {
-            if progress.told_commit < commit && !progress.is_relayed() {
-                progress.told_commit = commit;
-                let stream_id = progress.stream_id;
+        for (member, progress) in leader.followers.iter_mut() {
+            if progress.told_commit() < commit && !progress.is_relayed() {
+                progress.note_commit_sent(commit);
+                let stream_id = progress.stream_id();
                 out.send(
                     *member,
                     Message::Committed {
@@ -60,18 +60,21 @@ impl Raft {
 
     /// Sends a heartbeat to every follower, except to relayed learners whose turn has not come.
     pub(in crate::raft) fn broadcast_heartbeat(&mut self, now: Time, out: &mut Outbox) {
-        let (term, commit, read) = (self.hard_state.term, self.commit, self.reads.sequence());
+        let term = self.hard_state.term();
+        let commit = self.commit.index();
+        let read = self.reads.sequence();
         let behind_every = self.profile.heartbeat * 4;
-        let (first, last) = (self.log.first(), self.log.last().index);
-        let RoleState::Leader(leader) = &mut self.role else {
+        let first = self.log.first();
+        let last = self.log.last().index;
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        for (member, progress) in &mut leader.followers {
+        for (member, progress) in leader.followers.iter_mut() {
             if !progress.branch.take_heartbeat(now, self.profile.heartbeat) {
                 continue;
             }
-            progress.told_commit = commit;
-            let stream_id = progress.stream_id;
+            progress.note_commit_sent(commit);
+            let stream_id = progress.stream_id();
             out.send(
                 *member,
                 Message::Heartbeat {
@@ -100,8 +103,8 @@ impl Raft {
                     }),
                 );
             }
-            if progress.mode == Mode::Behind && progress.behind_due(now, behind_every) {
-                progress.requested = last;
+            if progress.is_behind() && progress.behind_due(now, behind_every) {
+                progress.note_behind_sent(last);
                 out.send(
                     *member,
                     Message::Behind {

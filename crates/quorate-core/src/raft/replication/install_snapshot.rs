@@ -21,10 +21,7 @@ use crate::{
     id::Member,
     limits,
     outbox::Outbox,
-    raft::{
-        Raft,
-        role::{Cause, RoleState},
-    },
+    raft::{Raft, role::Cause},
     time::Time,
     wire::{Message, entry_size},
 };
@@ -32,9 +29,24 @@ use crate::{
 /// The most staged bytes that are requested a second time. A leader starts again at the anchor.
 const RESTAGED_BYTES: usize = 64 << 10;
 
+/// Raft's side of a restore: the need for one, and the entries that follow it.
+#[derive(Clone, Hash, Debug, Default)]
+pub(in crate::raft) struct PendingRestore {
+    /// A request that the group has not taken yet.
+    behind: Option<Behind>,
+    staging: Option<Staging>,
+}
+
+/// The leader has compacted the entries that this peer needs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Behind {
+    /// The leader's first log index.
+    pub(crate) first: Index,
+}
+
 /// The entries after one anchor, from one stream.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Staging {
+struct Staging {
     anchor: Cursor,
     stream_id: u64,
     entries: Vec<Entry>,
@@ -45,7 +57,7 @@ pub(crate) struct Staging {
 }
 
 /// The result of offering entries for staging.
-pub(crate) enum Stage {
+enum Stage {
     /// The entries are staged, or were dropped after a gap and will be resent.
     Taken,
     /// The staging buffer is full.
@@ -66,11 +78,7 @@ impl Staging {
         }
     }
 
-    pub(in crate::raft) fn anchor(&self) -> Cursor {
-        self.anchor
-    }
-
-    pub(in crate::raft) fn last(&self) -> Cursor {
+    fn last(&self) -> Cursor {
         self.entries.last().map_or(self.anchor, |entry| {
             Cursor::new(
                 entry.term,
@@ -90,7 +98,7 @@ impl Staging {
     }
 
     /// Stages `entries`, which follow `previous`, unless they start before the anchor.
-    pub(in crate::raft) fn take(&mut self, previous: Cursor, entries: &[Entry]) -> Stage {
+    fn take(&mut self, previous: Cursor, entries: &[Entry]) -> Stage {
         if previous.index < self.anchor.index {
             return Stage::NotMine;
         }
@@ -109,41 +117,60 @@ impl Staging {
             Stage::Taken
         }
     }
+}
+
+impl PendingRestore {
+    /// Asks the group for a restore. The leader's log starts at `first`.
+    pub(super) fn request(&mut self, first: Index) {
+        self.behind = Some(Behind { first });
+    }
+
+    pub(in crate::raft) fn is_staging(&self) -> bool {
+        self.staging.is_some()
+    }
+
+    pub(super) fn last_staged(&self) -> Option<Index> {
+        Some(self.staging.as_ref()?.last().index)
+    }
 
     /// Returns the last staged index if a `Staged` message is due.
-    pub(in crate::raft) fn take_due(&mut self) -> Option<Index> {
-        let is_due = std::mem::take(&mut self.due) && self.bytes <= self.wanted;
-        is_due.then(|| self.last().index)
+    pub(super) fn take_staged_due(&mut self) -> Option<Index> {
+        let staging = self.staging.as_mut()?;
+        let is_due = std::mem::take(&mut staging.due) && staging.bytes <= staging.wanted;
+        is_due.then(|| staging.last().index)
     }
 }
 
 impl Raft {
     /// Returns the bytes of the staged entries.
     pub(crate) fn staged_bytes(&self) -> usize {
-        self.staging.as_ref().map_or(0, |staging| staging.bytes)
+        self.restore
+            .staging
+            .as_ref()
+            .map_or(0, |staging| staging.bytes)
     }
 
     /// Starts staging about `wanted` bytes of the entries after `anchor`, and asks the leader for
     /// them.
     pub(crate) fn stage_from(&mut self, anchor: Cursor, wanted: usize, out: &mut Outbox) {
         let wanted = wanted.max(RESTAGED_BYTES);
-        self.staging = Some(Staging::new(anchor, self.stream_id, wanted));
+        self.restore.staging = Some(Staging::new(anchor, self.stream.id(), wanted));
         self.stage_again(out);
     }
 
     /// Repeats the request for the entries to stage, unless too many would arrive a second time.
     pub(crate) fn stage_again(&mut self, out: &mut Outbox) {
-        let staging = self.staging.as_ref();
+        let staging = self.restore.staging.as_ref();
         let Some(&Staging { anchor, .. }) = staging.filter(|one| one.bytes <= RESTAGED_BYTES)
         else {
             return;
         };
-        if let Some(leader) = self.leader.filter(|leader| *leader != self.me) {
+        if let Some(leader) = self.leader().filter(|leader| *leader != self.me) {
             out.send(
                 leader,
                 Message::StageFrom {
-                    term: self.hard_state.term,
-                    run: self.stream_id,
+                    term: self.hard_state.term(),
+                    run: self.stream.id(),
                     anchor,
                 },
             );
@@ -152,12 +179,13 @@ impl Raft {
 
     /// Stops staging, because the restore was abandoned.
     pub(crate) fn stop_staging(&mut self) {
-        self.staging = None;
+        self.restore.staging = None;
     }
 
     /// Returns the anchor and the number of staged entries.
     pub(crate) fn staged(&self) -> Option<(Cursor, u64)> {
-        self.staging
+        self.restore
+            .staging
             .as_ref()
             .map(|staging| (staging.anchor, staging.entries.len() as u64))
     }
@@ -165,6 +193,7 @@ impl Raft {
     /// Restarts or ends staging, because a new stream may have other entries after the anchor.
     pub(in crate::raft) fn restage(&mut self, out: &mut Outbox) {
         if let Some(staging) = self
+            .restore
             .staging
             .take()
             .filter(|one| one.bytes <= RESTAGED_BYTES)
@@ -185,6 +214,7 @@ impl Raft {
         out: &mut Outbox,
     ) -> bool {
         let staging = self
+            .restore
             .staging
             .take()
             .filter(|staging| staging.anchor == anchor);
@@ -209,24 +239,24 @@ impl Raft {
             if !self.planted.has(Canary::InstallKeepsConfiguration) {
                 self.configurations.reset(anchor.index, configuration);
             }
-            self.matched = self.matched.min(anchor.index);
+            self.stream.limit_match(anchor.index);
         }
-        if self.stream_id != 0 {
-            self.matched = self.matched.max(anchor.index);
+        if self.stream.is_open() {
+            self.stream.extend_match(anchor.index);
         }
-        self.commit = self.commit.max(anchor.index);
+        self.commit.raise(anchor.index);
         self.count_uncommitted();
         if let Some(staging) =
-            staging.filter(|staging| !keep && staging.stream_id == self.stream_id)
+            staging.filter(|staging| !keep && staging.stream_id == self.stream.id())
         {
             out.mark("install.staged_entries");
             let last = staging.last().index;
             let entries = Entries::from(staging.entries);
             self.configurations.note(anchor.index.next(), &entries);
             self.log.append(entries, out);
-            self.matched = self.matched.max(last);
+            self.stream.extend_match(last);
         }
-        self.ack_due = true;
+        self.stream.request_ack();
         self.configuration_changed(out);
         true
     }
@@ -246,7 +276,7 @@ impl Raft {
         configuration: &Configuration,
         out: &mut Outbox,
     ) -> bool {
-        if anchor.term > self.hard_state.term {
+        if anchor.term > self.hard_state.term() {
             out.mark("checkpoint.ahead_of_the_ballot");
             self.become_follower(now, Cause::HigherTerm, anchor.term, None, out);
         }
@@ -255,11 +285,11 @@ impl Raft {
             out.mark("checkpoint.ahead_of_the_log");
             return !self.is_leader() && self.install_snapshot(anchor, configuration.clone(), out);
         }
-        self.commit = self.commit.max(anchor.index);
+        self.commit.raise(anchor.index);
         // A leader's count of uncommitted bytes depends on the commit index.
         self.count_uncommitted();
-        if self.stream_id != 0 {
-            self.matched = self.matched.max(anchor.index);
+        if self.stream.is_open() {
+            self.stream.extend_match(anchor.index);
         }
         true
     }
@@ -279,10 +309,7 @@ impl Raft {
         // A new leader may not know yet that the anchor is committed. The follower checks that
         // separately.
         let good = self.log.matches(anchor);
-        let RoleState::Leader(leader) = &mut self.role else {
-            return;
-        };
-        let Some(progress) = leader.followers.get_mut(&from) else {
+        let Some(progress) = self.role.progress_mut(from) else {
             return;
         };
         if good {
@@ -308,14 +335,51 @@ impl Raft {
         }
         let last = self.log.last().index;
         let append_timeout = self.append_timeout();
-        let RoleState::Leader(leader) = &mut self.role else {
-            return;
-        };
-        if let Some(progress) = leader.followers.get_mut(&from)
+        if let Some(progress) = self.role.progress_mut(from)
             && upto <= last
         {
             progress.staged(upto, now, append_timeout);
         }
+    }
+
+    /// Stages the leader's entries if a restore needs them. Returns false if they are for the log.
+    pub(super) fn stage_entries(
+        &mut self,
+        previous: Cursor,
+        entries: &Entries,
+        out: &mut Outbox,
+    ) -> bool {
+        let Some(staging) = &mut self.restore.staging else {
+            return false;
+        };
+        // A log that contains the anchor needs no staging, because only the state is restored.
+        if self.log.matches(staging.anchor) {
+            return false;
+        }
+        match staging.take(previous, entries) {
+            Stage::Taken if self.planted.has(Canary::StagedIsAcked) => self.stream.request_ack(),
+            Stage::Taken => {}
+            Stage::Full => {
+                out.mark("staging.full");
+                self.stop_staging();
+            }
+            Stage::NotMine => return false,
+        }
+        true
+    }
+
+    /// Starts a new restore if one was lost with the state, because the leader keeps sending
+    /// entries to stage.
+    pub(in crate::raft) fn restart_lost_restore(&mut self, out: &mut Outbox) {
+        if self.restore.staging.take().is_some() {
+            out.mark("staging.lost_with_the_state");
+            self.restore.request(Index(u64::MAX));
+        }
+    }
+
+    /// Returns whether the leader said, since the last call, that this peer must restore.
+    pub(crate) fn take_behind(&mut self) -> Option<Behind> {
+        self.restore.behind.take()
     }
 }
 
@@ -368,6 +432,7 @@ mod tests {
             configuration: Configuration::default(),
             entries: vec![first],
             vote_floor: None,
+            has_distinct_terms: false,
         };
         let mut out = Outbox::default();
         let mut raft = Raft::new(start, Time(0));

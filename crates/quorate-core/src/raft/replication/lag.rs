@@ -15,12 +15,7 @@
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
 use crate::{
-    cursor::Index,
-    id::Member,
-    membership::Outrun,
-    outbox::Outbox,
-    raft::{Raft, role::RoleState},
-    time::Time,
+    cursor::Index, id::Member, membership::Outrun, outbox::Outbox, raft::Raft, time::Time,
     wire::SyncMessage,
 };
 
@@ -216,8 +211,8 @@ impl Raft {
         commit: Index,
         out: &mut Outbox,
     ) {
-        let staged = self.staging.as_ref().map(|staging| staging.last().index);
-        let received = staged.unwrap_or_default().max(self.matched);
+        let staged = self.restore.last_staged();
+        let received = staged.unwrap_or_default().max(self.stream.matched());
         if let Some(measured) = self.lag.observe(now, commit, received) {
             self.report_lag(leader, measured, out);
         }
@@ -240,13 +235,10 @@ impl Raft {
         outrun: Option<Outrun>,
         out: &mut Outbox,
     ) {
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(progress) = self.role.progress_mut(from) else {
             return;
         };
-        let Some(progress) = leader.followers.get_mut(&from) else {
-            return;
-        };
-        progress.outrun = outrun.map(|rates| (rates, measured.end));
+        progress.note_outrun(outrun, measured.end);
         let entries = measured.end.since(measured.start);
         if entries == 0 {
             return;
@@ -266,19 +258,19 @@ impl Raft {
 
     /// Handles the leader's answer to a report, and tells the leader if the verdict has changed.
     pub(crate) fn on_written(&mut self, from: Member, upto: Index, bytes: u64, out: &mut Outbox) {
-        if self.leader == Some(from) && self.lag.correct(upto, bytes) {
+        if self.leader() == Some(from) && self.lag.correct(upto, bytes) {
             self.report_lag(from, upto..upto, out);
         }
     }
 
     /// Returns the highest index that this peer knows to be committed.
     pub(crate) fn leader_commit(&self) -> Index {
-        self.reported_commit.max(self.commit)
+        self.commit.reported().max(self.commit.index())
     }
 
     /// Returns true if this follower has lacked a committed entry for several seconds.
     pub(crate) fn is_lagging(&self) -> bool {
-        !self.is_leader() && self.lag.is_lagging && self.commit < self.reported_commit
+        !self.is_leader() && self.lag.is_lagging && self.commit.index() < self.commit.reported()
     }
 
     /// Returns the rates if the group commits data faster than this follower receives it.
@@ -291,12 +283,7 @@ impl Raft {
     /// On the leader: returns the rates that `member` has reported, until it has the entries that
     /// it lacked then.
     pub(crate) fn outrun_member(&self, member: Member) -> Option<Outrun> {
-        let RoleState::Leader(leader) = &self.role else {
-            return None;
-        };
-        let progress = leader.followers.get(&member)?;
-        let (rates, commit) = progress.outrun?;
-        (progress.matched < commit).then_some(rates)
+        self.role.progress(member)?.outrun()
     }
 }
 

@@ -26,13 +26,17 @@
 
 use std::time::Duration;
 
-use super::inflights::Inflights;
+use super::{append_entries::Ack, inflights::Inflights};
 use crate::{
     cursor::{Cursor, Index},
     id::Member,
+    invariant::{Checked, ensure},
     limits,
     membership::Outrun,
-    raft::{membership::connectivity::FollowerLinks, tree::assignment::Branch},
+    raft::{
+        membership::{Announced, connectivity::FollowerLinks},
+        tree::assignment::Branch,
+    },
     time::Time,
     versions::Versions,
 };
@@ -41,63 +45,55 @@ use crate::{
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Progress {
     /// The id that the follower repeats in each response.
-    pub(crate) stream_id: u64,
-    pub(crate) mode: Mode,
+    stream_id: u64,
+    mode: Mode,
     /// The next index to send.
-    pub(crate) next: Index,
+    next: Index,
     /// The last index that the follower holds durably and that matches the leader's log.
-    pub(crate) matched: Index,
+    matched: Index,
     /// The highest read sequence the follower has confirmed.
-    pub(crate) read: u64,
+    read: u64,
     /// Whether the follower is a reader, which never votes.
-    pub(crate) reader: bool,
+    reader: bool,
     /// Whether the follower last reported that only a snapshot can advance its state.
-    pub(crate) stateless: bool,
+    stateless: bool,
     /// The state machine versions that the follower has reported in this stream.
-    pub(crate) versions: Option<Versions>,
+    versions: Option<Versions>,
     /// When the follower was last heard; at first, when the stream began.
-    pub(crate) last_contact: Time,
+    last_contact: Time,
     /// Whether the follower has answered this leader at all.
-    pub(crate) spoke: bool,
+    spoke: bool,
     /// Since when the follower has answered without a pause.
-    pub(crate) stable_since: Time,
+    stable_since: Time,
     /// The commit index that was last sent.
-    pub(crate) told_commit: Index,
-    /// The `previous` cursor of the last append.
-    pub(crate) probed: Cursor,
-    /// The last index that the follower has staged.
-    staged: Index,
-    /// The stream in which the follower last asked to stage.
-    staged_in: u64,
+    told_commit: Index,
     /// Whether the next append is an empty one that checks for lost entries.
     check_due: bool,
-    /// Whether the probe only checks a slow follower, whose entries must stay in the log.
-    is_slow: bool,
-    /// The last index that a check has asked about while the follower stages.
-    checked: Index,
     /// When `Behind` was last sent.
     told_behind: Time,
-    /// The last index that the follower could acknowledge without a restore, when it fell behind.
-    behind_at: Index,
     /// The leader's last index when `Behind` was last sent; for a planted bug.
-    pub(crate) requested: Index,
+    requested: Index,
+    replays: Replays,
+    /// The rates of a follower that cannot catch up, with the commit index that it lacked then.
+    outrun: Option<(Outrun, Index)>,
+    inflights: Inflights,
+    // Each of these belongs to the module of its type.
+    pub(in crate::raft) links: FollowerLinks,
+    pub(in crate::raft) announced: Announced,
+    pub(in crate::raft) branch: Branch,
+}
+
+/// The follower's recent large gaps, which decide whether the next one is delegated.
+#[derive(Clone, Hash, Debug, Default)]
+struct Replays {
     /// The end of the last gap that was delegated.
     delegated_upto: Index,
     /// Whether the follower has a large gap that was found on this link.
-    is_replaying: bool,
+    is_running: bool,
     /// The number of links in a row that have ended with such a gap.
-    interrupted_replays: u8,
+    interrupted: u8,
     /// The provider of the last delegated append.
-    pub(crate) provider: Option<Member>,
-    pub(crate) links: FollowerLinks,
-    pub(crate) branch: Branch,
-    /// The revision of the leader's directory that was last sent in this stream.
-    pub(crate) known_directory: u64,
-    /// Whether the group's current fault tolerance was sent in this stream.
-    pub(crate) knows_tolerance: bool,
-    /// The rates of a follower that cannot catch up, with the commit index that it lacked then.
-    pub(crate) outrun: Option<(Outrun, Index)>,
-    inflights: Inflights,
+    provider: Option<Member>,
 }
 
 /// Bytes of entries sent along with a probe, which may be sent in vain.
@@ -109,17 +105,44 @@ const INTERRUPTED_REPLAYS: u8 = 2;
 
 /// How entries are sent to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Mode {
+enum Mode {
     /// The leader searches for the last matching entry.
-    Probe,
+    Probe {
+        /// The cursor before the entries of the probe, once that is sent.
+        previous: Option<Cursor>,
+        /// Whether the probe only checks a slow follower, whose entries must stay in the log.
+        is_slow: bool,
+    },
     /// The leader pipelines appends.
     Replicate,
     /// Other members send the committed entries up to this index.
     Delegate(Index),
     /// The follower must restore a snapshot.
-    Behind,
-    /// The follower restores the snapshot at this anchor, and stages the entries after it.
-    Stage(Cursor),
+    Behind {
+        /// The last index that the follower can acknowledge without a restore.
+        reachable: Index,
+    },
+    /// The follower restores a snapshot, and stages the entries after it.
+    Stage(Staged),
+}
+
+/// The leader's knowledge of a follower's staged entries.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+struct Staged {
+    anchor: Cursor,
+    /// The last index that the follower has staged.
+    upto: Index,
+    /// The last index that a check has asked about.
+    checked: Index,
+    /// The stream in which the follower asked to stage.
+    stream_id: u64,
+}
+
+impl Mode {
+    const PROBE: Self = Self::Probe {
+        previous: None,
+        is_slow: false,
+    };
 }
 
 impl Progress {
@@ -127,7 +150,7 @@ impl Progress {
     pub(crate) fn new(stream_id: u64, next: Index, now: Time) -> Self {
         Self {
             stream_id,
-            mode: Mode::Probe,
+            mode: Mode::PROBE,
             next,
             matched: Index(0),
             read: 0,
@@ -138,32 +161,105 @@ impl Progress {
             spoke: false,
             stable_since: now,
             told_commit: Index(0),
-            probed: Cursor::ZERO,
-            staged: Index(0),
-            staged_in: 0,
             check_due: false,
-            is_slow: false,
-            checked: Index(0),
             told_behind: Time(0),
-            behind_at: Index(0),
             requested: Index(0),
-            delegated_upto: Index(0),
-            is_replaying: false,
-            interrupted_replays: 0,
-            provider: None,
-            links: FollowerLinks::default(),
-            branch: Branch::default(),
-            known_directory: 0,
-            knows_tolerance: false,
+            replays: Replays::default(),
             outrun: None,
             inflights: Inflights::new(now),
+            links: FollowerLinks::default(),
+            announced: Announced::default(),
+            branch: Branch::default(),
         }
+    }
+
+    pub(crate) fn stream_id(&self) -> u64 {
+        self.stream_id
+    }
+
+    pub(crate) fn next(&self) -> Index {
+        self.next
+    }
+
+    pub(crate) fn matched(&self) -> Index {
+        self.matched
+    }
+
+    pub(crate) fn read(&self) -> u64 {
+        self.read
+    }
+
+    pub(crate) fn reader(&self) -> bool {
+        self.reader
+    }
+
+    pub(crate) fn stateless(&self) -> bool {
+        self.stateless
+    }
+
+    pub(crate) fn versions(&self) -> Option<Versions> {
+        self.versions
+    }
+
+    pub(crate) fn last_contact(&self) -> Time {
+        self.last_contact
+    }
+
+    pub(crate) fn spoke(&self) -> bool {
+        self.spoke
+    }
+
+    pub(crate) fn stable_since(&self) -> Time {
+        self.stable_since
+    }
+
+    pub(crate) fn told_commit(&self) -> Index {
+        self.told_commit
+    }
+
+    pub(crate) fn provider(&self) -> Option<Member> {
+        self.replays.provider
+    }
+
+    pub(crate) fn is_probing(&self) -> bool {
+        matches!(self.mode, Mode::Probe { .. })
+    }
+
+    pub(crate) fn is_replicating(&self) -> bool {
+        matches!(self.mode, Mode::Replicate)
+    }
+
+    pub(crate) fn is_delegating(&self) -> bool {
+        matches!(self.mode, Mode::Delegate(_))
+    }
+
+    pub(crate) fn is_behind(&self) -> bool {
+        matches!(self.mode, Mode::Behind { .. })
+    }
+
+    /// Returns true if the follower needs a snapshot, whether or not it stages entries.
+    pub(crate) fn is_restoring(&self) -> bool {
+        matches!(self.mode, Mode::Behind { .. } | Mode::Stage(_))
+    }
+
+    /// Returns the cursor after which the follower stages entries.
+    pub(crate) fn anchor(&self) -> Option<Cursor> {
+        match self.mode {
+            Mode::Stage(staged) => Some(staged.anchor),
+            _ => None,
+        }
+    }
+
+    /// Returns the rates that the follower has reported, until it has the entries that it lacked.
+    pub(crate) fn outrun(&self) -> Option<Outrun> {
+        let (rates, lacked) = self.outrun?;
+        (self.matched < lacked).then_some(rates)
     }
 
     /// Returns true if an append is due. The leader's log ends at `last`.
     pub(crate) fn is_due(&self, last: Index) -> bool {
         let lacks = self.next <= last && !self.is_relayed();
-        self.check_due || ((lacks || self.mode == Mode::Probe) && self.has_room())
+        self.check_due || ((lacks || self.is_probing()) && self.has_room())
     }
 
     /// Returns true if the follower gets its entries from a parent.
@@ -175,9 +271,9 @@ impl Progress {
     /// Returns true if the mode and the window allow another append.
     pub(crate) fn has_room(&self) -> bool {
         match self.mode {
-            Mode::Probe => self.inflights.is_empty(),
+            Mode::Probe { .. } => self.inflights.is_empty(),
             Mode::Replicate | Mode::Stage(_) => self.inflights.has_room(),
-            Mode::Behind | Mode::Delegate(_) => false,
+            Mode::Behind { .. } | Mode::Delegate(_) => false,
         }
     }
 
@@ -194,7 +290,7 @@ impl Progress {
     /// Returns how many bytes of entries the next append may have.
     pub(crate) fn append(&self) -> usize {
         match self.mode {
-            Mode::Probe => PROBE_BYTES,
+            Mode::Probe { .. } => PROBE_BYTES,
             _ => self.inflights.append(),
         }
     }
@@ -202,60 +298,74 @@ impl Progress {
     /// Returns true if the next append may carry `bytes` of entries. A check carries none, and a
     /// probe leaves out a large entry because a probe may be rejected.
     pub(crate) fn may_carry(&self, bytes: usize) -> bool {
-        !self.check_due && (self.mode != Mode::Probe || bytes <= 2 * PROBE_BYTES)
+        !self.check_due && (!self.is_probing() || bytes <= 2 * PROBE_BYTES)
     }
 
     /// Records an append that ends at `last`.
-    pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, append_timeout: Duration) {
-        if std::mem::take(&mut self.check_due) && self.mode != Mode::Probe {
-            self.checked = last;
+    pub(super) fn sent(&mut self, last: Index, bytes: usize, now: Time, append_timeout: Duration) {
+        if std::mem::take(&mut self.check_due) && !self.is_probing() {
+            if let Mode::Stage(staged) = &mut self.mode {
+                staged.checked = last;
+            }
             return self.inflights.restart_timer(now);
         }
         self.next = last.next();
         self.inflights.sent(last, bytes, now, append_timeout);
     }
 
-    /// Starts a new stream on a new link.
-    pub(crate) fn relink(&mut self, stream_id: u64, now: Time) {
+    /// Starts a new stream on a new link, because appends on the previous one may be lost. `next`
+    /// is the index after the leader's log.
+    ///
+    /// The stream has no match, because the follower may have restarted from a disk that lost
+    /// acknowledged entries.
+    pub(in crate::raft) fn relink(&mut self, stream_id: u64, next: Index, now: Time) {
+        let matched = std::mem::take(&mut self.matched);
         self.stream_id = stream_id;
         self.read = 0;
         self.versions = None;
         self.links = FollowerLinks::default();
         self.branch.relink();
         // A delegation that ends with its link has not failed.
-        self.delegated_upto = Index(0);
-        (self.known_directory, self.knows_tolerance) = (0, false);
+        self.replays.delegated_upto = Index(0);
+        self.announced = Announced::default();
         self.inflights.relink(now);
         if matches!(self.mode, Mode::Stage(_)) {
             // The snapshot has probably expired, and the entries after it would delay the next one.
             self.inflights.start_small();
+        } else {
+            let has_match = matched > Index(0);
+            self.probe(if has_match { matched.next() } else { next });
+            self.last_contact = self.last_contact.max(now);
         }
-        if std::mem::take(&mut self.is_replaying) {
+        if std::mem::take(&mut self.replays.is_running) {
             // This link may end soon too, and the append that is then arriving is lost.
-            self.interrupted_replays = self.interrupted_replays.saturating_add(1);
+            self.replays.interrupted = self.replays.interrupted.saturating_add(1);
             self.inflights.start_small();
         } else {
-            self.interrupted_replays = 0;
+            self.replays.interrupted = 0;
         }
     }
 
+    /// Forgets the appends in flight, and probes before `next`.
+    pub(super) fn probe(&mut self, next: Index) {
+        self.restart(Mode::PROBE, next);
+    }
+
     /// Forgets the appends in flight, and continues from `next` in `mode`.
-    pub(crate) fn restart(&mut self, mode: Mode, next: Index) {
+    fn restart(&mut self, mode: Mode, next: Index) {
         self.mode = mode;
         self.next = next;
         self.check_due = false;
-        self.is_slow = false;
-        self.checked = Index(0);
         self.inflights.clear();
     }
 
     /// Returns true if the appends in flight have timed out; see [`Inflights::timed_out`].
-    pub(crate) fn timed_out(&mut self, now: Time) -> bool {
+    pub(super) fn timed_out(&mut self, now: Time) -> bool {
         self.inflights.timed_out(now)
     }
 
     /// Records a response. A silence longer than `pause` restarts `stable_since`.
-    pub(crate) fn note_contact(&mut self, now: Time, pause: Duration) {
+    pub(super) fn note_contact(&mut self, now: Time, pause: Duration) {
         if now.since(self.last_contact) > pause {
             self.stable_since = now;
         }
@@ -263,8 +373,44 @@ impl Progress {
         self.spoke = true;
     }
 
+    /// Counts the follower as heard at `at`, for a heartbeat that the leader has left out.
+    pub(in crate::raft) fn assume_contact(&mut self, at: Time) {
+        self.last_contact = at;
+    }
+
+    /// Records what an ack says apart from the match index.
+    pub(super) fn note_report(&mut self, ack: &Ack) {
+        self.read = self.read.max(ack.read);
+        self.reader = ack.reader;
+        self.stateless = ack.stateless;
+        self.versions = Some(ack.versions);
+    }
+
+    pub(super) fn note_outrun(&mut self, rates: Option<Outrun>, lacked: Index) {
+        self.outrun = rates.map(|rates| (rates, lacked));
+    }
+
+    /// Records the cursor before the entries of the append that is being sent.
+    pub(super) fn note_previous(&mut self, cursor: Cursor) {
+        if let Mode::Probe { previous, .. } = &mut self.mode {
+            *previous = Some(cursor);
+        }
+    }
+
+    pub(super) fn note_commit_sent(&mut self, commit: Index) {
+        self.told_commit = commit;
+    }
+
+    pub(super) fn note_behind_sent(&mut self, last: Index) {
+        self.requested = last;
+    }
+
+    pub(super) fn note_provider(&mut self, provider: Member) {
+        self.replays.provider = Some(provider);
+    }
+
     /// Handles an ack. Returns true if the ack shows that a restore has completed.
-    pub(crate) fn acked(
+    pub(super) fn acked(
         &mut self,
         matched: Index,
         base: Index,
@@ -277,11 +423,11 @@ impl Progress {
             Mode::Replicate => {
                 self.inflights.answered(matched, now, append_timeout);
                 self.next = self.next.max(self.matched.next());
-                self.is_replaying &= !self.is_idle();
+                self.replays.is_running &= !self.is_idle();
                 if matched < self.matched && self.is_idle() {
                     // A delayed message of an older stream has reset the follower's match index.
                     // Without a new probe, it could not advance its commit index.
-                    self.restart(Mode::Probe, self.matched.next());
+                    self.probe(self.matched.next());
                 }
                 return false;
             }
@@ -289,25 +435,30 @@ impl Progress {
                 self.inflights.answered(matched, now, append_timeout * 2);
                 self.next = self.next.max(self.matched.next());
                 if self.matched >= upto {
-                    self.is_replaying = false;
+                    self.replays.is_running = false;
                     self.restart(Mode::Replicate, self.matched.next());
                 }
                 return false;
             }
-            Mode::Probe => !self.is_idle() && matched >= self.probed.index,
-            Mode::Stage(anchor) => matched >= anchor.index,
+            Mode::Probe { previous, .. } => previous.is_some_and(|sent| matched >= sent.index),
+            Mode::Stage(staged) => matched >= staged.anchor.index,
             // The follower has restored without staging.
-            Mode::Behind => matched >= base && matched > self.behind_at,
+            Mode::Behind { reachable } => matched >= base && matched > reachable,
         };
-        let restored = proven && self.mode != Mode::Probe;
+        let restored = proven && !self.is_probing();
         if proven && !restored && self.matched.next() < self.next {
             // The answer to a heartbeat has proven the match. The probe's entries are in flight.
             self.mode = Mode::Replicate;
         } else if proven && matches!(self.mode, Mode::Stage(_)) && self.matched.next() < self.next {
             // The follower is still writing the staged entries, and more may be in flight.
-            self.restart(Mode::Probe, self.next);
+            self.restart(
+                Mode::Probe {
+                    previous: None,
+                    is_slow: true,
+                },
+                self.next,
+            );
             self.check_due = true;
-            self.is_slow = true;
         } else if proven {
             self.inflights.proven(now, append_timeout);
             self.restart(Mode::Replicate, self.matched.next());
@@ -318,22 +469,23 @@ impl Progress {
     /// Returns true if a reject of the append after `previous` shows a gap in the current stream.
     pub(crate) fn is_gap(&self, previous: Cursor) -> bool {
         match self.mode {
-            Mode::Probe => self.probed == previous && !self.is_idle(),
+            Mode::Probe { previous: sent, .. } => sent == Some(previous),
             Mode::Replicate | Mode::Delegate(_) => {
                 previous.index > self.matched && self.inflights.has_append_ending_at(previous.index)
             }
-            Mode::Behind | Mode::Stage(_) => false,
+            Mode::Behind { .. } | Mode::Stage(_) => false,
         }
     }
 
     /// Delegates the entries up to `upto`. Returns false if that was already tried for this gap,
     /// or if the follower's link keeps failing.
-    pub(crate) fn delegate(&mut self, upto: Index) -> bool {
-        self.is_replaying = true;
-        let untried = self.matched >= self.delegated_upto;
-        let delegates = untried && self.interrupted_replays < INTERRUPTED_REPLAYS;
+    pub(super) fn delegate(&mut self, upto: Index) -> bool {
+        self.replays.is_running = true;
+        let untried = self.matched >= self.replays.delegated_upto;
+        let delegates = untried && self.replays.interrupted < INTERRUPTED_REPLAYS;
         if delegates {
-            (self.mode, self.delegated_upto) = (Mode::Delegate(upto), upto);
+            self.mode = Mode::Delegate(upto);
+            self.replays.delegated_upto = upto;
             self.inflights.reset_timeout();
         }
         delegates
@@ -350,17 +502,18 @@ impl Progress {
     }
 
     /// Restarts the timer of the delegated appends, whose entries are arriving at the follower.
-    pub(crate) fn on_replaying(&mut self, now: Time) {
+    pub(super) fn on_replaying(&mut self, now: Time) {
         if matches!(self.mode, Mode::Delegate(_)) {
             self.inflights.restart_timer(now);
         }
     }
 
     /// Returns to normal appends once the delegated ones are acknowledged.
-    pub(crate) fn stop_delegating(&mut self) {
-        self.mode = match self.is_idle() {
-            true => Mode::Replicate,
-            false => Mode::Delegate(self.next.previous()),
+    pub(super) fn stop_delegating(&mut self) {
+        self.mode = if self.is_idle() {
+            Mode::Replicate
+        } else {
+            Mode::Delegate(self.next.previous())
         };
     }
 
@@ -368,69 +521,85 @@ impl Progress {
     ///
     /// The follower repeats its request for each `Behind` that was still on its way. The first
     /// entries are then in flight, and the check for lost entries covers them.
-    pub(crate) fn stage(&mut self, anchor: Cursor) {
-        let has_begun = (self.mode, self.staged) == (Mode::Stage(anchor), anchor.index);
-        if std::mem::replace(&mut self.staged_in, self.stream_id) == self.stream_id && has_begun {
+    pub(super) fn stage(&mut self, anchor: Cursor) {
+        if let Mode::Stage(staged) = self.mode
+            && staged.stream_id == self.stream_id
+            && staged.anchor == anchor
+            && staged.upto == anchor.index
+        {
             return;
         }
-        self.staged = anchor.index;
-        self.restart(Mode::Stage(anchor), anchor.index.next());
+        let staged = Staged {
+            anchor,
+            upto: anchor.index,
+            checked: Index(0),
+            stream_id: self.stream_id,
+        };
+        self.restart(Mode::Stage(staged), anchor.index.next());
     }
 
     /// Returns the last staged index, if the follower is staging and nothing is left to send.
     pub(crate) fn silent_stage(&self, last: Index) -> Option<Index> {
-        let silent = matches!(self.mode, Mode::Stage(_)) && self.is_idle() && self.next > last;
-        silent.then_some(self.staged)
+        match self.mode {
+            Mode::Stage(staged) if self.is_idle() && self.next > last => Some(staged.upto),
+            _ => None,
+        }
     }
 
     /// Handles a `Staged` response.
-    pub(crate) fn staged(&mut self, upto: Index, now: Time, append_timeout: Duration) {
-        if matches!(self.mode, Mode::Stage(_)) {
-            // An answer without progress means that the follower has dropped an append after a gap.
-            let has_gap = upto == self.staged && upto < self.checked;
-            self.staged = self.staged.max(upto);
-            self.inflights.answered(upto, now, append_timeout);
-            if has_gap {
-                self.restart(self.mode, self.staged.next());
-            }
+    pub(super) fn staged(&mut self, upto: Index, now: Time, append_timeout: Duration) {
+        let Mode::Stage(staged) = &mut self.mode else {
+            return;
+        };
+        // An answer without progress means that the follower has dropped an append after a gap.
+        let has_gap = upto == staged.upto && upto < staged.checked;
+        staged.upto = staged.upto.max(upto);
+        self.inflights.answered(upto, now, append_timeout);
+        if has_gap {
+            staged.checked = Index(0);
+            self.restart(self.mode, upto.next());
         }
     }
 
     /// Stops sending entries, because the follower must restore a snapshot.
-    pub(crate) fn fall_behind(&mut self, last: Index) {
+    pub(super) fn fall_behind(&mut self, last: Index) {
         // The ack of an append that is still in flight must not count as the end of a restore.
         let in_flight = (self.mode == Mode::Replicate).then(|| self.next.previous());
-        self.behind_at = self.matched.max(in_flight.unwrap_or_default());
+        let reachable = self.matched.max(in_flight.unwrap_or_default());
         self.requested = last;
         self.inflights.stop_waiting();
         // The entries after the snapshot are a backlog, which would fill a large window at once.
         self.inflights.start_small();
-        self.restart(Mode::Behind, self.next);
+        self.restart(Mode::Behind { reachable }, self.next);
     }
 
     /// Handles a timeout: makes the next append a check for lost entries.
-    pub(crate) fn check_for_loss(&mut self) {
+    pub(super) fn check_for_loss(&mut self) {
         match self.mode {
-            Mode::Probe => self.restart(Mode::Probe, self.probed.index.next()),
-            Mode::Replicate => self.restart(Mode::Probe, self.next),
+            Mode::Probe { previous, .. } => {
+                self.probe(previous.map_or(self.next, |sent| sent.index.next()));
+            }
+            Mode::Replicate => self.probe(self.next),
             // The missing entries come from another member, on a link that the check cannot test.
-            Mode::Delegate(_) => self.restart(Mode::Probe, self.matched.next()),
+            Mode::Delegate(_) => self.probe(self.matched.next()),
             Mode::Stage(_) => {}
-            Mode::Behind => return,
+            Mode::Behind { .. } => return,
         }
         self.check_due = true;
     }
 
     /// Like [`Self::check_for_loss`], for a follower that answers heartbeats. Its entries are
     /// probably still arriving, so the next ones stay in the log for up to `limit`.
-    pub(crate) fn check_slow_follower(&mut self, now: Time, limit: Duration) {
+    pub(super) fn check_slow_follower(&mut self, now: Time, limit: Duration) {
         let was_pinning = self.needs().is_some();
         self.check_for_loss();
-        self.is_slow = was_pinning && self.inflights.waited(now) < limit;
+        if let Mode::Probe { is_slow, .. } = &mut self.mode {
+            *is_slow = was_pinning && self.inflights.waited(now) < limit;
+        }
     }
 
     /// Returns true, at most once per `every`, if `Behind` should be repeated.
-    pub(crate) fn behind_due(&mut self, now: Time, every: Duration) -> bool {
+    pub(super) fn behind_due(&mut self, now: Time, every: Duration) -> bool {
         let due = now.since(self.told_behind) >= every;
         if due {
             self.told_behind = now;
@@ -442,9 +611,45 @@ impl Progress {
     pub(crate) fn needs(&self) -> Option<Index> {
         match self.mode {
             Mode::Replicate | Mode::Delegate(_) => Some(self.matched.next()),
-            Mode::Stage(_) => Some(self.staged.next()),
-            Mode::Probe if self.is_slow => Some(self.matched.next()),
-            Mode::Probe | Mode::Behind => None,
+            Mode::Stage(staged) => Some(staged.upto.next()),
+            Mode::Probe { is_slow, .. } => is_slow.then(|| self.matched.next()),
+            Mode::Behind { .. } => None,
+        }
+    }
+
+    /// A planted bug: takes a restored snapshot to be as recent as the request for it.
+    pub(super) fn assume_requested_snapshot(&mut self) {
+        self.matched = self.matched.max(self.requested);
+        self.restart(Mode::Replicate, self.matched.next());
+    }
+
+    /// A planted bug: forgets the confirmed read sequence.
+    pub(in crate::raft) fn forget_confirmation(&mut self) {
+        self.read = 0;
+    }
+
+    /// Checks the progress against the leader's log, which ends at `last`.
+    pub(super) fn check_invariants(&self, last: Index) -> Checked {
+        ensure(
+            self.matched <= last && self.next <= last.next(),
+            "the match index and the next index are within the leader's log",
+        )?;
+        let (appends, _) = self.in_flight();
+        match self.mode {
+            Mode::Probe { previous, .. } => ensure(
+                appends == usize::from(previous.is_some()),
+                "only the latest probe is in flight",
+            ),
+            Mode::Replicate => ensure(self.matched < self.next, "no matched entry is sent again"),
+            Mode::Delegate(upto) => ensure(
+                self.matched < self.next && upto <= last,
+                "only unmatched entries of the log are delegated",
+            ),
+            Mode::Behind { .. } => ensure(appends == 0, "a follower that is behind gets no append"),
+            Mode::Stage(staged) => ensure(
+                staged.anchor.index <= staged.upto && staged.anchor.index < self.next,
+                "only entries after the anchor are staged",
+            ),
         }
     }
 }

@@ -9,11 +9,7 @@ use std::{collections::VecDeque, time::Duration};
 use super::{
     super::{
         Raft,
-        replication::{
-            heartbeat::aligned,
-            progress::{Mode, Progress},
-        },
-        role::RoleState,
+        replication::{heartbeat::aligned, progress::Progress},
     },
     shape::{Node, Shape, fan_out},
 };
@@ -77,14 +73,20 @@ pub(crate) struct Branch {
 
 /// The leader's recent commit indexes, oldest first.
 #[derive(Clone, Hash, Debug, Default)]
-pub(in crate::raft) struct CommitTimes(VecDeque<(Time, Index)>);
+pub(in crate::raft) struct CommitTimes(VecDeque<CommitSample>);
+
+#[derive(Clone, Copy, Hash, Debug)]
+struct CommitSample {
+    at: Time,
+    commit: Index,
+}
 
 impl Branch {
     /// Returns the parent from which the learner has confirmed that it gets its entries.
     #[inline]
     pub(in crate::raft) fn confirmed_parent(&self) -> Option<Member> {
         let is_confirmed = |parent: &Member| {
-            (self.status).is_some_and(|it| it.parent == Some(*parent) && it.is_accepted)
+            (self.status).is_some_and(|status| status.parent == Some(*parent) && status.is_accepted)
         };
         self.parent.filter(is_confirmed)
     }
@@ -97,12 +99,15 @@ impl Branch {
 
     /// Starts again for a new stream, in which the learner reports the parent that it has.
     pub(in crate::raft) fn relink(&mut self) {
-        (self.parent, self.revision, self.status) = (None, 0, None);
+        self.parent = None;
+        self.revision = 0;
+        self.status = None;
     }
 
     #[inline]
     pub(in crate::raft) fn note_ack(&mut self, now: Time) {
-        (self.unanswered, self.acked_at) = (None, now);
+        self.unanswered = None;
+        self.acked_at = now;
     }
 
     /// Returns true if a heartbeat must be sent now, and records it.
@@ -126,17 +131,22 @@ impl Branch {
     }
 
     fn answer(&self) -> Option<TreeStatus> {
-        self.status.filter(|it| it.revision == self.revision)
+        self.status
+            .filter(|status| status.revision == self.revision)
     }
 
     fn assign(&mut self, now: Time, parent: Option<Member>) {
-        (self.parent, self.since, self.repeat_at) = (parent, now, now);
+        self.parent = parent;
+        self.since = now;
+        self.repeat_at = now;
         self.revision += 1;
     }
 
     /// Returns true if the learner has given its parent up, or has not reached it in time.
     fn has_failed(&self, now: Time) -> bool {
-        let is_given_up = self.answer().is_some_and(|it| it.parent != self.parent);
+        let is_given_up = self
+            .answer()
+            .is_some_and(|status| status.parent != self.parent);
         let is_unreached = self.confirmed_parent().is_none() && now.since(self.since) >= TRIAL;
         self.parent.is_some() && (is_given_up || is_unreached)
     }
@@ -147,7 +157,7 @@ impl Branch {
             self.failures = 0;
         }
         self.failures += 1;
-        self.avoided.extend(self.parent.map(|it| it.peer));
+        self.avoided.extend(self.parent.map(|parent| parent.peer));
         self.avoided
             .drain(..self.avoided.len().saturating_sub(AVOIDED));
         if let Some(doublings) = self.failures.checked_sub(3) {
@@ -166,18 +176,19 @@ impl Raft {
         status: TreeStatus,
         out: &mut Outbox,
     ) {
-        let progress = self.progress_mut(from);
-        let Some(progress) = progress.filter(|it| it.stream_id == status.stream_id) else {
+        let progress = self.role.progress_mut(from);
+        let Some(progress) = progress.filter(|progress| progress.stream_id() == status.stream_id)
+        else {
             return;
         };
         let branch = &mut progress.branch;
         if branch
             .status
-            .is_some_and(|it| it.revision > status.revision)
+            .is_some_and(|known| known.revision > status.revision)
         {
             return;
         }
-        if branch.status.replace(status).map(|it| it.unchecked) != Some(status.unchecked) {
+        if branch.status.replace(status).map(|known| known.unchecked) != Some(status.unchecked) {
             branch.check_at = now;
         }
         if branch.revision == 0 && (status.parent.is_some() || status.unchecked.is_some()) {
@@ -188,36 +199,45 @@ impl Raft {
 
     /// Has `member` leave its parent and check its relayed entries, so that it can be promoted.
     pub(in crate::raft) fn prepare_promotion(&mut self, now: Time, member: Member) {
-        let progress = self.progress_mut(member);
-        if let Some(progress) = progress.filter(|it| it.branch.status.is_some()) {
+        let progress = self.role.progress_mut(member);
+        if let Some(progress) = progress.filter(|progress| progress.branch.status.is_some()) {
             progress.branch.promote_until = now.after(SETTLING);
         }
     }
 
     /// Returns true if every entry of `member` is known to be the leader's.
     pub(in crate::raft) fn has_checked_log(&self, member: Member) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         let is_skipped = self.planted.has_bug(Bug::RelayedLogUnchecked);
-        let is_checked =
-            |it: TreeStatus| it.parent.is_none() && (it.unchecked.is_none() || is_skipped);
+        let is_checked = |status: TreeStatus| {
+            status.parent.is_none() && (status.unchecked.is_none() || is_skipped)
+        };
         leader
             .followers
             .get(&member)
-            .is_some_and(|it| match it.branch.status {
+            .is_some_and(|progress| match progress.branch.status {
                 // The member of a small group reports only if there is something to check.
                 None => !self.is_sparse() || !self.knows_tree(member),
-                Some(_) => it.branch.parent.is_none() && it.branch.answer().is_some_and(is_checked),
+                Some(_) => {
+                    progress.branch.parent.is_none()
+                        && progress.branch.answer().is_some_and(is_checked)
+                }
             })
     }
 
     /// On the leader, at each heartbeat: repairs the tree, and sends the assignments that are due.
     pub(in crate::raft) fn tick_tree(&mut self, now: Time, out: &mut Outbox) {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return;
         };
-        if !self.is_sparse() && leader.followers.values().all(|it| it.branch.revision == 0) {
+        if !self.is_sparse()
+            && leader
+                .followers
+                .values()
+                .all(|progress| progress.branch.revision == 0)
+        {
             return;
         }
         let members = Vec::from_iter(leader.followers.keys().copied());
@@ -231,10 +251,11 @@ impl Raft {
             shape.nodes[*at].takes_children = false;
         }
         shape.improve();
-        let plan = Vec::from_iter(shape.nodes.iter().map(|it| (it.parent, it.is_late)));
+        let plan = Vec::from_iter(shape.nodes.iter().map(|node| (node.parent, node.is_late)));
         for (at, (parent, is_late)) in plan.into_iter().enumerate() {
-            let (member, parent) = (members[at], parent.map(|it| members[it]));
+            let (member, parent) = (members[at], parent.map(|position| members[position]));
             if let Some(progress) = self
+                .role
                 .progress_mut(member)
                 .filter(|_| bottlenecks.contains(&at))
             {
@@ -247,25 +268,30 @@ impl Raft {
 
     /// Samples the commit index, counts skipped heartbeats as answered, and drops failed parents.
     fn observe_followers(&mut self, now: Time) {
-        let RoleState::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return;
         };
         let samples = &mut leader.commit_times.0;
-        let is_new = |it: &(Time, Index)| now.since(it.0) >= ROUND && it.1 < self.commit;
+        let is_new = |sample: &CommitSample| {
+            now.since(sample.at) >= ROUND && sample.commit < self.commit.index()
+        };
         if samples.back().is_none_or(is_new) {
-            samples.push_back((now, self.commit));
+            samples.push_back(CommitSample {
+                at: now,
+                commit: self.commit.index(),
+            });
             samples.drain(..samples.len().saturating_sub(SAMPLES));
         }
-        for (member, progress) in &mut leader.followers {
-            let (branch, round_trip) = (&mut progress.branch, self.timeouts.round_trip_to(*member));
-            if branch.confirmed_parent().is_some()
-                && branch
-                    .unanswered
-                    .is_none_or(|at| now.since(at) <= round_trip)
-                && now.since(progress.last_contact) <= self.profile.heartbeat * 2
+        for (member, progress) in leader.followers.iter_mut() {
+            let round_trip = self.timeouts.round_trip_to(*member);
+            let unanswered = progress.branch.unanswered;
+            if progress.branch.confirmed_parent().is_some()
+                && unanswered.is_none_or(|at| now.since(at) <= round_trip)
+                && now.since(progress.last_contact()) <= self.profile.heartbeat * 2
             {
-                progress.last_contact = now;
+                progress.assume_contact(now);
             }
+            let branch = &mut progress.branch;
             if branch.has_failed(now) {
                 branch.note_failure(now);
                 branch.assign(now, None);
@@ -279,19 +305,21 @@ impl Raft {
     fn shape(&self, now: Time, members: &[Member]) -> Shape<'_> {
         let configuration = self.configurations.latest().1;
         // A voter of an earlier release could lead, and would promote without a check.
-        let is_off = |it: &Member| {
-            (self.directory).lacks(it.peer, Capabilities::REPLICATION_TREE)
-                || self.profile_of(*it).is_some_and(|it| it.disables_tree)
+        let is_off = |voter: &Member| {
+            self.peers.lacks(voter.peer, Capabilities::REPLICATION_TREE)
+                || self
+                    .profile_of(*voter)
+                    .is_some_and(|profile| profile.disables_tree)
         };
         let is_on = configuration.learners.len() > limits::FEW_LEARNERS
             && !configuration.voters.iter().any(is_off);
-        let followers = match &self.role {
-            RoleState::Leader(leader) => Some(leader.followers.iter()),
-            _ => None,
-        };
-        let node = |(member, progress): (&Member, &Progress)| match is_on {
-            true => self.node(now, *member, progress, members),
-            false => Node::default(),
+        let followers = self.role.leader().map(|leader| leader.followers.iter());
+        let node = |(member, progress): (&Member, &Progress)| {
+            if is_on {
+                self.node(now, *member, progress, members)
+            } else {
+                Node::default()
+            }
         };
         Shape {
             nodes: followers.into_iter().flatten().map(node).collect(),
@@ -301,27 +329,28 @@ impl Raft {
     }
 
     fn node(&self, now: Time, member: Member, progress: &Progress, all: &[Member]) -> Node<'_> {
-        let (branch, profile) = (&progress.branch, self.profile_of(member));
+        let branch = &progress.branch;
+        let profile = self.profile_of(member);
         let votes = self.configurations.latest().1.is_voter(member);
         let follows = self.knows_tree(member)
-            && now.since(progress.last_contact) < self.profile.election_max
-            && !matches!(progress.mode, Mode::Behind | Mode::Stage(_))
-            && !progress.stateless;
-        let is_settled = progress.mode == Mode::Replicate
-            && now.since(progress.stable_since) >= self.profile.heartbeat * 4;
+            && now.since(progress.last_contact()) < self.profile.election_max
+            && !progress.is_restoring()
+            && !progress.stateless();
+        let is_settled = progress.is_replicating()
+            && now.since(progress.stable_since()) >= self.profile.heartbeat * 4;
         let is_trusted = votes
-            || !self.untrusted.contains(&member.peer)
+            || self.peers.is_trusted(member.peer)
             || self.planted.has_bug(Bug::UntrustedParent);
         let serves = follows
             && is_trusted
-            && (self.linked.binary_search(&member).is_ok() || self.tunnels.contains_key(&member))
+            && self.peers.has_path(member)
             && profile.is_some_and(MemberProfile::takes_children)
-            && !self.leaves.contains_key(&member.peer);
+            && !self.has_asked_to_leave(member.peer);
         let is_child = follows
             && !votes
             && now >= branch.promote_until
-            && profile.is_some_and(|it| !it.disables_tree);
-        let is_expected = !progress.spoke && now.since(progress.stable_since) < SETTLING;
+            && profile.is_some_and(|profile| !profile.disables_tree);
+        let is_expected = !progress.spoke() && now.since(progress.stable_since()) < SETTLING;
         let has_had_time = branch.parent.is_none() || now.since(branch.since) >= SETTLING;
         // Until this leader has committed an entry, an earlier one's promotion may still prevail.
         let may_move = is_child
@@ -330,15 +359,18 @@ impl Raft {
             && has_had_time
             && branch.status.is_some()
             && now >= branch.move_at;
-        let position = |peer: &PeerId| all.binary_search_by_key(peer, |it| it.peer).ok();
-        let positions = |peers: &mut dyn Iterator<Item = &PeerId>| match may_move {
-            true => peers.filter_map(position).collect(),
-            false => Vec::new(),
+        let position = |peer: &PeerId| all.binary_search_by_key(peer, |other| other.peer).ok();
+        let positions = |peers: &mut dyn Iterator<Item = &PeerId>| {
+            if may_move {
+                peers.filter_map(position).collect()
+            } else {
+                Vec::new()
+            }
         };
         let parent = branch.parent.filter(|_| is_child);
         Node {
-            parent: parent.and_then(|it| all.binary_search(&it).ok()),
-            zone: profile.and_then(|it| it.zone.as_deref()),
+            parent: parent.and_then(|parent| all.binary_search(&parent).ok()),
+            zone: profile.and_then(|profile| profile.zone.as_deref()),
             keeps_children: serves || is_expected,
             takes_children: serves && is_settled && now >= branch.serve_at,
             is_late: self.is_late(member, progress),
@@ -350,13 +382,14 @@ impl Raft {
 
     /// Returns true if `member` lacked, at its last ack, an entry that was committed long before.
     pub(in crate::raft) fn is_late(&self, member: Member, progress: &Progress) -> bool {
-        let RoleState::Leader(leader) = &self.role else {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         let samples = &leader.commit_times.0;
-        let lacked = samples.get(samples.partition_point(|it| it.1 <= progress.matched));
+        let lacked =
+            samples.get(samples.partition_point(|sample| sample.commit <= progress.matched()));
         let limit = LATE + self.timeouts.round_trip_to(member) * 4;
-        lacked.is_some_and(|it| progress.branch.acked_at.since(it.0) > limit)
+        lacked.is_some_and(|sample| progress.branch.acked_at.since(sample.at) > limit)
     }
 
     /// Records the parent that was chosen for `member`, and sends the assignment until the learner
@@ -373,9 +406,11 @@ impl Raft {
         let heartbeat = self.profile.heartbeat;
         let slack = (ROUND.max(heartbeat) * 2 - heartbeat).min(limits::IDLE_SLACK);
         let repeat_at = now.after(self.append_timeout() + self.timeouts.round_trip_to(member));
-        let Some(progress) = self.progress_mut(member) else {
+        let Some(progress) = self.role.progress_mut(member) else {
             return;
         };
+        let stream_id = progress.stream_id();
+        let has_answered = progress.versions().is_some();
         let branch = &mut progress.branch;
         if branch.parent != parent {
             if is_late && branch.parent.is_some() && parent.is_some() {
@@ -384,12 +419,12 @@ impl Raft {
             }
             branch.assign(now, parent);
         }
-        let is_unknown = must_report && branch.status.is_none() && progress.versions.is_some();
+        let is_unknown = must_report && branch.status.is_none() && has_answered;
         let is_due = is_unknown || branch.is_pending() || (is_late && parent.is_some());
         if is_due && now >= branch.repeat_at {
             branch.repeat_at = repeat_at;
             let assignment = Assignment {
-                stream_id: progress.stream_id,
+                stream_id,
                 revision: branch.revision,
                 parent,
                 slack_ms: slack.as_millis() as u32,
@@ -399,13 +434,6 @@ impl Raft {
     }
 
     fn knows_tree(&self, member: Member) -> bool {
-        (self.directory).has(member.peer, Capabilities::REPLICATION_TREE)
-    }
-
-    fn progress_mut(&mut self, member: Member) -> Option<&mut Progress> {
-        match &mut self.role {
-            RoleState::Leader(leader) => leader.followers.get_mut(&member),
-            _ => None,
-        }
+        self.peers.has(member.peer, Capabilities::REPLICATION_TREE)
     }
 }

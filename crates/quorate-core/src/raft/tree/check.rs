@@ -4,12 +4,8 @@
 //! word. The leader sends the hash of one slice per round trip. Entries that either side has
 //! compacted are part of the state, which the comparison of digests covers.
 
-use super::super::{
-    Raft,
-    log::Log,
-    replication::{delegate::hash, progress::Mode},
-    role::RoleState,
-};
+use super::super::{Raft, log::Log, replication::delegate::hash};
+use super::Unchecked;
 use crate::{
     cursor::{Cursor, Index},
     entries::Entries,
@@ -25,12 +21,10 @@ const SLICE_BYTES: usize = 4 << 20;
 impl Raft {
     /// Returns the part of the local log that must be checked before this peer votes.
     pub(super) fn unchecked_range(&self) -> Option<(Index, Index)> {
-        let (after, upto) = self.tree.unchecked?;
-        let range = (
-            after.max(self.log.base().index),
-            upto.min(self.log.last().index),
-        );
-        (range.0 < range.1).then_some(range)
+        let unchecked = self.tree.unchecked?;
+        let after = unchecked.after.max(self.log.base().index);
+        let upto = unchecked.upto.min(self.log.last().index);
+        (after < upto).then_some((after, upto))
     }
 
     /// Returns true if the log has unchecked entries, and a parent has sent some since the start.
@@ -41,16 +35,15 @@ impl Raft {
     /// Returns true if this learner must refuse a vote, because `leader` cannot check its entries.
     pub(in crate::raft) fn refuses_promotion(&self, leader: Member) -> bool {
         self.has_unchecked_entries()
-            && (self.directory).lacks(leader.peer, Capabilities::REPLICATION_TREE)
+            && self
+                .peers
+                .lacks(leader.peer, Capabilities::REPLICATION_TREE)
     }
 
     /// On the leader: sends a learner that is to be promoted the hash of its next unchecked slice.
     pub(super) fn send_check(&mut self, now: Time, member: Member, out: &mut Outbox) {
         let again_at = now.after(self.append_timeout() + self.timeouts.round_trip_to(member));
-        let RoleState::Leader(leader) = &mut self.role else {
-            return;
-        };
-        let Some(progress) = leader.followers.get_mut(&member) else {
+        let Some(progress) = self.role.progress_mut(member) else {
             return;
         };
         let Some((after, upto)) = progress.branch.due_check(now) else {
@@ -58,15 +51,16 @@ impl Raft {
         };
         let after = after.max(self.log.base().index);
         let term = self.log.term_at(after);
-        let is_matched = progress.mode == Mode::Replicate && after <= progress.matched;
+        let is_matched = progress.is_replicating() && after <= progress.matched();
         let Some(term) = term.filter(|_| is_matched) else {
             return;
         };
-        let count = upto.min(progress.matched).since(after);
-        let (previous, entries) = (Cursor::new(term, after), slice(&self.log, after, count));
+        let count = upto.min(progress.matched()).since(after);
+        let previous = Cursor::new(term, after);
+        let entries = slice(&self.log, after, count);
         progress.branch.check_at = again_at;
         let check = TreeMessage::Check {
-            stream_id: progress.stream_id,
+            stream_id: progress.stream_id(),
             previous,
             last: Index(after.0 + entries.len() as u64),
             hash: hash(previous, &entries),
@@ -83,8 +77,8 @@ impl Raft {
         out: &mut Outbox,
     ) {
         self.tree.ask_for_status();
-        let is_held = previous.index >= self.log.base().index && last <= self.matched;
-        let Some((after, upto)) = self.tree.unchecked.filter(|_| is_held) else {
+        let is_held = previous.index >= self.log.base().index && last <= self.stream.matched();
+        let Some(Unchecked { after, upto }) = self.tree.unchecked.filter(|_| is_held) else {
             return;
         };
         let entries = slice(&self.log, previous.index, last.since(previous.index));
@@ -95,7 +89,10 @@ impl Raft {
         }
         out.mark("tree.checked");
         let is_done = last >= upto.min(self.log.last().index);
-        self.tree.unchecked = (!is_done).then_some((after.max(last), upto));
+        self.tree.unchecked = (!is_done).then_some(Unchecked {
+            after: after.max(last),
+            upto,
+        });
     }
 }
 

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use super::super::{Raft, role::Cause};
+use super::Unchecked;
 use crate::{
     cursor::Index,
     event::Role,
@@ -41,7 +42,10 @@ pub(super) struct Subscription {
 impl Raft {
     /// Returns the member that this learner has as its parent, or is about to have.
     pub(crate) fn parent(&self) -> Option<Member> {
-        self.tree.subscription.as_ref().map(|it| it.parent)
+        self.tree
+            .subscription
+            .as_ref()
+            .map(|subscription| subscription.parent)
     }
 
     /// Returns the time that the leader's heartbeats may be further apart for this peer.
@@ -50,16 +54,17 @@ impl Raft {
         self.parent().map_or(Duration::ZERO, |_| self.tree.slack)
     }
 
-    pub(super) fn on_assign(&mut self, now: Time, it: Assignment, out: &mut Outbox) {
+    pub(super) fn on_assign(&mut self, now: Time, assignment: Assignment, out: &mut Outbox) {
         self.tree.ask_for_status();
-        if it.revision <= self.assignment_revision() {
+        if assignment.revision <= self.assignment_revision() {
             return;
         }
-        self.tree.assigned = (it.stream_id, it.revision);
-        self.tree.slack = Duration::from_millis(it.slack_ms.into()).min(limits::IDLE_SLACK);
-        if self.parent() != it.parent {
+        self.tree.assigned_in = assignment.stream_id;
+        self.tree.revision = assignment.revision;
+        self.tree.slack = Duration::from_millis(assignment.slack_ms.into()).min(limits::IDLE_SLACK);
+        if self.parent() != assignment.parent {
             self.leave_parent(out);
-            self.tree.subscription = it.parent.map(|parent| Subscription {
+            self.tree.subscription = assignment.parent.map(|parent| Subscription {
                 parent,
                 id: self.random.draw(Purpose::Run),
                 is_accepted: false,
@@ -72,9 +77,8 @@ impl Raft {
     }
 
     fn assignment_revision(&self) -> u64 {
-        let (stream_id, revision) = self.tree.assigned;
-        if stream_id == self.stream_id {
-            revision
+        if self.tree.assigned_in == self.stream.id() {
+            self.tree.revision
         } else {
             0
         }
@@ -88,7 +92,7 @@ impl Raft {
 
     fn subscription(&mut self, parent: Member, id: u64) -> Option<&mut Subscription> {
         let subscription = self.tree.subscription.as_mut();
-        subscription.filter(|it| (it.parent, it.id) == (parent, id))
+        subscription.filter(|current| (current.parent, current.id) == (parent, id))
     }
 
     pub(super) fn on_subscribed(
@@ -99,7 +103,10 @@ impl Raft {
         out: &mut Outbox,
     ) {
         match self.subscription(from, id) {
-            Some(it) if is_accepted => (it.is_accepted, it.asked) = (true, None),
+            Some(subscription) if is_accepted => {
+                subscription.is_accepted = true;
+                subscription.asked = None;
+            }
             Some(_) => self.leave_parent(out),
             None => {}
         }
@@ -108,17 +115,15 @@ impl Raft {
     /// Records that data of `peer` is arriving. A large entry may delay a parent's answer.
     pub(in crate::raft) fn on_parent_traffic(&mut self, peer: PeerId) {
         let subscription = self.tree.subscription.as_mut();
-        if let Some(subscription) = subscription.filter(|it| it.parent.peer == peer) {
+        if let Some(subscription) = subscription.filter(|current| current.parent.peer == peer) {
             subscription.asked = None;
         }
     }
 
     /// Handles the committed entries that a parent sends.
     pub(crate) fn on_relayed(&mut self, now: Time, from: Member, append: Append, out: &mut Outbox) {
-        let (id, may_take) = (
-            append.run,
-            self.may_have_parent() && self.poisoned.is_none(),
-        );
+        let id = append.run;
+        let may_take = self.may_have_parent() && !self.health.is_poisoned();
         if !may_take || self.subscription(from, id).is_none() {
             return out.tree(from, TreeMessage::Unsubscribe { id });
         }
@@ -126,24 +131,27 @@ impl Raft {
             return;
         }
         // A leader of an earlier term may lack these entries, so they must not count in its stream.
-        if append.term > self.hard_state.term {
+        if append.term > self.hard_state.term() {
             out.mark("tree.term_from_parent");
             self.become_follower(now, Cause::HigherTerm, append.term, None, out);
         }
-        let has_gap = append.previous.index > self.commit;
+        let has_gap = append.previous.index > self.commit.index();
         let has_room = !self.disk.is_full() && self.append_room() > 0;
         let new_id = (has_gap || !has_room).then(|| self.random.draw(Purpose::Run));
         let Some(subscription) = self.subscription(from, id) else {
             return;
         };
-        (subscription.is_accepted, subscription.asked) = (true, None);
+        subscription.is_accepted = true;
+        subscription.asked = None;
         if let Some(new_id) = new_id {
-            (subscription.id, subscription.asked) = (new_id, Some(now));
+            subscription.id = new_id;
+            subscription.asked = Some(now);
             subscription.ask_at = Some(if has_room { now } else { now.after(ASK_AFTER) });
             return out.mark("tree.entries_lost");
         }
         if !append.entries.is_empty() {
-            (subscription.ask_at, subscription.is_ack_due) = (None, true);
+            subscription.ask_at = None;
+            subscription.is_ack_due = true;
             self.take_relayed(from, append, out);
         }
     }
@@ -156,56 +164,67 @@ impl Raft {
         if !self.log.matches(previous) || !self.append_after(from, previous, &entries, out) {
             return self.leave_parent(out);
         }
-        if end > self.commit {
+        if end > self.commit.index() {
             out.mark("tree.entries_relayed");
-            let (after, upto) = self.tree.unchecked.unwrap_or((self.commit, end));
-            self.tree.unchecked = Some((after.min(self.commit), upto.max(end)));
-            (self.commit, self.tree.has_relayed) = (end, true);
+            let after = self.commit.index();
+            let unchecked = self
+                .tree
+                .unchecked
+                .get_or_insert(Unchecked { after, upto: end });
+            unchecked.after = unchecked.after.min(after);
+            unchecked.upto = unchecked.upto.max(end);
+            self.tree.has_relayed = true;
+            self.commit.raise(end);
         }
-        self.matched = self.matched.max(end);
-        self.reported_commit = self.reported_commit.max(end);
+        self.stream.extend_match(end);
+        self.commit.note_reported(end);
     }
 
     /// A restore needs the leader's stream, in which the entries after its anchor are staged.
     fn may_have_parent(&self) -> bool {
         self.role() == Role::Follower
             && !self.configurations.votes()
-            && !self.left
-            && self.staging.is_none()
+            && !self.has_left()
+            && !self.restore.is_staging()
     }
 
     /// Acknowledges the parent's entries, asks for missing ones, or gives the parent up.
     pub(super) fn settle_subscription(&mut self, now: Time, out: &mut Outbox) {
-        let is_released =
-            |it: Member| (self.directory).lacks(it.peer, Capabilities::REPLICATION_TREE);
+        let is_released = |leader: Member| {
+            self.peers
+                .lacks(leader.peer, Capabilities::REPLICATION_TREE)
+        };
         let is_wanted = self.may_have_parent()
-            && self.leader != self.parent()
-            && !self.leader.is_some_and(is_released);
-        let (after, lags) = (self.commit, self.reported_commit > self.commit);
-        let Some(it) = &mut self.tree.subscription else {
+            && self.leader() != self.parent()
+            && !self.leader().is_some_and(is_released);
+        let after = self.commit.index();
+        let lags = self.commit.reported() > self.commit.index();
+        let Some(subscription) = &mut self.tree.subscription else {
             return;
         };
-        let (parent, id) = (it.parent, it.id);
-        let is_linked = self.linked.binary_search(&parent).is_ok();
+        let (parent, id) = (subscription.parent, subscription.id);
+        let is_linked = self.peers.is_linked(parent);
         let silence = SILENCE + self.timeouts.round_trip_to(parent) * 4;
-        let is_silent = it.asked.is_some_and(|at| now.since(at) >= silence);
-        if !is_wanted || is_silent || (it.is_accepted && !is_linked) {
+        let is_silent = subscription
+            .asked
+            .is_some_and(|at| now.since(at) >= silence);
+        if !is_wanted || is_silent || (subscription.is_accepted && !is_linked) {
             out.mark("tree.parent_given_up");
             return self.leave_parent(out);
         }
-        if std::mem::take(&mut it.is_ack_due) {
+        if std::mem::take(&mut subscription.is_ack_due) {
             out.tree(parent, TreeMessage::Received { id, upto: after });
         }
-        if it.is_accepted && !lags && it.asked.is_none() {
-            it.ask_at = None;
+        if subscription.is_accepted && !lags && subscription.asked.is_none() {
+            subscription.ask_at = None;
         }
-        if is_linked && it.ask_at.take_if(|at| *at <= now).is_some() {
+        if is_linked && subscription.ask_at.take_if(|at| *at <= now).is_some() {
             out.mark("tree.parent_asked");
-            it.asked.get_or_insert(now);
+            subscription.asked.get_or_insert(now);
             out.tree(parent, TreeMessage::Subscribe { id, after });
         }
-        if lags || it.asked.is_some() {
-            it.ask_at.get_or_insert(now.after(ASK_AFTER));
+        if lags || subscription.asked.is_some() {
+            subscription.ask_at.get_or_insert(now.after(ASK_AFTER));
         }
     }
 
@@ -220,14 +239,14 @@ impl Raft {
         tree.unchecked.take_if(|_| self.configurations.votes());
         let subscription = self.tree.subscription.as_ref();
         let status = TreeStatus {
-            stream_id: self.stream_id,
+            stream_id: self.stream.id(),
             revision: self.assignment_revision(),
             parent: self.parent(),
-            is_accepted: subscription.is_some_and(|it| it.is_accepted),
+            is_accepted: subscription.is_some_and(|subscription| subscription.is_accepted),
             unchecked: self.unchecked_range().filter(|_| subscription.is_none()),
         };
         let is_new = self.tree.reported.replace(status) != Some(status);
-        if is_new || (status.revision == 0 && self.ack_due) {
+        if is_new || (status.revision == 0 && self.stream.is_ack_due()) {
             out.tree(leader, TreeMessage::Status(status));
         }
         self.tree.is_asked = status.parent.is_some() || status.unchecked.is_some();

@@ -8,10 +8,11 @@ use super::super::{
     replication::inflights::{Inflights, timeout_for},
 };
 use crate::{
-    canary::Bug,
+    canary::{Bug, PartBug},
     cursor::{Cursor, Index},
     entries::Entries,
     id::Member,
+    invariant::{Checked, ensure},
     limits,
     outbox::Outbox,
     time::Time,
@@ -30,6 +31,15 @@ pub(super) struct Child {
     inflights: Inflights,
 }
 
+impl Child {
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure(
+            self.received <= self.sent,
+            "a parent continues after the entries that its child has",
+        )
+    }
+}
+
 impl Raft {
     pub(super) fn on_subscribe(
         &mut self,
@@ -43,7 +53,11 @@ impl Raft {
         let has_room = children.len() < limits::CHILDREN || children.contains_key(&from);
         let is_accepted = has_room && self.may_relay_to(from) && after >= self.log.base().index;
         out.tree(from, TreeMessage::Subscribed { id, is_accepted });
-        let known = self.tree.children.remove(&from).filter(|it| it.id == id);
+        let known = self
+            .tree
+            .children
+            .remove(&from)
+            .filter(|child| child.id == id);
         if !is_accepted {
             return out.mark("tree.subscription_refused");
         }
@@ -61,15 +75,28 @@ impl Raft {
 
     pub(super) fn on_received(&mut self, now: Time, from: Member, id: u64, upto: Index) {
         let timeout = self.append_timeout();
-        if let Some(child) = self.tree.children.get_mut(&from).filter(|it| it.id == id) {
-            (child.sent, child.received) = (child.sent.max(upto), child.received.max(upto));
-            let timeout = timeout_for(child.sent < self.commit, timeout);
+        if let Some(child) = self
+            .tree
+            .children
+            .get_mut(&from)
+            .filter(|child| child.id == id)
+        {
+            child.received = child.received.max(upto);
+            if !self.planted.has_part_bug(PartBug::ParentResends) {
+                child.sent = child.sent.max(upto);
+            }
+            let timeout = timeout_for(child.sent < self.commit.index(), timeout);
             child.inflights.answered(upto, now, timeout);
         }
     }
 
     pub(super) fn on_unsubscribe(&mut self, from: Member, id: u64) {
-        if self.tree.children.get(&from).is_some_and(|it| it.id == id) {
+        if self
+            .tree
+            .children
+            .get(&from)
+            .is_some_and(|child| child.id == id)
+        {
             self.tree.children.remove(&from);
             self.force_compaction_check();
         }
@@ -93,20 +120,21 @@ impl Raft {
 
     fn relay_to(&self, now: Time, member: Member, child: &mut Child, out: &mut Outbox) {
         // A checkpoint may have raised the commit index in a term that this peer has forgotten.
-        let upto = match self.planted.has_bug(Bug::UncommittedRelayed) {
-            true => self.log.last().index,
-            false => self.commit.min(self.reported_commit),
+        let upto = if self.planted.has_bug(Bug::UncommittedRelayed) {
+            self.log.last().index
+        } else {
+            self.commit.index().min(self.commit.reported())
         };
         let mut send = |before: Index, entries: Entries| {
             let append = self.log.term_at(before).map(|term| Append {
-                term: self.hard_state.term,
+                term: self.hard_state.term(),
                 run: child.id,
                 previous: Cursor::new(term, before),
                 commit: upto,
                 read: 0,
                 entries,
             });
-            out.relayed.extend(append.map(|it| (member, it)));
+            out.relayed.extend(append.map(|append| (member, append)));
         };
         if std::mem::take(&mut child.is_probed) {
             send(child.sent.min(upto), Entries::default());
@@ -123,15 +151,19 @@ impl Raft {
 
     fn may_relay_to(&self, member: Member) -> bool {
         !self.is_leader()
-            && !self.left
+            && !self.has_left()
             && self.serves_clients()
-            && self.directory.own.takes_children()
-            && self.linked.binary_search(&member).is_ok()
+            && self.peers.directory().own.takes_children()
+            && self.peers.is_linked(member)
             && self.configurations.latest().1.is_learner(member)
     }
 
     /// Returns the last index that all children have.
     pub(in crate::raft) fn received_by_children(&self) -> Option<Index> {
-        self.tree.children.values().map(|it| it.received).min()
+        self.tree
+            .children
+            .values()
+            .map(|child| child.received)
+            .min()
     }
 }

@@ -49,10 +49,10 @@ impl Shape<'_> {
     /// Removes the parents that cannot stay, and gives a parent to each member that needs one.
     pub(super) fn improve(&mut self) {
         let mut children = self.prune();
-        let mut waiting = Vec::from_iter((0..self.nodes.len()).map(|it| self.needs_parent(it)));
+        let mut waiting = Vec::from_iter((0..self.nodes.len()).map(|at| self.needs_parent(at)));
         // A member that finds no parent stays with the leader, and is then a parent for the rest.
-        let mut order = Vec::from_iter((0..waiting.len()).filter(|it| waiting[*it]));
-        order.sort_by_key(|it| Reverse((children[*it], self.nodes[*it].takes_children)));
+        let mut order = Vec::from_iter((0..waiting.len()).filter(|at| waiting[*at]));
+        order.sort_by_key(|at| Reverse((children[*at], self.nodes[*at].takes_children)));
         for child in order {
             if let Some(parent) = self.best_parent(child, &children, &waiting) {
                 if let Some(old) = self.nodes[child].parent.replace(parent) {
@@ -68,7 +68,7 @@ impl Shape<'_> {
     /// Moves one member up, if a parent of its zone has room at least two levels higher. Failures
     /// would otherwise leave the tree deeper each time.
     fn lift(&mut self, children: &[usize], waiting: &mut [bool]) {
-        let depths = Vec::from_iter((0..self.nodes.len()).map(|it| self.path(it).count()));
+        let depths = Vec::from_iter((0..self.nodes.len()).map(|at| self.path(at).count()));
         let mut highest = BTreeMap::new();
         for (at, node) in self.nodes.iter().enumerate() {
             if node.takes_children && !node.is_late && children[at] < self.fan_out {
@@ -80,11 +80,11 @@ impl Shape<'_> {
             let node = &self.nodes[*at];
             let has_room = highest
                 .get(&node.zone)
-                .is_some_and(|it| it + 3 <= depths[*at]);
+                .is_some_and(|depth| depth + 3 <= depths[*at]);
             has_room && node.may_move && !node.is_late && node.avoided.is_empty()
         };
         let deep = (0..self.nodes.len()).filter(is_deep);
-        if let Some(child) = deep.min_by_key(|it| depths[*it]) {
+        if let Some(child) = deep.min_by_key(|at| depths[*at]) {
             waiting[child] = true;
             let parent = self.best_parent(child, children, waiting);
             self.nodes[child].parent = parent.or(self.nodes[child].parent);
@@ -95,18 +95,18 @@ impl Shape<'_> {
     pub(super) fn is_bottleneck(&self, parent: usize) -> bool {
         !self.nodes[parent].is_late
             && self.children(parent).count() > 1
-            && self.children(parent).all(|it| it.is_late)
+            && self.children(parent).all(|child| child.is_late)
     }
 
     fn children(&self, parent: usize) -> impl Iterator<Item = &Node<'_>> {
         self.nodes
             .iter()
-            .filter(move |it| it.parent == Some(parent))
+            .filter(move |child| child.parent == Some(parent))
     }
 
     /// Returns `node` and its ancestors, but no more than one beyond the deepest allowed path.
     fn path(&self, node: usize) -> impl Iterator<Item = usize> {
-        std::iter::successors(Some(node), |it| self.nodes[*it].parent).take(MAX_DEPTH + 1)
+        std::iter::successors(Some(node), |at| self.nodes[*at].parent).take(MAX_DEPTH + 1)
     }
 
     /// Enforces the bounds. Returns the number of each node's children.
@@ -132,12 +132,18 @@ impl Shape<'_> {
     /// member are late too, so only the first level below the cause moves.
     fn needs_parent(&self, child: usize) -> bool {
         let node = &self.nodes[child];
-        let is_late = |it: usize| self.nodes[it].is_late;
-        let is_cause = |parent: usize| match is_late(parent) {
-            true => !self.nodes[parent].parent.is_some_and(is_late),
-            false => self.children(parent).all(|it| it.is_late),
+        let is_late = |at: usize| self.nodes[at].is_late;
+        let is_cause = |parent: usize| {
+            if is_late(parent) {
+                !self.nodes[parent].parent.is_some_and(is_late)
+            } else {
+                self.children(parent).all(|sibling| sibling.is_late)
+            }
         };
-        node.may_move && node.parent.is_none_or(|it| node.is_late && is_cause(it))
+        node.may_move
+            && node
+                .parent
+                .is_none_or(|parent| node.is_late && is_cause(parent))
     }
 
     /// Returns the best parent that is neither below `child` nor below a member that is `waiting`.
@@ -152,9 +158,9 @@ impl Shape<'_> {
                 && node.parent != Some(at)
                 && !node.avoided.contains(&at)
                 && at != child
-                && !(is_checked && self.path(at).any(|it| waiting[it]));
-            let depth = Some(at).filter(|_| is_able).map(|it| self.path(it).count());
-            let depth = depth.filter(|it| *it < MAX_DEPTH)?;
+                && !(is_checked && self.path(at).any(|ancestor| waiting[ancestor]));
+            let depth = Some(at).filter(|_| is_able).map(|at| self.path(at).count());
+            let depth = depth.filter(|depth| *depth < MAX_DEPTH)?;
             let is_new = !node.linked.contains(&at);
             Some((parent.zone != node.zone, depth, is_new, children[at], at))
         };
@@ -186,15 +192,15 @@ mod tests {
     }
 
     fn parents(shape: &Shape<'_>) -> Vec<Option<usize>> {
-        shape.nodes.iter().map(|it| it.parent).collect()
+        shape.nodes.iter().map(|node| node.parent).collect()
     }
 
     #[test]
     fn the_largest_group_is_shallow_and_the_leader_feeds_only_voters_or_one_learner() {
         for (voters, direct, depth) in [(1, 1, 9), (3, 2, 8), (5, 4, 4)] {
             let shape = shape(voters, limits::LEARNERS);
-            let depths = (0..shape.nodes.len()).map(|it| shape.path(it).count());
-            assert_eq!(depths.clone().filter(|it| *it == 1).count(), direct);
+            let depths = (0..shape.nodes.len()).map(|at| shape.path(at).count());
+            assert_eq!(depths.clone().filter(|depth| *depth == 1).count(), direct);
             assert_eq!(depths.max(), Some(depth));
         }
     }
@@ -203,10 +209,14 @@ mod tests {
     fn entries_enter_each_zone_once() {
         let mut shape = shape(3, 30);
         for (at, node) in shape.nodes.iter_mut().enumerate() {
-            (node.parent, node.zone) = (None, Some(["a", "b", "c"][at % 3]));
+            node.parent = None;
+            node.zone = Some(["a", "b", "c"][at % 3]);
         }
         shape.improve();
-        let crosses = |it: &&Node<'_>| it.parent.is_some_and(|at| shape.nodes[at].zone != it.zone);
+        let crosses = |node: &&Node<'_>| {
+            node.parent
+                .is_some_and(|at| shape.nodes[at].zone != node.zone)
+        };
         assert_eq!(shape.nodes.iter().filter(crosses).count(), 1);
     }
 
@@ -215,14 +225,14 @@ mod tests {
         let mut shape = shape(3, 28);
         let before = parents(&shape);
         for at in 0..shape.nodes.len() {
-            let is_below = shape.path(at).any(|it| it == 2);
+            let is_below = shape.path(at).any(|ancestor| ancestor == 2);
             shape.nodes[at].is_late = is_below;
         }
         shape.improve();
         let moved = (0..before.len()).filter(|at| shape.nodes[*at].parent != before[*at]);
         assert_eq!(Vec::from_iter(moved.map(|at| before[at])), [Some(2); 2]);
         let before = parents(&shape);
-        shape.nodes.iter_mut().for_each(|it| it.is_late = true);
+        shape.nodes.iter_mut().for_each(|node| node.is_late = true);
         shape.improve();
         assert_eq!(parents(&shape), before);
     }
@@ -247,7 +257,7 @@ mod tests {
             shape.nodes[at].parent = Some(at - 1);
         }
         (0..8).for_each(|_| shape.improve());
-        assert!((0..10).all(|it| shape.path(it).count() <= 4));
+        assert!((0..10).all(|at| shape.path(at).count() <= 4));
     }
 
     proptest! {
@@ -258,7 +268,8 @@ mod tests {
             let mut shape = shape(3, 38);
             for (node, (parent, serves)) in shape.nodes.iter_mut().zip(inherited).skip(2) {
                 node.parent = (parent < 40).then_some(parent);
-                (node.keeps_children, node.takes_children) = (serves, serves);
+                node.keeps_children = serves;
+                node.takes_children = serves;
             }
             (0..200).for_each(|_| shape.improve());
             let settled = parents(&shape);

@@ -178,7 +178,7 @@ impl Provider {
             .kept
             .get(&request.anchor)
             .filter(|snapshot| snapshot.digest.is_some() && now < snapshot.used.after(self.ttl));
-        let whole = snapshot.and_then(|it| it.size).map(|(len, _)| len);
+        let whole = snapshot.and_then(|kept| kept.size).map(|size| size.items);
         let partial = self.restoring.filter(|(at, _)| *at == request.anchor);
         let len = whole.or(partial.map(|(_, len)| len));
         let len = len.ok_or(Refusal::UnknownAnchor)?;

@@ -25,10 +25,7 @@ impl Provider {
         let Some(snapshot) = snapshot.filter(|it| it.digest == Some(digest)) else {
             return;
         };
-        if snapshot
-            .size
-            .is_some_and(|(items, _)| ranks == [(0, items)])
-        {
+        if snapshot.size.is_some_and(|size| ranks == [(0, size.items)]) {
             return;
         }
         snapshot.used = now;

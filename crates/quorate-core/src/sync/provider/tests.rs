@@ -531,7 +531,7 @@ proptest! {
         ),
     ) {
         let mut peer = Peer::with(0, 20);
-        peer.provider.kept.get_mut(&at(20)).unwrap().size = Some((len, len));
+        peer.provider.kept.get_mut(&at(20)).unwrap().size = Some(Amount { items: len, bytes: len });
         let (mut time, mut expires) = (0, 10_000);
         for (start, end, max_items, max_bytes, served, wait) in fetches {
             time += wait;

@@ -22,6 +22,7 @@ use crate::{
     limits,
     selection::{Query, Selection},
     state_op::Part,
+    sync::sources::Amount,
     sync::{
         SyncOut,
         missing::OutlineRequest,
@@ -256,12 +257,12 @@ impl Restore {
                 }
                 (None, _) => Ranges::of(0, u64::MAX),
             };
-            let (items, bytes) = load.source.batch;
+            let Amount { items, bytes } = load.source.batch;
             let bytes = bytes.min(sources.window.fetch_bytes());
             let bytes = sources.limiter.portion(bytes);
             let items = items.min((bytes / average).max(1));
-            let size = (items, RUN_BYTES / average);
-            if let Some(part) = self.missing.take_within(&ranks, size, &reserved) {
+            let apart = RUN_BYTES / average;
+            if let Some(part) = self.missing.take_within(&ranks, items, apart, &reserved) {
                 return Some(Request {
                     to,
                     part,

@@ -7,12 +7,17 @@ use bytes::Bytes;
 
 use super::{Phase, Session};
 use crate::{
+    canary::PartBug,
     cursor::Cursor,
     event::{GroupEvent, Refusal},
     id::{Member, SessionId},
     selection::{Comparison, Query},
     state_op::{FetchId, StateOp, Verdict},
-    sync::{SyncOut, missing::Kept, restore::back_off},
+    sync::{
+        SyncOut,
+        missing::{Kept, LargeValue, ResumePoint},
+        restore::back_off,
+    },
     time::Time,
     wire::SyncMessage,
 };
@@ -103,17 +108,20 @@ impl Session {
         };
         let (from, part, sample) = (ended.from, ended.part, ended.sample);
         let query = ended.selection.as_ref().map(|selection| selection.query);
+        let planted = self.offers.planted;
         let answers = match verdict {
+            Verdict::Kept { .. } if planted.has_part_bug(PartBug::ChunkForgotten) => true,
             Verdict::Kept {
                 items,
                 unfinished,
                 pieces,
                 bytes,
             } if query.is_none() => {
+                let large_value = |(rank, pieces)| LargeValue { rank, pieces };
                 let kept = Kept {
-                    items,
-                    unfinished,
-                    pieces,
+                    items: items.0..items.1,
+                    unfinished: unfinished.map(|(rank, offset)| ResumePoint { rank, offset }),
+                    large_values: pieces.into_iter().map(large_value).collect(),
                 };
                 let (new, answers) = restore.keep(part, &kept);
                 out.extend((new > 0).then(|| restored_range(from, items)));

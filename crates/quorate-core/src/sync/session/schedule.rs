@@ -306,8 +306,8 @@ impl Session {
         self.brought |= bytes > 0 || items > 0;
         self.sources.on_answer(from, sample);
         if let Some(source) = self.sources.get_mut(from) {
-            source.brought.0 = source.brought.0.saturating_add(items);
-            source.brought.1 = source.brought.1.saturating_add(bytes);
+            source.brought.items = source.brought.items.saturating_add(items);
+            source.brought.bytes = source.brought.bytes.saturating_add(bytes);
         }
         if let Some(restore) = &self.restore {
             if restore.swarm.holds(from).is_some() {

@@ -2,7 +2,7 @@
 
 use super::families::{AnyFamily, Family};
 use crate::scenario::Scenario;
-use quorate_core::{Bug, Canary};
+use quorate_core::{Bug, Canary, unstable::PartBug};
 
 impl AnyFamily {
     /// Returns the family that exposes `bug`.
@@ -10,7 +10,10 @@ impl AnyFamily {
         match bug {
             Bug::Canary(canary) => Self::Family(family_of(canary)),
             Bug::StaleVoteCounted | Bug::StaleLeaderAccepted => Self::LateTerms,
-            Bug::RemovedPromoted => Self::RemoveMembers,
+            Bug::RemovedPromoted
+            | Bug::Part(PartBug::ProposedChangeWaits | PartBug::FormerMemberFollowed) => {
+                Self::RemoveMembers
+            }
             Bug::TokenWithoutEpoch => Self::Recovery,
             Bug::ElectionRenewsLeases | Bug::StaleLeaderExpires | Bug::ExpiresWithoutQuorum => {
                 Self::Leases
@@ -25,7 +28,10 @@ impl AnyFamily {
             Bug::UncommittedRelayed
             | Bug::RelayedLogUnchecked
             | Bug::UntrustedParent
-            | Bug::ParentCycle => Self::DyingParents,
+            | Bug::ParentCycle
+            | Bug::Part(PartBug::ParentResends) => Self::DyingParents,
+            Bug::Part(PartBug::DeposedDropsReads) => Self::Family(Family::PauseReads),
+            Bug::Part(PartBug::ChunkForgotten) => Self::Crowd,
             _ => Self::Family(Family::General),
         }
     }

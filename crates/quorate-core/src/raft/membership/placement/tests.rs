@@ -36,21 +36,33 @@ fn group<'a>(members: &[Candidate<'a>], voters: usize, target: usize) -> Placeme
 fn settle(group: &mut Placement<'_>) -> Vec<u8> {
     for _ in 0..100 {
         let Some(change) = group.next_change() else {
-            let mut voters = Vec::from_iter(group.voters.iter().map(|it| it.member.peer.0[0]));
+            let mut voters =
+                Vec::from_iter(group.voters.iter().map(|voter| voter.member.peer.0[0]));
             voters.sort_unstable();
             return voters;
         };
         let (old, new) = change.parts();
-        let leaving = Vec::from_iter(group.voters.extract_if(.., |it| Some(it.member) == old));
-        let entering = Vec::from_iter(group.ready.extract_if(.., |it| new.contains(&it.member)));
-        for old in leaving.iter().filter(|it| !group.gone.contains(&it.member)) {
+        let leaving = Vec::from_iter(
+            group
+                .voters
+                .extract_if(.., |voter| Some(voter.member) == old),
+        );
+        let entering = Vec::from_iter(
+            group
+                .ready
+                .extract_if(.., |learner| new.contains(&learner.member)),
+        );
+        for old in leaving
+            .iter()
+            .filter(|voter| !group.gone.contains(&voter.member))
+        {
             assert!(!old.is_pinned && (!old.is_durable || entering[0].is_durable));
             group.ready.push(*old);
         }
-        group.gone.retain(|it| Some(*it) != old);
+        group.gone.retain(|voter| Some(*voter) != old);
         group.voters.extend(&entering);
         for new in &entering {
-            assert!(group.voters.iter().all(|it| group.reach(it, new)));
+            assert!(group.voters.iter().all(|voter| group.reach(voter, new)));
         }
     }
     panic!("the voters keep changing");
@@ -58,7 +70,11 @@ fn settle(group: &mut Placement<'_>) -> Vec<u8> {
 
 fn cut(group: &mut Placement<'_>, pairs: &[(u8, u8)]) {
     let of = |(one, other): &(u8, u8)| pair(PeerId([*one; 32]), PeerId([*other; 32]));
-    group.unreachable = pairs.iter().filter(|it| it.0 != it.1).map(of).collect();
+    group.unreachable = pairs
+        .iter()
+        .filter(|pair| pair.0 != pair.1)
+        .map(of)
+        .collect();
 }
 
 #[test]
@@ -80,7 +96,7 @@ fn each_criterion_outweighs_the_later_ones() {
     assert_eq!(third(&members, &[]), 5);
     members[2..6]
         .iter_mut()
-        .for_each(|it| it.is_durable = false);
+        .for_each(|candidate| candidate.is_durable = false);
     assert_eq!(third(&members, &[]), 6);
 }
 
@@ -94,16 +110,24 @@ fn two_learners_are_promoted_together_only_if_they_reach_each_other() {
 
 #[test]
 fn a_member_without_a_zone_takes_no_vote_from_a_server() {
-    let zones = [0, 0, 1, 1, 2, 3, 3].map(|it| ZONES[it]);
-    let members = Vec::from_iter((0..).zip(zones).map(|(it, zone)| candidate(it, zone)));
+    let zones = [0, 0, 1, 1, 2, 3, 3].map(|number| ZONES[number]);
+    let members = Vec::from_iter(
+        (0..)
+            .zip(zones)
+            .map(|(number, zone)| candidate(number, zone)),
+    );
     assert_eq!(group(&members, 5, 5).next_change(), None);
 }
 
 #[test]
 fn of_equal_voters_the_preferred_leader_keeps_its_vote() {
-    let zones = [0, 0, 1, 2].map(|it| ZONES[it]);
+    let zones = [0, 0, 1, 2].map(|number| ZONES[number]);
     for preferred in [0, 1] {
-        let mut members = Vec::from_iter((0..).zip(zones).map(|(it, zone)| candidate(it, zone)));
+        let mut members = Vec::from_iter(
+            (0..)
+                .zip(zones)
+                .map(|(number, zone)| candidate(number, zone)),
+        );
         members[usize::from(preferred)].leadership.0 = 1;
         assert_eq!(settle(&mut group(&members, 3, 3)), [preferred, 2, 3]);
     }
@@ -119,7 +143,7 @@ proptest! {
         let members = Vec::from_iter(order.iter().map(of));
         let voters = settle(&mut group(&members, target, target));
         for zone in 0..3 {
-            prop_assert!(voters.iter().filter(|it| *it % 3 == zone).count() <= target / 2);
+            prop_assert!(voters.iter().filter(|number| *number % 3 == zone).count() <= target / 2);
         }
     }
 

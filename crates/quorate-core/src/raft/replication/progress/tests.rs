@@ -16,12 +16,12 @@ fn streaming() -> Progress {
 fn a_probe_is_one_append_at_a_time() {
     let mut one = Progress::new(7, Index(5), Time(1));
     assert!(one.has_room());
-    one.probed = Cursor::new(Term(1), Index(4));
+    one.note_previous(Cursor::new(Term(1), Index(4)));
     one.sent(Index(4), 0, Time(1), MAX_TIMEOUT);
     assert!(!one.has_room());
     // An ack from before the probe proves no match.
     one.acked(Index(3), Index(0), Time(2), MAX_TIMEOUT);
-    assert_eq!(one.mode, Mode::Probe);
+    assert!(one.is_probing());
     one.acked(Index(4), Index(0), Time(3), MAX_TIMEOUT);
     assert_eq!((one.mode, one.next), (Mode::Replicate, Index(5)));
 }
@@ -29,6 +29,7 @@ fn a_probe_is_one_append_at_a_time() {
 #[test]
 fn neither_a_heartbeat_ack_nor_a_late_reject_resends_a_probes_entries() {
     let mut one = Progress::new(7, Index(1), Time(1));
+    one.note_previous(Cursor::ZERO);
     one.sent(Index(9), 10, Time(1), MAX_TIMEOUT);
     one.acked(Index(0), Index(0), Time(2), MAX_TIMEOUT);
     assert_eq!((one.mode, one.next), (Mode::Replicate, Index(10)));
@@ -45,15 +46,17 @@ fn a_timeout_sends_an_empty_probe_after_the_entries_in_flight_and_backs_off() {
     assert!(!one.timed_out(Time(first.0 - 1)));
     assert!(one.timed_out(first));
     one.check_for_loss();
-    assert_eq!((one.mode, one.next), (Mode::Probe, Index(10)));
+    assert!(one.is_probing());
+    assert_eq!(one.next, Index(10));
     assert!(one.is_due(Index(9)) && !one.may_carry(1));
-    one.probed = Cursor::new(Term(1), Index(9));
+    one.note_previous(Cursor::new(Term(1), Index(9)));
     one.sent(Index(9), 0, first, MAX_TIMEOUT);
     assert!(!one.timed_out(first.after(MAX_TIMEOUT)));
     assert!(one.timed_out(first.after(MAX_TIMEOUT * 2)));
     // An ack for a part of the entries must not restart the stream before the rest.
     one.acked(Index(6), Index(0), first, MAX_TIMEOUT);
-    assert_eq!((one.mode, one.matched), (Mode::Probe, Index(6)));
+    assert!(one.is_probing());
+    assert_eq!(one.matched, Index(6));
     one.acked(Index(9), Index(0), first, MAX_TIMEOUT);
     assert_eq!((one.mode, one.next), (Mode::Replicate, Index(10)));
 }
@@ -94,7 +97,8 @@ fn a_follower_that_begins_its_conversation_anew_is_asked_again() {
     assert_eq!(one.mode, Mode::Replicate);
     one.acked(Index(10), Index(0), Time(4), MAX_TIMEOUT);
     one.acked(Index(0), Index(0), Time(5), MAX_TIMEOUT);
-    assert_eq!((one.mode, one.next), (Mode::Probe, Index(11)));
+    assert!(one.is_probing());
+    assert_eq!(one.next, Index(11));
     assert!(one.is_due(Index(10)));
 }
 
@@ -115,7 +119,7 @@ fn a_replay_that_outages_interrupt_gets_small_appends_and_then_comes_from_the_le
     let mut one = streaming();
     let usual = one.append();
     let reconnect = |one: &mut Progress| {
-        one.relink(one.stream_id + 1, Time(2));
+        one.relink(one.stream_id + 1, Index(5), Time(2));
         one.restart(Mode::Replicate, Index(5));
     };
     assert!(one.delegate(Index(900)));
@@ -162,6 +166,6 @@ fn a_delegated_entry_that_fills_the_window_has_the_link_to_itself() {
 fn staging_resumes_on_a_new_link_with_the_smallest_window() {
     let mut progress = Progress::new(1, Index(1), Time(1));
     progress.stage(Cursor::ZERO);
-    progress.relink(3, Time(2));
+    progress.relink(3, Index(1), Time(2));
     assert_eq!(progress.append(), limits::WINDOW_LEAST / 4);
 }
