@@ -123,7 +123,7 @@ pub(crate) struct Subject<E> {
 }
 
 /// The next changes, or what the subscription reports in their place.
-type Next = Result<GroupBatch, ChangesError>;
+type Item = Result<GroupBatch, ChangesError>;
 
 /// Streams the changes of `subject` from the request's start.
 pub(crate) async fn serve<E: Encoder>(
@@ -149,7 +149,9 @@ pub(crate) async fn serve<E: Encoder>(
     }
     let caller = Caller::of(&request);
     let permit = app.watchers.take(caller.guard().owner())?;
-    let changes = (app.group).watch_encoded(subject.prefix.clone(), Since::Position(start));
+    let changes = app
+        .group
+        .watch_encoded(subject.prefix.clone(), Since::Position(start));
     // The driver answers in order, so after this call it has also answered the subscription.
     app.group.events().await.map_err(|_| ApiError::stopping())?;
     let checked = caller.clone();
@@ -157,26 +159,25 @@ pub(crate) async fn serve<E: Encoder>(
     let socket = request.extensions().get::<Origin>();
     let socket = socket.expect("the server adds the socket").clone();
     socket.expect_acknowledgements();
+    let cache_bytes = SHARED_EVENT_BYTES.min(app.capacity.unsent_bytes / 2);
     let mut watcher = Watcher {
-        changes: changes.in_slices(),
+        phase: Phase::Entries,
         subject,
-        cache: app
-            .events
-            .join(SHARED_EVENT_BYTES.min(app.capacity.unsent_bytes / 2)),
-        takes_ranges: takes_ranges(request.headers()),
-        held: None,
-        is_behind: false,
-        timer: app.idle_watches.add(&app.peer, is_admitted),
+        changes: changes.in_slices(),
+        lookahead: Lookahead::Empty,
+        cache: app.events.join(cache_bytes),
+        client: Client {
+            socket,
+            caller,
+            accepts_ranges: accepts_ranges(request.headers()),
+            was_probed: false,
+        },
         output: Output::default(),
-        seen: start,
-        told: start,
-        reset: None,
+        position: start,
+        last_id: start,
+        timer: app.idle_watches.add(&app.peer, is_admitted),
         last_sent: Instant::now(),
         stalled_since: None,
-        ended: false,
-        socket,
-        caller,
-        probed: false,
         stopping: app.stopping.clone(),
         app: Arc::clone(&app),
         _permit: permit,
@@ -200,7 +201,7 @@ fn respond(watcher: Watcher<impl Encoder>, start: Position) -> Response {
     response
 }
 
-fn takes_ranges(headers: &HeaderMap) -> bool {
+fn accepts_ranges(headers: &HeaderMap) -> bool {
     let values = headers.get_all("quorate-events").into_iter();
     let mut names = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
     names.any(|name| name.trim_ascii() == b"delete_range")
@@ -213,7 +214,7 @@ fn last_event_id(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Returns true if a stream cannot start at the requested position.
-fn refuses(error: &ChangesError) -> bool {
+fn prevents_start(error: &ChangesError) -> bool {
     matches!(
         error,
         ChangesError::Forgotten { .. }
@@ -224,41 +225,67 @@ fn refuses(error: &ChangesError) -> bool {
 
 /// The sending side of one watch.
 struct Watcher<E> {
-    changes: Watch<GroupBatch>,
+    phase: Phase,
     subject: Subject<E>,
-    /// Whether the client knows the event `delete_range`.
-    takes_ranges: bool,
+    changes: Watch<GroupBatch>,
+    lookahead: Lookahead,
+    /// Encoded events, which watches of the same subject share.
     cache: Arc<EventCache>,
-    /// An item that was taken from `changes` and is not in `output` yet.
-    held: Option<Next>,
-    /// Whether the last chunk was full, so that more changes are likely to be ready.
-    is_behind: bool,
-    timer: Arc<Timer>,
+
+    client: Client,
     output: Output,
     /// Every wanted change up to this position has been sent.
-    seen: Position,
-    /// The last id that was sent.
-    told: Position,
-    /// The cursor of the snapshot whose difference is being sent.
-    reset: Option<Cursor>,
+    position: Position,
+    /// The last id that was sent, from which the client would resume.
+    last_id: Position,
+
+    timer: Arc<Timer>,
     last_sent: Instant,
     /// When this watch first saw the peer without a quorum.
     stalled_since: Option<Instant>,
-    /// Whether the stream closes after `output`.
-    ended: bool,
-    socket: Origin,
-    caller: Caller,
-    /// Whether a comment was sent to find out if the client is still reading.
-    probed: bool,
+
     stopping: watch::Receiver<bool>,
     app: Arc<App>,
     _permit: Slot,
 }
 
-/// What woke a watcher.
+/// The state of a watch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The watch sends the changes of log entries, with ids.
+    Entries,
+    /// A `reset` event has announced the snapshot at this cursor. The watch sends the difference
+    /// to that snapshot, without ids, and then returns to `Entries`.
+    Difference(Cursor),
+    /// The `end` event is queued, and the stream closes after it.
+    Ended,
+}
+
+/// A watcher's knowledge of the next item of its subscription.
+enum Lookahead {
+    /// No item was ready.
+    Empty,
+    /// The last chunk was full, so another item is likely to be ready.
+    Likely,
+    /// The item was taken from the subscription, and is not in the output yet.
+    Taken(Item),
+}
+
+/// The receiving side of one watch.
+struct Client {
+    socket: Origin,
+    caller: Caller,
+    /// Whether the client knows the event `delete_range`.
+    accepts_ranges: bool,
+    /// Whether a comment was sent to find out if the client is still reading.
+    was_probed: bool,
+}
+
+/// The reason why a watcher woke.
 enum Wake {
-    Item(Next),
+    Item(Item),
     Idle,
+    /// The client has closed its half of the connection, but may still be reading.
     EndOfInput,
     ClientGone,
     Stopping,
@@ -267,18 +294,18 @@ enum Wake {
 impl<E: Encoder> Watcher<E> {
     /// Queues the first event. Fails if the stream cannot start at its position.
     fn start(&mut self) -> Result<(), ApiError> {
-        let first = self.changes.next().now_or_never();
-        match &first {
-            Some(Some(Err(error))) if refuses(error) => return Err(interrupted(error)),
-            Some(Some(Ok(first)))
-                if !self.takes_ranges && self.encode(first).is_ok_and(|it| it.has_key_range) =>
-            {
-                return Err(range_not_taken());
+        if let Some(ready) = self.changes.next().now_or_never() {
+            let first = ready.ok_or_else(ApiError::stopping)?;
+            let has_range = |batch| self.encode(batch).is_ok_and(|events| events.has_key_range);
+            match &first {
+                Err(error) if prevents_start(error) => return Err(interrupted(error)),
+                Ok(batch) if !self.client.accepts_ranges && has_range(batch) => {
+                    return Err(range_not_accepted());
+                }
+                _ => {}
             }
-            Some(None) => return Err(ApiError::stopping()),
-            _ => {}
+            self.lookahead = Lookahead::Taken(first);
         }
-        self.held = first.flatten();
         self.send_position();
         Ok(())
     }
@@ -288,32 +315,34 @@ impl<E: Encoder> Watcher<E> {
         loop {
             self.output.seal();
             for chunk in self.output.sealed.drain(..) {
-                let chunk = self.app.backlog.track(chunk, self.socket.close());
+                let chunk = self.app.backlog.track(chunk, self.client.socket.close());
                 self.output.ready.push_back(chunk);
             }
             if let Some(chunk) = self.output.ready.pop_front() {
                 self.last_sent = Instant::now();
                 return Some(chunk);
             }
-            if self.ended {
+            if self.phase == Phase::Ended {
                 return None;
             }
             let wake = self.wait().await;
             // The timer wakes an idle watch within a second once this check would fail.
-            if let Err(cause) = self.caller.confirm(WATCH_STALL).await {
+            if let Err(cause) = self.client.caller.confirm(WATCH_STALL).await {
                 self.end(&cause);
                 continue;
             }
             match wake {
                 Wake::Item(Ok(changes)) => {
                     self.subject.encoder.prepare(&self.app).await;
-                    self.send_changes(changes);
+                    if let Err(cause) = self.send_changes(changes) {
+                        self.end(&cause);
+                    }
                 }
                 Wake::Item(Err(ChangesError::Lagged(anchor))) => self.send_reset(anchor).await?,
                 Wake::Item(Err(error)) => self.end(&interrupted(&error)),
-                Wake::Idle => self.idle(),
+                Wake::Idle => self.on_idle(),
                 Wake::EndOfInput => {
-                    self.probed = true;
+                    self.client.was_probed = true;
                     self.output.push(KEEP_ALIVE);
                 }
                 Wake::ClientGone => return None,
@@ -323,81 +352,93 @@ impl<E: Encoder> Watcher<E> {
     }
 
     async fn wait(&mut self) -> Wake {
-        if mem::take(&mut self.is_behind) || self.held.is_some() {
+        if !matches!(self.lookahead, Lookahead::Empty) {
             // Working off a backlog must not keep Raft from this thread.
             yield_now().await;
         }
-        if let Some(item) = self.held.take() {
+        if let Lookahead::Taken(item) = mem::replace(&mut self.lookahead, Lookahead::Empty) {
             return Wake::Item(item);
         }
-        // A pending difference and a stall are looked at in every check.
-        let is_waiting = self.reset.is_some() || self.stalled_since.is_some();
-        // The check that follows this time is the last before the client expects a sign of life.
-        let alive = self.last_sent + (WATCH_ALIVE - WATCH_CHECK);
-        let due = if is_waiting { self.last_sent } else { alive };
+        let due = if self.phase == Phase::Entries && self.stalled_since.is_none() {
+            // The first check after this time is the last before the client expects a keep-alive.
+            self.last_sent + (WATCH_ALIVE - WATCH_CHECK)
+        } else {
+            // A difference or a stall can end without an item, so every check wakes the watch.
+            self.last_sent
+        };
         tokio::select! {
             change = self.changes.next() => match change {
                 Some(change) => Wake::Item(change),
                 None => Wake::Stopping,
             },
             _ = self.stopping.wait_for(|stopping| *stopping) => Wake::Stopping,
-            () = self.socket.end_of_input(), if !self.probed => Wake::EndOfInput,
-            () = self.socket.reset() => Wake::ClientGone,
+            () = self.client.socket.end_of_input(), if !self.client.was_probed => Wake::EndOfInput,
+            () = self.client.socket.reset() => Wake::ClientGone,
             () = self.timer.wait(due) => Wake::Idle,
         }
     }
 
-    fn next_without_waiting(&mut self) -> Option<Next> {
-        self.changes.next().now_or_never().flatten()
+    /// Takes the next item into `lookahead` without waiting. Returns false if none is ready.
+    fn look_ahead(&mut self) -> bool {
+        let Some(item) = self.changes.next().now_or_never().flatten() else {
+            return false;
+        };
+        self.lookahead = Lookahead::Taken(item);
+        true
     }
 
-    /// Sends the changes of one entry and of those that are ready after it, up to about one chunk.
-    fn send_changes(&mut self, mut batch: GroupBatch) {
+    /// Sends `batch` and the batches that are ready after it, up to about one chunk.
+    fn send_changes(&mut self, mut batch: GroupBatch) -> Result<(), ApiError> {
         self.stalled_since = None;
         let mut bytes = 0;
-        loop {
-            // A difference without wanted changes has no last slice, so the next entry ends it.
-            if let Some(anchor) = self.reset.filter(|anchor| *anchor != batch.cursor) {
-                self.end_difference(anchor);
-            }
-            let encoded = match self.encode(&batch) {
-                Ok(it) if it.has_key_range && !self.takes_ranges => {
-                    return self.end(&range_not_taken());
-                }
-                Ok(encoded) => encoded,
-                Err(error) => return self.end(&interrupted(&error)),
-            };
-            if encoded.has_drop {
-                self.subject.encoder.note_drop();
-            }
-            let is_difference = self.reset == Some(batch.cursor);
-            if !is_difference && !encoded.events.is_empty() {
-                self.seen.cursor = batch.cursor;
-                self.told = self.seen;
-            }
-            bytes += encoded.events.len();
-            self.output.push(encoded.events);
-            if is_difference && !batch.partial {
-                self.end_difference(batch.cursor);
-            }
+        self.lookahead = loop {
+            bytes += self.send_batch(&batch)?;
             // The next entry stays in its queue, where a limit applies if the client stalls.
             if bytes >= CHUNK_BYTES {
-                return self.is_behind = true;
+                break Lookahead::Likely;
             }
-            match self.next_without_waiting() {
+            match self.changes.next().now_or_never().flatten() {
                 Some(Ok(next)) if !self.subject.encoder.is_stale() => batch = next,
-                next => return self.held = next,
+                Some(item) => break Lookahead::Taken(item),
+                None => break Lookahead::Empty,
             }
+        };
+        Ok(())
+    }
+
+    /// Sends one entry, or one slice of a difference. Returns the size of its events in bytes.
+    fn send_batch(&mut self, batch: &GroupBatch) -> Result<usize, ApiError> {
+        // A difference without wanted changes has no last slice, so the next entry ends it.
+        if let Phase::Difference(anchor) = self.phase
+            && anchor != batch.cursor
+        {
+            self.end_difference(anchor);
         }
+        let encoded = self.encode(batch).map_err(|error| interrupted(&error))?;
+        if encoded.has_key_range && !self.client.accepts_ranges {
+            return Err(range_not_accepted());
+        }
+        if encoded.has_drop {
+            self.subject.encoder.note_drop();
+        }
+        let bytes = encoded.events.len();
+        self.output.push(encoded.events);
+        match self.phase {
+            Phase::Entries if bytes > 0 => {
+                self.position.cursor = batch.cursor;
+                self.last_id = self.position;
+            }
+            Phase::Difference(anchor) if !batch.partial => self.end_difference(anchor),
+            _ => {}
+        }
+        Ok(bytes)
     }
 
     /// Returns the events of an entry, or of a slice of a difference, which has no id.
     fn encode(&self, batch: &GroupBatch) -> Result<Encoded, ChangesError> {
-        let (subject, entry) = (
-            &self.subject,
-            Position::new(self.seen.genesis, batch.cursor),
-        );
-        let is_difference = self.reset == Some(batch.cursor);
+        let subject = &self.subject;
+        let entry = Position::new(self.position.genesis, batch.cursor);
+        let is_difference = self.phase == Phase::Difference(batch.cursor);
         let id = Id {
             entry,
             slice: is_difference.then(|| changed_keys(batch)),
@@ -416,30 +457,33 @@ impl<E: Encoder> Watcher<E> {
     async fn send_reset(&mut self, anchor: Cursor) -> Option<()> {
         if anchor == Cursor::ZERO {
             // The group has another history now.
-            let (when, old) = (self.app.group.when(), self.seen.genesis);
-            let other = when.holds(|status| status.genesis.is_some_and(|now| now != old));
-            self.seen.genesis = timeout(TIMEOUT, other).await.ok()?.ok()?.genesis?;
+            let old = self.position.genesis;
+            let when = self.app.group.when();
+            let replaced = when.holds(|status| status.genesis.is_some_and(|now| now != old));
+            let status = timeout(TIMEOUT, replaced).await.ok()?.ok()?;
+            self.position.genesis = status.genesis?;
         }
-        self.reset = Some(anchor);
-        self.send_cursor("reset", Position::new(self.seen.genesis, anchor), None);
+        self.phase = Phase::Difference(anchor);
+        self.send_cursor("reset", Position::new(self.position.genesis, anchor), None);
         Some(())
     }
 
     fn end_difference(&mut self, anchor: Cursor) {
-        (self.reset, self.seen.cursor) = (None, anchor);
+        self.phase = Phase::Entries;
+        self.position.cursor = anchor;
         self.send_position();
     }
 
     /// Ends the watch if the peer no longer follows the group, and keeps it alive otherwise.
-    fn idle(&mut self) {
+    fn on_idle(&mut self) {
         if let Err(poisoned) = self.app.check_participating() {
-            return self.end(&poisoned);
+            self.end(&poisoned);
+            return;
         }
-        if let Some(anchor) = self.reset {
+        if let Phase::Difference(anchor) = self.phase {
             // A difference without wanted changes has no last slice. It has ended once the
             // subscription is empty and live again.
-            self.held = self.next_without_waiting();
-            if self.held.is_some() {
+            if self.look_ahead() {
                 return;
             }
             if self.changes.is_live() {
@@ -452,7 +496,8 @@ impl<E: Encoder> Watcher<E> {
                 let since = self.stalled_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= WATCH_STALL {
                     self.send_progress();
-                    return self.end(&stalled(&why));
+                    self.end(&stalled(&why));
+                    return;
                 }
             }
         }
@@ -465,13 +510,13 @@ impl<E: Encoder> Watcher<E> {
     fn send_progress(&mut self) {
         let status = self.app.group.status();
         // If a live stream is empty after the status was read, all applied changes have been sent.
-        self.held = self.next_without_waiting();
-        let same = status.genesis == Some(self.seen.genesis);
-        if same && self.held.is_none() && self.changes.is_live() && self.reset.is_none() {
-            self.seen.cursor = self.seen.cursor.max(status.applied);
+        let is_empty = !self.look_ahead();
+        let is_same_history = status.genesis == Some(self.position.genesis);
+        if is_same_history && is_empty && self.changes.is_live() && self.phase == Phase::Entries {
+            self.position.cursor = self.position.cursor.max(status.applied);
         }
         // During a difference, the client must keep the position from before the reset.
-        if self.told == self.seen || self.reset.is_some() {
+        if self.last_id == self.position || matches!(self.phase, Phase::Difference(_)) {
             self.output.push(KEEP_ALIVE);
         } else {
             self.send_position();
@@ -479,12 +524,13 @@ impl<E: Encoder> Watcher<E> {
     }
 
     fn send_position(&mut self) {
-        self.told = self.seen;
-        self.send_cursor("position", self.seen, Some(self.seen));
+        self.last_id = self.position;
+        self.send_cursor("position", self.position, Some(self.position));
     }
 
     fn send_cursor(&mut self, kind: &str, cursor: Position, id: Option<Position>) {
-        let (mut events, cursor) = (Events::default(), cursor.to_string());
+        let cursor = cursor.to_string();
+        let mut events = Events::default();
         events.push(kind, &PositionEvent { cursor });
         self.output.push(events.finish(id).events);
     }
@@ -492,11 +538,11 @@ impl<E: Encoder> Watcher<E> {
     fn end(&mut self, why: &ApiError) {
         let event = format!("event: end\ndata: {}\n\n", why.to_json());
         self.output.push(event.into());
-        self.ended = true;
+        self.phase = Phase::Ended;
     }
 }
 
-fn range_not_taken() -> ApiError {
+fn range_not_accepted() -> ApiError {
     params::gone(
         "a write deleted too many keys to send them one by one",
         "read the state again and watch from its Quorate-Cursor; or send the header \
@@ -547,13 +593,15 @@ struct Output {
     ready: VecDeque<Bytes>,
     /// The chunks after those.
     sealed: Vec<Bytes>,
+    /// The small parts after the last sealed chunk.
     joined: Vec<u8>,
 }
 
 impl Output {
     fn push(&mut self, part: Bytes) {
         if part.len() < SHARED_CHUNK_BYTES {
-            return self.joined.extend_from_slice(&part);
+            self.joined.extend_from_slice(&part);
+            return;
         }
         self.seal();
         self.sealed.push(part);
