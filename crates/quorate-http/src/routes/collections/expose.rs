@@ -12,6 +12,7 @@ pub trait Expose: Collection {
     const CODEC: Codec;
 }
 
+/// Returns the codec of a collection's types, with the limits that `named` declares.
 pub(crate) fn codec<C: Expose>(named: Named<C>) -> Codec {
     let (bounds, capacity, evict) = named.limits();
     Codec {
@@ -22,21 +23,63 @@ pub(crate) fn codec<C: Expose>(named: Named<C>) -> Codec {
     }
 }
 
-macro_rules! expose {
-    ($($handle:ident<$($type:ident: $field:ident by $codec:ident $($bound:ident)?),*>;)*) => {$(
-        impl<$($type: $($bound +)? Serialize + DeserializeOwned),*> Expose for $handle<$($type),*> {
-            const CODEC: Codec = Codec { $($field: Field::$codec::<$type>(),)* ..Codec::BYTES };
-        }
-    )*};
+impl<K: Key + Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Expose for Map<K, V> {
+    const CODEC: Codec = Codec {
+        key: Field::key::<K>(),
+        value: Field::value::<V>(),
+        ..Codec::BYTES
+    };
 }
 
-expose! {
-    Map<K: key by key Key, V: value by value>;
-    Set<K: key by key Key>;
-    List<V: value by value>;
-    Cell<V: value by value>;
-    Once<V: value by value>;
-    Counter<>;
-    PriorityQueue<K: key by key Key, P: priority by key Key, V: value by value>;
-    Queue<V: value by value>;
+impl<K: Key + Serialize + DeserializeOwned> Expose for Set<K> {
+    const CODEC: Codec = Codec {
+        key: Field::key::<K>(),
+        ..Codec::BYTES
+    };
+}
+
+impl<V: Serialize + DeserializeOwned> Expose for List<V> {
+    const CODEC: Codec = Codec {
+        value: Field::value::<V>(),
+        ..Codec::BYTES
+    };
+}
+
+impl<V: Serialize + DeserializeOwned> Expose for Cell<V> {
+    const CODEC: Codec = Codec {
+        value: Field::value::<V>(),
+        ..Codec::BYTES
+    };
+}
+
+impl<V: Serialize + DeserializeOwned> Expose for Once<V> {
+    const CODEC: Codec = Codec {
+        value: Field::value::<V>(),
+        ..Codec::BYTES
+    };
+}
+
+impl Expose for Counter {
+    const CODEC: Codec = Codec::BYTES;
+}
+
+impl<
+    K: Key + Serialize + DeserializeOwned,
+    P: Key + Serialize + DeserializeOwned,
+    V: Serialize + DeserializeOwned,
+> Expose for PriorityQueue<K, P, V>
+{
+    const CODEC: Codec = Codec {
+        key: Field::key::<K>(),
+        priority: Field::key::<P>(),
+        value: Field::value::<V>(),
+        ..Codec::BYTES
+    };
+}
+
+impl<V: Serialize + DeserializeOwned> Expose for Queue<V> {
+    const CODEC: Codec = Codec {
+        value: Field::value::<V>(),
+        ..Codec::BYTES
+    };
 }
