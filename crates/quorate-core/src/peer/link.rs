@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use self::dialing::Known;
+use self::{dialing::Known, release::LinkUse};
 use super::{
     keys::{Identity, Keys, TlsSession, Verdict},
     round_trip::RoundTrip,
@@ -78,8 +78,7 @@ pub(crate) struct Link {
     /// The capabilities that both sides have; none before the other side's `Hello`.
     pub(crate) capabilities: Capabilities,
     pub(crate) round_trip: RoundTrip,
-    /// If this peer does not need the link: when it says so, or never once it has.
-    release_at: Option<Time>,
+    usage: LinkUse,
     /// The messages that are sent when the peer settles.
     outbox: Vec<Control>,
 }
@@ -256,7 +255,7 @@ impl Links {
                     false => known.due_at(),
                 },
             );
-        let releases = self.links.values().filter_map(|link| link.release_at);
+        let releases = self.links.values().filter_map(|link| link.usage.deadline());
         self.dial_at = dials.chain(releases).min().unwrap_or(Time::NEVER);
         let ends = self.links.values().filter_map(Link::overdue_at);
         self.overdue_at = ends.map(|(at, _)| at).min().unwrap_or(Time::NEVER);
@@ -293,7 +292,7 @@ impl Links {
             proven: BTreeSet::new(),
             capabilities: Capabilities::NONE,
             round_trip: RoundTrip::default(),
-            release_at: None,
+            usage: LinkUse::Needed,
             outbox: Vec::new(),
         };
         let mut proofs = Vec::from_iter(keys.groups().flat_map(|it| link.prove(keys, it)));
