@@ -1,8 +1,7 @@
 //! Runs seeds, compares their traces, and explains a failure.
 
 use std::{
-    env,
-    fmt::{self, Write as _},
+    env, fmt,
     ops::Range,
     sync::Arc,
     thread,
@@ -13,7 +12,7 @@ use crate::{
     Sim,
     limits::{LAST_LINES, SHRINK_TIME},
     page,
-    run::{Outcome, STANDS_STILL, Setup},
+    run::{Outcome, STANDS_STILL, Setup, run as simulate},
     world::Failure,
 };
 
@@ -30,15 +29,14 @@ pub struct Report(Outcome);
 impl Report {
     /// Describes the failure, if there was one.
     pub fn failure(&self) -> Option<String> {
+        let Outcome { failure, world, .. } = &self.0;
         let Failure {
             at,
             host,
             kind,
             message,
-        } = self.0.failure.as_ref()?;
-        let host = host.map_or(String::new(), |it| {
-            format!(" on {}", self.0.world.names[it])
-        });
+        } = failure.as_ref()?;
+        let host = host.map_or(String::new(), |host| format!(" on {}", world.names[host]));
         Some(format!(
             "{kind},{host} at {:.3} s: {message}",
             at.as_secs_f64()
@@ -60,23 +58,18 @@ impl Report {
     pub fn log(&self) -> Vec<String> {
         let names = &self.0.world.names;
         let events = self.0.trace.log(names.len()).into_iter();
-        events.map(|it| it.line(names)).collect()
+        events.map(|event| event.line(names)).collect()
     }
 
-    fn fails_like(&self, other: &Self) -> bool {
-        let kind = |it: &Self| it.0.failure.as_ref().map(|it| it.kind.clone());
-        kind(self) == kind(other)
+    fn outcome(&self) -> &Outcome {
+        &self.0
     }
 }
 
 impl fmt::Debug for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "Report(seed {}, {:?})",
-            self.0.world.seed,
-            self.failure()
-        )
+        let seed = self.outcome().world.seed;
+        write!(f, "Report(seed {seed}, {:?})", self.failure())
     }
 }
 
@@ -85,7 +78,8 @@ impl fmt::Debug for Report {
 /// # Panics
 /// If `setup` panics, adds no client, or scripts a fault of an unknown host.
 pub fn run(seed: u64, setup: impl Fn(&mut Sim) + Send + Sync + 'static) -> Report {
-    Report(crate::run::run(seed, &(Arc::new(setup) as _), None))
+    let setup: Setup = Arc::new(setup);
+    Report(simulate(seed, &setup, None))
 }
 
 /// Runs the simulation that `setup` describes with each seed.
@@ -101,42 +95,57 @@ pub fn run(seed: u64, setup: impl Fn(&mut Sim) + Send + Sync + 'static) -> Repor
 #[track_caller]
 #[expect(clippy::print_stderr, reason = "the test harness captures it")]
 pub fn check(seeds: Range<u64>, setup: impl Fn(&mut Sim) + Send + Sync + 'static) {
-    let (setup, chosen): (Setup, _) = (Arc::new(setup), env::var(SEEDS).ok());
-    let chosen = chosen.filter(|it| !it.trim().is_empty());
-    let seeds = chosen.as_deref().map_or(Some(seeds), parse_seeds);
-    let Some(seeds) = seeds.filter(|it| !it.is_empty()) else {
-        let source = chosen.map_or("the range".to_owned(), |it| format!("{SEEDS}={it:?}"));
+    let setup: Setup = Arc::new(setup);
+    let variable = env::var(SEEDS).ok().filter(|text| !text.trim().is_empty());
+    let seeds = variable.as_deref().map_or(Some(seeds), parse_seeds);
+    let Some(seeds) = seeds.filter(|seeds| !seeds.is_empty()) else {
+        let source = variable.map_or("the range".to_owned(), |text| format!("{SEEDS}={text:?}"));
         panic!("{source} has no seed: use a range such as 0..100");
     };
     if !cfg!(tokio_unstable) {
         eprintln!("{MISSING_FLAG}");
     }
+    let prints_log = variable.is_some() && seeds.end - seeds.start == 1;
     for seed in seeds.clone() {
-        let report = Report(crate::run::run(seed, &setup, None));
-        if chosen.is_some() && seeds.end - seeds.start == 1 {
+        let report = Report(simulate(seed, &setup, None));
+        if prints_log {
             eprintln!("{}", report.log().join("\n"));
         }
-        let (mut problems, failure) = (Vec::new(), report.0.failure.as_ref());
-        let can_repeat = failure.is_none_or(|it| it.kind != STANDS_STILL);
-        if cfg!(tokio_unstable) && can_repeat && (seed == seeds.start || failure.is_some()) {
-            problems.extend(difference(&report.0, &crate::run::run(seed, &setup, None)));
+        let outcome = report.outcome();
+        let has_failed = outcome.failure.is_some();
+        let mut problems = Vec::new();
+        if cfg!(tokio_unstable) && can_repeat(outcome) && (seed == seeds.start || has_failed) {
+            let second_run = simulate(seed, &setup, None);
+            problems.extend(difference(outcome, &second_run));
         }
-        if failure.is_some() {
-            problems.insert(0, explain(report, Some(&setup).filter(|_| can_repeat)));
+        if has_failed {
+            problems.insert(0, explain(report, &setup));
         }
         assert!(problems.is_empty(), "{}", problems.join("\n\n"));
     }
 }
 
+/// Parses `7`, `0..1_000` or `3..=5`.
 fn parse_seeds(text: &str) -> Option<Range<u64>> {
     let number = |text: &str| text.trim().replace('_', "").parse::<u64>().ok();
-    let (first, end) = text.split_once("..").unwrap_or((text, ""));
-    let end = match end.strip_prefix('=') {
-        _ if !text.contains("..") => number(first)?.checked_add(1),
-        Some(last) => number(last)?.checked_add(1),
-        None => number(end),
+    let Some((first, end)) = text.split_once("..") else {
+        let seed = number(text)?;
+        return Some(seed..seed.checked_add(1)?);
     };
-    Some(number(first)?..end?)
+    let end = match end.strip_prefix('=') {
+        Some(last) => number(last)?.checked_add(1)?,
+        None => number(end)?,
+    };
+    Some(number(first)?..end)
+}
+
+fn failure_kind(outcome: &Outcome) -> Option<&str> {
+    Some(&outcome.failure.as_ref()?.kind)
+}
+
+/// Returns false if the run hung, because each repetition would hang too.
+fn can_repeat(outcome: &Outcome) -> bool {
+    failure_kind(outcome) != Some(STANDS_STILL)
 }
 
 /// Describes the first difference between two runs of one seed.
@@ -146,9 +155,9 @@ fn difference(one: &Outcome, other: &Outcome) -> Option<String> {
     }
     let pairs = one.trace.events.iter().zip(&other.trace.events);
     let equal = pairs.take_while(|(one, other)| one == other).count();
-    let [first, second] = [one, other].map(|it| {
-        let event = it.trace.events.get(equal);
-        event.map_or("has ended".to_owned(), |event| event.line(&it.world.names))
+    let [first, second] = [one, other].map(|run| {
+        let event = run.trace.events.get(equal);
+        event.map_or("has ended".to_owned(), |event| event.line(&run.world.names))
     });
     Some(format!(
         "the program is not deterministic: two runs of seed {} differ after {equal} events\n  \
@@ -160,63 +169,74 @@ fn difference(one: &Outcome, other: &Outcome) -> Option<String> {
 }
 
 /// Leaves out faults while the run still fails in the same way: all, then halves, down to each one.
-fn shrink(mut best: Report, setup: &Setup) -> Report {
-    let (began, seed) = (Instant::now(), best.0.world.seed);
-    let mut size = best.0.plan.len();
+fn shrink(Report(mut best): Report, setup: &Setup) -> Report {
+    let began = Instant::now();
+    let mut size = best.plan.len();
     while size > 0 {
         let mut start = 0;
-        while start < best.0.plan.len() && began.elapsed() < SHRINK_TIME {
-            let mut fewer = best.0.plan.clone();
-            fewer.drain(start..fewer.len().min(start + size));
-            let report = Report(crate::run::run(seed, setup, Some(fewer)));
-            match report.fails_like(&best) {
-                true => best = report,
-                false => start += size,
+        while start < best.plan.len() && began.elapsed() < SHRINK_TIME {
+            let mut faults = best.plan.clone();
+            faults.drain(start..faults.len().min(start + size));
+            let candidate = simulate(best.world.seed, setup, Some(faults));
+            if failure_kind(&candidate) == failure_kind(&best) {
+                best = candidate;
+            } else {
+                start += size;
             }
         }
         size /= 2;
     }
-    best
+    Report(best)
 }
 
-/// Describes a failure, with fewer faults if the run can be repeated with `setup`.
-fn explain(mut report: Report, setup: Option<&Setup>) -> String {
-    let (seed, planned, began) = (report.0.world.seed, report.0.plan.len(), Instant::now());
+/// Describes a failure, with fewer faults if the run can be repeated.
+fn explain(mut report: Report, setup: &Setup) -> String {
+    let seed = report.outcome().world.seed;
     let failure = report.failure().unwrap_or_default();
-    let mut text = format!("seed {seed} failed with {failure}\n");
-    let mut add = |line: &dyn fmt::Display| writeln!(text, "{line}").unwrap_or_default();
-    if let Some(setup) = setup {
+    let mut lines = vec![format!("seed {seed} failed with {failure}")];
+
+    let planned = report.outcome().plan.len();
+    let began = Instant::now();
+    if can_repeat(report.outcome()) {
         report = shrink(report, setup);
     }
-    let faults = &report.0.plan;
-    let note = match began.elapsed() >= SHRINK_TIME {
-        true => format!(", and the search for fewer stopped after {SHRINK_TIME:?}"),
-        false => String::new(),
+    let note = if began.elapsed() >= SHRINK_TIME {
+        format!(", and the search for fewer stopped after {SHRINK_TIME:?}")
+    } else {
+        String::new()
     };
-    match faults.len() {
-        0 => add(&"\nit fails without any planned fault"),
-        count => add(&format!("\n{count} of its {planned} faults suffice{note}:")),
-    }
-    faults.iter().for_each(|it| add(&format!("  {it}")));
-    add(&"\nthe last log lines of that run:");
+    let faults = &report.outcome().plan;
+    lines.push(match faults.len() {
+        0 => "\nit fails without any planned fault".to_owned(),
+        count => format!("\n{count} of its {planned} faults suffice{note}:"),
+    });
+    lines.extend(faults.iter().map(|fault| format!("  {fault}")));
+
     let log = report.log();
-    let last = &log[log.len().saturating_sub(LAST_LINES)..];
-    last.iter().for_each(|it| add(it));
-    let test = thread::current();
-    let test = test.name().filter(|it| *it != "main");
-    let filter = test.map_or(String::new(), |it| format!(" -- --exact {it}"));
-    let replay = format!("{SEEDS}={seed} cargo test{filter}");
-    add(&format!(
+    lines.push("\nthe last log lines of that run:".to_owned());
+    lines.extend_from_slice(&log[log.len().saturating_sub(LAST_LINES)..]);
+
+    let replay = replay_command(seed);
+    lines.push(format!(
         "\nreplay, with the options of this build: {replay}"
     ));
-    match page::write(&report.0, &replay) {
-        Ok(path) => add(&format!("page: {}", path.display())),
-        Err(error) => add(&format!("cannot write the page: {error}; check TMPDIR")),
-    }
+    lines.push(match page::write(report.outcome(), &replay) {
+        Ok(path) => format!("page: {}", path.display()),
+        Err(error) => format!("cannot write the page: {error}; check TMPDIR"),
+    });
     if !cfg!(tokio_unstable) {
-        add(&MISSING_FLAG);
+        lines.push(MISSING_FLAG.to_owned());
     }
-    text
+    lines.join("\n") + "\n"
+}
+
+/// Returns the command that runs the current test with `seed`.
+fn replay_command(seed: u64) -> String {
+    // The test harness names each thread after its test.
+    match thread::current().name() {
+        None | Some("main") => format!("{SEEDS}={seed} cargo test"),
+        Some(test) => format!("{SEEDS}={seed} cargo test -- --exact {test}"),
+    }
 }
 
 #[cfg(test)]
