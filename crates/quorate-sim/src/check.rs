@@ -69,7 +69,7 @@ use crate::{
 pub(crate) use crate::util::violation::{Found, Spot};
 pub(crate) use amplification::Amplification;
 pub use clients::ClientResult;
-pub(crate) use clients::{Asked, Clients};
+pub(crate) use clients::{ClientRequest, Clients};
 pub(crate) use copies::Copies;
 pub(crate) use order::Cursors;
 pub(crate) use synced::Synced;

@@ -387,7 +387,7 @@ impl World {
 
     /// Returns the result of an operation, once it has one.
     pub fn client_result(&self, operation: usize) -> Option<ClientResult> {
-        self.checkers.clients.told(operation)
+        self.checkers.clients.result(operation)
     }
 
     /// Runs until `wanted` holds, `limit` has passed or a violation occurs. Returns whether

@@ -66,7 +66,8 @@ pub(crate) struct Clients {
     pub(crate) has_map: bool,
     pub(super) ledgers: BTreeMap<GenesisId, Ledger>,
     pub(super) records: Vec<Record>,
-    commands: BTreeMap<u128, Vec<usize>>,
+    /// The operations without an idempotency key, by the hash of their command.
+    senders: BTreeMap<u128, Vec<usize>>,
     outstanding: BTreeSet<usize>,
     /// The number of commands and registrations committed after their history was dissolved.
     superseded: u64,
@@ -78,14 +79,14 @@ pub(crate) struct Clients {
 
 /// A client's request to its peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum ClientRequest {
     Write(Bytes),
     Read { at_least: Option<Cursor> },
 }
 
-impl Asked {
+impl ClientRequest {
     /// Converts the request into an operation with this deadline and no idempotency key.
-    pub(crate) fn by(self, deadline: Time) -> ClientOp {
+    pub(crate) fn into_op(self, deadline: Time) -> ClientOp {
         match self {
             Self::Write(bytes) => ClientOp::Write {
                 command: Command::anonymous(bytes),
@@ -107,7 +108,7 @@ impl Clients {
             has_map: true,
             ledgers: BTreeMap::new(),
             records: Vec::new(),
-            commands: BTreeMap::new(),
+            senders: BTreeMap::new(),
             outstanding: BTreeSet::new(),
             superseded: 0,
             history: None,
@@ -125,7 +126,8 @@ impl Clients {
     /// Returns how many entries had each kind of result, for coverage.
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
         let mut counts = BTreeMap::new();
-        for (name, count) in self.ledgers.values().flat_map(|one| one.names.counts()) {
+        let ledgers = self.ledgers.values();
+        for (name, count) in ledgers.flat_map(|ledger| ledger.sessions.counts()) {
             *counts.entry(*name).or_insert(0) += count;
         }
         if self.superseded > 0 {
@@ -134,70 +136,69 @@ impl Clients {
         counts
     }
 
-    /// Begins an operation at `peer`, and returns its number and its request. `named` is true if
-    /// the operation has an idempotency key.
+    /// Begins an operation at `peer`, and returns its number and its request.
     pub(crate) fn begin(
         &mut self,
         peer: usize,
         genesis: Option<GenesisId>,
         action: Action,
-        named: bool,
-    ) -> (usize, Asked) {
+        has_idempotency_key: bool,
+    ) -> (usize, ClientRequest) {
         let number = self.records.len();
         let floors = self.ledgers.iter();
-        let here = genesis.and_then(|genesis| Some((genesis, self.ledgers.get(&genesis)?)));
+        let history = genesis.and_then(|genesis| Some((genesis, self.ledgers.get(&genesis)?)));
         let mut record = Record {
             action,
             peer,
-            floors: floors.map(|(one, ledger)| (*one, ledger.floor)).collect(),
-            expect: None,
+            floors: floors.map(|(id, ledger)| (*id, ledger.floor)).collect(),
+            expected_writer: None,
             at_least: None,
-            command: 0,
+            command_hash: 0,
             committed: None,
-            told: None,
-            named,
+            result: None,
+            has_idempotency_key,
             outcome: None,
         };
-        let asked = match record.action {
+        let request = match record.action {
             Action::Insert { key, size } => {
-                Asked::Write(machine::insert(&key_of(key), &value_of(number, size)))
+                ClientRequest::Write(machine::insert(&key_of(key), &value_of(number, size)))
             }
-            Action::Remove { key } => Asked::Write(machine::remove(&key_of(key))),
-            Action::Command { ref hex, .. } => Asked::Write(hex.clone()),
+            Action::Remove { key } => ClientRequest::Write(machine::remove(&key_of(key))),
+            Action::Command { ref hex, .. } => ClientRequest::Write(hex.clone()),
             Action::Exchange {
                 key,
                 size,
                 informed,
             } => {
-                let latest = here.and_then(|(_, ledger)| ledger.latest(key));
-                record.expect = latest.filter(|_| informed);
-                let expected = record.expect.map(|writer| self.value(writer));
-                Asked::Write(machine::exchange(
+                let latest = history.and_then(|(_, ledger)| ledger.latest(key));
+                record.expected_writer = latest.filter(|_| informed);
+                let expected = record.expected_writer.map(|writer| self.value(writer));
+                ClientRequest::Write(machine::exchange(
                     &key_of(key),
                     expected.as_deref(),
                     &value_of(number, size),
                 ))
             }
             Action::Read { linearizable, .. } => {
-                let seen = here.and_then(|(one, ledger)| Some((one, *ledger.seen.get(&peer)?)));
+                let seen = history.and_then(|(id, ledger)| Some((id, *ledger.seen.get(&peer)?)));
                 record.at_least = seen.filter(|_| !linearizable);
                 let at_least = record.at_least.map_or(Cursor::ZERO, |(_, cursor)| cursor);
-                Asked::Read {
+                ClientRequest::Read {
                     at_least: (!linearizable).then_some(at_least),
                 }
             }
         };
-        if let Asked::Write(command) = &asked {
-            record.command = hash_of(command);
-            if !named {
-                let senders = self.commands.entry(record.command).or_default();
+        if let ClientRequest::Write(command) = &request {
+            record.command_hash = hash_of(command);
+            if !has_idempotency_key {
+                let senders = self.senders.entry(record.command_hash).or_default();
                 senders.push(number);
             }
         }
         self.outstanding.insert(number);
         self.records.push(record);
         self.record_begin(number);
-        (number, asked)
+        (number, request)
     }
 
     /// Returns how many operations have begun.
@@ -206,8 +207,8 @@ impl Clients {
     }
 
     /// Returns the result that an operation's client received, if any.
-    pub(crate) fn told(&self, number: usize) -> Option<ClientResult> {
-        self.records.get(number)?.told
+    pub(crate) fn result(&self, number: usize) -> Option<ClientResult> {
+        self.records.get(number)?.result
     }
 
     /// Takes the outcome that an acknowledged command of a task returned.
@@ -225,7 +226,7 @@ impl Clients {
     pub(crate) fn count(&self, wanted: impl Fn(&ClientResult) -> bool) -> u64 {
         self.records
             .iter()
-            .filter(|record| record.told.as_ref().is_some_and(&wanted))
+            .filter(|record| record.result.as_ref().is_some_and(&wanted))
             .count() as u64
     }
 
@@ -233,12 +234,12 @@ impl Clients {
     pub(crate) fn died(&mut self, peer: usize) {
         let lost = |number: &usize| {
             let record = &self.records[*number];
-            record.peer == peer && !record.named
+            record.peer == peer && !record.has_idempotency_key
         };
         let lost: Vec<usize> = self.outstanding.iter().copied().filter(lost).collect();
         for number in lost {
             self.outstanding.remove(&number);
-            self.records[number].told = Some(ClientResult::Lost);
+            self.records[number].result = Some(ClientResult::Lost);
             self.record_end(number, ClientResult::Lost);
         }
     }
@@ -258,15 +259,13 @@ impl Clients {
             self.superseded += 1;
             return Ok(None);
         }
-        let named = self
-            .ledger(genesis)
-            .names
-            .commit(cursor, entry, applied, tokens)?;
-        let number = match (&entry.body, named) {
-            (Body::Command(command), _) => self.sender(cursor, command)?,
+        let sessions = &mut self.ledger(genesis).sessions;
+        let key_owner = sessions.commit(cursor, entry, applied, tokens)?;
+        let number = match (&entry.body, key_owner) {
+            (Body::Command(command), _) => self.find_sender(cursor, command)?,
             (Body::Named(command), Some(number)) => {
                 let record = &self.records[number];
-                if !record.is_open() || record.command != hash_of(&command.bytes) {
+                if !record.is_open() || record.command_hash != hash_of(&command.bytes) {
                     return Err(Found::new(
                         "exactly-once",
                         text!(
@@ -284,24 +283,26 @@ impl Clients {
     }
 
     /// Returns an open operation that may have sent this command without an idempotency key.
-    fn sender(&self, cursor: Cursor, command: &[u8]) -> Result<usize, Found> {
-        let Some(senders) = self.commands.get(&hash_of(command)) else {
+    fn find_sender(&self, cursor: Cursor, command: &[u8]) -> Result<usize, Found> {
+        let Some(senders) = self.senders.get(&hash_of(command)) else {
             return Err(Found::new(
                 "exactly-once",
                 format!("entry {cursor} is a command that no client sent"),
             ));
         };
-        let open = senders.iter().find(|one| self.records[**one].is_open());
+        let open = senders
+            .iter()
+            .find(|sender| self.records[**sender].is_open());
         open.copied().ok_or_else(|| {
-            let told: Vec<_> = senders
+            let statuses: Vec<_> = senders
                 .iter()
-                .map(|one| format!("operation {one} has {}", self.records[*one].status()))
+                .map(|sender| format!("operation {sender} has {}", self.records[*sender].status()))
                 .collect();
             Found::new(
                 "exactly-once",
                 format!(
                     "entry {cursor} repeats a finished command: {}",
-                    told.join("; ")
+                    statuses.join("; ")
                 ),
             )
         })
@@ -316,14 +317,15 @@ impl Clients {
         applied: &Applied,
     ) {
         let record = &self.records[number];
-        let (key, value, expect) = match record.action {
-            Action::Insert { key, .. } => (key, Some(number), None),
-            Action::Remove { key } => (key, None, None),
-            Action::Exchange { key, .. } => (key, Some(number), Some(record.expect)),
+        let is_conditional = matches!(record.action, Action::Exchange { .. });
+        let expected_writer = record.expected_writer;
+        let (key, writer) = match record.action {
+            Action::Insert { key, .. } | Action::Exchange { key, .. } => (key, Some(number)),
+            Action::Remove { key } => (key, None),
             Action::Command { .. } => {
                 if let Applied::Outcome(outcome) = applied {
-                    let said = hash_of(outcome);
-                    self.ledger(genesis).said.insert(cursor.index, said);
+                    let hashes = &mut self.ledger(genesis).outcome_hashes;
+                    hashes.insert(cursor.index, hash_of(outcome));
                 }
                 self.records[number].committed = Some((genesis, cursor));
                 return;
@@ -332,43 +334,43 @@ impl Clients {
         };
         let ledger = self.ledger(genesis);
         let before = ledger.latest(key);
-        let done = expect.is_none_or(|expect| expect == before);
-        if done {
-            ledger.write(key, cursor.index, value);
+        let succeeds = !is_conditional || expected_writer == before;
+        if succeeds {
+            ledger.write(key, cursor.index, writer);
         }
-        let expected = Expected { done, before };
+        let expected = Expected { succeeds, before };
         ledger.answers.insert(cursor.index, expected);
         self.records[number].committed = Some((genesis, cursor));
     }
 
     /// Assigns the entry at `cursor` to this operation, if it is currently assigned to an identical
     /// command that has not been acknowledged.
-    fn claim(&mut self, number: usize, genesis: GenesisId, cursor: Cursor) {
-        let cursor = (genesis, cursor);
+    fn claim_entry(&mut self, number: usize, genesis: GenesisId, cursor: Cursor) {
+        let position = (genesis, cursor);
         let record = &self.records[number];
-        if record.committed == Some(cursor) {
+        if record.committed == Some(position) {
             return;
         }
-        let holder = self.commands.get(&record.command).and_then(|senders| {
-            senders.iter().copied().find(|one| {
-                let other = &self.records[*one];
-                other.committed == Some(cursor)
-                    && !matches!(other.told, Some(ClientResult::Written(_)))
+        let holder = self.senders.get(&record.command_hash).and_then(|senders| {
+            senders.iter().copied().find(|sender| {
+                let other = &self.records[*sender];
+                other.committed == Some(position)
+                    && !matches!(other.result, Some(ClientResult::Written(_)))
             })
         });
         if let Some(holder) = holder {
-            let place = self.records[number].committed.take();
-            self.records[holder].committed = place;
-            self.records[number].committed = Some(cursor);
+            let previous = self.records[number].committed.take();
+            self.records[holder].committed = previous;
+            self.records[number].committed = Some(position);
         }
     }
 
     /// Reassigns an operation's entry to an identical open command, if there is one.
-    fn release(&mut self, number: usize) {
+    fn release_entry(&mut self, number: usize) {
         let record = &self.records[number];
-        let successor = self.commands.get(&record.command).and_then(|senders| {
-            let mut others = senders.iter().copied().filter(|one| *one != number);
-            others.find(|one| self.records[*one].is_open())
+        let successor = self.senders.get(&record.command_hash).and_then(|senders| {
+            let mut others = senders.iter().copied().filter(|sender| *sender != number);
+            others.find(|sender| self.records[*sender].is_open())
         });
         if let Some(successor) = successor {
             self.records[successor].committed = self.records[number].committed.take();
@@ -393,11 +395,11 @@ impl Clients {
                 ),
             ));
         }
-        let told = match reply {
+        let result = match reply {
             Reply::Committed { cursor, outcome } => {
-                self.written(number, genesis, *cursor, outcome)?
+                self.check_write(number, genesis, *cursor, outcome)?
             }
-            Reply::Fresh { applied } => self.read(number, genesis, *applied, replica)?,
+            Reply::Fresh { applied } => self.check_read(number, genesis, *applied, replica)?,
             Reply::Superseded => ClientResult::Superseded,
             Reply::Unknown => ClientResult::Unknown,
             Reply::Busy
@@ -413,47 +415,45 @@ impl Clients {
             | Reply::Checkpointed { .. }
             | Reply::Done => ClientResult::Refused,
         };
-        self.records[number].told = Some(told);
-        self.record_end(number, told);
-        if matches!(told, ClientResult::Superseded | ClientResult::Refused) {
-            self.release(number);
+        self.records[number].result = Some(result);
+        self.record_end(number, result);
+        if matches!(result, ClientResult::Superseded | ClientResult::Refused) {
+            self.release_entry(number);
+            if let Some((_, cursor)) = self.records[number].committed {
+                return Err(Found::new(
+                    "exactly-once",
+                    text!(
+                        "operation {number} gets the reply '{}', but is committed at {}",
+                        reply,
+                        cursor
+                    ),
+                ));
+            }
         }
-        let record = &self.records[number];
-        if let (ClientResult::Superseded | ClientResult::Refused, Some(cursor)) =
-            (told, record.committed)
-        {
-            return Err(Found::new(
-                "exactly-once",
-                text!(
-                    "operation {number} gets the reply '{}', but is committed at {}",
-                    reply,
-                    cursor.1
-                ),
-            ));
-        }
-        if let ClientResult::Written(cursor) | ClientResult::Read(cursor) = told {
-            let peer = record.peer;
-            self.ledger(genesis).show(peer, cursor);
+        if let ClientResult::Written(cursor) | ClientResult::Read(cursor) = result {
+            let peer = self.records[number].peer;
+            self.ledger(genesis).record_seen(peer, cursor);
         }
         Ok(())
     }
 
     /// Checks the reply of `peer` to one attempt of an operation with an idempotency key. Returns
     /// the operation's final result, or `None` if the client may retry.
-    pub(crate) fn try_answered(
+    pub(crate) fn check_attempt(
         &mut self,
         number: usize,
         genesis: GenesisId,
-        name: ClientSequence,
+        idempotency_key: ClientSequence,
         peer: usize,
         reply: &Reply,
     ) -> Result<Option<ClientResult>, Found> {
-        let told = match reply {
+        let result = match reply {
             Reply::Committed { cursor, outcome } => {
-                self.written(number, genesis, *cursor, outcome)?
+                self.check_write(number, genesis, *cursor, outcome)?
             }
             Reply::Expired | Reply::Dropped => {
-                self.ledger(genesis).names.refused(name, reply)?;
+                let sessions = &mut self.ledger(genesis).sessions;
+                sessions.refused(idempotency_key, reply)?;
                 ClientResult::Forgotten
             }
             // The history has dissolved, and the client's registration with it.
@@ -469,30 +469,31 @@ impl Clients {
                 ));
             }
         };
-        if let ClientResult::Written(cursor) = told {
-            self.ledger(genesis).show(peer, cursor);
+        if let ClientResult::Written(cursor) = result {
+            self.ledger(genesis).record_seen(peer, cursor);
         }
-        Ok(Some(told))
+        Ok(Some(result))
     }
 
     /// Ends an operation with an idempotency key, which its client will not retry again.
-    pub(crate) fn settle(&mut self, number: usize, told: ClientResult) -> Result<(), Found> {
+    pub(crate) fn finish(&mut self, number: usize, result: ClientResult) -> Result<(), Found> {
         self.outstanding.remove(&number);
-        self.records[number].told = Some(told);
-        self.record_end(number, told);
-        match (told, self.records[number].committed) {
-            (ClientResult::Refused, Some(cursor)) => Err(Found::new(
+        self.records[number].result = Some(result);
+        self.record_end(number, result);
+        match (result, self.records[number].committed) {
+            (ClientResult::Refused, Some((_, cursor))) => Err(Found::new(
                 "exactly-once",
                 text!(
                     "every attempt of operation {number} was refused, but it is committed at {}",
-                    cursor.1
+                    cursor
                 ),
             )),
             _ => Ok(()),
         }
     }
 
-    fn written(
+    /// Checks an acknowledged write's log position, real-time order and outcome.
+    fn check_write(
         &mut self,
         number: usize,
         genesis: GenesisId,
@@ -500,8 +501,8 @@ impl Clients {
         outcome: &Bytes,
     ) -> Result<ClientResult, Found> {
         self.record_outcome(number, genesis, outcome);
-        if !self.records[number].named {
-            self.claim(number, genesis, cursor);
+        if !self.records[number].has_idempotency_key {
+            self.claim_entry(number, genesis, cursor);
         }
         let record = &self.records[number];
         if record.committed != Some((genesis, cursor)) {
@@ -526,8 +527,8 @@ impl Clients {
         }
         let ledger = self.ledgers.get(&genesis);
         if let Action::Command { .. } = record.action {
-            let said = ledger.and_then(|ledger| ledger.said.get(&cursor.index));
-            if said == Some(&hash_of(outcome)) {
+            let expected = ledger.and_then(|ledger| ledger.outcome_hashes.get(&cursor.index));
+            if expected == Some(&hash_of(outcome)) {
                 self.records[number].outcome = self.has_map.then(|| outcome.clone());
                 return Ok(ClientResult::Written(cursor));
             }
@@ -537,7 +538,7 @@ impl Clients {
         let answers = ledger.and_then(|ledger| ledger.answers.get(&cursor.index));
         let expected = answers.map(|expected| {
             let before = expected.before.map(|writer| self.value(writer));
-            match (&record.action, expected.done) {
+            match (&record.action, expected.succeeds) {
                 (Action::Exchange { .. }, true) => {
                     Answer::Exchanged(true, Some(self.value(number)))
                 }
@@ -559,7 +560,8 @@ impl Clients {
         Ok(ClientResult::Written(cursor))
     }
 
-    fn read(
+    /// Checks that a read's state is fresh enough, and has the value that the log gives.
+    fn check_read(
         &mut self,
         number: usize,
         genesis: GenesisId,
@@ -575,20 +577,20 @@ impl Clients {
             ));
         };
         let state = replica.applied();
-        let wanted = if linearizable {
+        let min_index = if linearizable {
             record.floor(genesis)
         } else {
             // A cursor from another history does not constrain this one.
-            let at_least = record.at_least.filter(|(one, _)| *one == genesis);
+            let at_least = record.at_least.filter(|(id, _)| *id == genesis);
             at_least.map_or(Index(0), |(_, cursor)| cursor.index)
         };
-        if state.index < wanted || state < applied {
+        if state.index < min_index || state < applied {
             return Err(Found::new(
                 "linearizable",
                 text!(
                     "operation {number} reads a stale state at {state}: it must see {}, and the \
                      reply reported {applied}",
-                    wanted
+                    min_index
                 ),
             ));
         }
@@ -609,6 +611,7 @@ impl Clients {
         Ok(ClientResult::Read(state))
     }
 
+    /// Returns the value that the operation `writer` writes.
     fn value(&self, writer: usize) -> Bytes {
         match self.records[writer].action {
             Action::Insert { size, .. } | Action::Exchange { size, .. } => value_of(writer, size),

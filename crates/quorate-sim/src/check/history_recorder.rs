@@ -43,7 +43,7 @@ impl Clients {
             Action::Insert { key, .. } => (Function::Write, key, Value::One(text(number))),
             Action::Remove { key } => (Function::Write, key, Value::One(None)),
             Action::Exchange { key, .. } => {
-                let pair = [record.expect.and_then(text), text(number)];
+                let pair = [record.expected_writer.and_then(text), text(number)];
                 (Function::Cas, key, Value::Pair(pair))
             }
             Action::Read { linearizable, .. } if !linearizable => return,
@@ -79,8 +79,8 @@ impl Clients {
     }
 
     /// Records the end of an operation that failed or has an unknown outcome.
-    pub(super) fn record_end(&mut self, number: usize, told: ClientResult) {
-        let kind = match told {
+    pub(super) fn record_end(&mut self, number: usize, result: ClientResult) {
+        let kind = match result {
             ClientResult::Written(_) | ClientResult::Read(_) => return,
             ClientResult::Superseded | ClientResult::Refused => Kind::Fail,
             ClientResult::Unknown | ClientResult::Forgotten | ClientResult::Lost => Kind::Info,

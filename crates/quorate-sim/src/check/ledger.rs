@@ -19,7 +19,7 @@ use crate::{
 /// The expected answer to a command. A value is identified by the operation that wrote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
-    pub(crate) done: bool,
+    pub(crate) succeeds: bool,
     pub(crate) before: Option<usize>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Expected {
 #[derive(Debug)]
 pub(crate) struct Ledger {
     /// The checker of commands with an idempotency key.
-    pub(crate) names: SessionChecker,
+    pub(crate) sessions: SessionChecker,
     /// The expected answer to each command.
     pub(crate) answers: BTreeMap<Index, Expected>,
     /// The highest index that any finished operation has revealed.
@@ -35,7 +35,7 @@ pub(crate) struct Ledger {
     /// For each peer, the highest cursor that its clients have received.
     pub(crate) seen: BTreeMap<usize, Cursor>,
     /// The hash of each outcome of a user's machine.
-    pub(crate) said: BTreeMap<Index, u128>,
+    pub(crate) outcome_hashes: BTreeMap<Index, u128>,
     versions: BTreeMap<u32, Vec<(Index, Option<usize>)>>,
 }
 
@@ -43,17 +43,17 @@ impl Ledger {
     /// Starts with nothing written, and with an empty client table.
     pub(crate) fn new(limits: ClientLimits) -> Self {
         Self {
-            names: SessionChecker::new(limits),
+            sessions: SessionChecker::new(limits),
             answers: BTreeMap::new(),
             floor: Index(0),
             seen: BTreeMap::new(),
-            said: BTreeMap::new(),
+            outcome_hashes: BTreeMap::new(),
             versions: BTreeMap::new(),
         }
     }
 
     /// Records that a client of `peer` has received `cursor`.
-    pub(crate) fn show(&mut self, peer: usize, cursor: Cursor) {
+    pub(crate) fn record_seen(&mut self, peer: usize, cursor: Cursor) {
         self.floor = self.floor.max(cursor.index);
         let seen = self.seen.entry(peer).or_default();
         *seen = cursor.max(*seen);
@@ -84,14 +84,15 @@ pub(super) struct Record {
     pub(super) peer: usize,
     /// The floor of each history when the operation began.
     pub(super) floors: Vec<(GenesisId, Index)>,
-    pub(super) expect: Option<usize>,
+    /// For a compare-and-swap, the operation whose value it expects.
+    pub(super) expected_writer: Option<usize>,
     /// The lowest cursor that a read may return, with its history.
     pub(super) at_least: Option<(GenesisId, Cursor)>,
-    pub(super) command: u128,
+    pub(super) command_hash: u128,
     pub(super) committed: Option<(GenesisId, Cursor)>,
-    pub(super) told: Option<ClientResult>,
+    pub(super) result: Option<ClientResult>,
     /// Whether the operation has an idempotency key, so its client retries until it has a result.
-    pub(super) named: bool,
+    pub(super) has_idempotency_key: bool,
     /// The outcome of a task's command, until its client takes it.
     pub(super) outcome: Option<Bytes>,
 }
@@ -99,14 +100,14 @@ pub(super) struct Record {
 impl Record {
     /// Returns the floor of a history when the operation began.
     pub(super) fn floor(&self, genesis: GenesisId) -> Index {
-        let floor = self.floors.iter().find(|(one, _)| *one == genesis);
+        let floor = self.floors.iter().find(|(id, _)| *id == genesis);
         floor.map_or(Index(0), |(_, floor)| *floor)
     }
 
     /// Tells whether the command may still turn out to be committed.
     pub(super) fn is_open(&self) -> bool {
         let refused = matches!(
-            self.told,
+            self.result,
             Some(ClientResult::Superseded | ClientResult::Refused)
         );
         self.committed.is_none() && !refused
@@ -117,7 +118,7 @@ impl Record {
         let committed = self.committed.map(|(_, cursor)| cursor);
         text!(
             "the result '{}' and the commit position {}",
-            self.told,
+            self.result,
             committed
         )
     }

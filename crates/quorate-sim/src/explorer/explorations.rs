@@ -66,7 +66,7 @@ pub(super) const ALL: [Exploration; 11] = [
         from: "three machines that expect each other; nothing runs",
         bounds: one_crash([1, 0, 0]),
         small: ORDERLY,
-        goal: is_whole,
+        goal: is_converged,
         start: expect_three,
     },
     Exploration {
@@ -74,7 +74,7 @@ pub(super) const ALL: [Exploration; 11] = [
         from: "three machines that each expect one other; nothing runs",
         bounds: one_crash([1, 0, 0]),
         small: ORDERLY,
-        goal: is_whole,
+        goal: is_converged,
         start: expect_two,
     },
     Exploration {
@@ -82,7 +82,7 @@ pub(super) const ALL: [Exploration; 11] = [
         from: "three machines that were told nothing, one of which has the lock; nothing runs",
         bounds: one_crash([1, 1, 0]),
         small: wakes([1, 1, 0]),
-        goal: is_whole,
+        goal: is_converged,
         start: nobody_said_how,
     },
     Exploration {
@@ -94,7 +94,7 @@ pub(super) const ALL: [Exploration; 11] = [
             ..wakes([1, 1, 0])
         },
         small: one_crash([1, 0, 0]),
-        goal: is_whole,
+        goal: is_converged,
         start: about_to_grow,
     },
     Exploration {
@@ -102,7 +102,7 @@ pub(super) const ALL: [Exploration; 11] = [
         from: "three voters, one of which has lost its disk and is a learner again",
         bounds: one_crash([1, 1, 1]),
         small: one_crash([1, 0, 0]),
-        goal: is_whole,
+        goal: is_converged,
         start: about_to_replace,
     },
     Exploration {
@@ -124,7 +124,7 @@ pub(super) const ALL: [Exploration; 11] = [
             holds: None,
             ..wakes([1, 0, 0])
         },
-        goal: is_whole,
+        goal: is_converged,
         start: about_to_install,
     },
     Exploration {
@@ -132,8 +132,8 @@ pub(super) const ALL: [Exploration; 11] = [
         from: "a history of two meets that of another one, for which it is to be given up",
         bounds: one_crash([1, 1, 0]),
         small: wakes([1, 1, 0]),
-        goal: split_bootstrap::have_met,
-        start: split_bootstrap::two_go_to_one,
+        goal: split_bootstrap::is_resolved,
+        start: split_bootstrap::pair_has_higher_id,
     },
     Exploration {
         name: "race",
@@ -147,8 +147,8 @@ pub(super) const ALL: [Exploration; 11] = [
             writes: 1,
             ..wakes([1, 0, 0])
         },
-        goal: split_bootstrap::have_met,
-        start: split_bootstrap::two_go_to_one,
+        goal: split_bootstrap::is_resolved,
+        start: split_bootstrap::pair_has_higher_id,
     },
     Exploration {
         name: "refuge",
@@ -159,8 +159,8 @@ pub(super) const ALL: [Exploration; 11] = [
             ..wakes([0, 0, 1])
         },
         small: one_crash([0, 0, 1]),
-        goal: split_bootstrap::have_met,
-        start: split_bootstrap::one_goes_to_two,
+        goal: split_bootstrap::is_resolved,
+        start: split_bootstrap::pair_has_lower_id,
     },
     Exploration {
         name: "conflict",
@@ -174,8 +174,8 @@ pub(super) const ALL: [Exploration; 11] = [
             writes: 1,
             ..wakes([1, 1, 0])
         },
-        goal: split_bootstrap::have_met,
-        start: split_bootstrap::two_meet_a_used_one,
+        goal: split_bootstrap::is_resolved,
+        start: split_bootstrap::lone_history_is_used,
     },
 ];
 
@@ -194,7 +194,7 @@ pub(super) fn profile() -> GroupProfile {
 
 /// Returns true if all three hosts run, vote in their current incarnations, follow one leader in
 /// one history, and have applied the same log.
-pub(super) fn is_whole(cluster: &Cluster, state: &State) -> bool {
+pub(super) fn is_converged(cluster: &Cluster, state: &State) -> bool {
     let view = |number| cluster.host(state, number).view(&cluster.config);
     let Some(first) = view(0) else { return false };
     (0..HOSTS).filter_map(view).count() == HOSTS
@@ -264,7 +264,7 @@ fn nobody_said_how(planted: Planted) -> (Cluster, Result<State, Found>) {
 }
 
 /// Runs without faults until `wanted` holds.
-pub(super) fn go(
+pub(super) fn run_until(
     cluster: &mut Cluster,
     state: State,
     wanted: impl FnMut(&Cluster, &State) -> bool,
@@ -300,7 +300,7 @@ fn brink_of(
     wanted: fn(&Cluster, &State) -> bool,
 ) -> Result<State, Found> {
     let mut last = state.clone();
-    go(cluster, state, |cluster, state| {
+    run_until(cluster, state, |cluster, state| {
         let holds = wanted(cluster, state);
         if !holds {
             last = state.clone();
@@ -339,12 +339,12 @@ fn about_to_leave(planted: Planted) -> (Cluster, Result<State, Found>) {
         let learners = view.map(|view| view.configuration.learners.len());
         is_led(cluster, state) && learners == Some(HOSTS - 1)
     };
-    let state = go(&mut cluster, state, admitted).and_then(|mut state| {
+    let state = run_until(&mut cluster, state, admitted).and_then(|mut state| {
         cluster.happen(&mut state, 0, &SimEvent::Leave)?;
         let all_joint = |cluster: &Cluster, state: &State| {
             (0..HOSTS).all(|number| is_joint(cluster, state, number))
         };
-        let mut state = go(&mut cluster, state, all_joint)?;
+        let mut state = run_until(&mut cluster, state, all_joint)?;
         let successor = successor(&cluster, &state).unwrap_or(1);
         cluster.happen(&mut state, successor, &SimEvent::Leave)?;
         brink_of(&mut cluster, state, |cluster, state| {
@@ -364,7 +364,7 @@ fn successor(cluster: &Cluster, state: &State) -> Option<usize> {
 fn about_to_replace(planted: Planted) -> (Cluster, Result<State, Found>) {
     let forms = [(Bootstrap::Expect(3), Bootstrap::Join); HOSTS];
     let (mut cluster, state) = Cluster::new(Config::new(profile(), &forms, planted));
-    let state = go(&mut cluster, state, is_whole)
+    let state = run_until(&mut cluster, state, is_converged)
         .and_then(|mut state| {
             let leader = leader_of(&cluster, &state).unwrap_or(0);
             cluster.wipe(&mut state, (leader + 2) % HOSTS)?;
@@ -384,7 +384,7 @@ fn about_to_install(planted: Planted) -> (Cluster, Result<State, Found>) {
     let mut config = Config::new(profile, &forms, planted);
     config.instant_disk = true;
     let (mut cluster, state) = Cluster::new(config);
-    let state = go(&mut cluster, state, is_whole).and_then(|mut state| {
+    let state = run_until(&mut cluster, state, is_converged).and_then(|mut state| {
         let leader = leader_of(&cluster, &state).unwrap_or(0);
         let late = (leader + 2) % HOSTS;
         cluster.isolate(&mut state, late)?;
@@ -392,7 +392,7 @@ fn about_to_install(planted: Planted) -> (Cluster, Result<State, Found>) {
         for value in 101..107 {
             cluster.happen(&mut state, leader, &SimEvent::Write(value))?;
         }
-        let mut state = go(&mut cluster, state, |cluster, state| {
+        let mut state = run_until(&mut cluster, state, |cluster, state| {
             let view = |number| cluster.host(state, number).view(&cluster.config);
             let base = view(leader).map(|view| view.base.index);
             base > view(late).map(|view| view.last.index)

@@ -12,7 +12,7 @@ use quorate_core::{Bootstrap, GenesisId, GroupView, Role, canary::Planted};
 use super::{
     action::HOSTS,
     cluster::{Cluster, State},
-    explorations::{go, is_whole, profile},
+    explorations::{is_converged, profile, run_until},
     host::{Config, SimEvent},
 };
 use crate::util::violation::Found;
@@ -21,58 +21,60 @@ use crate::util::violation::Found;
 const LONE: usize = 2;
 
 /// The limit on salts to try. Each gives the required order with probability 1/2.
-const DRAWS: u64 = 64;
+const MAX_SALTS: u64 = 64;
 
 /// The lone host's history has the lower id, so the pair's history must dissolve.
-pub(super) fn two_go_to_one(planted: Planted) -> (Cluster, Result<State, Found>) {
-    founded_apart(planted, |two, one| one < two)
+pub(super) fn pair_has_higher_id(planted: Planted) -> (Cluster, Result<State, Found>) {
+    bootstrap_separately(planted, |pair, lone| pair > lone)
 }
 
 /// The pair's history has the lower id, so the lone host's history must dissolve.
-pub(super) fn one_goes_to_two(planted: Planted) -> (Cluster, Result<State, Found>) {
-    founded_apart(planted, |two, one| two < one)
+pub(super) fn pair_has_lower_id(planted: Planted) -> (Cluster, Result<State, Found>) {
+    bootstrap_separately(planted, |pair, lone| pair < lone)
 }
 
 /// The pair's history has the lower id, but must dissolve because the lone host's history is used.
-pub(super) fn two_meet_a_used_one(planted: Planted) -> (Cluster, Result<State, Found>) {
-    let (mut cluster, state) = one_goes_to_two(planted);
+pub(super) fn lone_history_is_used(planted: Planted) -> (Cluster, Result<State, Found>) {
+    let (mut cluster, state) = pair_has_lower_id(planted);
     let state = state.and_then(|mut state| {
-        let aside = state.apart();
+        let partition = state.apart();
         cluster.isolate(&mut state, LONE)?;
         cluster.happen(&mut state, LONE, &SimEvent::Write(100))?;
-        let mut state = go(&mut cluster, state, |cluster, state| {
+        let mut state = run_until(&mut cluster, state, |cluster, state| {
             is_settled(cluster, state)
                 && view(cluster, state, LONE).is_some_and(|view| view.history_status().is_used())
         })?;
-        state.keep_apart(aside);
+        state.keep_apart(partition);
         Ok(state)
     });
     (cluster, state)
 }
 
 /// Returns a state in which hosts 0 and 1 share a history, host 2 has another, and all may connect.
-fn founded_apart(
+/// `is_ordered` must hold for the ids of the pair's history and the lone host's.
+fn bootstrap_separately(
     planted: Planted,
-    wanted: fn(GenesisId, GenesisId) -> bool,
+    is_ordered: fn(GenesisId, GenesisId) -> bool,
 ) -> (Cluster, Result<State, Found>) {
-    let together = (Bootstrap::Expect(2), Bootstrap::Expect(2));
-    let forms = [together, together, (Bootstrap::Alone, Bootstrap::Alone)];
+    // Each host uses the same mode at its first start and after a restart.
+    let modes = [Bootstrap::Expect(2), Bootstrap::Expect(2), Bootstrap::Alone];
+    let modes = modes.map(|mode| (mode, mode));
     let mut salt = 0;
     loop {
-        let mut config = Config::new(profile(), &forms, planted);
+        let mut config = Config::new(profile(), &modes, planted);
         config.apart = true;
         config.instant_state = false;
         config.salt = salt << 32;
         let (mut cluster, mut state) = Cluster::new(config);
         let state = cluster
             .isolate(&mut state, LONE)
-            .and_then(|()| go(&mut cluster, state, is_settled));
+            .and_then(|()| run_until(&mut cluster, state, is_settled));
         let ids = state.as_ref().ok().and_then(|state| {
-            let genesis = |number| view(&cluster, state, number)?.genesis;
+            let genesis = |host| view(&cluster, state, host)?.genesis;
             Some((genesis(0)?, genesis(LONE)?))
         });
         salt += 1;
-        if salt < DRAWS && ids.is_some_and(|(two, one)| !wanted(two, one)) {
+        if salt < MAX_SALTS && ids.is_some_and(|(pair, lone)| !is_ordered(pair, lone)) {
             continue;
         }
         let state = state.map(|mut state| {
@@ -83,14 +85,14 @@ fn founded_apart(
     }
 }
 
-fn view<'a>(cluster: &'a Cluster, state: &State, number: usize) -> Option<GroupView<'a>> {
-    cluster.host(state, number).view(&cluster.config)
+fn view<'a>(cluster: &'a Cluster, state: &State, host: usize) -> Option<GroupView<'a>> {
+    cluster.host(state, host).view(&cluster.config)
 }
 
 /// Returns true if every host has a leader, has applied its whole log, and is in no joint change.
 fn is_settled(cluster: &Cluster, state: &State) -> bool {
-    (0..HOSTS).all(|number| {
-        view(cluster, state, number).is_some_and(|view| {
+    (0..HOSTS).all(|host| {
+        view(cluster, state, host).is_some_and(|view| {
             view.genesis.is_some()
                 && view.leader.is_some()
                 && view.commit == view.last.index
@@ -102,28 +104,25 @@ fn is_settled(cluster: &Cluster, state: &State) -> bool {
 
 /// Returns true if the split brain is resolved and no acknowledged write is lost. Either one
 /// history remains, or both are used, both have a leader, and all members report the conflict.
-pub(super) fn have_met(cluster: &Cluster, state: &State) -> bool {
+pub(super) fn is_resolved(cluster: &Cluster, state: &State) -> bool {
     if !is_settled(cluster, state) {
         return false;
     }
     let views: Vec<GroupView<'_>> = (0..HOSTS)
-        .filter_map(|number| view(cluster, state, number))
+        .filter_map(|host| view(cluster, state, host))
         .collect();
-    let living: BTreeSet<GenesisId> = views.iter().filter_map(|view| view.genesis).collect();
-    if !cluster
-        .ghost(state)
-        .acknowledged()
-        .all(|one| living.contains(&one))
-    {
+    let histories: BTreeSet<GenesisId> = views.iter().filter_map(|view| view.genesis).collect();
+    let mut acknowledged = cluster.ghost(state).acknowledged();
+    if !acknowledged.all(|id| histories.contains(&id)) {
         return false;
     }
-    if living.len() == 1 {
-        return is_whole(cluster, state);
+    if histories.len() == 1 {
+        return is_converged(cluster, state);
     }
     let leaders = views.iter().filter(|view| view.role == Role::Leader);
-    leaders.count() == living.len()
+    leaders.count() == histories.len()
         && views.iter().all(|view| {
-            let others = living.iter().filter(|one| view.genesis != Some(**one));
+            let others = histories.iter().filter(|id| view.genesis != Some(**id));
             view.history_status().is_used() && view.conflicts().iter().eq(others)
         })
 }

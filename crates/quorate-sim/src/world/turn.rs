@@ -598,7 +598,7 @@ impl World {
         let input = Input::Client {
             group: self.group,
             request: RequestId(operation as u64),
-            op: asked.by(deadline),
+            op: asked.into_op(deadline),
         };
         let process = living.number;
         self.give(number, process, input);

@@ -162,7 +162,7 @@ impl World {
         let input = Input::Client {
             group: one.group,
             request: RequestId(request),
-            op: asked.by(deadline),
+            op: asked.into_op(deadline),
         };
         self.give(peer, process, input);
         Some(operation)
@@ -221,21 +221,26 @@ impl World {
             ))
         };
         let asked: Vec<(usize, usize)> = peers.filter_map(ask).collect();
-        let told = |world: &Self, number| world.beside[which].checkers.clients.told(number);
+        let result = |world: &Self, number| world.beside[which].checkers.clients.result(number);
         self.run_until(timeout * 2, |world| {
             asked
                 .iter()
-                .all(|(_, number)| told(world, *number).is_some())
+                .all(|(_, number)| result(world, *number).is_some())
         });
-        let done = |told: Option<ClientResult>| {
-            matches!(told, Some(ClientResult::Written(_) | ClientResult::Read(_)))
+        let done = |result: Option<ClientResult>| {
+            matches!(
+                result,
+                Some(ClientResult::Written(_) | ClientResult::Read(_))
+            )
         };
-        let refused = asked.iter().find(|(_, number)| !done(told(self, *number)));
+        let refused = asked
+            .iter()
+            .find(|(_, number)| !done(result(self, *number)));
         if let Some((peer, number)) = refused {
             let why = text!(
                 "{} through peer {peer} has the result '{}'",
                 action,
-                told(self, *number)
+                result(self, *number)
             );
             self.extra_group_stalled(which, &why);
         }

@@ -16,7 +16,7 @@ use quorate_core::{ClientOp, ClientSequence, Command, GenesisId, Index, Input, R
 use quorate_state::ClientLimits;
 
 use crate::{
-    check::{Asked, ClientResult},
+    check::{ClientRequest, ClientResult},
     scenario::operation::Action,
     util::{
         clock::nanos,
@@ -98,7 +98,7 @@ struct Job {
     pending: u32,
     /// Whether all attempts so far are known not to have been applied.
     refused: bool,
-    told: Option<ClientResult>,
+    result: Option<ClientResult>,
 }
 
 impl NamedClients {
@@ -154,7 +154,7 @@ impl World {
         }
         let genesis = self.checkers.genesis(peer);
         let (operation, asked) = self.checkers.clients.begin(peer, genesis, action, true);
-        let Asked::Write(command) = asked else {
+        let ClientRequest::Write(command) = asked else {
             return None;
         };
         let client = client as usize;
@@ -178,7 +178,7 @@ impl World {
                 repeats,
                 pending: 0,
                 refused: true,
-                told: None,
+                result: None,
             },
         );
         let known = named.clients[client].id.is_some();
@@ -218,11 +218,11 @@ impl World {
         };
         self.run_until(limit, done);
         for (peer, number) in &asked {
-            let told = self.client_result(*number);
-            if !matches!(told, Some(ClientResult::Written(_))) {
+            let result = self.client_result(*number);
+            if !matches!(result, Some(ClientResult::Written(_))) {
                 let detail = text!(
                     "an idempotent write through peer {peer} has the result '{}'",
-                    told
+                    result
                 );
                 self.found("liveness", detail);
             }
@@ -368,7 +368,7 @@ impl World {
         };
         let twice = job.rng.below(10) == 0;
         let ledger = self.checkers.clients.ledger(id.0);
-        ledger.names.name(name, operation);
+        ledger.sessions.name(name, operation);
         if twice {
             self.plan_try(operation);
         }
@@ -429,7 +429,7 @@ impl World {
             Plan::Register(client) => {
                 let genesis = self.checkers.genesis(peer).unwrap_or(GenesisId([0; 16]));
                 let ledger = self.checkers.clients.ledger(genesis);
-                match ledger.names.registered(reply) {
+                match ledger.sessions.registered(reply) {
                     Ok(Some(id)) => self.registered(client, genesis, id),
                     Ok(None) => self.not_registered(client),
                     Err(found) => self.checkers.note(spot, Err(found)),
@@ -456,22 +456,22 @@ impl World {
             open: 0,
         };
         let clients = &mut self.checkers.clients;
-        let told = clients.try_answered(operation, id.0, name, peer, reply)?;
+        let result = clients.check_attempt(operation, id.0, name, peer, reply)?;
         job.refused &= matches!(reply, Reply::Busy | Reply::Unavailable);
         if matches!(reply, Reply::Expired | Reply::Superseded) {
             let client = &mut self.named.clients[job.client];
             client.id = client.id.filter(|present| *present != id);
         }
-        let repeats = matches!(told, Some(ClientResult::Written(_))) && job.repeats > 0;
+        let repeats = matches!(result, Some(ClientResult::Written(_))) && job.repeats > 0;
         if repeats {
             job.repeats -= 1;
         }
-        let before = job.told;
-        job.told = before.or(told);
+        let before = job.result;
+        job.result = before.or(result);
         if repeats && !self.calm {
             self.plan_try(operation);
         }
-        match job_told(&self.named, operation) {
+        match job_result(&self.named, operation) {
             Some(_) => self.one_less(operation),
             None => self.again(operation),
         }
@@ -528,7 +528,7 @@ impl World {
         let calm = self.calm;
         if let Some(job) = self.named.jobs.get(&operation)
             && job.tries < MOST_TRIES
-            && job.told.is_none()
+            && job.result.is_none()
             && !calm
         {
             self.plan_try(operation);
@@ -561,8 +561,8 @@ impl World {
         } else {
             ClientResult::Unknown
         };
-        let told = job.told.unwrap_or(unanswered);
-        if let Err(found) = self.checkers.clients.settle(operation, told) {
+        let result = job.result.unwrap_or(unanswered);
+        if let Err(found) = self.checkers.clients.finish(operation, result) {
             let spot = self.spot(usize::MAX);
             self.checkers.note(spot, Err(found));
         }
@@ -598,6 +598,6 @@ enum Asking {
     Write(Command),
 }
 
-fn job_told(named: &NamedClients, operation: usize) -> Option<ClientResult> {
-    named.jobs.get(&operation)?.told
+fn job_result(named: &NamedClients, operation: usize) -> Option<ClientResult> {
+    named.jobs.get(&operation)?.result
 }
