@@ -25,18 +25,18 @@ use std::time::Duration;
 use chrono::Utc;
 use clap::Parser;
 use quorate::prelude::*;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 
 use self::{
-    room::{News, Room, What},
-    terminal::{Line, note, show},
+    room::{Content, Room, Subscription},
+    terminal::{Line, print_message, print_status},
 };
 
 /// The most typed lines that can wait to be sent.
-const UNSAID: usize = 64;
+const MAX_QUEUED_LINES: usize = 64;
 
 /// How long the program waits for other peers before it reports the delay.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A chat without a server, for the terminals of one machine.
 #[derive(Debug, Parser)]
@@ -69,77 +69,80 @@ pub(crate) async fn main() -> anyhow::Result<()> {
 /// Joins the room and runs the chat until the user quits.
 async fn chat(room: &Room, group: &Group, arguments: &Arguments) -> anyhow::Result<()> {
     let mut lines = terminal::lines();
-    let place = &arguments.room;
-    note(&format!("looking for the {place} on this machine"));
-    if !enter(group, &mut lines).await? {
+    let room_name = &arguments.room;
+    print_status(&format!("looking for the {room_name} on this machine"));
+    if !wait_for_catch_up(group, &mut lines).await? {
         return Ok(());
     }
-    note(&format!(
-        "you are {} in the {place}; /who tells who is here, /quit leaves",
+    print_status(&format!(
+        "you are {} in the {room_name}; /who lists the people, /quit exits",
         arguments.name
     ));
-    let mut news = room.news().await?;
+    let mut subscription = room.subscribe().await?;
     // A write may have to wait for a new leader. A separate task sends the lines in order, so that
     // incoming messages are still shown meanwhile.
-    let (unsaid, waiting) = mpsc::channel(UNSAID);
-    let mut talker = tokio::spawn(talk(room.clone(), waiting));
-    let result = converse(room, &mut news, &mut lines, unsaid).await;
+    let (send_queue, queued) = mpsc::channel(MAX_QUEUED_LINES);
+    let mut sender = tokio::spawn(send_lines(room.clone(), queued));
+    let result = event_loop(room, &mut subscription, &mut lines, send_queue).await;
     // Sends the remaining lines and the leave message, with a timeout.
-    if tokio::time::timeout(PATIENCE, &mut talker).await.is_err() {
-        talker.abort();
-        note("the others were not told that you leave: nobody answers");
+    if timeout(PEER_TIMEOUT, &mut sender).await.is_err() {
+        sender.abort();
+        print_status("could not announce that you left: the other peers do not answer");
     }
     result
 }
 
 /// Waits until this peer has caught up. Returns false if the user quits first.
-async fn enter(group: &Group, lines: &mut mpsc::Receiver<Line>) -> anyhow::Result<bool> {
+async fn wait_for_catch_up(
+    group: &Group,
+    lines: &mut mpsc::Receiver<Line>,
+) -> anyhow::Result<bool> {
     let when = group.when();
-    let mut told = false;
+    let mut reported_delay = false;
     loop {
         tokio::select! {
-            entered = tokio::time::timeout(PATIENCE, when.caught_up()) => match entered {
+            result = timeout(PEER_TIMEOUT, when.caught_up()) => match result {
                 Ok(status) => return Ok(status.map(|_| true)?),
-                Err(_) if told => {}
+                Err(_) if reported_delay => {}
                 Err(_) => {
                     // A stall names the missing peers and the next step.
-                    if let Some(why) = group.status().stall() {
-                        note(&format!("{why}"));
+                    if let Some(stall) = group.status().stall() {
+                        print_status(&stall.to_string());
                     }
-                    note("still waiting; Ctrl-C gives up");
-                    told = true;
+                    print_status("still waiting; press Ctrl-C to quit");
+                    reported_delay = true;
                 }
             },
             line = lines.recv() => match line {
                 Some(Line::Quit) | None => return Ok(false),
-                Some(_) => note("not yet: nobody would hear it"),
+                Some(_) => print_status("input ignored: still joining the room"),
             },
         }
     }
 }
 
 /// Prints incoming messages and handles input until the user quits.
-async fn converse(
+async fn event_loop(
     room: &Room,
-    news: &mut News,
+    subscription: &mut Subscription,
     lines: &mut mpsc::Receiver<Line>,
-    unsaid: mpsc::Sender<String>,
+    send_queue: mpsc::Sender<String>,
 ) -> anyhow::Result<()> {
     loop {
         tokio::select! {
-            said = news.next() => match said? {
-                Some(said) => show(&said),
+            message = subscription.next() => match message? {
+                Some(message) => print_message(&message),
                 None => return Ok(()),
             },
             line = lines.recv() => match line {
-                Some(Line::Said(text)) => {
-                    if unsaid.try_send(text).is_err() {
-                        note("not said: much else still waits to be said");
+                Some(Line::Text(text)) => {
+                    if send_queue.try_send(text).is_err() {
+                        print_status(&format!("not sent: {MAX_QUEUED_LINES} lines are waiting"));
                     }
                 }
-                Some(Line::Who) => terminal::list(&room.people(Utc::now()).await?),
+                Some(Line::Who) => terminal::print_people(&room.people(Utc::now()).await?),
                 Some(Line::Unknown(command)) => {
-                    note(&format!("no such command: {command}; there are /who and /quit"));
+                    print_status(&format!("unknown command {command}; use /who or /quit"));
                 }
                 Some(Line::Quit) | None => return Ok(()),
             },
@@ -148,17 +151,17 @@ async fn converse(
 }
 
 /// Sends the join message, each typed line in order, and the leave message.
-async fn talk(room: Room, mut unsaid: mpsc::Receiver<String>) {
-    if let Err(error) = room.come().await {
-        note(&format!("the others were not told that you came: {error}"));
+async fn send_lines(room: Room, mut queued: mpsc::Receiver<String>) {
+    if let Err(error) = room.join().await {
+        print_status(&format!("could not announce that you joined: {error}"));
     }
-    while let Some(text) = unsaid.recv().await {
-        if let Err(error) = room.say(What::Said(text.clone())).await {
-            note(&format!("not said: {text}: {error}"));
+    while let Some(text) = queued.recv().await {
+        if let Err(error) = room.send(Content::Text(text.clone())).await {
+            print_status(&format!("not sent: {text}: {error}"));
         }
     }
     if let Err(error) = room.leave().await {
-        note(&format!("the others were not told that you left: {error}"));
+        print_status(&format!("could not announce that you left: {error}"));
     }
 }
 

@@ -8,19 +8,19 @@ use std::io::BufRead as _;
 use chrono::{DateTime, Local};
 use tokio::sync::mpsc;
 
-use super::room::{Person, Said, What};
+use super::room::{Content, Message, Presence};
 
 /// The most input lines that are buffered.
-const TYPED: usize = 16;
+const MAX_BUFFERED_LINES: usize = 16;
 
 /// The longest name, in characters.
-const NAME: usize = 24;
+const MAX_NAME_CHARS: usize = 24;
 
 /// A parsed line of input.
 #[derive(Debug)]
 pub(crate) enum Line {
     /// A message to send.
-    Said(String),
+    Text(String),
     /// Lists the people in the room.
     Who,
     /// Leaves the chat. End of input and Ctrl-C do the same.
@@ -32,8 +32,8 @@ pub(crate) enum Line {
 /// Reads standard input on its own thread, because that read cannot be cancelled and must not block
 /// the shutdown.
 pub(crate) fn lines() -> mpsc::Receiver<Line> {
-    let (typed, lines) = mpsc::channel(TYPED);
-    let interrupted = typed.clone();
+    let (sender, lines) = mpsc::channel(MAX_BUFFERED_LINES);
+    let interrupted = sender.clone();
     tokio::spawn(async move {
         if tokio::signal::ctrl_c().await.is_ok() {
             // The send fails only if the program is already exiting.
@@ -43,11 +43,11 @@ pub(crate) fn lines() -> mpsc::Receiver<Line> {
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
             let Some(line) = parse(&line) else { continue };
-            if typed.blocking_send(line).is_err() {
+            if sender.blocking_send(line).is_err() {
                 return;
             }
         }
-        drop(typed.blocking_send(Line::Quit));
+        drop(sender.blocking_send(Line::Quit));
     });
     lines
 }
@@ -59,51 +59,50 @@ fn parse(line: &str) -> Option<Line> {
         "/quit" => Line::Quit,
         "/who" => Line::Who,
         command if command.starts_with('/') => Line::Unknown(command.to_owned()),
-        text => Line::Said(text.to_owned()),
+        text => Line::Text(text.to_owned()),
     })
 }
 
 /// Validates the name of a person or a room.
 pub(crate) fn name(text: &str) -> Result<String, String> {
-    let fits = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
-    if text.is_empty() || text.chars().count() > NAME || !text.chars().all(fits) {
+    let is_allowed = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
+    if text.is_empty() || text.chars().count() > MAX_NAME_CHARS || !text.chars().all(is_allowed) {
         return Err(format!(
-            "1 to {NAME} letters, digits, dashes, dots and underscores"
+            "1 to {MAX_NAME_CHARS} letters, digits, dashes, dots and underscores"
         ));
     }
     Ok(text.to_owned())
 }
 
 /// Prints a status line.
-pub(crate) fn note(text: &str) {
+pub(crate) fn print_status(text: &str) {
     println!("-- {text}");
 }
 
 /// Prints a message.
-pub(crate) fn show(said: &Said) {
-    let (time, name) = (clock(said.at), clean(&said.name));
-    match &said.what {
-        What::Said(text) => println!("{time} {name}: {}", clean(text)),
-        What::Came => println!("{time} {name} came"),
-        What::Left => println!("{time} {name} left"),
+pub(crate) fn print_message(message: &Message) {
+    let time = format_time(message.sent_at);
+    let name = sanitize(&message.name);
+    match &message.content {
+        Content::Text(text) => println!("{time} {name}: {}", sanitize(text)),
+        Content::Joined => println!("{time} {name} joined"),
+        Content::Left => println!("{time} {name} left"),
     }
 }
 
 /// Prints the people in the room.
-pub(crate) fn list(people: &[(Person, Option<i64>)]) {
-    for (person, silent) in people {
-        let (name, since) = (clean(&person.name), clock(person.since));
-        match silent {
-            None => note(&format!("{name}, since {since}")),
-            Some(silent) => {
-                let silent = clock(*silent);
-                note(&format!("{name}, since {since}, silent since {silent}"));
-            }
+pub(crate) fn print_people(people: &[Presence]) {
+    for presence in people {
+        let name = sanitize(&presence.person.name);
+        let mut line = format!("{name}, since {}", format_time(presence.person.joined_at));
+        if let Some(since) = presence.unreachable_since {
+            line += &format!(", unreachable since {}", format_time(since));
         }
+        print_status(&line);
     }
 }
 
-fn clock(seconds: i64) -> String {
+fn format_time(seconds: i64) -> String {
     DateTime::from_timestamp(seconds, 0).map_or_else(
         || "--:--".to_owned(),
         |time| time.with_timezone(&Local).format("%H:%M").to_string(),
@@ -111,26 +110,26 @@ fn clock(seconds: i64) -> String {
 }
 
 /// Removes control characters, because other peers wrote the text.
-fn clean(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Line, clean, name, parse};
+    use super::{Line, name, parse, sanitize};
 
     #[test]
-    fn lines_are_told_apart() {
+    fn commands_and_text_are_parsed() {
         assert!(parse("  ").is_none());
         assert!(matches!(parse("/quit "), Some(Line::Quit)));
         assert!(matches!(parse("/who"), Some(Line::Who)));
         assert!(matches!(parse("/when"), Some(Line::Unknown(command)) if command == "/when"));
-        assert!(matches!(parse(" so /who"), Some(Line::Said(text)) if text == "so /who"));
+        assert!(matches!(parse(" so /who"), Some(Line::Text(text)) if text == "so /who"));
     }
 
     #[test]
-    fn what_others_write_moves_no_cursor() {
-        assert_eq!(clean("a\u{1b}[2J\u{7}b\tc"), "a[2Jbc");
+    fn control_characters_are_removed_and_names_are_validated() {
+        assert_eq!(sanitize("a\u{1b}[2J\u{7}b\tc"), "a[2Jbc");
         assert!(name("ada.l-1").is_ok());
         for wrong in ["", "a b", "a\n", "abcdefghijklmnopqrstuvwxy"] {
             assert!(name(wrong).is_err(), "{wrong:?}");

@@ -20,15 +20,15 @@ fn three_people_talk_one_leaves_and_comes_back() {
         panic!("the README shows four terminals: {shown:?}");
     };
     let mut ada = start(place.path(), ada_shown);
-    ada.sees("ada came");
+    ada.sees("ada joined");
     ada.types("hello, is anybody here?");
     ada.sees("ada: hello");
     let mut grace = start(place.path(), grace_shown);
-    all_see([&mut ada, &mut grace], "grace came");
+    all_see([&mut ada, &mut grace], "grace joined");
     grace.types("I am");
     all_see([&mut ada, &mut grace], "grace: I am");
     let mut alan = start(place.path(), alan_shown);
-    all_see([&mut ada, &mut grace, &mut alan], "alan came");
+    all_see([&mut ada, &mut grace, &mut alan], "alan joined");
     alan.types("back in a minute");
     all_see([&mut ada, &mut grace, &mut alan], "alan: back");
     alan.types("/quit");
@@ -38,9 +38,9 @@ fn three_people_talk_one_leaves_and_comes_back() {
     ada.types("he says that every time");
     all_see([&mut ada, &mut grace], "ada: he says");
     let mut again = start(place.path(), again_shown);
-    // The history already has one "alan came", so skip past it.
+    // The history already has one "alan joined", so skip past it.
     again.sees("ada: he says");
-    all_see([&mut ada, &mut grace, &mut again], "alan came");
+    all_see([&mut ada, &mut grace, &mut again], "alan joined");
     again.types("I can read that, you know");
     all_see([&mut ada, &mut grace, &mut again], "alan: I can");
     again.types("/who");
