@@ -1,7 +1,7 @@
 //! Streams: typed publish and subscribe between peers that find each other in the catalog.
 //!
-//! `outbox` and `inbox` hold the protocol's state without IO. `serve` and `subscribe` connect them
-//! to the network, and `producer` and `consumer` are the application's handles.
+//! `send_queue` and `inbox` hold the protocol's state without IO. `serve` and `subscribe` connect
+//! them to the network, and `producer` and `consumer` are the application's handles.
 //!
 //! Consumers dial producers, because a consumer knows its position and so can resume by itself.
 //!
@@ -13,9 +13,9 @@ mod consumer;
 mod error;
 pub(crate) mod fuzzing;
 mod inbox;
-mod outbox;
 mod producer;
 mod publication;
+mod send_queue;
 mod serve;
 mod stats;
 mod subject;
@@ -30,8 +30,8 @@ use tokio::sync::Notify;
 
 pub use consumer::{Consumer, ConsumerBuilder, Message};
 pub use error::{OpenStreamError, RecvError, SendError};
-pub use outbox::SlowConsumer;
 pub use producer::{Producer, ProducerBuilder};
+pub use send_queue::SlowConsumer;
 pub use stats::{ConsumerInfo, ConsumerStats, ProducerId, ProducerStats};
 pub use subject::{SubjectError, SubjectFilter, check_subject};
 pub use topic::Topic;

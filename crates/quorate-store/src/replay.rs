@@ -32,7 +32,7 @@ use crate::{
 
 /// The logs of all groups as far as they have been replayed.
 #[derive(Debug, Default)]
-pub(crate) struct Replay {
+pub(crate) struct ReplayedLogs {
     logs: BTreeMap<GroupId, Log>,
 }
 
@@ -67,7 +67,7 @@ pub fn genesis_entry(genesis: &Genesis) -> Entry {
     }
 }
 
-impl Replay {
+impl ReplayedLogs {
     /// Applies a record of the batch with this sequence number.
     pub(crate) fn apply(&mut self, sequence: u64, group: GroupId, record: Record) {
         let log = self.logs.entry(group).or_default();
@@ -294,7 +294,7 @@ mod tests {
         Cursor::new(Term(term), Index(index))
     }
 
-    fn append(replay: &mut Replay, previous: Cursor, term: u64, count: usize) {
+    fn append(replay: &mut ReplayedLogs, previous: Cursor, term: u64, count: usize) {
         let entry = Entry {
             term: Term(term),
             body: Body::Noop,
@@ -303,7 +303,7 @@ mod tests {
         replay.apply(1, GROUP, Record::Append { previous, entries });
     }
 
-    fn rebase(replay: &mut Replay, base: Cursor, end: Cursor) {
+    fn rebase(replay: &mut ReplayedLogs, base: Cursor, end: Cursor) {
         let base = Base {
             base,
             end,
@@ -315,7 +315,7 @@ mod tests {
     }
 
     /// Returns base, end and whether anything is missing.
-    fn state(replay: &Replay) -> (Cursor, Cursor, Option<Index>) {
+    fn state(replay: &ReplayedLogs) -> (Cursor, Cursor, Option<Index>) {
         let facts = Facts::default();
         let base = replay.logs[&GROUP].base;
         (base, replay.end(GROUP), replay.hole(GROUP, 0, &facts))
@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn a_log_without_its_beginning_has_a_hole_until_a_base_lands_behind_it() {
-        let mut replay = Replay::default();
+        let mut replay = ReplayedLogs::default();
         append(&mut replay, at(1, 100), 1, 5);
         assert_eq!(state(&replay), (at(0, 0), at(1, 105), Some(Index(1))));
         // An older base, whose entries are gone, does not close the gap.
@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_base_drops_what_lies_above_the_end_it_tells() {
-        let mut replay = Replay::default();
+        let mut replay = ReplayedLogs::default();
         append(&mut replay, at(0, 0), 1, 10);
         rebase(&mut replay, at(1, 3), at(1, 6));
         assert_eq!(state(&replay), (at(1, 3), at(1, 6), None));
@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_base_over_other_entries_takes_none_of_them() {
-        let mut replay = Replay::default();
+        let mut replay = ReplayedLogs::default();
         append(&mut replay, at(0, 0), 1, 10);
         // The log ended in an entry of term 2, so what is here had been overwritten.
         rebase(&mut replay, at(2, 4), at(2, 8));
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn an_append_of_an_entry_that_is_not_there_leaves_a_hole() {
-        let mut replay = Replay::default();
+        let mut replay = ReplayedLogs::default();
         append(&mut replay, at(0, 0), 1, 10);
         append(&mut replay, at(2, 8), 2, 1);
         assert_eq!(state(&replay), (at(0, 0), at(2, 9), Some(Index(9))));
@@ -372,7 +372,7 @@ mod tests {
 
     #[test]
     fn a_log_that_nothing_touched_ends_where_the_facts_say() {
-        let mut replay = Replay::default();
+        let mut replay = ReplayedLogs::default();
         append(&mut replay, at(0, 0), 1, 10);
         let facts = |sealed| Facts {
             sealed,
@@ -387,7 +387,7 @@ mod tests {
 
     #[test]
     fn a_ballot_is_at_least_of_the_term_of_the_log() {
-        let mut replay = Replay::default();
+        let mut replay = ReplayedLogs::default();
         append(&mut replay, at(0, 0), 4, 1);
         let mut facts = Facts::default();
         assert_eq!(replay.take(GROUP, &mut facts).ballot.term, Term(4));
@@ -397,7 +397,7 @@ mod tests {
     #[test]
     fn a_floor_stands_until_the_log_ends_there_again() {
         for (floor, stands) in [(at(4, 1), false), (at(3, 9), false), (at(4, 2), true)] {
-            let mut replay = Replay::default();
+            let mut replay = ReplayedLogs::default();
             append(&mut replay, at(0, 0), 4, 1);
             let mut facts = Facts {
                 floor: Some(floor),

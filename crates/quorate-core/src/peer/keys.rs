@@ -54,7 +54,7 @@ pub(crate) struct TlsSession {
 
 /// The result of checking a proof against one group. Of several results, the greatest counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum ProofVerdict {
     /// The proof is for another group.
     Other,
     /// The other side means this group, and has another key.
@@ -122,19 +122,19 @@ impl Keys {
     }
 
     /// Checks a proof of the other side against `group`.
-    pub(crate) fn judge(&self, group: GroupId, tls: &TlsSession, proof: &Proof) -> Verdict {
+    pub(crate) fn judge(&self, group: GroupId, tls: &TlsSession, proof: &Proof) -> ProofVerdict {
         let Some(Labelled { key, label }) = self.groups.get(&group) else {
-            return Verdict::Other;
+            return ProofVerdict::Other;
         };
         if *label != proof.label {
-            return Verdict::Other;
+            return ProofVerdict::Other;
         }
         let expected = key.proof(group, &tls.exporter, !tls.dialed);
         // Compared in constant time.
         if blake3::Hash::from(proof.proof) == blake3::Hash::from(expected) {
-            Verdict::Proven
+            ProofVerdict::Proven
         } else {
-            Verdict::Wrong
+            ProofVerdict::Wrong
         }
     }
 }

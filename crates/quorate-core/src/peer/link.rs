@@ -23,7 +23,7 @@ use std::{
 
 use self::{dialing::Known, release::LinkUse};
 use super::{
-    keys::{Identity, Keys, TlsSession, Verdict},
+    keys::{Identity, Keys, ProofVerdict, TlsSession},
     round_trip::RoundTrip,
 };
 use crate::{
@@ -131,9 +131,9 @@ impl Link {
     fn verdict(&self, keys: &Keys, group: GroupId, since: usize) -> Option<Result<(), CloseCode>> {
         let proofs = self.proofs[since..].iter();
         match proofs.map(|it| keys.judge(group, &self.tls, it)).max()? {
-            Verdict::Proven => Some(keys.admit(group, self)),
-            Verdict::Wrong => Some(Err(CloseCode::WrongKey)),
-            Verdict::Other => None,
+            ProofVerdict::Proven => Some(keys.admit(group, self)),
+            ProofVerdict::Wrong => Some(Err(CloseCode::WrongKey)),
+            ProofVerdict::Other => None,
         }
     }
 

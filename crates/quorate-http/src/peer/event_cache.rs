@@ -17,7 +17,7 @@ pub(crate) struct SharedEvents(Mutex<Weak<EventCache>>);
 
 /// The events of the most recently encoded entries, up to a limit on their bytes.
 #[derive(Debug)]
-pub(crate) struct EventCache(Mutex<Events>);
+pub(crate) struct EventCache(Mutex<CachedEvents>);
 
 /// Everything that the events of an entry depend on.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -44,7 +44,7 @@ pub(crate) struct Encoded {
 }
 
 #[derive(Debug, Default)]
-struct Events {
+struct CachedEvents {
     by_id: HashMap<Id, Encoded>,
     /// The oldest entry first, each with its size.
     order: VecDeque<(Id, usize)>,
@@ -63,9 +63,9 @@ impl SharedEvents {
     pub(crate) fn join(&self, limit: usize) -> Arc<EventCache> {
         let mut shared = self.0.lock().expect("nothing panics under this lock");
         shared.upgrade().unwrap_or_else(|| {
-            let cache = Arc::new(EventCache(Mutex::new(Events {
+            let cache = Arc::new(EventCache(Mutex::new(CachedEvents {
                 limit,
-                ..Events::default()
+                ..CachedEvents::default()
             })));
             *shared = Arc::downgrade(&cache);
             cache
@@ -92,7 +92,7 @@ impl EventCache {
     }
 }
 
-impl Events {
+impl CachedEvents {
     fn insert(&mut self, id: Id, encoded: Encoded) {
         let keys = id.slice.iter().flatten();
         let keys: usize = keys.map(|key| key.len() + KEY_OVERHEAD).sum();

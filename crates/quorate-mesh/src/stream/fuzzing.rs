@@ -8,7 +8,7 @@ use quorate_core::PeerId;
 use super::{
     buffer::Item,
     inbox::Inbox,
-    outbox::{Next, Outbox, SlowConsumer},
+    send_queue::{Next, SendQueue, SlowConsumer},
     stats::ProducerId,
     wire::{self, Feedback, Position, Reply, Request, Start, Subscribe},
 };
@@ -24,16 +24,16 @@ const FIRST: Start = Start::Since {
 };
 
 /// Returns a producer that has evicted some items and buffers others.
-fn outbox() -> Outbox {
-    let mut outbox = Outbox::new(500, SlowConsumer::DropOldest);
+fn queue() -> SendQueue {
+    let mut queue = SendQueue::new(500, SlowConsumer::DropOldest);
     for number in 0..8 {
-        outbox.push(Item {
+        queue.push(Item {
             sent: Duration::from_millis(number.into()),
             subject: ["a.b", "c"][usize::from(number % 2)].into(),
             value: vec![number].into(),
         });
     }
-    outbox
+    queue
 }
 
 /// Gives a producer a request followed by feedback. Returns true if it accepts the request.
@@ -42,20 +42,20 @@ pub fn stream_request(frame: &Bytes) -> bool {
         Ok((Request::Subscribe(request), rest)) => (request, rest),
         other => return other.is_ok(),
     };
-    let mut outbox = outbox();
-    let Ok((session, _)) = outbox.subscribe(PRODUCER.peer, &request, false) else {
+    let mut queue = queue();
+    let Ok((session, _)) = queue.subscribe(PRODUCER.peer, &request, false) else {
         return false;
     };
     loop {
         let mut frames = 0;
-        while let Next::Send(..) = outbox.next(session) {
+        while let Next::Send(..) = queue.next(session) {
             frames += 1;
-            assert!(frames <= outbox.end(), "the session does not come to rest");
+            assert!(frames <= queue.end(), "the session does not come to rest");
         }
         let Ok((Feedback::Ack { position, credit }, after)) = wire::decode(&rest) else {
             return true;
         };
-        outbox.acknowledge(session, position, credit);
+        queue.acknowledge(session, position, credit);
         rest = after;
     }
 }
@@ -108,16 +108,16 @@ pub fn stream_request_samples() -> Vec<(String, Vec<u8>)> {
 
 /// Returns valid inputs of [`stream_reply`], with names.
 pub fn stream_reply_samples() -> Vec<(String, Vec<u8>)> {
-    let mut outbox = outbox();
-    let subscribed = outbox.subscribe(PRODUCER.peer, &subscribe(FIRST), false);
+    let mut queue = queue();
+    let subscribed = queue.subscribe(PRODUCER.peer, &subscribe(FIRST), false);
     let (session, _) = subscribed.expect("the request is valid");
     let mut samples = Vec::new();
     for name in ["items", "closed"] {
-        if let Next::Send(reply, records, _) = outbox.next(session) {
+        if let Next::Send(reply, records, _) = queue.next(session) {
             let frame = [&wire::encode(&reply)[..], &records].concat();
             samples.push((name.to_owned(), frame));
         }
-        outbox.finish();
+        queue.finish();
     }
     samples
 }

@@ -21,8 +21,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     buffer::Item,
     error::{OpenStreamError, SendError},
-    outbox::{Outbox, SlowConsumer},
     publication::Publication,
+    send_queue::{SendQueue, SlowConsumer},
     serve::Producers,
     stats::{ConsumerInfo, ProducerId, ProducerStats},
     subject::check_subject,
@@ -125,7 +125,7 @@ impl<T> ProducerBuilder<T> {
             requirement: self.requirement,
             reconnect_timeout: self.reconnect_timeout,
             started: Instant::now(),
-            outbox: Mutex::new(Outbox::new(self.buffer_bytes, self.policy)),
+            queue: Mutex::new(SendQueue::new(self.buffer_bytes, self.policy)),
             absent: Mutex::default(),
             sendable: Notify::new(),
             changed: Notify::new(),
@@ -164,29 +164,29 @@ struct Shared {
 
 impl Shared {
     /// Returns `None` if a send has to wait.
-    fn readiness(&self, outbox: &mut Outbox) -> Option<Result<(), SendError>> {
+    fn readiness(&self, queue: &mut SendQueue) -> Option<Result<(), SendError>> {
         if self.publication.closing.is_cancelled() {
             return Some(Err(SendError::Closed));
         }
-        let has_consumers = outbox.consumers().take(self.min_consumers).count();
-        (has_consumers == self.min_consumers && outbox.make_room()).then_some(Ok(()))
+        let has_consumers = queue.consumers().take(self.min_consumers).count();
+        (has_consumers == self.min_consumers && queue.make_room()).then_some(Ok(()))
     }
 
     /// Appends `item` and takes it out of the option, or returns `None` if the send has to wait.
     fn try_push(&self, item: &mut Option<Item>) -> Option<Result<(), SendError>> {
-        let mut outbox = self.publication.lock();
-        let ready = self.readiness(&mut outbox)?;
+        let mut queue = self.publication.lock();
+        let ready = self.readiness(&mut queue)?;
         if let (Ok(()), Some(item)) = (&ready, item.take()) {
-            self.push(outbox, item);
+            self.push(queue, item);
         }
         Some(ready)
     }
 
-    fn push(&self, mut outbox: MutexGuard<'_, Outbox>, mut item: Item) {
+    fn push(&self, mut queue: MutexGuard<'_, SendQueue>, mut item: Item) {
         // The time is taken under the lock, so that the buffer is sorted by it.
         item.sent = self.publication.started.elapsed();
-        outbox.push(item);
-        drop(outbox);
+        queue.push(item);
+        drop(queue);
         self.publication.sendable.notify_waiters();
     }
 
@@ -389,11 +389,11 @@ impl<T: Serialize + DeserializeOwned> Sink<T> for Producer<T> {
 
     fn start_send(self: Pin<&mut Self>, item: T) -> Result<(), SendError> {
         let item = encode("", &item)?;
-        let outbox = self.shared.publication.lock();
+        let queue = self.shared.publication.lock();
         if self.shared.publication.closing.is_cancelled() {
             return Err(SendError::Closed);
         }
-        self.shared.push(outbox, item);
+        self.shared.push(queue, item);
         Ok(())
     }
 

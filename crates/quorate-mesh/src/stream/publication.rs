@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{outbox::Outbox, serve::Registration, until};
+use super::{send_queue::SendQueue, serve::Registration, until};
 use crate::{
     Catalog, PeerFilter, PeerInfo,
     limits::{DEPARTURE_TIME, STREAM_CONNECT_GRACE},
@@ -27,7 +27,7 @@ pub(super) struct Publication {
     pub(super) requirement: Option<PeerFilter>,
     pub(super) reconnect_timeout: Duration,
     pub(super) started: Instant,
-    pub(super) outbox: Mutex<Outbox>,
+    pub(super) queue: Mutex<SendQueue>,
     /// The listed consumers that did not connect within the last wait for them.
     pub(super) absent: Mutex<BTreeSet<PeerId>>,
     /// Wakes the sessions when they may have a frame to send.
@@ -41,12 +41,12 @@ pub(super) struct Publication {
 }
 
 impl Publication {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Outbox> {
-        lock(&self.outbox)
+    pub(super) fn lock(&self) -> MutexGuard<'_, SendQueue> {
+        lock(&self.queue)
     }
 
-    /// Changes the outbox and wakes the sessions and the handles.
-    pub(super) fn update<R>(&self, change: impl FnOnce(&mut Outbox) -> R) -> R {
+    /// Changes the queue and wakes the sessions and the handles.
+    pub(super) fn update<R>(&self, change: impl FnOnce(&mut SendQueue) -> R) -> R {
         let result = change(&mut self.lock());
         self.sendable.notify_waiters();
         self.changed.notify_waiters();
@@ -110,7 +110,7 @@ impl Publication {
 
     pub(super) fn finish(&self) {
         self.closing.cancel();
-        self.update(Outbox::finish);
+        self.update(SendQueue::finish);
         self.sessions_changed.notify_one();
     }
 
@@ -146,9 +146,9 @@ impl Publication {
         while !self.lock().is_finished() {
             let excluded = self.subscribers(|peer| self.excludes(peer));
             let now = self.started.elapsed();
-            let next_expiry = self.update(|outbox| {
-                outbox.exclude(|peer| excluded.contains(&peer));
-                outbox.expire(now, self.reconnect_timeout)
+            let next_expiry = self.update(|queue| {
+                queue.exclude(|peer| excluded.contains(&peer));
+                queue.expire(now, self.reconnect_timeout)
             });
             tokio::select! {
                 Ok(()) = catalog.changed() => {}

@@ -8,9 +8,10 @@ use quorate_net::mesh::{Protocol, RecvStream, SendStream};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    outbox::{Next, Session},
     publication::Publication,
-    random_id, until,
+    random_id,
+    send_queue::{Next, Session},
+    until,
     wire::{self, Feedback, REQUEST_FRAME, Reply, Request, SessionError, Subscribe},
 };
 use crate::{
@@ -135,12 +136,12 @@ async fn subscription(
         // A record that does not list the consumer yet may also lack its latest tags.
         let current = record.filter(|it| it.subscriptions().contains(&publication.name));
         was_excluded |= current.is_some_and(|it| publication.excludes(&it));
-        let mut outbox = publication.lock();
-        if outbox.is_finished() {
+        let mut queue = publication.lock();
+        if queue.is_finished() {
             return Some(None);
         }
-        let can_start = is_admitted && outbox.has_place_for(peer, request.consumer);
-        can_start.then(|| Some(outbox.subscribe(peer, request, was_excluded)))
+        let can_start = is_admitted && queue.has_place_for(peer, request.consumer);
+        can_start.then(|| Some(queue.subscribe(peer, request, was_excluded)))
     });
     let admitted = tokio::select! {
         admitted = admission => admitted.transpose()?,
@@ -155,7 +156,7 @@ async fn subscription(
         ended = read_feedback(publication, session, recv) => ended,
     };
     let now = publication.started.elapsed();
-    publication.update(|outbox| outbox.disconnect(session, now));
+    publication.update(|queue| queue.disconnect(session, now));
     publication.sessions_changed.notify_one();
     ended
 }
@@ -197,10 +198,10 @@ async fn read_feedback(
     while let Some(frame) = recv.read_frame(REQUEST_FRAME).await? {
         match wire::decode(&frame)?.0 {
             Feedback::Ack { position, credit } => {
-                publication.update(|outbox| outbox.acknowledge(session, position, credit));
+                publication.update(|queue| queue.acknowledge(session, position, credit));
             }
             Feedback::Unsubscribe => {
-                publication.update(|outbox| outbox.unsubscribe(session));
+                publication.update(|queue| queue.unsubscribe(session));
                 break;
             }
         }

@@ -33,7 +33,7 @@ pub(crate) struct Checkpoint {
 }
 
 /// The result of loading a history's checkpoint.
-pub(crate) struct Found {
+pub(crate) struct LoadedCheckpoint {
     pub(crate) fork: Option<Fork>,
     /// The index of the newest checkpoint, even if it is damaged.
     pub(crate) newest: Index,
@@ -73,7 +73,7 @@ impl Vault {
 
     /// Loads a history's latest intact checkpoint as a start does, and marks the newer, damaged
     /// ones as skipped. Returns `None` if the history has no checkpoint at all.
-    pub(crate) fn find(&mut self, genesis: GenesisId) -> Option<Found> {
+    pub(crate) fn find(&mut self, genesis: GenesisId) -> Option<LoadedCheckpoint> {
         let of_this = self.kept.iter_mut().rev();
         let mut of_this = of_this.filter(|kept| kept.genesis == genesis).peekable();
         let newest = of_this.peek()?.fork.anchor.index;
@@ -85,7 +85,7 @@ impl Vault {
             }
             kept.stepped_over = true;
         }
-        Some(Found { fork, newest })
+        Some(LoadedCheckpoint { fork, newest })
     }
 
     /// Returns the oldest intact checkpoint that closes a gap in a damaged log.

@@ -12,7 +12,7 @@ pub(super) const PAIRS: [(usize, usize); 3] = [(0, 1), (0, 2), (1, 2)];
 
 /// Which of a link's lanes a frame is on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(super) enum Way {
+pub(super) enum LaneKind {
     /// Small messages, in order.
     Control,
     /// Entries, in order.
@@ -25,7 +25,7 @@ pub(super) enum Way {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Queue {
     /// A lane from one host to another.
-    Lane { from: u8, to: u8, way: Way },
+    Lane { from: u8, to: u8, way: LaneKind },
     /// The pending log writes or hard state writes of a host.
     Disk { host: u8, place: Place },
     /// The pending state operations of a host.
@@ -39,7 +39,7 @@ pub(super) enum Action {
     Deliver {
         from: u8,
         to: u8,
-        way: Way,
+        way: LaneKind,
         place: u8,
     },
     /// A disk finishes its oldest pending write to the log or to the hard state.
@@ -126,7 +126,7 @@ impl fmt::Display for Bounds {
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for LaneKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Control => "control lane",

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use quorate_core::Lane;
 
 use super::{
-    action::{Action, Bounds, HOSTS, PAIRS, Queue, Way},
-    ghost_state::{Facts, GhostState, Models},
-    host::{ClientResult, Config, Host, Sent, SimEvent},
+    action::{Action, Bounds, HOSTS, LaneKind, PAIRS, Queue},
+    ghost_state::{Facts, GhostState, PrefixModels},
+    host::{Config, Host, HostEvent, OutgoingFrame, WriteReply},
     model_disk::Place,
     stable::Stable,
 };
@@ -25,12 +25,12 @@ use crate::util::violation::Found;
 struct Flight {
     from: u8,
     to: u8,
-    way: Way,
+    way: LaneKind,
     frame: u32,
 }
 
 impl Flight {
-    fn wire(&self) -> (u8, u8, Way) {
+    fn wire(&self) -> (u8, u8, LaneKind) {
         (self.from, self.to, self.way)
     }
 }
@@ -78,7 +78,7 @@ impl State {
 
 /// An interned host, with cached answers to frequent queries.
 #[derive(Debug)]
-struct Hosted {
+struct InternedHost {
     host: Host,
     facts: Rc<Facts>,
     runs: bool,
@@ -93,13 +93,13 @@ struct Hosted {
 struct Step {
     host: u32,
     sent: Rc<[Flight]>,
-    told: Rc<[ClientResult]>,
+    told: Rc<[WriteReply]>,
 }
 
 /// The interned hosts, frames and ghost states, and the cached transitions between them.
 pub(super) struct Cluster {
     pub(super) config: Config,
-    hosted: Vec<Rc<Hosted>>,
+    hosted: Vec<Rc<InternedHost>>,
     slot_names: BTreeMap<u128, u32>,
     frames: Vec<Bytes>,
     frame_names: BTreeMap<u128, u32>,
@@ -107,7 +107,7 @@ pub(super) struct Cluster {
     book_names: BTreeMap<u128, u32>,
     steps: BTreeMap<(u32, u128), Step>,
     judged: BTreeMap<u128, u32>,
-    models: Models,
+    models: PrefixModels,
     /// The count of each coverage mark, over distinct host transitions.
     pub(super) marks: BTreeMap<&'static str, u64>,
 }
@@ -125,7 +125,7 @@ impl Cluster {
             book_names: BTreeMap::new(),
             steps: BTreeMap::new(),
             judged: BTreeMap::new(),
-            models: Models::default(),
+            models: PrefixModels::default(),
             marks: BTreeMap::new(),
         };
         let hosts = std::array::from_fn(|number| {
@@ -205,11 +205,11 @@ impl Cluster {
         Some((self.lane(way), self.frames[flight.frame as usize].clone()))
     }
 
-    fn lane(&self, way: Way) -> Lane {
+    fn lane(&self, way: LaneKind) -> Lane {
         match way {
-            Way::Control => Lane::Control,
-            Way::Entries => Lane::Entries(self.config.group),
-            Way::Bulk => Lane::Bulk,
+            LaneKind::Control => Lane::Control,
+            LaneKind::Entries => Lane::Entries(self.config.group),
+            LaneKind::Bulk => Lane::Bulk,
         }
     }
 
@@ -220,7 +220,7 @@ impl Cluster {
         }
         let count = |place| u8::try_from(host.model_disk.under_way(place)).unwrap_or(u8::MAX);
         let view = host.view(&self.config);
-        let slot = Hosted {
+        let slot = InternedHost {
             facts: Rc::new(Facts::of(&host, &self.config)),
             runs: host.peer.is_some(),
             log: count(Place::Log),
@@ -323,7 +323,11 @@ impl Cluster {
             let wire = flight.wire();
             let same = state.flights[at..].iter();
             let length = same.take_while(|other| other.wire() == wire).count();
-            let reach = if flight.way == Way::Bulk { length } else { 1 };
+            let reach = if flight.way == LaneKind::Bulk {
+                length
+            } else {
+                1
+            };
             for place in 0..reach {
                 actions.push(Action::Deliver {
                     from: flight.from,
@@ -402,12 +406,14 @@ impl Cluster {
                 self.deliver(&mut state, flight)?;
             }
             Action::Finish { host, place } => {
-                self.happen(&mut state, usize::from(host), &SimEvent::Finish(place))?;
+                self.happen(&mut state, usize::from(host), &HostEvent::Finish(place))?;
             }
-            Action::Work { host } => self.happen(&mut state, usize::from(host), &SimEvent::Work)?,
+            Action::Work { host } => {
+                self.happen(&mut state, usize::from(host), &HostEvent::Work)?
+            }
             Action::Wake { host } => {
                 left.wakes[usize::from(host)] -= 1;
-                self.happen(&mut state, usize::from(host), &SimEvent::Wake)?;
+                self.happen(&mut state, usize::from(host), &HostEvent::Wake)?;
             }
             Action::Elapse => {
                 left.elapses -= 1;
@@ -416,12 +422,12 @@ impl Cluster {
             Action::Write { host } => {
                 let value = left.writes;
                 left.writes -= 1;
-                self.happen(&mut state, usize::from(host), &SimEvent::Write(value))?;
+                self.happen(&mut state, usize::from(host), &HostEvent::Write(value))?;
             }
             Action::Crash { host, log, ballots } => {
                 left.crashes -= 1;
                 let (log, ballots) = (usize::from(log), usize::from(ballots));
-                let crash = SimEvent::Crash { log, ballots };
+                let crash = HostEvent::Crash { log, ballots };
                 self.stop(&mut state, usize::from(host), &crash)?;
             }
             Action::Wipe { host } => {
@@ -429,7 +435,7 @@ impl Cluster {
                 self.wipe(&mut state, usize::from(host))?;
             }
             Action::Start { host } => {
-                self.happen(&mut state, usize::from(host), &SimEvent::Start)?;
+                self.happen(&mut state, usize::from(host), &HostEvent::Start)?;
             }
             Action::Cut { pair } => {
                 left.cuts -= 1;
@@ -458,13 +464,13 @@ impl Cluster {
         let mut ghost = self.ghost(state).clone();
         ghost.lose(&facts);
         state.ghost = self.book(ghost);
-        self.stop(state, host, &SimEvent::Wipe)
+        self.stop(state, host, &HostEvent::Wipe)
     }
 
     /// Advances all clocks.
     pub(super) fn pass(&mut self, state: &mut State, time: Duration) -> Result<(), Found> {
         for host in 0..HOSTS {
-            self.happen(state, host, &SimEvent::Pass(time))?;
+            self.happen(state, host, &HostEvent::Pass(time))?;
         }
         Ok(())
     }
@@ -474,7 +480,7 @@ impl Cluster {
         &mut self,
         state: &mut State,
         number: usize,
-        sim_event: &SimEvent,
+        sim_event: &HostEvent,
     ) -> Result<(), Found> {
         let before = state.hosts[number];
         let key = (before, Stable::of(sim_event));
@@ -503,7 +509,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn work_out(&mut self, slot: u32, sim_event: SimEvent) -> Result<Step, Found> {
+    fn work_out(&mut self, slot: u32, sim_event: HostEvent) -> Result<Step, Found> {
         let slot = self.hosted[slot as usize].clone();
         let outcome = slot.host.after(&self.config, sim_event);
         if let Some(found) = outcome.found {
@@ -514,14 +520,14 @@ impl Cluster {
         }
         let from = u8::try_from(slot.host.number).unwrap_or(u8::MAX);
         let mut sent = Vec::new();
-        for Sent { to, lane, frame } in &outcome.sent {
+        for OutgoingFrame { to, lane, frame } in &outcome.sent {
             sent.push(Flight {
                 from,
                 to: u8::try_from(*to).unwrap_or(u8::MAX),
                 way: match lane {
-                    Lane::Control => Way::Control,
-                    Lane::Entries(_) => Way::Entries,
-                    Lane::Bulk => Way::Bulk,
+                    Lane::Control => LaneKind::Control,
+                    Lane::Entries(_) => LaneKind::Entries,
+                    Lane::Bulk => LaneKind::Bulk,
                 },
                 frame: self.frame(frame),
             });
@@ -558,7 +564,7 @@ impl Cluster {
     }
 
     fn deliver(&mut self, state: &mut State, flight: Flight) -> Result<(), Found> {
-        let sim_event = SimEvent::Frame {
+        let sim_event = HostEvent::Frame {
             from: usize::from(flight.from),
             lane: self.lane(flight.way),
             frame: self.frames[flight.frame as usize].clone(),

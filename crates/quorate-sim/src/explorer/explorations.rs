@@ -8,7 +8,7 @@ use super::{
     action::{Bounds, HOSTS},
     cluster::{Cluster, State},
     fault_free::{self, Ended},
-    host::{Config, SimEvent},
+    host::{Config, HostEvent},
     split_bootstrap,
 };
 use crate::util::violation::Found;
@@ -340,13 +340,13 @@ fn about_to_leave(planted: Planted) -> (Cluster, Result<State, Found>) {
         is_led(cluster, state) && learners == Some(HOSTS - 1)
     };
     let state = run_until(&mut cluster, state, admitted).and_then(|mut state| {
-        cluster.happen(&mut state, 0, &SimEvent::Leave)?;
+        cluster.happen(&mut state, 0, &HostEvent::Leave)?;
         let all_joint = |cluster: &Cluster, state: &State| {
             (0..HOSTS).all(|number| is_joint(cluster, state, number))
         };
         let mut state = run_until(&mut cluster, state, all_joint)?;
         let successor = successor(&cluster, &state).unwrap_or(1);
-        cluster.happen(&mut state, successor, &SimEvent::Leave)?;
+        cluster.happen(&mut state, successor, &HostEvent::Leave)?;
         brink_of(&mut cluster, state, |cluster, state| {
             !is_joint(cluster, state, 0)
         })
@@ -388,9 +388,9 @@ fn about_to_install(planted: Planted) -> (Cluster, Result<State, Found>) {
         let leader = leader_of(&cluster, &state).unwrap_or(0);
         let late = (leader + 2) % HOSTS;
         cluster.isolate(&mut state, late)?;
-        cluster.happen(&mut state, leader, &SimEvent::Register)?;
+        cluster.happen(&mut state, leader, &HostEvent::Register)?;
         for value in 101..107 {
-            cluster.happen(&mut state, leader, &SimEvent::Write(value))?;
+            cluster.happen(&mut state, leader, &HostEvent::Write(value))?;
         }
         let mut state = run_until(&mut cluster, state, |cluster, state| {
             let view = |number| cluster.host(state, number).view(&cluster.config);

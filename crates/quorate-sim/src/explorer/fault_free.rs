@@ -9,7 +9,7 @@ use quorate_core::Time;
 use super::{
     action::{Action, HOSTS},
     cluster::{Cluster, State},
-    host::SimEvent,
+    host::HostEvent,
 };
 use crate::util::violation::Found;
 
@@ -68,6 +68,6 @@ fn next(cluster: &mut Cluster, state: &State) -> Result<Option<State>, Found> {
     };
     let mut state = state.clone();
     cluster.pass(&mut state, wait)?;
-    cluster.happen(&mut state, first, &SimEvent::Wake)?;
+    cluster.happen(&mut state, first, &HostEvent::Wake)?;
     Ok(Some(state))
 }

@@ -46,12 +46,12 @@ use crate::{
 
 /// The term and the hash of an entry, which suffice to compare logs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Trace {
+struct EntrySummary {
     term: Term,
     hash: u128,
 }
 
-impl Trace {
+impl EntrySummary {
     fn of(entry: &Entry) -> Self {
         Self {
             term: entry.term,
@@ -71,7 +71,7 @@ pub(super) struct Facts {
     leads: bool,
     base: Cursor,
     entries: Vec<Entry>,
-    log: Vec<Trace>,
+    log: Vec<EntrySummary>,
     commit: Index,
     pub(super) configuration: Configuration,
     applied: Cursor,
@@ -115,7 +115,7 @@ impl Facts {
             facts.leads = view.role == Role::Leader;
             facts.base = view.base;
             facts.entries = view.entries.iter().cloned().collect();
-            facts.log = view.entries.iter().map(Trace::of).collect();
+            facts.log = view.entries.iter().map(EntrySummary::of).collect();
             facts.commit = view.commit;
             facts.configuration = view.configuration.clone();
             facts.tombstones = view.tombstones().clone();
@@ -130,7 +130,7 @@ impl Facts {
         facts
     }
 
-    fn at(&self, index: Index) -> Option<Trace> {
+    fn at(&self, index: Index) -> Option<EntrySummary> {
         let offset = index.0.checked_sub(self.base.index.0 + 1)?;
         self.log.get(usize::try_from(offset).ok()?).copied()
     }
@@ -155,7 +155,7 @@ impl Facts {
 /// An entry that at least one host has committed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Committed {
-    trace: Trace,
+    trace: EntrySummary,
     /// A hash over this entry and all before it.
     chain: u128,
     /// The term of the first host seen to commit the entry: the committing leader's, or a later
@@ -184,11 +184,11 @@ pub(super) struct GhostState {
 
 /// The model's state after each committed log prefix, by chain hash. All cluster states share it.
 #[derive(Clone, Default)]
-pub(super) struct Models {
+pub(super) struct PrefixModels {
     states: BTreeMap<u128, (Replica, Digest)>,
 }
 
-impl Models {
+impl PrefixModels {
     /// Applies `entry` to the state with the chain hash `before`, and stores it under `after`.
     fn apply(
         &mut self,
@@ -232,7 +232,7 @@ impl GhostState {
         changed: usize,
         before: &Facts,
         all: &[&Facts],
-        models: &mut Models,
+        models: &mut PrefixModels,
     ) -> Result<(), Found> {
         let facts = all[changed];
         self.judge_burials(facts, before)?;
@@ -279,7 +279,7 @@ impl GhostState {
         facts: &Facts,
         before: &Facts,
         all: &[&Facts],
-        models: &mut Models,
+        models: &mut PrefixModels,
     ) -> Result<(), Found> {
         let fate = self.fate(genesis);
         let committed = self.histories.entry(genesis).or_default();
@@ -425,7 +425,12 @@ impl GhostState {
     }
 
     /// Checks that a host's state equals the result of applying the committed log up to its cursor.
-    fn judge_state(&self, genesis: GenesisId, facts: &Facts, models: &Models) -> Result<(), Found> {
+    fn judge_state(
+        &self,
+        genesis: GenesisId,
+        facts: &Facts,
+        models: &PrefixModels,
+    ) -> Result<(), Found> {
         let Some(place) = facts.applied.index.0.checked_sub(1) else {
             return Ok(());
         };

@@ -87,7 +87,7 @@ impl Config {
 
 /// An event at one host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum SimEvent {
+pub(super) enum HostEvent {
     /// The process is started.
     Start,
     /// The process crashes. The first `log` log writes and `ballots` hard state writes that were
@@ -123,7 +123,7 @@ pub(super) enum SimEvent {
 
 /// An outgoing frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Sent {
+pub(super) struct OutgoingFrame {
     pub(super) to: usize,
     pub(super) lane: Lane,
     pub(super) frame: Bytes,
@@ -131,7 +131,7 @@ pub(super) struct Sent {
 
 /// The reply to a client's write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct ClientResult {
+pub(super) struct WriteReply {
     /// The written value.
     pub(super) value: u8,
     /// The position at which the write took effect, or `None` if it never will.
@@ -142,15 +142,15 @@ pub(super) struct ClientResult {
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) host: Host,
-    pub(super) sent: Vec<Sent>,
-    pub(super) told: Vec<ClientResult>,
+    pub(super) sent: Vec<OutgoingFrame>,
+    pub(super) told: Vec<WriteReply>,
     pub(super) marks: Vec<&'static str>,
     pub(super) found: Option<Found>,
 }
 
 /// The state of a group at one host.
 #[derive(Clone, Debug)]
-pub(super) struct Kept {
+pub(super) struct HostGroup {
     pub(super) replica: Replica,
     /// The history that the replica belongs to. It lags behind the peer's history while a
     /// `StateOp::Begin` is pending.
@@ -160,7 +160,7 @@ pub(super) struct Kept {
 }
 
 /// Hashes the content, and the operations that the content does not reflect.
-impl Hash for Kept {
+impl Hash for HostGroup {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.replica.applied().hash(state);
         self.replica.peek_tree().digest().hash(state);
@@ -168,7 +168,7 @@ impl Hash for Kept {
     }
 }
 
-impl Kept {
+impl HostGroup {
     fn new(planted: Planted) -> Self {
         Self {
             replica: machine::replica(None, ClientLimits::default(), planted),
@@ -196,7 +196,7 @@ pub(super) struct Host {
     pub(super) peer: Option<Peer>,
     pub(super) now: Time,
     pub(super) model_disk: ModelDisk,
-    pub(super) kept: Kept,
+    pub(super) kept: HostGroup,
     /// The pending state operations.
     pub(super) asked: VecDeque<StateOp>,
     /// The number of disks that the machine has had. `boots` counts the starts on the current one.
@@ -217,7 +217,7 @@ impl Host {
             peer: None,
             now: Time(1_000_000_000),
             model_disk: ModelDisk::new(config.group),
-            kept: Kept::new(config.planted),
+            kept: HostGroup::new(config.planted),
             asked: VecDeque::new(),
             disks: 1,
             boots: 0,
@@ -247,7 +247,7 @@ impl Host {
     }
 
     /// Computes the result of an event.
-    pub(super) fn after(&self, config: &Config, sim_event: SimEvent) -> Outcome {
+    pub(super) fn after(&self, config: &Config, sim_event: HostEvent) -> Outcome {
         let mut turn = Turn {
             config,
             outcome: Outcome {
@@ -269,7 +269,7 @@ impl Host {
 
     fn die(&mut self, config: &Config) {
         self.peer = None;
-        self.kept = Kept::new(config.planted);
+        self.kept = HostGroup::new(config.planted);
         self.asked.clear();
         self.links.clear();
         self.genesis = None;
@@ -287,48 +287,48 @@ struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    fn happen(&mut self, sim_event: SimEvent) {
+    fn happen(&mut self, sim_event: HostEvent) {
         let host = &mut self.outcome.host;
         match sim_event {
-            SimEvent::Start => self.start(),
-            SimEvent::Crash { log, ballots } => {
+            HostEvent::Start => self.start(),
+            HostEvent::Crash { log, ballots } => {
                 host.die(self.config);
                 host.model_disk.crash(log, ballots);
             }
-            SimEvent::Wipe => {
+            HostEvent::Wipe => {
                 host.die(self.config);
                 host.model_disk = ModelDisk::new(self.config.group);
                 host.disks += 1;
                 host.boots = 0;
             }
-            SimEvent::Up(other) => self.link_up(other),
-            SimEvent::Down(other) => {
+            HostEvent::Up(other) => self.link_up(other),
+            HostEvent::Down(other) => {
                 if let Some(link) = host.link_to(other) {
                     host.links.remove(&link);
                     self.give(Input::LinkDown { link, code: None });
                 }
             }
-            SimEvent::Frame { from, lane, frame } => {
+            HostEvent::Frame { from, lane, frame } => {
                 if let Some(link) = host.link_to(from) {
                     let bytes = frame;
                     self.give(Input::Frame { link, lane, bytes });
                 }
             }
-            SimEvent::Finish(place) => self.finish(place),
-            SimEvent::Work => self.work(),
-            SimEvent::Wake => {
+            HostEvent::Finish(place) => self.finish(place),
+            HostEvent::Work => self.work(),
+            HostEvent::Wake => {
                 if let Some(due) = host.deadline() {
                     host.now = host.now.max(due);
                     self.give(Input::Wake);
                 }
             }
-            SimEvent::Pass(time) => host.now = host.now.after(time),
-            SimEvent::Write(value) => {
+            HostEvent::Pass(time) => host.now = host.now.after(time),
+            HostEvent::Write(value) => {
                 let command = Command::anonymous(machine::insert(&[value], &[value]));
                 self.ask(value, |deadline| ClientOp::Write { command, deadline });
             }
-            SimEvent::Register => self.ask(0, |deadline| ClientOp::Register { deadline }),
-            SimEvent::Leave => self.ask(0, |deadline| ClientOp::Leave {
+            HostEvent::Register => self.ask(0, |deadline| ClientOp::Register { deadline }),
+            HostEvent::Leave => self.ask(0, |deadline| ClientOp::Leave {
                 dissolve: false,
                 deadline,
             }),
@@ -484,7 +484,7 @@ impl Turn<'_> {
                     let judged = judge(from, to, &frame, durable);
                     self.note(judged);
                 }
-                self.outcome.sent.push(Sent { to, lane, frame });
+                self.outcome.sent.push(OutgoingFrame { to, lane, frame });
             }
             Effect::Disk(op) => {
                 let judged = dissolved::judge_founding(host.member(), &op.write, Some(durable));
@@ -518,7 +518,7 @@ impl Turn<'_> {
             _ => return,
         };
         let value = u8::try_from(request.0).unwrap_or(u8::MAX);
-        self.outcome.told.push(ClientResult { value, stands });
+        self.outcome.told.push(WriteReply { value, stands });
     }
 
     fn hear(&mut self, event: &GroupEvent) {

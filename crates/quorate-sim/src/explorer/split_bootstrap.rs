@@ -13,7 +13,7 @@ use super::{
     action::HOSTS,
     cluster::{Cluster, State},
     explorations::{is_converged, profile, run_until},
-    host::{Config, SimEvent},
+    host::{Config, HostEvent},
 };
 use crate::util::violation::Found;
 
@@ -39,7 +39,7 @@ pub(super) fn lone_history_is_used(planted: Planted) -> (Cluster, Result<State, 
     let state = state.and_then(|mut state| {
         let partition = state.apart();
         cluster.isolate(&mut state, LONE)?;
-        cluster.happen(&mut state, LONE, &SimEvent::Write(100))?;
+        cluster.happen(&mut state, LONE, &HostEvent::Write(100))?;
         let mut state = run_until(&mut cluster, state, |cluster, state| {
             is_settled(cluster, state)
                 && view(cluster, state, LONE).is_some_and(|view| view.history_status().is_used())

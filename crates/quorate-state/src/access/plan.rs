@@ -121,7 +121,7 @@ pub fn plan(records: &Records, cx: Context, change: &Change) -> Result<Option<Co
     // any secret or code that it added then.
     check(!before.revoked.contains_key(&cx.me), Refusal::Revoked)?;
     let stored = space::configuration(&records.tree).unwrap_or_default();
-    let mut draft = Draft {
+    let mut draft = EditDraft {
         records,
         cx,
         configuration: stored.without_holds(),
@@ -170,7 +170,7 @@ pub fn plan(records: &Records, cx: Context, change: &Change) -> Result<Option<Co
 }
 
 /// An edit under construction.
-struct Draft<'a> {
+struct EditDraft<'a> {
     records: &'a Records,
     cx: Context,
     configuration: Configuration,
@@ -178,7 +178,7 @@ struct Draft<'a> {
     writes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-impl Draft<'_> {
+impl EditDraft<'_> {
     fn put(&mut self, table: u8, key: &[u8], value: &impl Serialize) {
         self.writes
             .push(([&[table], key].concat(), Some(encode(value))));

@@ -92,7 +92,7 @@ pub(super) fn verify<'a>(
     salt: &Salt,
     len: u64,
 ) -> Result<Vec<Found<'a>>, Rejected> {
-    let mut first = Walk::new(input, Pass::Hash(Vec::with_capacity(input.len() / 64)));
+    let mut first = ProofWalk::new(input, Pass::Hash(Vec::with_capacity(input.len() / 64)));
     let summary = first.tree()?;
     if summary.count != len || summary.root_digest(salt) != *digest {
         return Err(Rejected::Digest);
@@ -100,7 +100,7 @@ pub(super) fn verify<'a>(
     let Pass::Hash(hashes) = first.pass else {
         return Err(Rejected::Malformed);
     };
-    let mut second = Walk::new(
+    let mut second = ProofWalk::new(
         input,
         Pass::Collect {
             hashes: hashes.into_iter(),
@@ -121,11 +121,11 @@ pub(super) fn verify_outline(
     rank: u64,
     belongs: impl FnOnce(&Summary) -> bool,
 ) -> Result<Vec<Sealed>, Rejected> {
-    let summary = Walk::new(input, Pass::Hash(Vec::new())).outline()?;
+    let summary = ProofWalk::new(input, Pass::Hash(Vec::new())).outline()?;
     if !belongs(&summary) {
         return Err(Rejected::Digest);
     }
-    let mut second = Walk::new(input, Pass::Outline(Vec::new()));
+    let mut second = ProofWalk::new(input, Pass::Outline(Vec::new()));
     second.rank = rank;
     second.outline()?;
     match second.pass {
@@ -136,7 +136,7 @@ pub(super) fn verify_outline(
 
 /// Returns the digest and the length of the tree that the range in `input` claims to belong to.
 pub(super) fn summary_of(input: &[u8], salt: &Salt) -> Option<(Digest, u64)> {
-    let mut walk = Walk::new(input, Pass::Hash(Vec::new()));
+    let mut walk = ProofWalk::new(input, Pass::Hash(Vec::new()));
     let summary = walk.tree().ok()?;
     Some((summary.root_digest(salt), summary.count))
 }
@@ -162,7 +162,7 @@ enum Place {
     After,
 }
 
-struct Walk<'a> {
+struct ProofWalk<'a> {
     reader: Reader<'a>,
     /// The length of the input.
     len: usize,
@@ -172,7 +172,7 @@ struct Walk<'a> {
     pass: Pass<'a>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> ProofWalk<'a> {
     fn new(input: &'a [u8], pass: Pass<'a>) -> Self {
         Self {
             reader: Reader::new(input),

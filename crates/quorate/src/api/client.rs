@@ -257,13 +257,13 @@ pub struct ClientWrite<I, O> {
     client: Client,
     write: Write<I, O>,
     /// `None` before the first poll.
-    attempts: Option<Attempts>,
+    attempts: Option<WriteAttempts>,
     /// Whether an earlier attempt may have been applied.
     maybe_applied: bool,
 }
 
 /// The retry state of a write in progress.
-struct Attempts {
+struct WriteAttempts {
     number: Number,
     payload: WriteCall,
     until: Instant,
@@ -282,7 +282,7 @@ impl<I, O> ClientWrite<I, O> {
             return;
         };
         let now = Instant::now();
-        self.attempts = Some(Attempts {
+        self.attempts = Some(WriteAttempts {
             number: self.client.number(),
             payload,
             until: now.checked_add(timeout).unwrap_or(now + FAR),

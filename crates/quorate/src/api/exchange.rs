@@ -80,7 +80,7 @@ pub(crate) fn plan_update<V: Serialize + DeserializeOwned>(
 const RETRIES: u32 = 8;
 
 /// The state that an exchange needs to be proposed again. `I` is the input of its write.
-pub(crate) struct Retry<I> {
+pub(crate) struct ExchangeRetry<I> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) group: GroupId,
     /// Whether the caller chose the idempotency key, which covers only one proposal.
@@ -93,7 +93,7 @@ pub(crate) struct Retry<I> {
     retries: u32,
 }
 
-impl<I> Retry<I> {
+impl<I> ExchangeRetry<I> {
     pub(crate) fn new(
         shared: &Arc<Shared>,
         group: GroupId,

@@ -19,7 +19,7 @@ use quorate_state::{
 use tokio::sync::oneshot;
 
 use super::{
-    exchange::Retry,
+    exchange::ExchangeRetry,
     upgrade::{Upgrade, UpgradeWait},
 };
 use crate::{
@@ -329,7 +329,7 @@ pub struct Write<I, O> {
     /// Present while the command waits for the state machine version that it needs.
     upgrade: Option<Box<UpgradeWait>>,
     /// Present for a compare-and-exchange.
-    retry: Option<Box<Retry<I>>>,
+    retry: Option<Box<ExchangeRetry<I>>>,
     /// The checks that every attempt carries into the log.
     guard: Guard,
 }
@@ -469,7 +469,12 @@ impl<I, O> Write<I, O> {
         compare: fn(&I, &[u8]) -> Comparison,
     ) -> Self {
         self.retry = self.plan().map(|(payload, _)| {
-            Box::new(Retry::new(shared, payload.group, payload.command, compare))
+            Box::new(ExchangeRetry::new(
+                shared,
+                payload.group,
+                payload.command,
+                compare,
+            ))
         });
         self
     }

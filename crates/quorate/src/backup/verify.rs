@@ -40,7 +40,7 @@ async fn verify(reader: &Reader, machine: Arc<dyn Machine>) -> Result<Vec<Proble
     let mut problems = Vec::new();
     for history in reader.catalog().histories() {
         check_machine(&history.info, &*machine)?;
-        let replay = Replay {
+        let replay = ReplayCheck {
             reader,
             genesis: history.info.id,
             machine: &machine,
@@ -99,13 +99,13 @@ fn legs(history: &History) -> Vec<Leg<'_>> {
     starts.map(leg).collect()
 }
 
-struct Replay<'a> {
+struct ReplayCheck<'a> {
     reader: &'a Reader,
     genesis: GenesisId,
     machine: &'a Arc<dyn Machine>,
 }
 
-impl Replay<'_> {
+impl ReplayCheck<'_> {
     async fn load(&self, snapshot: Option<&Snapshot>) -> Result<Replica, RestoreError> {
         let machine = Arc::clone(self.machine);
         load_snapshot(self.reader, self.genesis, snapshot, machine).await

@@ -24,7 +24,7 @@ use super::{
     error::RecoveryError,
     limits::PROGRESS_INTERVAL,
     peers::Peers,
-    replay::Replay,
+    replay::ReplayingReplica,
     sources::{Options, Sources},
 };
 use crate::{
@@ -40,12 +40,12 @@ use crate::{
 /// The wait before subscribing again to a peer that has no history yet or is busy with replays.
 const SUBSCRIBE_AGAIN: Duration = Duration::from_millis(100);
 
-struct Feed {
+struct HistoryFeed {
     sources: Arc<Sources>,
     position: Position,
     source: Source,
     /// The replay of the last gap. A busy group may have moved on again when that replay ends.
-    replay: Option<Box<Replay>>,
+    replay: Option<Box<ReplayingReplica>>,
     /// The updates of one batch.
     queue: VecDeque<Update>,
     /// The newest snapshot that is not after the position.
@@ -76,7 +76,7 @@ pub(super) fn updates(
     options: &Arc<Options>,
     position: Position,
 ) -> impl Stream<Item = Result<Update, RecoveryError>> + Send + Unpin + use<> {
-    let feed = Feed {
+    let feed = HistoryFeed {
         sources: Sources::new(options, position.genesis),
         position,
         source: Source::Unsubscribed,
@@ -97,7 +97,7 @@ pub(super) fn updates(
     }))
 }
 
-impl Feed {
+impl HistoryFeed {
     async fn next(&mut self) -> Result<Option<Update>, RecoveryError> {
         let peers = self.sources.options.peers.clone();
         let peers = peers.ok_or(RecoveryError::NoPeers)?;
@@ -227,7 +227,7 @@ impl Feed {
         match &mut self.replay {
             Some(replay) => replay.extend(end).await?,
             None => {
-                let opening = Replay::open(&self.sources, self.base.clone(), after, end);
+                let opening = ReplayingReplica::open(&self.sources, self.base.clone(), after, end);
                 let replay = Box::pin(opening).await?;
                 if after == self.position.cursor.index {
                     replay.check_position(self.position.cursor)?;

@@ -10,7 +10,7 @@ use super::{
     error::RecoveryError,
     peers::Peers,
     record::{Record, Stage},
-    replay::Replay,
+    replay::ReplayingReplica,
     retry::{Failure, ask_backup},
     sources::{Options, Sources},
 };
@@ -51,7 +51,7 @@ impl Range {
         self,
         options: &Arc<Options>,
         version: u32,
-    ) -> Result<(Record, Replay), RecoveryError> {
+    ) -> Result<(Record, ReplayingReplica), RecoveryError> {
         let live = match &options.peers {
             Some(peers) => Some(options.retry.run(|limit| read_state(peers, limit)).await?),
             None => None,
@@ -74,7 +74,7 @@ impl Range {
             }
             Start::AfterIndex(index) => (index, Stage::Log),
         };
-        let replay = Replay::open(&sources, live, check_end(start, end)?, end).await?;
+        let replay = ReplayingReplica::open(&sources, live, check_end(start, end)?, end).await?;
         if let Start::After(position) = self.start {
             replay.check_position(position.cursor)?;
         }
@@ -94,7 +94,7 @@ impl Range {
         self,
         options: &Arc<Options>,
         record: &Record,
-    ) -> Result<Replay, RecoveryError> {
+    ) -> Result<ReplayingReplica, RecoveryError> {
         let (sources, at) = (self.connect(options).await?, record.position.cursor);
         check_history(record.position.genesis, sources.genesis)?;
         let group = options.peers.as_ref().map(|peers| &peers.group);
@@ -102,7 +102,7 @@ impl Range {
             Some(group) => group.snapshot(Read::Local).await.ok(),
             None => None,
         };
-        let replay = Replay::open(&sources, live, at.index, record.end).await?;
+        let replay = ReplayingReplica::open(&sources, live, at.index, record.end).await?;
         replay.check_position(at)?;
         Ok(replay)
     }

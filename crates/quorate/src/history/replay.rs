@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// A replica, and the entries that it applies next. No method is cancel-safe.
-pub(super) struct Replay {
+pub(super) struct ReplayingReplica {
     sources: Arc<Sources>,
     /// Absent while a blocking thread has the replica.
     replayer: Option<Box<Replayer>>,
@@ -34,7 +34,7 @@ pub(super) struct Replay {
     prefetch: Prefetch,
 }
 
-impl Replay {
+impl ReplayingReplica {
     /// Reproduces the state at `at` from the newest earlier state that loads, and prepares to
     /// continue to `end`.
     pub(super) async fn open(
@@ -164,7 +164,7 @@ impl Replay {
     }
 }
 
-impl Drop for Replay {
+impl Drop for ReplayingReplica {
     fn drop(&mut self) {
         // Freeing a state is O(state size), which is too long for an async task.
         if let (Some(replayer), Ok(runtime)) = (self.replayer.take(), Handle::try_current()) {

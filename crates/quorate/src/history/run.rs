@@ -17,7 +17,7 @@ use super::{
     limits::SAVE_BYTES,
     progress::Phase,
     record::{ItemCount, Record, Stage},
-    replay::Replay,
+    replay::ReplayingReplica,
     retry::Task,
     sources::Options,
     store::Store,
@@ -55,7 +55,10 @@ impl<'a, 'b, S: Store, H: Handler<Transaction = S::Transaction>> Run<'a, 'b, H, 
     }
 
     /// Handles everything up to the end. `replay` stands at the record's position.
-    pub(super) async fn replay(&mut self, mut replay: Replay) -> Result<(), RecoveryError> {
+    pub(super) async fn replay(
+        &mut self,
+        mut replay: ReplayingReplica,
+    ) -> Result<(), RecoveryError> {
         // The first save stores the end, before the handler receives anything.
         self.save().await?;
         self.options.retry.reporter.enter(Phase::Running);
@@ -110,7 +113,10 @@ impl<'a, 'b, S: Store, H: Handler<Transaction = S::Transaction>> Run<'a, 'b, H, 
     }
 
     /// Waits for the next commands. A slow or failed source does not keep earlier work unsaved.
-    async fn fetch(&mut self, replay: &mut Replay) -> Result<Option<Vec<Command>>, RecoveryError> {
+    async fn fetch(
+        &mut self,
+        replay: &mut ReplayingReplica,
+    ) -> Result<Option<Vec<Command>>, RecoveryError> {
         let mut next = pin!(replay.next());
         let next = match timeout_at(self.due, &mut next).await {
             Ok(next) => next,
@@ -143,7 +149,10 @@ impl<'a, 'b, S: Store, H: Handler<Transaction = S::Transaction>> Run<'a, 'b, H, 
         Ok(())
     }
 
-    async fn handle_snapshot(&mut self, replay: &mut Replay) -> Result<(), RecoveryError> {
+    async fn handle_snapshot(
+        &mut self,
+        replay: &mut ReplayingReplica,
+    ) -> Result<(), RecoveryError> {
         let (tree, options) = (replay.state()?, self.options);
         let (cursor, prefix) = (replay.applied(), &options.scope.prefix);
         let in_collections = options.in_collections();

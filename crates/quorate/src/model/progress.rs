@@ -37,12 +37,12 @@ pub struct SessionProgress {
     ranges: Arc<Vec<RestoredRange>>,
     /// When the catch-up started, or last verified anything.
     pub(crate) advanced: DateTime<Utc>,
-    pub(crate) attempts: Attempts,
+    pub(crate) attempts: SnapshotAttempts,
 }
 
 /// The snapshots that a catch-up has begun and lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Attempts {
+pub(crate) struct SnapshotAttempts {
     /// The bytes that all of them have fetched.
     pub(crate) bytes: u64,
     /// The fewest items that any of them has left unverified.
@@ -51,7 +51,7 @@ pub(crate) struct Attempts {
     futile: u32,
 }
 
-impl Attempts {
+impl SnapshotAttempts {
     /// Returns true if the catch-up is unlikely to end while its link keeps failing.
     pub(crate) fn are_futile(&self) -> bool {
         self.futile >= 2
@@ -215,7 +215,7 @@ impl Sessions {
                 add_range(Arc::make_mut(&mut progress.ranges), range);
             }
             GroupEvent::Restored { .. } => {
-                progress.attempts = Attempts::default();
+                progress.attempts = SnapshotAttempts::default();
                 progress.phase = SessionPhase::Replaying;
                 progress.items = progress.items_total;
                 progress.left = None;
@@ -293,7 +293,7 @@ impl SessionProgress {
             left: None,
             ranges: Arc::default(),
             advanced: since,
-            attempts: Attempts::default(),
+            attempts: SnapshotAttempts::default(),
         }
     }
 

@@ -184,7 +184,7 @@ pub(crate) struct Bounds {
 }
 
 /// Decoded items, and the encoded key of the item that follows them.
-type Scanned<K, V> = (Vec<Result<(K, V), ReadError>>, Option<Vec<u8>>);
+type DecodedPage<K, V> = (Vec<Result<(K, V), ReadError>>, Option<Vec<u8>>);
 
 impl Bounds {
     /// Drops the keys that come before `first` in the direction of reading.
@@ -231,7 +231,7 @@ impl Bounds {
         snapshot: &Snapshot,
         map: &str,
         limit: usize,
-    ) -> Scanned<K, V> {
+    ) -> DecodedPage<K, V> {
         let (start, end) = (&self.start, self.end.as_deref());
         match snapshot.map(map) {
             Some(map) if self.reverse => take(map.range_rev(start, end), limit),
@@ -256,7 +256,7 @@ impl Bounds {
 fn take<'a, K: Key, V: DeserializeOwned>(
     stored: impl Iterator<Item = (&'a [u8], ValueRef<'a>)>,
     limit: usize,
-) -> Scanned<K, V> {
+) -> DecodedPage<K, V> {
     let (mut items, mut bytes) = (Vec::new(), 0);
     for (key, value) in stored {
         bytes += key.len() as u64 + value.len();

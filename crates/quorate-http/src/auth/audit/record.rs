@@ -32,7 +32,7 @@ struct Asked {
     action: Option<&'static str>,
     operation: Option<&'static str>,
     /// At most [`AUDIT_KEYS`].
-    subjects: Vec<Subject>,
+    subjects: Vec<AuditSubject>,
     omitted: usize,
     /// The name in the request, which is the subject unless the handler adds one.
     unverified: Option<Vec<u8>>,
@@ -44,7 +44,7 @@ struct Asked {
 type Outcome = (u16, Option<String>);
 
 #[derive(PartialEq, Debug, Serialize)]
-struct Subject {
+struct AuditSubject {
     #[serde(skip_serializing_if = "Option::is_none")]
     collection: Option<String>,
     key: Option<String>,
@@ -63,16 +63,16 @@ struct Line<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     operation: Option<&'static str>,
     #[serde(flatten)]
-    subject: &'a Subject,
+    subject: &'a AuditSubject,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    more: &'a [Subject],
+    more: &'a [AuditSubject],
     #[serde(skip_serializing_if = "Option::is_none")]
     omitted: Option<usize>,
     result: Option<u16>,
     cursor: Option<&'a str>,
 }
 
-impl Subject {
+impl AuditSubject {
     fn new(collection: Option<&str>, key: Option<&[u8]>) -> Self {
         let text = key.map(|key| text_or_base64(key[..key.len().min(AUDIT_KEY_BYTES)].to_vec()));
         let (key, key_base64) = text.unwrap_or_default();
@@ -126,7 +126,7 @@ impl Trail {
     /// In a full list, the subject replaces the last one. The checks of a request end at the first
     /// refusal, so the line then ends with the refused subject.
     pub(crate) fn add(&self, collection: Option<&str>, key: Option<&[u8]>) {
-        let subject = Subject::new(collection, key);
+        let subject = AuditSubject::new(collection, key);
         let asked = &mut *self.lock();
         let subjects = &mut asked.subjects;
         subjects.pop_if(|it| *it == subject || (it.key.is_none() && it.key_base64.is_none()));
@@ -178,7 +178,7 @@ impl Drop for Record<'_> {
         let has_succeeded = response.is_some_and(|it| it.0 == 200);
         let name = asked.unverified.as_deref();
         let name = name.filter(|it| has_succeeded || !self.guard.may_be_secret(it));
-        let name = Subject::new(None, name);
+        let name = AuditSubject::new(None, name);
         let (subject, more) = asked.subjects.split_first().unwrap_or((&name, &[]));
         self.audit.push(&line(&Line {
             time: now(),

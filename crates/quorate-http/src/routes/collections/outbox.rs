@@ -41,7 +41,7 @@ use crate::{
 };
 
 /// A write after this peer's checks.
-struct Checked {
+struct CheckedWrite {
     chain: [u8; 16],
     /// The transaction, or the status with which this peer refuses it.
     transaction: Result<Transaction, StatusCode>,
@@ -136,7 +136,7 @@ pub(super) fn hex(name: &str, text: &str) -> Result<[u8; 16], ApiError> {
 
 /// Checks one write. The result depends only on the write, the token's grants and the exposed
 /// types, and never on this peer's load or its copy of the state.
-fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<Checked, ApiError> {
+fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<CheckedWrite, ApiError> {
     let chain = hex("the chain of a write", &write.chain)?;
     let transaction = serde_json::from_str(write.transaction.get())
         .map_err(|error| invalid(format!("invalid transaction: {error}")))
@@ -153,7 +153,7 @@ fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<Checked, Api
         Err(_) if write.transaction.get() == "null" => Bytes::new(),
         Err(error) => String::from_iter(error.message().chars().take(OUTBOX_REASON)).into(),
     };
-    Ok(Checked {
+    Ok(CheckedWrite {
         chain,
         transaction: transaction.map_err(|error| error.status()),
         bytes,
@@ -176,7 +176,7 @@ fn command(transaction: &Transaction) -> Command<'_> {
 async fn respond(
     app: &App,
     genesis: GenesisId,
-    writes: &[Checked],
+    writes: &[CheckedWrite],
     decisions: &[Decision],
     caller: &Caller,
 ) -> Response {
@@ -216,7 +216,7 @@ async fn respond(
 /// Returns the results, if this request may run the write and the stored outcome has its shape.
 async fn results(
     app: &App,
-    write: &Checked,
+    write: &CheckedWrite,
     decision: &Decision,
     caller: &Caller,
 ) -> Option<Vec<Box<RawValue>>> {

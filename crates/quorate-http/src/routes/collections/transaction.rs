@@ -46,7 +46,7 @@ pub(super) struct TransactionBody {
 }
 
 /// A parsed condition.
-enum Subject {
+enum ParsedCondition {
     Collection(&'static table::Condition, Box<Input>),
     Holder(LockKind, String, FencingToken),
 }
@@ -83,7 +83,7 @@ pub(crate) async fn transact(
 /// A transaction whose elements and rights have been checked.
 pub(super) struct Transaction {
     /// Each condition, and whether it is negated.
-    subjects: Vec<(Subject, bool)>,
+    subjects: Vec<(ParsedCondition, bool)>,
     then: Vec<Step>,
     otherwise: Vec<Step>,
 }
@@ -111,7 +111,7 @@ impl Transaction {
         let branches = [&self.then, &self.otherwise].map(|steps| {
             let mut branch = Branch::default();
             for (subject, _) in &self.subjects {
-                if let Subject::Collection(_, input) = subject {
+                if let ParsedCondition::Collection(_, input) = subject {
                     branch.check(input, false);
                 }
             }
@@ -120,8 +120,8 @@ impl Transaction {
         });
         let conditions = self.subjects.iter().map(|(subject, negated)| {
             let condition = state::Condition::from(match subject {
-                Subject::Collection(condition, input) => (condition.test)(input),
-                Subject::Holder(kind, name, token) => Test::Fence(Fence {
+                ParsedCondition::Collection(condition, input) => (condition.test)(input),
+                ParsedCondition::Holder(kind, name, token) => Test::Fence(Fence {
                     kind: *kind,
                     name,
                     token: *token,
@@ -135,7 +135,7 @@ impl Transaction {
     /// Returns true if the transaction tests a lock, names a lease or claims a job.
     pub(super) fn needs_lease(&self) -> bool {
         let mut steps = self.then.iter().chain(&self.otherwise);
-        let is_holder = |it: &(Subject, bool)| matches!(it.0, Subject::Holder(..));
+        let is_holder = |it: &(ParsedCondition, bool)| matches!(it.0, ParsedCondition::Holder(..));
         steps.any(|step| step.input.lease.is_some()) || self.subjects.iter().any(is_holder)
     }
 
@@ -188,7 +188,11 @@ fn step(app: &App, caller: &Caller, mut fields: Fields) -> Result<Step, ApiError
 }
 
 /// Returns a condition, and whether it is negated.
-fn condition(app: &App, caller: &Caller, mut fields: Fields) -> Result<(Subject, bool), ApiError> {
+fn condition(
+    app: &App,
+    caller: &Caller,
+    mut fields: Fields,
+) -> Result<(ParsedCondition, bool), ApiError> {
     let negated = fields
         .remove("not")
         .map(|it| parse::flag(&text(&it)))
@@ -203,25 +207,25 @@ fn condition(app: &App, caller: &Caller, mut fields: Fields) -> Result<(Subject,
             // A comparison may name any number.
             input.bounds = Codec::JSON.bounds;
             let condition = table::condition(input.kind, &test).map_err(invalid)?;
-            Subject::Collection(
+            ParsedCondition::Collection(
                 condition,
                 Box::new(input.with(&condition.signature, fields, (caller, Usage::Read))?),
             )
         }
     };
-    if let Subject::Holder(_, name, _) = &subject {
+    if let ParsedCondition::Holder(_, name, _) = &subject {
         caller.require(Right::Lock(name.as_bytes()))?;
     }
     Ok((subject, negated.unwrap_or_default()))
 }
 
-fn holder(kind: LockKind, test: &str, mut fields: Fields) -> Result<Subject, String> {
+fn holder(kind: LockKind, test: &str, mut fields: Fields) -> Result<ParsedCondition, String> {
     let name = parse::lock_name(&take_text(&mut fields, "name")?)?;
     let token = fields
         .remove("token")
         .and_then(|it| text(&it).trim().parse().ok());
     match token.filter(|_| test == "held" && fields.len() == 1) {
-        Some(token) => Ok(Subject::Holder(kind, name, token)),
+        Some(token) => Ok(ParsedCondition::Holder(kind, name, token)),
         None => Err("a lock or an election has only the test held, with a token".to_owned()),
     }
 }

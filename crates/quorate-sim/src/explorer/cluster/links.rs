@@ -2,7 +2,7 @@
 
 use super::{Cluster, Flight, State};
 use crate::{
-    explorer::{action::PAIRS, host::SimEvent},
+    explorer::{action::PAIRS, host::HostEvent},
     util::violation::Found,
 };
 
@@ -29,7 +29,7 @@ impl Cluster {
         &mut self,
         state: &mut State,
         host: usize,
-        sim_event: &SimEvent,
+        sim_event: &HostEvent,
     ) -> Result<(), Found> {
         self.happen(state, host, sim_event)?;
         for (pair, (one, other)) in PAIRS.into_iter().enumerate() {
@@ -47,7 +47,7 @@ impl Cluster {
         drop(take_between(state, one, other));
         for (here, there) in [(one, other), (other, one)] {
             if self.host(state, here).peer.is_some() {
-                self.happen(state, here, &SimEvent::Down(there))?;
+                self.happen(state, here, &HostEvent::Down(there))?;
             }
         }
         // Frames that either host sent before it noticed the loss are dropped too.
@@ -59,8 +59,8 @@ impl Cluster {
     pub(super) fn join(&mut self, state: &mut State, pair: usize) -> Result<(), Found> {
         let (one, other) = PAIRS[pair];
         state.links |= 1 << pair;
-        self.happen(state, one, &SimEvent::Up(other))?;
-        self.happen(state, other, &SimEvent::Up(one))?;
+        self.happen(state, one, &HostEvent::Up(other))?;
+        self.happen(state, other, &HostEvent::Up(one))?;
         for flight in take_between(state, one, other) {
             self.deliver(state, flight)?;
         }

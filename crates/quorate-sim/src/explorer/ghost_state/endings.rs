@@ -19,7 +19,7 @@ use quorate_core::{Body, Entry, Genesis, GenesisId, HistoryStatus};
 
 use super::{Facts, GhostState};
 use crate::{
-    check::dissolved, explorer::host::ClientResult, util::text::text, util::violation::Found,
+    check::dissolved, explorer::host::WriteReply, util::text::text, util::violation::Found,
     workload::machine,
 };
 
@@ -40,7 +40,7 @@ impl GhostState {
     }
 
     /// Records and checks the reply to a client's write.
-    pub(in crate::explorer) fn hear(&mut self, told: ClientResult) -> Result<(), Found> {
+    pub(in crate::explorer) fn hear(&mut self, told: WriteReply) -> Result<(), Found> {
         let Some((genesis, cursor)) = told.stands else {
             self.superseded.insert(told.value);
             return self.judge_superseded();

@@ -156,7 +156,7 @@ impl CheckpointTask {
         let (shown, status) = watch::channel(Checkpoints::of(options.policy));
         let generation = Arc::new(AtomicU64::new(0));
         let writes = Arc::new(AtomicU64::new(0));
-        let work = Worker {
+        let work = CheckpointWorker {
             group,
             directory: directory.to_owned(),
             machine: machine.to_owned(),
@@ -222,7 +222,7 @@ impl CheckpointTask {
 }
 
 /// The state of the running task.
-struct Worker {
+struct CheckpointWorker {
     group: GroupId,
     /// The directory that holds one vault per history.
     directory: PathBuf,
@@ -241,7 +241,7 @@ struct Worker {
     told: mpsc::Sender<GroupOutcome>,
 }
 
-impl Worker {
+impl CheckpointWorker {
     async fn run(
         mut self,
         mut asked: mpsc::Receiver<(u64, Job)>,

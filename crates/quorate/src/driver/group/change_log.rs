@@ -19,7 +19,7 @@ use crate::{
 };
 #[cfg(feature = "backup")]
 pub(crate) use replay::load as load_checkpoint;
-pub(crate) use resume::{Pending, Recovery, Replays};
+pub(crate) use resume::{Pending, RecoveryStage, Replays};
 
 /// The bytes that one change counts in addition to its key and value.
 const OVERHEAD: usize = 64;

@@ -35,7 +35,7 @@ use tokio::{
 
 use self::{last_known::LastKnownState, readiness::Readiness};
 use super::{
-    change_log::{ChangeLog, Pending, Recovery, Replays},
+    change_log::{ChangeLog, Pending, RecoveryStage, Replays},
     idle_hashing::IdleHashing,
     jobs::{BlockingJobs, warn_of_slow_fork},
     staging::Staging,
@@ -526,8 +526,8 @@ impl Host {
         }
     }
 
-    fn recovery(&self) -> Recovery {
-        Recovery {
+    fn recovery(&self) -> RecoveryStage {
+        RecoveryStage {
             loading: self.state.is_loading(),
             caught_up: self.readiness.is_ready(),
         }

@@ -13,7 +13,7 @@ use quorate_state::{replica::salt, tree::Tree};
 use quorate_vault::Part;
 use tokio::{runtime::Handle, sync::oneshot};
 
-use super::{CheckpointTask, CheckpointTaskError, Worker, free, text};
+use super::{CheckpointTask, CheckpointTaskError, CheckpointWorker, free, text};
 use crate::base::stored_tree;
 
 /// The most sections that one prefix writes, so that a required write or a stop waits only briefly.
@@ -56,7 +56,7 @@ impl CheckpointTask {
     }
 }
 
-impl Worker {
+impl CheckpointWorker {
     /// Writes the sections that `prefix` has completed, on a thread of its own. A blocking task
     /// would wait for the vault's file operations, which need threads of the same pool.
     pub(super) async fn prepare(mut self, Prefix(restore, prefix): Prefix) -> Self {

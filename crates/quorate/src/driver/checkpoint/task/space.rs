@@ -13,7 +13,7 @@ use bytes::Bytes;
 use quorate_core::Cursor;
 use quorate_vault::{Checkpointer, Part};
 
-use super::{Outcome, Worker, text};
+use super::{CheckpointWorker, Outcome, text};
 use crate::data_dir::volume;
 
 /// The largest state that is stored twice. Consecutive checkpoints of a larger state share most of
@@ -21,7 +21,7 @@ use crate::data_dir::volume;
 const SEPARATE_BYTES: u64 = 16 << 20;
 
 /// Returns true if a checkpoint at `cursor` repeats the latest one and should get its own files.
-pub(super) fn needs_own_files(work: &Worker, cursor: Cursor, state_bytes: u64) -> bool {
+pub(super) fn needs_own_files(work: &CheckpointWorker, cursor: Cursor, state_bytes: u64) -> bool {
     let latest = work.vault.as_ref().and_then(|vault| vault.list().last());
     let fits = |space: volume::Space| space.free >= 4 * state_bytes + (1 << 20);
     latest.is_some_and(|latest| latest.about.cursor == cursor)
@@ -35,7 +35,7 @@ pub(super) fn halves(mut section: Bytes) -> [Part<'static>; 2] {
     [Part::of(first), Part::of(section)]
 }
 
-impl Worker {
+impl CheckpointWorker {
     /// Deletes the ballast of the data directory. Returns true if there was one.
     pub(super) fn delete_ballast(&self) -> bool {
         self.directory.parent().is_some_and(volume::delete_ballast)

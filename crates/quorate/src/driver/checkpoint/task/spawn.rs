@@ -8,10 +8,10 @@ use std::sync::{Arc, atomic::AtomicU64};
 use quorate_state::limits::CHECKPOINT_RETRY;
 use tokio::time::sleep;
 
-use super::{Counted, Worker, free};
+use super::{CheckpointWorker, Counted, free};
 use crate::driver::checkpoint::background;
 
-impl Worker {
+impl CheckpointWorker {
     /// Writes a checkpoint and frees the state. Returns true if the checkpoint is durable.
     pub(super) async fn spawn_write(
         mut self,

@@ -70,7 +70,7 @@ pub(super) struct ReplayContext {
     /// Whether the state is so large that a replay takes all slots.
     pub(super) is_large: AtomicBool,
     /// The slices that stalled readers have yet to take, oldest first.
-    pub(super) retained: Mutex<VecDeque<Arc<Slice>>>,
+    pub(super) retained: Mutex<VecDeque<Arc<ChangesByPrefix>>>,
     /// The readers of the next replay, which waits for a slot.
     pub(super) queued: Mutex<Vec<Reader>>,
 }
@@ -83,7 +83,7 @@ pub(super) struct Reader {
     admitted: OwnedSemaphorePermit,
 }
 
-struct Replay {
+struct ChangeReplay {
     context: Arc<ReplayContext>,
     readers: Vec<Reader>,
     slot: Option<OwnedSemaphorePermit>,
@@ -101,12 +101,12 @@ struct Work {
 }
 
 /// The changes of one slice of the log, by prefix.
-pub(super) type Slice = BTreeMap<Bytes, Arc<[Batch]>>;
+pub(super) type ChangesByPrefix = BTreeMap<Bytes, Arc<[Batch]>>;
 
 /// A slice, and the readers that have yet to take it.
 #[derive(Default)]
 struct Offered {
-    slice: Slice,
+    slice: ChangesByPrefix,
     readers: JoinSet<Option<Reader>>,
 }
 
@@ -119,7 +119,7 @@ impl ReplayContext {
             return;
         }
         drop(queued);
-        let mut replay = Replay {
+        let mut replay = ChangeReplay {
             context: Arc::clone(self),
             readers: Vec::new(),
             slot: None,
@@ -164,7 +164,7 @@ impl ReplayContext {
         }
     }
 
-    fn retained(&self) -> MutexGuard<'_, VecDeque<Arc<Slice>>> {
+    fn retained(&self) -> MutexGuard<'_, VecDeque<Arc<ChangesByPrefix>>> {
         self.retained.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -207,7 +207,7 @@ impl Reader {
     }
 }
 
-impl Replay {
+impl ChangeReplay {
     /// Serves the queued readers. Returns when none is left, or when the network has closed.
     async fn run(&mut self) -> Option<()> {
         let (slots, count) = (&self.context.slots, self.context.slots_per_replay());
@@ -345,7 +345,7 @@ impl Replay {
     }
 
     /// Offers a slice that ends at `applied` to the readers for which it has changes.
-    fn offer(&mut self, slice: Slice, applied: Cursor) -> Offered {
+    fn offer(&mut self, slice: ChangesByPrefix, applied: Cursor) -> Offered {
         let mut readers = JoinSet::new();
         for mut reader in mem::take(&mut self.readers) {
             let is_new = applied.index > reader.after.cursor.index;
@@ -417,7 +417,11 @@ impl Work {
 
     /// Applies one slice and returns its changes after `after`, by prefix. Returns `None` if the
     /// log lacks the next entry or the machine cannot apply it.
-    fn apply_slice(&mut self, prefixes: &BTreeMap<Bytes, ()>, after: Index) -> Option<Slice> {
+    fn apply_slice(
+        &mut self,
+        prefixes: &BTreeMap<Bytes, ()>,
+        after: Index,
+    ) -> Option<ChangesByPrefix> {
         let entries = self.log.slice_after(self.replayer.applied().index)?;
         self.replayer.apply(entries, false).ok()?;
         let mut changes = self.replayer.replica.take_changes();

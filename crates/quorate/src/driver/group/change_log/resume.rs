@@ -54,7 +54,7 @@ pub(crate) enum Pending {
 
 /// How far the peer's recovery has come.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Recovery {
+pub(crate) struct RecoveryStage {
     /// The latest checkpoint is still being loaded.
     pub(crate) loading: bool,
     /// The state has caught up with a leader since the peer started.
@@ -119,7 +119,12 @@ impl Replays {
     }
 
     /// Answers the waiting requests that can be answered now.
-    pub(crate) fn retry(&mut self, history: &mut ChangeLog, view: &GroupView<'_>, at: Recovery) {
+    pub(crate) fn retry(
+        &mut self,
+        history: &mut ChangeLog,
+        view: &GroupView<'_>,
+        at: RecoveryStage,
+    ) {
         for pending in std::mem::take(&mut self.waiting) {
             self.serve(pending, history, view, at);
         }
@@ -131,7 +136,7 @@ impl Replays {
         pending: Pending,
         history: &mut ChangeLog,
         view: &GroupView<'_>,
-        at: Recovery,
+        at: RecoveryStage,
     ) {
         match pending {
             Pending::Subscribe { reply, .. } if reply.is_closed() => {}
@@ -182,7 +187,7 @@ impl Replays {
         has_state: bool,
         history: &ChangeLog,
         view: &GroupView<'_>,
-        at: Recovery,
+        at: RecoveryStage,
     ) -> Route {
         if since == Since::Now || view.poisoned.is_some() {
             return Route::Memory;

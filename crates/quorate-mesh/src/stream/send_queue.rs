@@ -122,7 +122,7 @@ impl Subscription {
 }
 
 #[derive(Debug)]
-pub(super) struct Outbox {
+pub(super) struct SendQueue {
     buffer: Buffer,
     capacity: usize,
     policy: SlowConsumer,
@@ -132,7 +132,7 @@ pub(super) struct Outbox {
     stats: ProducerStats,
 }
 
-impl Outbox {
+impl SendQueue {
     pub(super) fn new(capacity: usize, policy: SlowConsumer) -> Self {
         Self {
             buffer: Buffer::default(),

@@ -1,4 +1,4 @@
-//! An outbox and inboxes, joined by connections that delay frames and break at any point.
+//! An queue and inboxes, joined by connections that delay frames and break at any point.
 
 use std::collections::VecDeque;
 
@@ -44,7 +44,7 @@ impl Remote {
         }
     }
 
-    fn connect(&mut self, outbox: &mut Outbox, first: Start) {
+    fn connect(&mut self, queue: &mut SendQueue, first: Start) {
         if self.session.is_none()
             && let Some((start, credit)) = self.inbox.subscribe(PRODUCER, first)
         {
@@ -55,32 +55,32 @@ impl Remote {
                 start,
                 credit,
             };
-            let (session, start) = outbox.subscribe(PEER, &request, false).unwrap();
+            let (session, start) = queue.subscribe(PEER, &request, false).unwrap();
             self.session = Some(session);
             self.in_flight = [wire::encode(&Reply::Accepted(start))].into();
         }
     }
 
-    fn transmit(&mut self, outbox: &mut Outbox) {
-        if let Some(Next::Send(reply, records, tail)) = self.session.map(|it| outbox.next(it)) {
+    fn transmit(&mut self, queue: &mut SendQueue) {
+        if let Some(Next::Send(reply, records, tail)) = self.session.map(|it| queue.next(it)) {
             let frame = [&wire::encode(&reply)[..], &records, &tail].concat();
             self.in_flight.push_back(frame.into());
         }
     }
 
-    fn deliver(&mut self, outbox: &mut Outbox) {
+    fn deliver(&mut self, queue: &mut SendQueue) {
         if let Some(frame) = self.in_flight.pop_front()
             && !self.inbox.receive(PRODUCER, &frame).unwrap()
         {
-            self.cut(outbox);
+            self.cut(queue);
         }
     }
 
-    fn acknowledge(&self, outbox: &mut Outbox) {
+    fn acknowledge(&self, queue: &mut SendQueue) {
         if let (Some(session), Some(Feedback::Ack { position, credit })) =
             (self.session, self.inbox.feedback(PRODUCER))
         {
-            outbox.acknowledge(session, position, credit);
+            queue.acknowledge(session, position, credit);
         }
     }
 
@@ -96,21 +96,21 @@ impl Remote {
         }
     }
 
-    fn cut(&mut self, outbox: &mut Outbox) {
+    fn cut(&mut self, queue: &mut SendQueue) {
         if let Some(session) = self.session.take() {
-            outbox.disconnect(session, Duration::ZERO);
+            queue.disconnect(session, Duration::ZERO);
             self.inbox.disconnect(PRODUCER);
             self.in_flight.clear();
         }
     }
 
-    fn settle(&mut self, outbox: &mut Outbox) {
+    fn settle(&mut self, queue: &mut SendQueue) {
         for _ in 0..50 {
-            self.connect(outbox, FROM_START);
-            self.transmit(outbox);
-            self.deliver(outbox);
+            self.connect(queue, FROM_START);
+            self.transmit(queue);
+            self.deliver(queue);
             self.take();
-            self.acknowledge(outbox);
+            self.acknowledge(queue);
         }
     }
 
@@ -145,48 +145,48 @@ fn is_estimate(notice: &RecvError) -> bool {
 }
 
 /// Sends the next number, at that many milliseconds.
-fn push(outbox: &mut Outbox, subject: &str, size: usize) {
-    let mut value = outbox.end().to_le_bytes().to_vec();
+fn push(queue: &mut SendQueue, subject: &str, size: usize) {
+    let mut value = queue.end().to_le_bytes().to_vec();
     value.resize(size, 0);
-    outbox.push(Item {
-        sent: Duration::from_millis(outbox.end()),
+    queue.push(Item {
+        sent: Duration::from_millis(queue.end()),
         subject: subject.into(),
         value: value.into(),
     });
 }
 
 fn run(policy: SlowConsumer, expires: bool, steps: &[(u8, bool)]) {
-    let mut outbox = Outbox::new(CAPACITY, policy);
+    let mut queue = SendQueue::new(CAPACITY, policy);
     let mut remotes = [Remote::new(0, ""), Remote::new(1, "a")];
     let mut wanted = [Vec::new(), Vec::new()];
     for remote in &mut remotes {
-        remote.connect(&mut outbox, FROM_START);
+        remote.connect(&mut queue, FROM_START);
     }
     for &(step, flag) in steps {
         let remote = &mut remotes[usize::from(flag)];
         match step {
-            0..8 if outbox.make_room() => {
+            0..8 if queue.make_room() => {
                 for numbers in &mut wanted[..=usize::from(flag)] {
-                    numbers.push(outbox.end());
+                    numbers.push(queue.end());
                 }
                 let size = if step == 0 { LARGE_VALUE } else { 8 };
-                push(&mut outbox, if flag { "a" } else { "b" }, size);
+                push(&mut queue, if flag { "a" } else { "b" }, size);
             }
-            8..12 => remote.transmit(&mut outbox),
-            12..16 => remote.deliver(&mut outbox),
-            16..19 => remote.acknowledge(&mut outbox),
+            8..12 => remote.transmit(&mut queue),
+            12..16 => remote.deliver(&mut queue),
+            16..19 => remote.acknowledge(&mut queue),
             19..22 => remote.take(),
-            22..24 => remote.connect(&mut outbox, FROM_START),
-            24 => remote.cut(&mut outbox),
-            25 if expires => drop(outbox.expire(Duration::ZERO, Duration::ZERO)),
+            22..24 => remote.connect(&mut queue, FROM_START),
+            24 => remote.cut(&mut queue),
+            25 if expires => drop(queue.expire(Duration::ZERO, Duration::ZERO)),
             _ => {}
         }
         let largest = LARGE_VALUE + STREAM_ITEM_OVERHEAD + 1;
-        assert!(outbox.stats().buffered_bytes <= 2 * largest);
+        assert!(queue.stats().buffered_bytes <= 2 * largest);
         assert!(remote.inbox.stats().queued_bytes <= 2 * WINDOW + largest + 256);
     }
     for (remote, wanted) in remotes.iter_mut().zip(&wanted) {
-        remote.settle(&mut outbox);
+        remote.settle(&mut queue);
         remote.check(wanted);
         let mut notices = remote.taken.iter().filter_map(|it| it.as_ref().err());
         match policy {
@@ -195,7 +195,7 @@ fn run(policy: SlowConsumer, expires: bool, steps: &[(u8, bool)]) {
             _ => assert!(!remote.filters.is_empty() || !notices.any(is_estimate)),
         }
     }
-    assert!(outbox.is_delivered(outbox.end()) && outbox.make_room());
+    assert!(queue.is_delivered(queue.end()) && queue.make_room());
 }
 
 proptest! {
@@ -216,12 +216,12 @@ proptest! {
 #[test]
 fn a_new_consumer_starts_at_the_time_when_it_was_opened() {
     let taken = |millis: u64, replay| {
-        let mut outbox = Outbox::new(CAPACITY, SlowConsumer::Block);
-        (0..10).for_each(|_| push(&mut outbox, "a", 8));
+        let mut queue = SendQueue::new(CAPACITY, SlowConsumer::Block);
+        (0..10).for_each(|_| push(&mut queue, "a", 8));
         let mut remote = Remote::new(0, "");
         let micros = millis * 1_000;
-        remote.connect(&mut outbox, Start::Since { micros, replay });
-        remote.settle(&mut outbox);
+        remote.connect(&mut queue, Start::Since { micros, replay });
+        remote.settle(&mut queue);
         let missed = remote.inbox.stats().missed;
         (missed, remote.taken.into_iter().find_map(Result::ok))
     };
@@ -234,27 +234,27 @@ fn a_new_consumer_starts_at_the_time_when_it_was_opened() {
 
 #[test]
 fn items_that_a_stalled_consumer_does_not_select_never_block() {
-    let mut outbox = Outbox::new(CAPACITY, SlowConsumer::Block);
-    Remote::new(0, "a").connect(&mut outbox, FROM_START);
-    (0..100).for_each(|_| push(&mut outbox, "b", 8));
-    assert!(outbox.make_room() && outbox.is_delivered(100));
-    (0..7).for_each(|_| push(&mut outbox, "a", 8));
-    assert!(!outbox.make_room() && !outbox.is_delivered(107));
+    let mut queue = SendQueue::new(CAPACITY, SlowConsumer::Block);
+    Remote::new(0, "a").connect(&mut queue, FROM_START);
+    (0..100).for_each(|_| push(&mut queue, "b", 8));
+    assert!(queue.make_room() && queue.is_delivered(100));
+    (0..7).for_each(|_| push(&mut queue, "a", 8));
+    assert!(!queue.make_room() && !queue.is_delivered(107));
 }
 
 #[test]
 fn a_lost_consumer_blocks_only_until_it_expires() {
-    let mut outbox = Outbox::new(CAPACITY, SlowConsumer::Block);
+    let mut queue = SendQueue::new(CAPACITY, SlowConsumer::Block);
     let mut remote = Remote::new(0, "");
-    remote.connect(&mut outbox, FROM_START);
-    remote.cut(&mut outbox);
-    (0..7).for_each(|_| push(&mut outbox, "a", 8));
+    remote.connect(&mut queue, FROM_START);
+    remote.cut(&mut queue);
+    (0..7).for_each(|_| push(&mut queue, "a", 8));
     let timeout = Duration::from_secs(10);
-    assert_eq!(outbox.expire(timeout / 2, timeout), Some(timeout));
-    assert!(!outbox.make_room());
-    assert_eq!(outbox.expire(timeout, timeout), None);
-    assert!(outbox.make_room());
-    assert_eq!(outbox.stats().unacknowledged, 7);
+    assert_eq!(queue.expire(timeout / 2, timeout), Some(timeout));
+    assert!(!queue.make_room());
+    assert_eq!(queue.expire(timeout, timeout), None);
+    assert!(queue.make_room());
+    assert_eq!(queue.stats().unacknowledged, 7);
 }
 
 #[test]
