@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_directory_says_is_not_a_lineage() {
+    fn inconsistent_parts_are_not_a_lineage() {
         assert_eq!(Lineage::from_parts(1, vec![1, 2], true), None);
         assert_eq!(Lineage::from_parts(3, Vec::new(), true), None);
         let long = vec![0; limits::LINEAGE + 1];

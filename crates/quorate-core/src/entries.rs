@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_in_one_batch_is_shared() {
+    fn a_slice_within_one_batch_is_not_copied() {
         let mut row = LogEntries::new();
         row.push(some(0, 3).into());
         row.push(some(3, 4).into());

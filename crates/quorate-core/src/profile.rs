@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn profiles_that_stop_a_group_are_told_from_those_that_do_not() {
+    fn only_profiles_that_would_stall_a_group_are_flawed() {
         let flaw = |change: fn(&mut GroupProfile)| {
             let mut profile = GroupProfile::lan();
             change(&mut profile);

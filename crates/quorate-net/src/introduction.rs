@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(decode(&more), None);
     }
     #[test]
-    fn who_knows_too_many_tells_of_the_first_ones() {
+    fn a_long_peer_list_is_truncated() {
         let addresses: Vec<Address> = (0..10)
             .map(|port| Address::Ip(([127, 0, 0, 1], port).into()))
             .collect();

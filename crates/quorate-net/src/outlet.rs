@@ -193,7 +193,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_taken_is_what_was_pushed_in_order(
+        fn frames_are_taken_in_the_order_of_their_pushes(
             sizes in prop::collection::vec(
                 prop_oneof![1usize..40, 8_000usize..9_000, 70_000usize..70_010],
                 0..60,

@@ -119,7 +119,7 @@ mod tests {
     use crate::tree::Salt;
 
     #[test]
-    fn what_has_become_of_a_history_comes_back() {
+    fn the_history_status_round_trips() {
         let mut tree = Tree::new(Salt([1; 32]));
         assert_eq!(history_status(&tree), Some(HistoryStatus::Empty));
         let into = GenesisId([7; 16]);

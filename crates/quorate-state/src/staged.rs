@@ -118,7 +118,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_whole_of_a_torn_or_changed_file_is_there(
+        fn the_intact_part_of_a_torn_or_corrupt_file_is_read(
             cut in 0_usize..30_000, at in 0_usize..30_000, flip in 1_u8..
         ) {
             let (mut file, ends) = file(1_000);

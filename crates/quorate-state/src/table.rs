@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_stored_is_refused() {
+    fn oversized_keys_and_values_are_refused() {
         let mut tree = Tree::new(Salt([3; 32]));
         with(&mut tree, |cx| {
             let long = "k".repeat(limits::KEY);

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_starts_at_the_same_time_has_the_same_key() {
+    fn concurrent_starts_get_the_same_key() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a").join("key");
         let keys = std::thread::scope(|scope| {

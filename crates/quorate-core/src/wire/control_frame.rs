@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_fits_a_strangers_first_frame_whatever_waits_behind_it() {
+    fn a_hello_fits_the_unauthenticated_frame_limit_despite_queued_messages() {
         let mut lineage = Lineage::unborn();
         for boot in 0..2 * limits::LINEAGE as u64 {
             lineage.boot(u64::MAX - boot);
@@ -355,7 +355,7 @@ mod tests {
 
         /// The fast path leaves all other encodings to postcard, which accepts more of them.
         #[test]
-        fn what_is_read_here_postcard_reads_alike(
+        fn the_fast_decoder_agrees_with_postcard(
             bytes in prop::collection::vec(prop_oneof![any::<u8>(), 0_u8..16], 0..60),
         ) {
             if let Some((taken, rest)) = take_frequent(&bytes) {

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_of_its_answer_is_let_go() {
+    async fn a_client_that_never_reads_its_response_is_disconnected() {
         let (mut client, server) = duplex(1 << 10);
         let request = b"GET / HTTP/1.1\r\nhost: here\r\n\r\n";
         client.write_all(request).await.unwrap();

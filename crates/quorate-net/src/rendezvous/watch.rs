@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed_is_told() {
+    fn only_changes_are_reported() {
         let (mut known, me) = (BTreeMap::new(), PeerId([9; 32]));
         let first = vec![found(1, 1), found(2, 1), found(9, 1)];
         assert_eq!(

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_it_is_told_from_what_is_new_across_its_growth() {
+    fn duplicates_are_detected_while_the_set_grows() {
         let (mut visited, mut model) = (Visited::new(), BTreeSet::new());
         for round in 0..20_000_u128 {
             // Many share their lowest bits, and every third comes again.

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_told_with_its_place() {
+    fn a_panic_is_reported_with_its_location() {
         let told = catch(|| panic!("no {}", "luck")).unwrap_err();
         assert!(told.starts_with("panicked at "), "{told}");
         assert!(told.contains("panics.rs:"), "{told}");

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_needed_takes_as_many_draws_as_what_is() {
+    fn a_lazy_draw_advances_the_generator_like_an_eager_one() {
         let mut rng = Rng::new(3, "needed", 0);
         for span in [(0, 0), (0, 1), (0, 9), (1, 1), (1, 9), (5, 4), (5, 1_000)] {
             let (low, high) = span;

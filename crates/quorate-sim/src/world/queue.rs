@@ -120,7 +120,7 @@ mod tests {
     use crate::util::rng::Rng;
 
     #[test]
-    fn what_is_due_comes_by_time_then_tie_then_age_and_not_before_its_time() {
+    fn due_events_are_ordered_by_time_then_tie_then_age() {
         let mut queue = Queue::default();
         let keys = [(5, 1), (3, 9), (3, 2), (7, 0), (3, 2)];
         for (number, (at, tie)) in keys.into_iter().enumerate() {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_on_and_taken_in_turns_comes_in_order() {
+    fn interleaved_pushes_and_pops_keep_the_order() {
         let mut rng = Rng::new(1, "queue", 0);
         let (mut queue, mut plain) = (Queue::default(), Vec::new());
         for number in 0..2_000 {

@@ -352,7 +352,7 @@ mod tests {
         }
 
         #[test]
-        fn what_decodes_has_one_encoding(input in bytes(), more in bytes()) {
+        fn a_key_has_only_one_encoding(input in bytes(), more in bytes()) {
             let input = [input, more].concat();
             if let Some(key) = decode_key::<(Vec<u8>, u8, String)>(&input) {
                 prop_assert_eq!(encode_key(&key), input.clone());

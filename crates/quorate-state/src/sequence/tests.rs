@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_is_written_over_a_page_a_refusal_changes_nothing(
+    fn a_refusal_on_a_corrupt_page_changes_nothing(
         which in 0..4_u64,
         height in prop_oneof![0..3_u8, any::<u8>()],
         lines in prop::collection::vec((0..5_u64, prop_oneof![0..40_u64, any::<u64>()]), 0..70),
@@ -161,7 +161,7 @@ fn no_id_comes_twice() {
 }
 
 #[test]
-fn what_cannot_be_stored_or_read_changes_nothing() {
+fn an_oversized_or_unreadable_value_changes_nothing() {
     let mut tree = filled(9);
     let before = tree.digest();
     let (texts, cx) = (Sequence::<String>::new(1), &mut at(&mut tree, 9));

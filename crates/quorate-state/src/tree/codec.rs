@@ -118,7 +118,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_is_read_has_one_encoding(input in prop::collection::vec(any::<u8>(), 0..12)) {
+        fn a_varint_has_only_one_encoding(input in prop::collection::vec(any::<u8>(), 0..12)) {
             let mut reader = Reader::new(&input);
             if let Some(value) = reader.varint() {
                 let mut out = Vec::new();

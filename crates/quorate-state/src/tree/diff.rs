@@ -249,7 +249,7 @@ mod tests {
     use crate::tree::tests::{Model, build};
 
     #[test]
-    fn what_is_shared_is_not_looked_at() {
+    fn shared_nodes_are_skipped() {
         let model: Model = (0..20_000_u32)
             .map(|i| (i.to_be_bytes().to_vec(), Vec::new()))
             .collect();

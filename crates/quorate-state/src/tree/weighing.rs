@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_pins_nothing_at_first_and_itself_once_all_is_written_anew() {
+    fn a_snapshot_pins_only_overwritten_nodes() {
         let put = |tree: &mut Tree, key: u32, len| {
             tree.insert(&key.to_be_bytes(), &vec![1; len]).unwrap();
         };

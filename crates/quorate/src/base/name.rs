@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused_for_a_reason() {
+    fn invalid_names_are_refused_with_a_reason() {
         let genesis = "00112233445566778899aabbccddeeff";
         for (text, expected) in [
             (String::new(), NameError::Parts),

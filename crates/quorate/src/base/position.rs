@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_position_is_refused_for_a_reason() {
+    fn invalid_positions_are_refused_with_a_reason() {
         let genesis = "00112233445566778899aabbccddeeff";
         let cases = [
             (String::new(), PositionError::Parts),

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_tickets_are_refused_with_a_reason() {
         let newer = frame(PREFIX, 2, b"who knows");
         assert_eq!(
             newer.parse::<Ticket>(),

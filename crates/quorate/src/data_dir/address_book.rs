@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_start_knows_who_was_where() {
+    async fn addresses_survive_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let mut book = open(directory.path());
         for n in [1, 2, 3] {
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_read_is_an_empty_book_and_is_written_anew() {
+    async fn an_unreadable_book_counts_as_empty_and_is_rewritten() {
         let directory = tempfile::tempdir().unwrap();
         let newer = "quorate-peers 2\nwho knows\n";
         let newer = format!("{newer}check {}\n", check(newer));
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_book_is_bounded_whoever_fills_it() {
+    fn the_book_is_bounded() {
         let mut book = AddressBook::default();
         let relay = format!("https://{}.example./", "r".repeat(60));
         let long = vec![relay.parse().unwrap(); KNOWN_ADDRESSES * 4];

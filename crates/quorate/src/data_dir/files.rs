@@ -364,7 +364,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn what_is_reserved_has_its_blocks() {
+    fn a_reservation_allocates_blocks() {
         let directory = tempfile::tempdir().unwrap();
         let mut files = RealFiles::new(directory.path().to_owned()).unwrap();
         open_new(&mut files, 1).unwrap();
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_opened_is_not_found_by_what_follows() {
+    fn operations_on_an_unopened_file_fail_with_not_found() {
         let directory = tempfile::tempdir().unwrap();
         let mut files = RealFiles::new(directory.path().to_owned()).unwrap();
         let (file, offset, bytes) = (FileId(9), 0, Bytes::from_static(b"x"));
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_not_found() {
+    fn a_missing_file_is_not_found() {
         let directory = tempfile::tempdir().unwrap();
         let mut files = RealFiles::new(directory.path().to_owned()).unwrap();
         let (file, name, create) = (FileId(7), "log-7".to_owned(), false);

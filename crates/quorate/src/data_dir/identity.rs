@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn an_identity_round_trips() {
         let directory = written();
         let read = Identity::read(directory.path()).unwrap().unwrap();
         assert_eq!(read, (identity(), None));

@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn providers_are_told_apart_up_to_a_number() {
+    fn providers_are_metered_separately_up_to_a_limit() {
         let meters = Arc::<Meters>::default();
         let mut meter = Meter::new(&meters, "orders");
         let many = METERED_PROVIDERS as u16 + 9;

@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_counts_large_values_that_come_after_their_items() {
+    fn the_remaining_time_counts_large_values_that_follow_their_items() {
         let sessions = follow(&[(1, started(1_000)), (2, brought(1, 250, 250))]);
         let left = |of: &Sessions| of.progress().unwrap().left;
         assert_eq!(left(&sessions), Some(Duration::from_secs(3)));
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn another_snapshot_begins_anew_and_the_end_is_the_end() {
+    fn a_new_snapshot_resets_the_progress_and_completion_clears_it() {
         let sessions = follow(&[(1, started(500)), (2, brought(1, 9, 9)), (3, started(700))]);
         let progress = sessions.progress().unwrap();
         assert_eq!((progress.items, progress.items_total), (0, 700));

@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_other_data_is_told_with_the_way_out_and_providers_have_lanes() {
+    fn the_status_shows_a_divergence_with_its_fix_and_each_provider() {
         let status = serde_json::json!({
             "peer": "aa", "network": "local", "group": "default", "genesis": "ab",
             "role": "learner", "leader": "bb", "term": 2, "last": 9, "commit": 9, "applied": 4,

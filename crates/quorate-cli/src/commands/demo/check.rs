@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_acknowledged_is_enough_and_unknown_writes_may_be_there() {
+    async fn acknowledged_writes_suffice_and_unknown_writes_are_allowed() {
         assert_eq!(verdict(all(), live(5..6)).await, Ok(()));
         assert_eq!(verdict(all(), live(5..7)).await, Ok(()));
     }

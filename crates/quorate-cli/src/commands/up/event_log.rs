@@ -560,7 +560,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_just_begun_is_told_without_its_time_and_without_a_stray_comma() {
+    fn a_duration_of_zero_is_omitted_with_its_comma() {
         let texts = [
             ("no leader for 0 s; wait", "no leader; wait"),
             (

@@ -133,7 +133,7 @@ fn a_group_that_is_opened_later_is_proven_then() {
 }
 
 #[test]
-fn another_key_of_one_name_is_told_and_one_key_of_two_machines_is_not_another() {
+fn a_wrong_key_closes_the_link_but_another_machine_does_not() {
     let mut one = Side::new(1, &[("red", 1, "map")]);
     let mut other = Side::new(2, &[("red", 2, "map")]);
     assert_eq!(heard(&mut one, &mut other), Err(CloseCode::WrongKey));
@@ -194,7 +194,7 @@ fn a_link_that_loses_is_read_until_what_was_sent_on_it_has_come() {
 }
 
 #[test]
-fn a_superseded_link_is_no_link_for_whoever_dials() {
+fn a_superseded_link_does_not_prevent_a_dial() {
     let (mut one, mut other) = pair();
     let peer = PeerId([2; 32]);
     let mut random = Random::new(1, peer);

@@ -124,7 +124,7 @@ fn no_field_of_a_fault_names_peers_without_being_listed() {
 }
 
 #[test]
-fn what_is_malformed_is_refused_with_its_place() {
+fn a_malformed_file_is_refused_with_the_location() {
     for text in ["", "{", "[]", "7", "{\"format\": 1}", "{\"format\": \"1\"}"] {
         let error = ScenarioFile::parse(text).unwrap_err();
         assert!(
@@ -170,7 +170,7 @@ fn a_newer_format_is_refused_as_such() {
 }
 
 #[test]
-fn what_names_no_peer_or_is_out_of_bounds_is_refused() {
+fn unknown_peers_and_values_out_of_bounds_are_refused() {
     let crash = serde_json::json!({"crash": {"peer": 4, "away": "1s"}});
     refused_with("the peers are 0 to 3", |file| {
         file["scenario"]["faults"][0]["kind"] = crash
@@ -205,7 +205,7 @@ fn what_names_no_peer_or_is_out_of_bounds_is_refused() {
 }
 
 #[test]
-fn who_stays_broken_is_there_and_named_once() {
+fn a_broken_peer_must_exist_and_be_listed_once() {
     let broken = |list: Value| move |value: &mut Value| value["scenario"]["broken"] = list;
     let one = serde_json::json!({"peer": 0, "how": "deaf"});
     let missing = serde_json::json!([{"peer": 90, "how": "down"}]);
@@ -277,7 +277,7 @@ fn renumbering_drops_what_cannot_do_without_a_peer() {
 }
 
 #[test]
-fn what_would_overflow_do_nothing_or_blame_the_protocols_is_refused_by_name() {
+fn an_unusable_setting_is_refused_by_name() {
     use serde_json::json;
     let kind = "/faults/0/kind";
     for (place, value, says) in [

@@ -542,7 +542,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_a_family_draws_for_any_number_of_peers_may_stand_in_a_file() {
+    fn every_generated_scenario_is_valid_in_a_file() {
         for family in AnyFamily::all() {
             for seed in 0..70 {
                 let scenario = family.draw(seed, 1 + seed as usize % 7, 2);

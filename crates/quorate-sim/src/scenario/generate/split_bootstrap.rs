@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_part_has_somebody_who_founds() {
+    fn each_side_has_a_peer_that_bootstraps() {
         let mut drawn = 0;
         for seed in 0..300 {
             let mut rng = Rng::new(seed, "apart", 0);

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_readable_does_not_arrive_but_for_chunks() {
+    fn a_garbled_control_frame_is_sent_only_if_it_does_not_decode() {
         let mut rng = Rng::new(1, "hostile", 0);
         let all = Hostile {
             garbles: crate::util::rng::MILLION,

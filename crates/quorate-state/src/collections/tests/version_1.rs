@@ -212,7 +212,7 @@ fn refusal(tree: &mut Tree, command: &[u8]) -> Refusal {
 }
 
 #[test]
-fn what_is_beyond_the_limits_is_refused_whole() {
+fn a_command_beyond_the_limits_is_refused_whole() {
     let mut tree = Tree::new(Salt([3; 32]));
     let name = "n".repeat(limits::NAME + 1);
     let key = vec![1; limits::KEY];

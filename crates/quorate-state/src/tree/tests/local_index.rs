@@ -63,7 +63,7 @@ fn ten_changed_items_of_many_cost_some_kilobytes() {
 }
 
 #[test]
-fn what_came_of_a_snapshot_need_not_be_fetched_for_the_next() {
+fn items_of_an_abandoned_snapshot_are_reused_for_the_next() {
     let old = build(&mixed());
     let mut new = old.clone();
     new.insert(b"a new key", b"a new value").unwrap();
@@ -100,7 +100,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_is_here_need_not_be_fetched_whatever_has_changed(
+    fn local_items_are_reused_after_any_changes(
         gone in prop::collection::vec(any::<Index>(), 0..30),
         new in prop::collection::vec(any::<Index>(), 0..30),
         nodes in 1_u64..200,

@@ -470,7 +470,7 @@ fn a_chunk_with_a_gap_is_refused() {
 }
 
 #[test]
-fn the_deepest_nesting_that_can_be_said_is_refused_in_peace() {
+fn the_deepest_encodable_nesting_is_refused_without_a_crash() {
     // Every node claims the maximum number of children, so that each halving nests once more.
     let mut deep = vec![1, 0, 13];
     for _ in 0..13 {

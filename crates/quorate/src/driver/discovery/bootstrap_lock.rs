@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_has_a_history_or_is_closed_does_not_look_any_more() {
+    async fn the_wait_ends_once_the_group_has_a_history_or_is_closed() {
         let (_place, rendezvous) = place();
         let _held = rendezvous.try_founder_lock(GROUP).unwrap();
         let ends: [fn(&mut GroupStatus); 2] = [
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_founds_beside_a_data_directory_that_has_a_history_until_it_is_gone() {
+    async fn a_data_directory_with_a_history_blocks_a_bootstrap_until_it_is_removed() {
         let (place, rendezvous) = place();
         let directory = place.path().join("data");
         let peer = reminded(&rendezvous, &directory).await;

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_comes_is_told_of_the_others_and_they_of_it() {
+    fn a_new_peer_and_the_known_peers_are_introduced_to_each_other() {
         let mut met = met(2);
         let news = hear(&mut met, 1, vec![at(1)]);
         assert_eq!(news.found, Some(at(1)));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_of_one_directory_are_told_nothing_of_each_other() {
+    fn peers_of_one_directory_are_not_introduced_to_each_other() {
         let mut met = met(0);
         for n in [1, 2] {
             met.discovered(peer(n));
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_peer_says_of_itself_counts_and_what_it_says_of_others_helps_to_find_them() {
+    fn second_hand_addresses_are_used_only_for_peers_without_a_link() {
         let mut met = met(1);
         // Both are known; to one there is no link, so it may have moved.
         let news = met.hear(LinkId(1), ME, vec![at(1), at(2)]);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_cannot_be_reached_is_forgotten_unless_somebody_else_knows_it() {
+    fn an_unreachable_peer_is_forgotten_unless_it_is_otherwise_known() {
         let mut met = met(1);
         hear(&mut met, 1, vec![at(2)]);
         for _ in 1..FORGET_DIALS {
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_missing_in_the_directory_is_forgotten_with_its_last_link() {
+    fn a_peer_missing_from_the_directory_is_forgotten_with_its_last_link() {
         let mut met = met(0);
         for n in [1, 2, 3, 4] {
             met.discovered(peer(n));
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_are_told_of_are_bounded() {
+    fn the_number_of_introduced_peers_is_bounded() {
         let mut met = met(1);
         for n in 0..PEERS as u64 + 10 {
             let mut id = [7; 32];

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_resumes_gets_the_rest_once_and_then_the_present() {
+    fn a_resumed_subscriber_gets_missed_changes_once_and_then_live_ones() {
         for from in 0..=5 {
             let mut history = ChangeLog::default();
             for index in 1..=5 {
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_begins_now_gets_nothing_old() {
+    fn a_subscriber_from_now_gets_no_earlier_changes() {
         let mut history = ChangeLog::default();
         history.record(vec![change(1, "a1")]);
         let subscriber = subscribe(&mut history, Since::Now);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_refused_and_said_where_to_begin() {
+    fn a_forgotten_cursor_is_refused_with_the_oldest_usable_one() {
         let mut history = ChangeLog::default();
         let many = BUFFERED_CHANGES as u64 + 10;
         for index in 1..=many {
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_made_anew_from_the_log_is_no_news() {
+    fn rebuilding_the_state_from_the_log_repeats_no_change() {
         let mut history = ChangeLog::default();
         history.begin(GENESIS, Cursor::ZERO, None);
         let subscriber = subscribe(&mut history, Since::Now);
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_ahead_of_the_state_is_not_told_differences_from_before() {
+    async fn a_subscriber_ahead_of_the_state_gets_no_earlier_differences() {
         let install = |history: &mut ChangeLog| {
             history.replace(cursor(50), replacement((state(0..2), 5), (state(0..9), 50)));
             history.record(vec![live(51, 7)]);
@@ -640,7 +640,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_checkpoint_held_is_told_to_who_listened_before() {
+    async fn existing_subscribers_get_the_contents_of_a_loaded_checkpoint() {
         let mut history = ChangeLog::default();
         let mut early = watch(&mut history, Since::Now);
         let loaded = replacement((state(0..0), 0), (state(0..1), 50));

@@ -97,7 +97,7 @@ fn a_group_with_a_leader_and_a_quorum_is_not_stalled() {
 }
 
 #[test]
-fn whoever_waits_for_a_group_is_told_what_it_waits_for() {
+fn a_peer_without_a_group_reports_why_it_waits() {
     let mut alone = status(&[seen(2, GONE, None)]);
     alone.genesis = None;
     assert_said(
@@ -136,7 +136,7 @@ fn whoever_waits_for_a_group_is_told_what_it_waits_for() {
 }
 
 #[test]
-fn who_is_missing_is_named_with_what_became_of_it() {
+fn missing_voters_are_named_with_their_link_state() {
     let goodbye = seen(2, GONE, Some(CloseCode::Shutdown));
     let mut lost = status(&[goodbye, seen(3, LinkState::Down, None)]);
     let words = [
@@ -186,7 +186,7 @@ fn a_peer_whose_program_is_too_old_says_which_version_it_lacks() {
 }
 
 #[test]
-fn an_election_a_poisoning_and_the_end_are_told_apart() {
+fn an_election_a_poisoning_and_a_close_have_distinct_messages() {
     let mut status = status(&[seen(2, UP, None), seen(3, GONE, None)]);
     assert_said(
         &status,
