@@ -64,6 +64,9 @@ pub struct PeerPlan {
     pub reader: bool,
     /// The state machine versions that the peer's binary supports, one range per start. Later
     /// starts use the last range. An empty list means the first version only.
+    ///
+    /// With a user's machine, an empty list means all of its versions. So does a list of exactly
+    /// six ranges, because older scenario files have such lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reads: Vec<Versions>,
     /// How much faster the monotonic clock runs, in parts per million.
@@ -230,6 +233,18 @@ impl PeerPlan {
             state_delay: DurationRange::micros(1, 50),
             load_delay: Duration::ZERO,
             segment_bytes: 4 << 20,
+        }
+    }
+
+    /// Returns the newest version of a user's machine at each start, if the plan limits it.
+    ///
+    /// Releases up to 0.1.2 stored the six ranges of the built-in machine even for a user's
+    /// machine, and ignored them. Their files must replay unchanged.
+    pub(crate) fn newest_subject_versions(&self) -> Option<Vec<u32>> {
+        const BUILT_IN_RANGES: usize = 6;
+        match self.reads.len() {
+            0 | BUILT_IN_RANGES => None,
+            _ => Some(self.reads.iter().map(|versions| versions.last()).collect()),
         }
     }
 }

@@ -718,9 +718,7 @@ impl World {
         scenario.subject.get_or_insert_with(name);
         let (first, last) = tested.machine().versions().into_inner();
         for plan in &mut scenario.peers {
-            // Releases up to 0.1.2 stored the six ranges of the built-in machine, and ignored them.
-            let planned = Some(&plan.reads).filter(|it| !matches!(it.len(), 0 | 6));
-            let newest = planned.map_or(vec![last], |it| it.iter().map(|it| it.last()).collect());
+            let newest = plan.newest_subject_versions().unwrap_or_else(|| vec![last]);
             let runs = |newest: u32| Versions::new(first..=newest.max(first).min(last));
             plan.reads = newest.into_iter().filter_map(runs).collect();
         }

@@ -523,8 +523,10 @@ impl Replica {
                 Some((chunk.encoded, items))
             }
             Part::Outline { start, end, told } => {
-                let accepts_sketch = told && max_bytes == SKETCH_BYTES;
-                if accepts_sketch && let Some(sketch) = tree?.read_sketch(start, end) {
+                if told
+                    && accepts_sketch(max_bytes)
+                    && let Some(sketch) = tree?.read_sketch(start, end)
+                {
                     return Some((sketch, 0));
                 }
                 let nodes = max_items.min(WIDE_OUTLINE_NODES);
@@ -549,6 +551,14 @@ impl Replica {
         }
         Some((anchor, tree))
     }
+}
+
+/// Returns true if a request for an outline may be answered with a sketch.
+///
+/// The released [`Part`] enum cannot gain a variant, so one particular `max_bytes` stands for the
+/// request. A provider that does not know sketches answers with the outline.
+fn accepts_sketch(max_bytes: u64) -> bool {
+    max_bytes == SKETCH_BYTES
 }
 
 impl std::fmt::Debug for Replica {

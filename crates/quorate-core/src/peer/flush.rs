@@ -96,6 +96,7 @@ impl Peer {
                 && let Some(link) = self.links.to(to, group).and_then(|it| self.links.get(it))
                 && !link.capabilities.contains(Capabilities::SKETCH)
             {
+                // `SKETCH_BYTES` would ask for a sketch, which this provider does not know.
                 *max_bytes = OUTLINE_BYTES;
             }
             self.links.say(to, group, || {
