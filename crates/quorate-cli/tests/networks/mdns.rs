@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_tests::{PATIENCE, Up, eventually, uninterrupted};
+use quorate_tests::{PATIENCE, Up, eventually, skip, uninterrupted};
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, ResourceRecord,
     rdata::{RData, TXT},
@@ -42,6 +42,7 @@ fn three_hosts_form_one_group_and_find_it_again_at_new_addresses() {
 fn a_lan_without_ipv4_works() {
     let Some(lan) = Lan::new(1_500) else { return };
     if !fs::exists("/proc/net/if_inet6").unwrap() {
+        skip("ipv6", "the kernel has no IPv6");
         return;
     }
     for (index, host) in lan.hosts.iter().enumerate() {
