@@ -15,7 +15,7 @@
 //!   incrementally.
 //! - *Compact*: a leaf is one buffer, its canonical encoding. An item's lengths and its share of
 //!   the nodes take about 10 bytes, and its offset usually 0 or 2. A buffer that has grown also
-//!   has spare capacity (`bench/components/examples/tree_figures.rs` measures the total).
+//!   has spare capacity.
 //! - *Large values* (over 32 KiB) are stored outside the leaf, in pieces of at most 256 KiB. The
 //!   leaf's encoding holds their hashes. They are hashed on insertion, so each value is hashed only
 //!   once and the leaf's encoding is always complete.
