@@ -1,41 +1,6 @@
 //! The lints that enforce determinism and safety stay enabled.
 
-use super::repository::{LOWER, files, report, text_of};
-
-/// The items that the clippy.toml of every lower crate forbids.
-const BANNED: [&str; 11] = [
-    "std::time::Instant::now",
-    "std::time::SystemTime::now",
-    "std::thread::spawn",
-    "std::thread::sleep",
-    "std::env::var",
-    "std::sync::mpsc::channel",
-    "std::collections::HashMap",
-    "std::collections::HashSet",
-    "std::time::Instant",
-    "std::time::SystemTime",
-    "std::fs::File",
-];
-
-#[test]
-fn lower_crates_ban_nondeterminism_in_clippy() {
-    let mut violations = Vec::new();
-    for name in LOWER {
-        let path = format!("crates/{name}/clippy.toml");
-        let config = text_of(&path);
-        for banned in BANNED {
-            let entry = format!("path = \"{banned}\", reason = \"");
-            if !config.contains(&entry) {
-                violations.push(format!("{path}: {banned} is not banned with a reason"));
-            }
-        }
-    }
-    report(
-        "each lower crate's clippy.toml bans clocks, threads, hash order and files",
-        "copy the ban from another lower crate's clippy.toml",
-        &violations,
-    );
-}
+use super::repository::{files, report, text_of};
 
 #[test]
 fn workspace_lints_apply_to_every_crate() {

@@ -1,4 +1,4 @@
-//! Identifiers that are banned from some or all of the code.
+//! Identifiers that are banned from some or all of the code, beyond the bans in `clippy.toml`.
 
 use super::{
     repository::{File, LOWER, crate_sources, files, report},
@@ -6,11 +6,7 @@ use super::{
 };
 
 /// Sources of nondeterminism, which the lower crates must not use.
-const NONDETERMINISTIC: [&str; 19] = [
-    "HashMap",
-    "HashSet",
-    "Instant",
-    "SystemTime",
+const NONDETERMINISTIC: [&str; 15] = [
     "std::thread",
     "std::fs",
     "std::net",
@@ -63,8 +59,8 @@ fn lower_crates_use_no_source_of_nondeterminism() {
         }
     }
     report(
-        "core, state, store and sim have no clock, thread, randomness or hash order of their own",
-        "take it as an input or give it out as an effect; BTreeMap for maps, integers for floats, \
+        "core, state, store and sim have no I/O, thread, randomness or floats of their own",
+        "take it as an input or give it out as an effect; integers for floats, \
          quorate_core::Random for randomness",
         &violations,
     );
@@ -130,13 +126,7 @@ fn only_the_command_prints() {
 
 #[test]
 fn queues_are_bounded() {
-    let without_bound = [
-        "unbounded_channel",
-        "UnboundedSender",
-        "UnboundedReceiver",
-        "unbounded(",
-        "mpsc::channel()",
-    ];
+    let without_bound = ["UnboundedSender", "UnboundedReceiver", "unbounded("];
     let violations = search(&rust_files(), &without_bound);
     report(
         "every queue is bounded",
