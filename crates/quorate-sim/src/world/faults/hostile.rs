@@ -336,12 +336,13 @@ impl World {
 #[cfg(test)]
 mod tests {
     use quorate_core::{
-        Cursor, GenesisId, GroupId, Incarnation, Lineage, NetworkId, PeerConfig, PeerId, Planted,
-        Recovered, SessionId, Time, Wall,
-        wire::{Address, Malformed},
+        Bootstrap, Cursor, GenesisId, GroupId, Incarnation, Lineage, NetworkId, PeerConfig, PeerId,
+        Planted, Recovered, SessionId, Time, Wall,
+        wire::{Address, Control, Malformed, Proof, encode_control},
     };
 
     use super::*;
+    use crate::{Keep, Scenario, Storage, util::rng::MILLION};
 
     fn chunk() -> Bytes {
         encode_bulk(&BulkChunk {
@@ -373,7 +374,7 @@ mod tests {
     fn a_garbled_control_frame_is_sent_only_if_it_does_not_decode() {
         let mut rng = Rng::new(1, "hostile", 0);
         let all = Hostile {
-            garbles: crate::util::rng::MILLION,
+            garbles: MILLION,
             ..Hostile::default()
         };
         let mut arrived = 0;
@@ -388,6 +389,31 @@ mod tests {
         let none = Hostile::default();
         let same = none.alter(Lane::Bulk, chunk(), &mut rng);
         assert_eq!(same, Altered::Goes(chunk()));
+    }
+
+    /// A proof is sent once per link. If it were dropped while the link stays open, the two peers
+    /// would never share the group.
+    #[test]
+    fn a_proof_whose_garbled_form_decodes_is_delivered_intact() {
+        let scenario = Scenario::calm(1, Storage::Memory, &[Bootstrap::Alone]);
+        let mut world = World::new(scenario, Keep::Nothing);
+        world.nodes[0].hostile.garble(MILLION);
+        let proof = Control::Prove(Proof {
+            label: [1; 8],
+            proof: [2; 32],
+        });
+        let mut frame = Bytes::new();
+        encode_control(&[proof], |encoded| frame = encoded);
+        let mut intact = 0;
+        for _ in 0..200 {
+            let sent = world.as_sent(0, 0, 0, Lane::Control, frame.clone());
+            let sent = sent.expect("a proof is never dropped");
+            if decode_control(&sent.frame).is_ok() {
+                assert_eq!(sent.frame, frame);
+                intact += 1;
+            }
+        }
+        assert!(intact > 0, "no garbled form decoded");
     }
 
     #[test]
