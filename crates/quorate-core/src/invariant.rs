@@ -1,7 +1,7 @@
 //! Checks of the invariants of private state, which the simulator runs after every step.
 //!
 //! The simulator's own checkers see only effects and views, so they find a wrong field only once it
-//! has done harm. No driver calls these checks, and no state exists for their sake.
+//! has done harm. No driver calls these checks, so they cost a real peer nothing.
 
 /// An invariant that does not hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -26,6 +26,7 @@
 //! | [`tree`] | learners that get committed entries from each other | ours |
 //! | [`compaction`] | log compaction and retention | 7 |
 //! | [`membership::configurations`] | the configurations in the log | 6; D 4.1 |
+//! | `membership::join` | requests to become a learner | D 4.2.1 |
 //! | [`membership::change`] | joint consensus | 6; D 4.3 |
 //! | `membership::placement`, `membership::promotion` | the choice of voters | ours |
 //! | [`membership::connectivity`], `membership::tolerance` | links between followers | ours |

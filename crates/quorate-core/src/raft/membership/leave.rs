@@ -23,7 +23,7 @@
 //! **A leaving leader** transfers leadership first, and then asks the new leader like any member.
 //! The group then always has a leader that stays, no election timeout passes, and the removal is an
 //! ordinary one that survives a leader failure. The transfer can fail, because there may be no
-//! eligible target or the target cannot campaign. After three election timeouts the leader
+//! eligible target or the target cannot campaign. After a few election timeouts the leader
 //! therefore follows the dissertation:
 //!
 //! | The leader | Counts itself | Continues when |

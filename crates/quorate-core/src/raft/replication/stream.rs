@@ -124,11 +124,12 @@ impl Raft {
             in_log.contains(&self.commit.index()),
             "the commit index is within the log",
         )?;
-        let followed = self.leader().filter(|_| !self.is_leader());
-        ensure(
-            followed.is_none() || followed == self.stream.leader(),
-            "a follower's stream is from its leader",
-        )?;
+        if let Some((followed, sender)) = self.leader().zip(self.stream.leader()) {
+            ensure(
+                self.is_leader() || followed == sender,
+                "a follower's stream is from its leader",
+            )?;
+        }
         ensure(
             self.staged_bytes() <= limits::STAGED_BYTES,
             "the staged entries are within their limit",
