@@ -36,7 +36,7 @@
 pub(crate) mod outcome;
 pub(crate) mod queue;
 
-use self::queue::{Origin, Queued};
+use self::queue::{Proposer, Queued};
 use super::Raft;
 use crate::{
     client::{Reply, RequestId},
@@ -75,7 +75,7 @@ impl Raft {
             out.reply(request, Reply::Busy);
         } else {
             self.proposals.enqueue(Queued {
-                origin: Origin::Local(request),
+                origin: Proposer::Local(request),
                 proposal,
                 deadline,
                 sent: false,
@@ -143,7 +143,7 @@ impl Raft {
             None
         };
         for (number, proposal) in (forward.first..).zip(forward.proposals) {
-            let origin = Origin::Remote(from, number);
+            let origin = Proposer::Remote(from, number);
             match &refusal {
                 Some(refusal) => self.proposals.finish(origin, refusal.clone(), out),
                 None if is_too_large(&proposal) => {

@@ -110,7 +110,7 @@ struct Snapshot {
     digest: Option<Digest>,
     /// When the snapshot was last hashed, offered, served or renewed.
     used: Time,
-    origin: Origin,
+    origin: SnapshotOrigin,
     /// The swarm peers that are still restoring it, to be told that this peer has all of it.
     swarm: Vec<Member>,
     /// The swarm peers that were told so.
@@ -121,7 +121,7 @@ struct Snapshot {
 
 /// The reason why a snapshot was taken.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Origin {
+enum SnapshotOrigin {
     /// A marker, at which the other members have taken the same snapshot.
     Marker,
     /// The leader's own offer, which no other member has.
@@ -193,7 +193,12 @@ impl Provider {
             return true;
         }
         self.forget_installed(&requesters, out);
-        self.cut(now, (applied.anchor, Origin::Marker), &requesters, out)
+        self.cut(
+            now,
+            (applied.anchor, SnapshotOrigin::Marker),
+            &requesters,
+            out,
+        )
     }
 
     /// Drops the snapshots that were offered only to `requesters` that have passed them. A catch-up
@@ -232,7 +237,7 @@ impl Provider {
             self.offer(now, applied, leading, out);
             return true;
         }
-        self.cut(now, (applied, Origin::Leader), requesters, out)
+        self.cut(now, (applied, SnapshotOrigin::Leader), requesters, out)
     }
 
     /// Keeps the snapshot that was just restored at `anchor` for the peers that still restore it.
@@ -246,7 +251,7 @@ impl Provider {
         out: &mut Vec<SyncOut>,
     ) {
         if !swarm.is_empty()
-            && self.cut(now, (anchor, Origin::Restore), &[], out)
+            && self.cut(now, (anchor, SnapshotOrigin::Restore), &[], out)
             && let Some(snapshot) = self.kept.get_mut(&anchor)
         {
             snapshot.swarm = swarm;
@@ -384,7 +389,7 @@ impl Provider {
     fn cut(
         &mut self,
         now: Time,
-        (anchor, origin): (Cursor, Origin),
+        (anchor, origin): (Cursor, SnapshotOrigin),
         requesters: &[Requester],
         out: &mut Vec<SyncOut>,
     ) -> bool {

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn each_peer_has_its_own_and_who_may_go_on_is_forgotten() {
+    fn each_peer_has_its_own_limit_and_idle_peers_are_forgotten() {
         let (one, other) = (PeerId([1; 32]), PeerId([2; 32]));
         let mut limiters = RateLimiters::new(Some(1_000));
         limiters.spend(Time(0), one, 1_000);

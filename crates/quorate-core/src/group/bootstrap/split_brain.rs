@@ -596,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_many_histories_pushes_out_the_oldest_only() {
+    fn reports_of_many_histories_evict_only_the_oldest() {
         let mut split_brain = met(&[(1, true, true)]);
         for number in 0..=u8::MAX {
             split_brain.note(Time(2 + u64::from(number)), id(number), false, false);

@@ -59,7 +59,7 @@ const SAME_BOOT: u64 = 1 << 32;
 /// A proposal that waits for a leader.
 #[derive(Clone, Hash, Debug)]
 pub(in crate::raft) struct Queued {
-    pub(in crate::raft) origin: Origin,
+    pub(in crate::raft) origin: Proposer,
     pub(in crate::raft) proposal: Proposal,
     pub(in crate::raft) deadline: Time,
     /// Whether a log may already hold a copy.
@@ -70,7 +70,7 @@ pub(in crate::raft) struct Queued {
 struct Waiter {
     index: Index,
     term: Term,
-    origin: Origin,
+    origin: Proposer,
     deadline: Time,
     /// Whether a log may hold another copy.
     sent: bool,
@@ -87,7 +87,7 @@ struct Forwarded {
 
 /// The source of a proposal.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(in crate::raft) enum Origin {
+pub(in crate::raft) enum Proposer {
     /// A client of this peer.
     Local(RequestId),
     /// A client of another peer, which forwarded the proposal with this number.
@@ -166,13 +166,13 @@ impl Proposals {
     #[inline]
     pub(in crate::raft) fn finish(
         &mut self,
-        origin: Origin,
+        origin: Proposer,
         outcome: ForwardOutcome,
         out: &mut Outbox,
     ) {
         match origin {
-            Origin::Local(request) => out.reply(request, outcome::reply(outcome)),
-            Origin::Remote(member, number) => {
+            Proposer::Local(request) => out.reply(request, outcome::reply(outcome)),
+            Proposer::Remote(member, number) => {
                 // An outcome that exceeds a frame cannot be delivered, so report `Unknown`. A retry
                 // with an idempotency key is then answered with `Dropped`.
                 let fits = |outcome: &ForwardOutcome| match outcome {
@@ -355,7 +355,7 @@ impl Proposals {
         let outcome = |proposal: &Proposal| known.get(&name_of(proposal)?).cloned();
         let bytes = &mut self.queue_bytes;
         self.queue.retain(|queued| {
-            let Origin::Local(request) = queued.origin else {
+            let Proposer::Local(request) = queued.origin else {
                 return true;
             };
             let Some(outcome) = outcome(&queued.proposal) else {
@@ -406,14 +406,14 @@ impl Proposals {
         }
         for queued in self.take_queue() {
             match queued.origin {
-                Origin::Local(_) => self.enqueue(queued),
+                Proposer::Local(_) => self.enqueue(queued),
                 remote => self.finish(remote, ForwardOutcome::NotLeader, out),
             }
         }
         self.waiters.retain(|waiter| {
             let proposal = match waiter.origin {
-                Origin::Local(_) => proposal_at(log, Cursor::new(waiter.term, waiter.index)),
-                Origin::Remote(..) => None,
+                Proposer::Local(_) => proposal_at(log, Cursor::new(waiter.term, waiter.index)),
+                Proposer::Remote(..) => None,
             };
             let stays = proposal.is_none();
             again.extend(proposal.map(|proposal| Queued {
@@ -477,7 +477,7 @@ impl Proposals {
                 let Some(queued) = self.dequeue() else {
                     break;
                 };
-                let Origin::Local(request) = queued.origin else {
+                let Proposer::Local(request) = queued.origin else {
                     // A remote proposal was meant for a term in which this peer was the leader.
                     self.finish(queued.origin, ForwardOutcome::NotLeader, out);
                     continue;
@@ -538,13 +538,13 @@ impl Proposals {
             let stays = forwarded.deadline > now;
             if !stays {
                 *bytes -= forwarded.proposal.size();
-                late.push((Origin::Local(forwarded.request), Reply::Unknown));
+                late.push((Proposer::Local(forwarded.request), Reply::Unknown));
             }
             stays
         });
         for (origin, answer) in late {
             // A remote proposal's own peer enforces its deadline.
-            if let Origin::Local(request) = origin {
+            if let Proposer::Local(request) = origin {
                 out.reply(request, answer);
             }
         }
@@ -554,13 +554,13 @@ impl Proposals {
     /// otherwise with `sent`.
     pub(in crate::raft) fn close(&mut self, unsent: &Reply, sent: &Reply, out: &mut Outbox) {
         for queued in self.take_queue() {
-            if let Origin::Local(request) = queued.origin {
+            if let Proposer::Local(request) = queued.origin {
                 let answer = if queued.sent { sent } else { unsent };
                 out.reply(request, answer.clone());
             }
         }
         for waiter in std::mem::take(&mut self.waiters) {
-            if let Origin::Local(request) = waiter.origin {
+            if let Proposer::Local(request) = waiter.origin {
                 out.reply(request, sent.clone());
             }
         }
@@ -575,7 +575,7 @@ impl Forwarded {
     /// Converts the proposal back into a queued one.
     fn again(self, sent: bool) -> Queued {
         Queued {
-            origin: Origin::Local(self.request),
+            origin: Proposer::Local(self.request),
             proposal: self.proposal,
             deadline: self.deadline,
             sent,

@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_staged_is_bounded() {
+    fn staged_entries_are_bounded() {
         let anchor = Cursor::new(Term(1), Index(4));
         let mut staging = Staging::new(anchor, 0, 0);
         // The clones share one buffer, but each counts at its full size.

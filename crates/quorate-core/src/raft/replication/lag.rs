@@ -38,7 +38,7 @@ pub(in crate::raft) struct Lag {
     entry_size: u64,
     /// Whether an entry has taken an interval to arrive, and none a third of that since.
     is_lagging: bool,
-    samples: VecDeque<Sample>,
+    samples: VecDeque<RateSample>,
     verdict: Option<Outrun>,
 }
 
@@ -57,7 +57,7 @@ struct Measurement {
 
 /// A completed measurement.
 #[derive(Clone, Copy, Hash, Debug)]
-struct Sample {
+struct RateSample {
     took: Duration,
     /// The leader's commit index at the end.
     commit: Index,
@@ -116,7 +116,7 @@ impl Lag {
         if self.samples.len() == SAMPLES {
             self.samples.pop_front();
         }
-        self.samples.push_back(Sample {
+        self.samples.push_back(RateSample {
             took: now.since(ended.since),
             commit,
             written: commit.since(ended.commit).saturating_mul(self.entry_size),
@@ -162,8 +162,8 @@ impl Lag {
     }
 
     /// Returns the samples to average over, newest first.
-    fn window(&self) -> Vec<Sample> {
-        let has_outage = |sample: &Sample| sample.took > INTERVAL * 2;
+    fn window(&self) -> Vec<RateSample> {
+        let has_outage = |sample: &RateSample| sample.took > INTERVAL * 2;
         let newest_first = self.samples.iter().rev().copied();
         let first_outage = self.samples.iter().position(has_outage);
         let last_outage = self.samples.iter().rposition(has_outage);
@@ -184,12 +184,12 @@ impl Lag {
     }
 }
 
-fn total_time(samples: &[Sample]) -> Duration {
+fn total_time(samples: &[RateSample]) -> Duration {
     samples.iter().map(|sample| sample.took).sum()
 }
 
 /// Returns the bytes per second over `samples`.
-fn rate(samples: &[Sample], bytes: fn(&Sample) -> u64) -> u64 {
+fn rate(samples: &[RateSample], bytes: fn(&RateSample) -> u64) -> u64 {
     let bytes: u128 = samples.iter().map(|one| u128::from(bytes(one))).sum();
     let rate = bytes * 1_000 / total_time(samples).as_millis().max(1);
     u64::try_from(rate).unwrap_or(u64::MAX)

@@ -1,6 +1,6 @@
 //! The provider's part in a swarm: a snapshot stays while it is restored, and later peers get it.
 
-use super::{Origin, Provider};
+use super::{Provider, SnapshotOrigin};
 use crate::{
     cursor::Cursor,
     entry::Requester,
@@ -30,7 +30,7 @@ impl Provider {
         }
         snapshot.used = now;
         let is_new = !snapshot.told.contains(&from) && snapshot.told.len() < limits::PEERS;
-        if snapshot.origin == Origin::Restore && is_new {
+        if snapshot.origin == SnapshotOrigin::Restore && is_new {
             snapshot.swarm.push(from);
             self.offer(now, anchor, None, out);
         }
@@ -41,7 +41,7 @@ impl Provider {
     pub(crate) fn shareable(&self, now: Time, to: Requester) -> impl Iterator<Item = Cursor> {
         let kept = self.kept.iter().rev();
         kept.filter(move |(anchor, snapshot)| {
-            snapshot.origin == Origin::Marker
+            snapshot.origin == SnapshotOrigin::Marker
                 && self.is_in_use(now, **anchor)
                 && snapshot.offered.get(&to.member) != Some(&to.session)
         })
@@ -58,7 +58,7 @@ impl Provider {
         out: &mut Vec<SyncOut>,
     ) {
         let snapshot = self.kept.get_mut(&anchor);
-        let Some(snapshot) = snapshot.filter(|it| it.origin == Origin::Marker) else {
+        let Some(snapshot) = snapshot.filter(|it| it.origin == SnapshotOrigin::Marker) else {
             return;
         };
         snapshot.requesters.retain(|it| it.member != member);

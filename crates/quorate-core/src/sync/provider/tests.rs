@@ -103,7 +103,7 @@ fn applied(marker: &Marker, index: u64) -> MarkerApplied<'_> {
 }
 
 #[test]
-fn who_has_had_its_bytes_of_this_second_waits_and_others_do_not() {
+fn only_the_peer_that_is_over_its_rate_waits() {
     let mut peer = Peer::new();
     peer.provider = Provider::new(&GroupProfile {
         serve_rate: Some(2_000),

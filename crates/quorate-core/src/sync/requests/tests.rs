@@ -217,7 +217,7 @@ fn behind_a_marker_that_does_not_commit_no_other_is_proposed() {
 }
 
 #[test]
-fn who_asks_again_behind_an_overdue_marker_is_offered_again() {
+fn a_request_after_an_overdue_marker_gets_a_new_offer() {
     let mut leader = Leader::new();
     leader.ask(ms(0), requester(2, 1));
     leader.run(ms(600), 42);
@@ -258,7 +258,7 @@ fn without_room_for_a_snapshot_the_request_is_refused_with_a_time_to_retry() {
 }
 
 #[test]
-fn who_has_what_the_leader_has_is_offered_nothing() {
+fn a_peer_with_the_leaders_state_gets_no_offer() {
     let mut leader = Leader::new();
     leader.ask(
         ms(0),
@@ -408,7 +408,7 @@ fn while_a_restored_state_is_put_in_place_nothing_is_offered() {
 }
 
 #[test]
-fn whom_a_marker_without_room_names_is_told_to_ask_again() {
+fn the_requesters_of_a_marker_without_room_are_told_to_ask_again() {
     let mut leader = Leader::new();
     for asks in 2..2 + limits::SNAPSHOTS as u8 + 1 {
         leader.ask(ms(0), requester(asks, 1));

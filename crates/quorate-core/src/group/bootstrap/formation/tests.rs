@@ -115,7 +115,7 @@ fn a_late_message_of_an_older_incarnation_is_no_refusal() {
 }
 
 #[test]
-fn whoever_has_joined_after_all_refuses_no_more() {
+fn a_peer_that_has_joined_after_all_stops_refusing() {
     let mut holder = Holder::new(false);
     holder.is_refused_by(1);
     holder.sees(2, 8, false);
@@ -124,7 +124,7 @@ fn whoever_has_joined_after_all_refuses_no_more() {
 }
 
 #[test]
-fn who_has_voted_drops_it_only_while_it_sees_those_outside() {
+fn a_peer_that_has_voted_drops_its_genesis_only_while_it_reaches_outsiders() {
     let mut holder = Holder::new(true);
     holder.is_refused_by(1);
     holder.sees(2, 8, false);
@@ -158,7 +158,7 @@ fn it_is_given_up_for_another_history_once_nobody_can_have_led_without_this_peer
 }
 
 #[test]
-fn who_has_dropped_what_it_accepted_is_asked_once_more() {
+fn a_peer_that_has_dropped_its_accepted_genesis_is_asked_again() {
     let mut holder = Holder::new(true);
     holder
         .formation
@@ -259,7 +259,7 @@ fn a_log_that_damage_cut_back_to_its_genesis_is_never_dropped() {
 }
 
 #[test]
-fn who_is_poisoned_serves_nobody() {
+fn a_poisoned_peer_serves_nobody() {
     let holder = Holder::new(false);
     let now = Now {
         time: Time(2),

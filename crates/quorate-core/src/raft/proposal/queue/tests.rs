@@ -43,7 +43,7 @@ fn passed_on(proposals: impl IntoIterator<Item = Proposal>) -> Proposals {
     let mut waiting = Proposals::starting_at(0, Planted::default());
     for (request, proposal) in (0..).zip(proposals) {
         waiting.enqueue(Queued {
-            origin: Origin::Local(RequestId(request)),
+            origin: Proposer::Local(RequestId(request)),
             proposal,
             deadline: SOON,
             sent: false,
@@ -75,7 +75,7 @@ fn committed(index: u64) -> ForwardOutcome {
 }
 
 #[test]
-fn what_may_be_repeated_goes_back_and_the_rest_waits_for_its_one_answer() {
+fn only_repeatable_proposals_are_requeued() {
     let mut waiting = passed_on([anonymous(), named(0), Proposal::Register]);
     waiting.resend();
     assert_eq!((waiting.queue.len(), waiting.forwarded.len()), (2, 1));
@@ -97,10 +97,10 @@ fn what_may_be_repeated_goes_back_and_the_rest_waits_for_its_one_answer() {
 }
 
 #[test]
-fn what_goes_back_goes_before_what_came_later() {
+fn requeued_proposals_precede_later_ones() {
     let mut waiting = passed_on((0..5).map(named));
     waiting.enqueue(Queued {
-        origin: Origin::Local(RequestId(5)),
+        origin: Proposer::Local(RequestId(5)),
         proposal: named(5),
         deadline: SOON,
         sent: false,
@@ -134,7 +134,7 @@ fn busy_is_unknown_once_another_copy_may_stand() {
 }
 
 #[test]
-fn what_no_leader_took_was_surely_not_applied() {
+fn a_proposal_that_no_leader_took_was_not_applied() {
     let mut waiting = passed_on([named(0), named(1)]);
     let told = replies(|out| answer(&mut waiting, 0, ForwardOutcome::NotLeader, out));
     assert_eq!(told, [], "it waits for another leader");
@@ -145,7 +145,7 @@ fn what_no_leader_took_was_surely_not_applied() {
 }
 
 #[test]
-fn what_was_overwritten_is_sent_again_if_it_has_a_name() {
+fn an_overwritten_command_is_resent_if_it_has_an_idempotency_key() {
     for outcome in [ForwardOutcome::Superseded, ForwardOutcome::Unknown] {
         let mut waiting = passed_on([anonymous(), named(0)]);
         let told = replies(|out| {
@@ -164,7 +164,7 @@ fn the_client_table_of_a_snapshot_answers_unresolved_commands() {
     let told = replies(|out| answer(&mut waiting, 3, ForwardOutcome::Unknown, out));
     assert_eq!(told, []);
     waiting.enqueue(Queued {
-        origin: Origin::Local(RequestId(5)),
+        origin: Proposer::Local(RequestId(5)),
         proposal: named(5),
         deadline: SOON,
         sent: false,
@@ -205,13 +205,13 @@ fn the_client_table_of_a_snapshot_answers_unresolved_commands() {
 }
 
 #[test]
-fn who_waits_beyond_what_a_later_term_has_applied_is_told_that_it_never_will_be() {
+fn an_applied_later_term_supersedes_the_waiters_after_it() {
     let mut waiting = Proposals::starting_at(0, Planted::default());
     for (index, term) in [(9, 3), (10, 4), (11, 5)] {
         waiting.waiters.push_back(Waiter {
             index: Index(index),
             term: Term(term),
-            origin: Origin::Local(RequestId(index)),
+            origin: Proposer::Local(RequestId(index)),
             deadline: LATE,
             sent: false,
         });

@@ -192,7 +192,7 @@ fn one_queue_halves_the_window_once() {
 }
 
 #[test]
-fn who_is_gone_for_long_has_its_window_halved_once_and_the_next_link_begins_anew() {
+fn a_long_silence_halves_the_window_once_and_a_new_link_resets_it() {
     let (mut one, mut now) = large();
     let next = Index(one.highest.0 + 1);
     for _ in 0..10 {

@@ -88,7 +88,7 @@ fn a_match_never_goes_back() {
 }
 
 #[test]
-fn a_follower_that_begins_its_conversation_anew_is_asked_again() {
+fn a_follower_that_restarts_its_stream_is_probed_again() {
     let mut one = streaming();
     one.acked(Index(9), Index(0), Time(1), MAX_TIMEOUT);
     one.sent(Index(10), 10, Time(2), MAX_TIMEOUT);

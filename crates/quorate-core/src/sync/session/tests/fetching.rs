@@ -54,7 +54,7 @@ fn the_leader_alone_is_asked_like_anybody() {
 }
 
 #[test]
-fn what_is_asked_for_in_any_time_keeps_to_the_rate() {
+fn requests_keep_to_the_rate_in_every_interval() {
     let mut rig = Rig::with(&GroupProfile {
         catch_up_rate: Some(1_000_000),
         ..GroupProfile::lan()
@@ -255,7 +255,7 @@ fn when_no_source_remains_it_asks_again_under_the_same_name() {
 }
 
 #[test]
-fn what_a_stalled_provider_owes_is_cancelled_and_asked_of_an_idle_one() {
+fn the_fetches_of_a_stalled_provider_move_to_an_idle_one() {
     let mut rig = Rig::fetching(3);
     let asked = rig.serve(1_000, |a| a.to != member(1));
     let owed = *asked.iter().find(|a| a.to == member(1)).unwrap();
@@ -315,7 +315,7 @@ fn a_new_leader_is_asked_about_the_anchor_while_fetching_goes_on() {
 }
 
 #[test]
-fn who_ends_in_the_step_in_which_a_leader_is_heard_has_nothing_staged() {
+fn a_session_that_ends_as_a_leader_is_heard_stages_nothing() {
     let mut rig = Rig::fetching(4);
     rig.out.clear();
     rig.lead(1, 3);
@@ -365,7 +365,7 @@ fn a_range_moves_between_silent_providers_ever_more_rarely() {
 }
 
 #[test]
-fn who_sends_true_chunks_that_nobody_asked_for_is_set_aside_too() {
+fn a_provider_of_valid_but_unrequested_chunks_is_set_aside_too() {
     let known = Verdict::Known;
     let elsewhere = Verdict::Kept {
         items: (9_990, 9_999),

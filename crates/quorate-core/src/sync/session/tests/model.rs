@@ -176,7 +176,7 @@ fn every_step_of_the_table_is_taken() {
 /// Four providers offer and send nothing, and the first fetch from the leader, which is asked last,
 /// is lost.
 #[test]
-fn who_sends_nothing_does_not_keep_a_session_from_the_one_who_does() {
+fn a_silent_provider_does_not_keep_a_session_from_a_working_one() {
     let peer = |(delay, bulk, loss, doubled), kind, lag| PeerPlan {
         delay,
         bulk,
