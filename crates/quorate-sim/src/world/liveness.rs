@@ -83,7 +83,10 @@ impl World {
         let loads = self.slowest_load() * 3;
         let leader = timeout * LEADER_TIMEOUTS + slowest * 2 + self.backlog() * 2 + loads;
         if !self.run_until(leader, Self::is_led) {
-            return self.missing("single leader", leader);
+            self.exclude_stranded();
+            if self.healed.is_empty() || !self.is_led() {
+                return self.missing("single leader", leader);
+            }
         }
         let profile = &self.scenario.profile;
         let waits = profile.replace_after * 2 + profile.request_timeout * 2 + profile.fetch_timeout;
@@ -335,6 +338,32 @@ impl World {
     fn is_in_conflict(&self, peer: usize) -> bool {
         self.view(peer)
             .is_some_and(|view| view.history_status().is_used() && !view.conflicts().is_empty())
+    }
+
+    /// Exempts the members of a dissolved history that no trusted peer can tell so, provided that
+    /// they report the conflict. A member believes only the voters of its own configuration.
+    fn exclude_stranded(&mut self) {
+        let is_stranded = |peer: &usize| {
+            let Some(own) = self.view(*peer) else {
+                return false;
+            };
+            let knows_end = |other: &GroupView<'_>| {
+                let genesis = own.genesis;
+                genesis.is_some_and(|genesis| other.tombstones().contains_key(&genesis))
+            };
+            let views = || (0..self.peers()).filter_map(|other| self.view(other));
+            let mut voters = views().filter(|other| own.configuration.is_voter(other.me));
+            let runs = |voter| views().any(|other| other.me == voter);
+            views().any(|other| knows_end(&other))
+                && !voters.any(|voter| knows_end(&voter))
+                && !own.configuration.voters.is_empty()
+                && !own.configuration.quorum(runs)
+                && own.reported_conflicts().next().is_some()
+        };
+        for peer in Vec::from_iter(self.healed.iter().copied().filter(is_stranded)) {
+            self.mark("liveness: a member of a dissolved history reports it");
+            self.healed.remove(&peer);
+        }
     }
 
     /// Returns true if the healed peers of each history agree on a leader.
