@@ -487,6 +487,9 @@ impl Progress {
             self.mode = Mode::Delegate(upto);
             self.replays.delegated_upto = upto;
             self.inflights.reset_timeout();
+            // The first window can be seconds of a thin link. Its appends would time out and be
+            // sent twice, and a change of the leader would waste them all.
+            self.inflights.start_small();
         }
         delegates
     }

@@ -169,3 +169,10 @@ fn staging_resumes_on_a_new_link_with_the_smallest_window() {
     progress.relink(3, Index(1), Time(2));
     assert_eq!(progress.append(), limits::WINDOW_LEAST / 4);
 }
+
+#[test]
+fn a_delegated_replay_starts_with_the_smallest_window() {
+    let mut progress = streaming();
+    assert!(progress.delegate(Index(900)));
+    assert_eq!(progress.append(), limits::WINDOW_LEAST / 4);
+}
