@@ -92,7 +92,9 @@ fn voters_are_swapped_under_a_hold_of_a_release_that_swaps_them() {
     let (world, new) = (World::new(), Program::this_build());
     let start = |zone, bootstrap| {
         let options = ["--memory", "--voters=3", "--hold-upgrade=0.1.3"];
-        new.up(&world, &[&options[..], &[zone, bootstrap]].concat())
+        // A swap waits until no voter misses two heartbeats, which at 50 ms a busy machine does.
+        let more = ["--profile=wan", zone, bootstrap];
+        new.up(&world, &[options, more].concat())
     };
     let first = [(); PEERS].map(|()| start("--zone=a", "--expect=3"));
     first.iter().for_each(Up::wait_ready);
