@@ -91,3 +91,28 @@ browserTest("the page offers what its token allows", async (world) => {
   world.expectFailedRequests(/401/);
   assert(world.requests.every((url) => !url.includes("qt_")));
 });
+
+browserTest("a poll that is due just after a change of token sends nothing", async (world) => {
+  const up = await world.start(["up", "--bootstrap", "alone"]);
+  const page = await world.open(up.ui);
+  await member(page, "[data-role=leader]").waitFor();
+  const admin = world.run(["token", "create", "root", "--admin", ...WAIT]).trim();
+  await connect(page, admin);
+  world.expectFailedRequests(/401/);
+
+  const sent = await page.evaluate(`new Promise((resolve) => {
+    const { setTimeout: schedule, fetch: send } = window;
+    window.setTimeout = (poll, ms) => {
+      if (!(ms >= 500)) return schedule(poll, ms);
+      window.setTimeout = schedule;
+      [...document.querySelectorAll("button")].find((b) => b.innerText === "Change token").click();
+      const paths = [];
+      window.fetch = (path) => new Promise(() => paths.push(path));
+      poll();
+      window.fetch = send;
+      resolve(paths);
+    };
+  })`);
+  assert.deepEqual(sent, []);
+  await connect(page, admin);
+});

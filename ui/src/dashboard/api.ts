@@ -28,11 +28,20 @@ export function asApiError(error: unknown): ApiError {
   return new ApiError(0, "the peer does not respond", "check that the peer is running");
 }
 
+/** True from the removal of a token until the next one is set. */
+let isSignedOut = false;
+
 /** The token stays in this tab's session storage, and is sent only in a header. */
 export const token = {
   get: (): string | null => sessionStorage.getItem(TOKEN_KEY),
-  set: (value: string): void => sessionStorage.setItem(TOKEN_KEY, value),
-  clear: (): void => sessionStorage.removeItem(TOKEN_KEY),
+  set(value: string): void {
+    sessionStorage.setItem(TOKEN_KEY, value);
+    isSignedOut = false;
+  },
+  clear(): void {
+    sessionStorage.removeItem(TOKEN_KEY);
+    isSignedOut = true;
+  },
 };
 
 interface Options {
@@ -48,6 +57,9 @@ export class Api {
 
   /** Sends a request. Paths are relative, so that the page also works under a proxy's prefix. */
   async send(path: string, options: Options = {}): Promise<Response> {
+    // Preact stops the polls of a removed view only after the next paint. The peer would refuse
+    // their requests.
+    if (isSignedOut) throw new ApiError(0, "the page has no token", "enter a token");
     const headers = new Headers(options.headers);
     const secret = token.get();
     if (secret) headers.set("Authorization", `Bearer ${secret}`);

@@ -2,7 +2,7 @@
 
 use super::families::{AnyFamily, Family};
 use crate::scenario::Scenario;
-use quorate_core::{Bug, Canary, unstable::PartBug};
+use quorate_core::{Bug, Canary};
 
 impl AnyFamily {
     /// Returns the family that exposes `bug`.
@@ -10,10 +10,7 @@ impl AnyFamily {
         match bug {
             Bug::Canary(canary) => Self::Family(family_of(canary)),
             Bug::StaleVoteCounted | Bug::StaleLeaderAccepted => Self::LateTerms,
-            Bug::RemovedPromoted
-            | Bug::Part(PartBug::ProposedChangeWaits | PartBug::FormerMemberFollowed) => {
-                Self::RemoveMembers
-            }
+            Bug::RemovedPromoted => Self::RemoveMembers,
             Bug::TokenWithoutEpoch => Self::Recovery,
             Bug::ElectionRenewsLeases | Bug::StaleLeaderExpires | Bug::ExpiresWithoutQuorum => {
                 Self::Leases
@@ -28,10 +25,7 @@ impl AnyFamily {
             Bug::UncommittedRelayed
             | Bug::RelayedLogUnchecked
             | Bug::UntrustedParent
-            | Bug::ParentCycle
-            | Bug::Part(PartBug::ParentResends) => Self::DyingParents,
-            Bug::Part(PartBug::DeposedDropsReads) => Self::Family(Family::PauseReads),
-            Bug::Part(PartBug::ChunkForgotten) => Self::Crowd,
+            | Bug::ParentCycle => Self::DyingParents,
             _ => Self::Family(Family::General),
         }
     }
