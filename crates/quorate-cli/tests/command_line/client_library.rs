@@ -20,6 +20,7 @@ use tokio::{
 };
 
 mod collections;
+mod histories;
 mod listings;
 mod mock;
 mod outages;
@@ -314,19 +315,6 @@ async fn every_call_can_run_on_any_thread() {
         kv.list("").await
     }));
     assert_eq!(calls.await.unwrap().unwrap().entries(), []);
-}
-
-#[tokio::test]
-async fn a_client_does_not_fail_over_to_another_history() {
-    let (world, other_world) = (World::new(), World::new());
-    let (mut first, second) = (world.alone(), other_world.alone());
-    second.signal("STOP");
-    let client = client([first.http, second.http], Duration::from_secs(6));
-    client.kv().put("k", "v").await.unwrap();
-    second.signal("CONT");
-    first.kill();
-    let error = client.kv().get("k").await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::SplitBrain, "{error}");
 }
 
 #[tokio::test]

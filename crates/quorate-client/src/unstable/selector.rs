@@ -13,7 +13,7 @@ use quorate_api::{
     text,
 };
 
-use super::{call::Peer, endpoint::Endpoint, survey::Survey};
+use super::{answer::Answer, call::Peer, endpoint::Endpoint, survey::Survey};
 
 /// Receives a line about a failover, a retry or a wait.
 pub type Notify = fn(&str);
@@ -93,19 +93,52 @@ impl Selector {
         }
         let survey = Survey::take_after(failed, &endpoints, self.timeout).await;
         survey.check_histories().or_else(on_conflict)?;
+        let was_refused = survey.was_refused();
         let peer = survey.choose(self.timeout, self.notify)?;
-        if let (Some(history), Some((endpoint, genesis))) = (&self.history, peer.origin()) {
-            let first = history.get_or_init(|| genesis.to_owned());
-            if first != genesis {
-                let (first, genesis) = (text::id(first, false), text::id(genesis, false));
-                let message = format!(
-                    "{endpoint} has the history {genesis}, but this client has used {first}"
-                );
-                let hint = "after a recovery or a restore, build a new client";
-                return Err(Failure::new(Code::Damaged, escape::inert(&message), hint));
-            }
+        // The caller's own request shows a refusal, such as that of a revoked token.
+        if peer.origin().is_some() || !was_refused {
+            self.check_history(&peer)?;
         }
         Ok(peer)
+    }
+
+    /// Fails if this client has used a history, and `peer` is not known to have that one.
+    fn check_history(&self, peer: &Peer) -> Result<(), Failure> {
+        let Some(history) = &self.history else {
+            return Ok(());
+        };
+        let Some((_, genesis)) = peer.origin() else {
+            if history.get().is_none() {
+                return Ok(());
+            }
+            // Such a peer may go on to bootstrap another history.
+            let message = format!("{peer} does not report its history yet");
+            return Err(Failure::new(
+                Code::NoQuorum,
+                message,
+                "run `quorate status` to see why",
+            ));
+        };
+        let used = history.get_or_init(|| genesis.to_owned());
+        if used == genesis {
+            return Ok(());
+        }
+        let message = format!(
+            "{peer} has the history {}, but this client has used {}",
+            text::id(genesis, false),
+            text::id(used, false),
+        );
+        let hint = "after a recovery or a restore, build a new client";
+        Err(Failure::new(Code::Damaged, escape::inert(&message), hint))
+    }
+
+    /// Takes the history from `answer`, in case the first peer was chosen before it had one.
+    pub(super) fn note_history(&self, answer: &Answer) {
+        if let Some(history) = &self.history
+            && let Some((genesis, _)) = answer.cursor().and_then(|cursor| cursor.split_once('/'))
+        {
+            history.get_or_init(|| genesis.to_owned());
+        }
     }
 
     /// Returns false if there is only one named endpoint.

@@ -168,6 +168,7 @@ impl Session {
             let failure = match result {
                 Ok(answer) => {
                     *locked(&self.problem) = None;
+                    self.selector.note_history(&answer);
                     attempt.finish();
                     return Ok((answer, sent));
                 }

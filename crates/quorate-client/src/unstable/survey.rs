@@ -17,6 +17,7 @@ use super::{
     call::{ApiRequest, Failover, Peer},
     endpoint::{CallError, Endpoint},
     selector::Notify,
+    session::is_temporary,
 };
 
 /// How long the other peers are awaited once one has answered. A peer that hangs costs this much.
@@ -106,6 +107,14 @@ impl<'a> Survey<'a> {
             "name one peer with --http ADDRESS; compare the histories with `quorate status --http \
              ADDRESS`",
         ))
+    }
+
+    /// Returns true if a peer has refused to give its status, as it would on every retry.
+    pub(super) fn was_refused(&self) -> bool {
+        self.results.iter().flatten().any(|result| match result {
+            Err(CallError::Status(answer)) => !is_temporary(answer),
+            _ => false,
+        })
     }
 
     /// Returns the first of the best peers, with the others for failover.
