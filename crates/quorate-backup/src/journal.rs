@@ -182,14 +182,43 @@ impl Journal {
         self.read_new(view).await
     }
 
-    /// Reads records until one does not exist.
+    /// Reads at least the records that existed when the call began.
+    ///
+    /// A writer near the store can add records faster than this process reads them one by one.
+    /// After a few records, the end is therefore fixed first, and the rest is read concurrently.
     async fn read_new(&self, view: &mut View) -> Result<()> {
-        loop {
+        for _ in 0..limits::SEQUENTIAL_RECORDS {
             let name = Name::numbered(Kind::Journal, view.catalog.head + 1);
             match self.objects.find(&name).await? {
                 Some(content) => self.apply(view, &content)?,
                 None => return Ok(()),
             }
+        }
+        let head = view.catalog.head;
+        let numbers = stream::iter(head + 1..self.unused_number_after(head).await?);
+        let objects = self.objects.clone();
+        let mut records = prefetch(numbers, objects.downloads, move |number| {
+            let objects = objects.clone();
+            async move { objects.find(&Name::numbered(Kind::Journal, number)).await }
+        });
+        while let Some(found) = records.next().await
+            && let Some(content) = found?
+        {
+            self.apply(view, &content)?;
+        }
+        Ok(())
+    }
+
+    /// Finds a number without a record by exponential search, because a listing may be stale.
+    async fn unused_number_after(&self, head: u64) -> Result<u64> {
+        let mut distance: u64 = 1;
+        loop {
+            let number = head.saturating_add(distance);
+            let name = Name::numbered(Kind::Journal, number).to_string();
+            if number == u64::MAX || !self.objects.client.exists(&name).await? {
+                return Ok(number);
+            }
+            distance = distance.saturating_mul(2);
         }
     }
 

@@ -103,6 +103,9 @@ pub const ATTEMPTS: usize = 32;
 /// The default time after which a silent writer loses its lease.
 pub const LEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// New journal records that a refresh reads one by one. That takes the fewest requests.
+pub(crate) const SEQUENTIAL_RECORDS: u32 = 8;
+
 /// An idle member checks at one in this many polls that the store still has its newest record.
 pub(crate) const PRESENCE_POLLS: u64 = 12;
 

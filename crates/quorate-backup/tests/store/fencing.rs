@@ -47,6 +47,36 @@ async fn one_of_several_members_that_start_together_writes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_distant_standby_follows_a_writer_that_is_faster_than_its_round_trip() {
+    let memory = Memory::new();
+    let near = fill(&memory.config(), 20).await;
+    let (store, config) = memory.faulty(0);
+    store.set(Faults {
+        latency: Duration::from_millis(200),
+        ..Faults::default()
+    });
+    let writing = async {
+        for index in 21..1_000 {
+            append(&near, index..=index).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let following = async {
+        let distant = open(&config, HISTORY, "b").await;
+        for _ in 0..3 {
+            let stored = near.position().log;
+            let role = distant.poll(Index(20)).await.unwrap();
+            assert!(matches!(role, Role::Standby { .. }), "{role:?}");
+            assert!(distant.position().log >= stored);
+        }
+    };
+    tokio::select! {
+        () = Box::pin(writing) => panic!("the standby read for as long as the writer wrote"),
+        () = Box::pin(following) => {}
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_idle_group_writes_and_lists_nothing() {
     let (store, config) = Memory::new().faulty(0);
     let (a, b) = (fill(&config, 20).await, open(&config, HISTORY, "b").await);
