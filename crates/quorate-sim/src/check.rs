@@ -76,7 +76,7 @@ pub(crate) use synced::Synced;
 
 /// The checkers' state for one history of the group.
 #[derive(Debug)]
-struct History {
+struct HistoryChecks {
     matching: Matching,
     elections: Elections,
     config_overlap: ConfigOverlap,
@@ -85,7 +85,7 @@ struct History {
 
 /// The checkers' state for one peer, from a start until the next crash or stop.
 #[derive(Debug, Default)]
-struct Process {
+struct ProcessChecks {
     member: Option<Member>,
     versions: Option<Versions>,
     genesis: Option<GenesisId>,
@@ -111,8 +111,8 @@ struct Process {
 #[derive(Debug)]
 pub(crate) struct Checkers {
     group: GroupId,
-    histories: BTreeMap<GenesisId, History>,
-    processes: Vec<Process>,
+    histories: BTreeMap<GenesisId, HistoryChecks>,
+    processes: Vec<ProcessChecks>,
     /// Peers whose disk was damaged since they were last started.
     damaged: BTreeSet<usize>,
     /// Peers on a limited volume, whose free space also limits what snapshots may pin.
@@ -159,7 +159,7 @@ impl Checkers {
         Self {
             group,
             histories: BTreeMap::new(),
-            processes: (0..peers).map(|_| Process::default()).collect(),
+            processes: (0..peers).map(|_| ProcessChecks::default()).collect(),
             damaged: BTreeSet::new(),
             limited_volumes: BTreeSet::new(),
             synced: BTreeMap::new(),
@@ -197,10 +197,10 @@ impl Checkers {
     ) {
         self.upgrades.started(member, versions);
         let process = &mut self.processes[spot.peer];
-        *process = Process {
+        *process = ProcessChecks {
             member: Some(member),
             versions: Some(versions),
-            ..Process::default()
+            ..ProcessChecks::default()
         };
         let damaged = self.damaged.remove(&spot.peer);
         let result = self
@@ -356,12 +356,14 @@ impl Checkers {
             process.copies = CommitQuorum::default();
             process.effective = Effective::default();
             process.genesis = Some(genesis);
-            self.histories.entry(genesis).or_insert_with(|| History {
-                matching: Matching::new(genesis),
-                elections: Elections::default(),
-                config_overlap: ConfigOverlap::default(),
-                fold: StateModel::new(genesis, limits, tested, built_in),
-            });
+            self.histories
+                .entry(genesis)
+                .or_insert_with(|| HistoryChecks {
+                    matching: Matching::new(genesis),
+                    elections: Elections::default(),
+                    config_overlap: ConfigOverlap::default(),
+                    fold: StateModel::new(genesis, limits, tested, built_in),
+                });
         }
         let history = self.histories.get_mut(&genesis);
         let history = history.expect("created when the incarnation was first seen");
@@ -580,7 +582,7 @@ impl Checkers {
             .collect()
     }
 
-    fn living(&self) -> Option<&History> {
+    fn living(&self) -> Option<&HistoryChecks> {
         self.histories.values().max_by_key(|history| {
             let fate = history.fold.fate();
             let dissolved = fate.dissolved_into().is_some();
@@ -590,7 +592,7 @@ impl Checkers {
 
     /// Returns the one history that has committed more than its genesis, if there is one.
     pub(crate) fn living_one(&self) -> Option<GenesisId> {
-        let processes = |history: &History| history.matching.committed() > Index(1);
+        let processes = |history: &HistoryChecks| history.matching.committed() > Index(1);
         let mut living = self
             .histories
             .iter()

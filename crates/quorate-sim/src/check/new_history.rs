@@ -4,14 +4,14 @@ use quorate_core::Member;
 use quorate_state::new_history::FirstState;
 
 use super::{
-    Checkers, History, config_overlap::ConfigOverlap, election::Elections, matching::Matching,
-    state_machine_safety::StateModel,
+    Checkers, HistoryChecks, config_overlap::ConfigOverlap, election::Elections,
+    matching::Matching, state_machine_safety::StateModel,
 };
 
 impl Checkers {
     /// Registers a history that `voter` is about to write to its disk.
     pub(crate) fn recovered_history(&mut self, voter: Member, first: &FirstState) {
-        let mut history = History {
+        let mut history = HistoryChecks {
             matching: Matching::new(first.genesis),
             elections: Elections::default(),
             config_overlap: ConfigOverlap::default(),

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_what_the_failure_needs() {
+    fn shrinking_keeps_only_the_causes_of_the_failure() {
         let (scenario, found) = failing();
         assert!(scenario.faults.len() > 5 && scenario.operations.len() > 100);
         let shrunk = shrink(scenario, found, run, |_| true);
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn shrinking_ends_when_it_is_told_to() {
+    fn shrinking_stops_at_its_limit() {
         let (scenario, found) = failing();
         let shrunk = shrink(scenario, found, run, |trials| trials < 3);
         assert_eq!(shrunk.trials, 3);
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_is_left_out_takes_its_operations_and_faults_along() {
+    fn removing_a_peer_removes_its_operations_and_faults() {
         let scenario = Scenario::draw(1, 5, 60);
         let smaller = without_peer(&scenario, 1, false).unwrap();
         let machines: Vec<u64> = (0..4).map(|peer| smaller.machine(peer)).collect();
