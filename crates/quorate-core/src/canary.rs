@@ -139,14 +139,18 @@ pub enum Bug {
     UntrustedParent,
     /// The leader gives a learner one of its own descendants as its parent.
     ParentCycle,
-    /// A bug in private state. The variant has no stable API.
-    #[doc(hidden)]
-    Part(PartBug),
 }
 
 /// The bug that is planted in one peer, if any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
-pub struct Planted(#[cfg(feature = "canary")] Option<Bug>);
+pub struct Planted(#[cfg(feature = "canary")] Option<AnyBug>);
+
+#[cfg(feature = "canary")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+enum AnyBug {
+    Listed(Bug),
+    Part(PartBug),
+}
 
 impl Planted {
     /// Returns true if `canary` is planted. Always false without the feature `canary`.
@@ -164,7 +168,7 @@ impl Planted {
     /// Returns true if `bug` is planted. Always false without the feature `canary`.
     #[cfg(feature = "canary")]
     pub fn has_bug(self, bug: Bug) -> bool {
-        self.0 == Some(bug)
+        self.0 == Some(AnyBug::Listed(bug))
     }
 
     /// Returns true if `bug` is planted. Always false without the feature `canary`.
@@ -173,16 +177,26 @@ impl Planted {
         false
     }
 
-    #[inline]
+    #[cfg(feature = "canary")]
+    pub(crate) fn with_part_bug(bug: PartBug) -> Self {
+        Self(Some(AnyBug::Part(bug)))
+    }
+
+    #[cfg(feature = "canary")]
     pub(crate) fn has_part_bug(self, bug: PartBug) -> bool {
-        self.has_bug(Bug::Part(bug))
+        self.0 == Some(AnyBug::Part(bug))
+    }
+
+    #[cfg(not(feature = "canary"))]
+    pub(crate) const fn has_part_bug(self, _: PartBug) -> bool {
+        false
     }
 
     /// Returns true if the planted bug is one that the simulator's own checkers must find.
     pub(crate) fn is_for_checkers(self) -> bool {
         #[cfg(feature = "canary")]
-        if let Some(bug) = self.0 {
-            return !matches!(bug, Bug::Part(_));
+        if let Some(AnyBug::Listed(_)) = self.0 {
+            return true;
         }
         false
     }
@@ -191,14 +205,14 @@ impl Planted {
 #[cfg(feature = "canary")]
 impl From<Option<Canary>> for Planted {
     fn from(canary: Option<Canary>) -> Self {
-        Self(canary.map(Bug::Canary))
+        Self(canary.map(Bug::Canary).map(AnyBug::Listed))
     }
 }
 
 #[cfg(feature = "canary")]
 impl From<Bug> for Planted {
     fn from(bug: Bug) -> Self {
-        Self(Some(bug))
+        Self(Some(AnyBug::Listed(bug)))
     }
 }
 
@@ -231,15 +245,6 @@ impl Bug {
             Self::RelayedLogUnchecked,
             Self::UntrustedParent,
             Self::ParentCycle,
-            Self::Part(PartBug::CampaignKeepsLeader),
-            Self::Part(PartBug::HeartbeatMatches),
-            Self::Part(PartBug::FormerMemberFollowed),
-            Self::Part(PartBug::ProbesPipelined),
-            Self::Part(PartBug::DeposedDropsReads),
-            Self::Part(PartBug::ProposedChangeWaits),
-            Self::Part(PartBug::ParentResends),
-            Self::Part(PartBug::PoisonedKeepsLeader),
-            Self::Part(PartBug::ChunkForgotten),
         ])
     }
 

@@ -23,6 +23,12 @@ pub fn check_invariants(peer: &Peer) -> Result<(), BrokenInvariant> {
     peer.check_invariants()
 }
 
+/// Returns the setting that plants `bug` in a peer.
+#[cfg(feature = "canary")]
+pub fn plant_part_bug(bug: PartBug) -> crate::Planted {
+    crate::Planted::with_part_bug(bug)
+}
+
 /// Decodes any frame of an entries lane, and returns a parent's entries if it has them.
 ///
 /// # Errors

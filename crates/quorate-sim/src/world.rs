@@ -317,8 +317,8 @@ impl World {
     }
 
     /// Plants a bug that is not a [`Canary`](crate::Canary), before the run.
-    pub(crate) fn plant(&mut self, bug: quorate_core::Bug) {
-        self.planted = bug.into();
+    pub(crate) fn plant(&mut self, bug: quorate_core::Planted) {
+        self.planted = bug;
         if let BuiltIn::Collections(planted) = &mut self.checkers.built_in {
             *planted = self.planted;
         }

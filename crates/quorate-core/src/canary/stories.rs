@@ -1,6 +1,6 @@
 //! The name, description and source of each planted bug.
 
-use super::{Bug, Canary, PartBug};
+use super::{Bug, Canary};
 
 /// One row of the catalog.
 pub(super) struct Description {
@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 91] = [
+static CATALOG: [Description; 82] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -508,50 +508,5 @@ static CATALOG: [Description; 91] = [
         Bug::ParentCycle,
         "parent-cycle",
         "The leader gives a learner one of its own descendants as its parent.",
-    ),
-    own(
-        Bug::Part(PartBug::CampaignKeepsLeader),
-        "campaign-keeps-leader",
-        "A peer starts a pre-vote without forgetting its silent leader.",
-    ),
-    own(
-        Bug::Part(PartBug::HeartbeatMatches),
-        "heartbeat-matches",
-        "A follower takes the commit index of a heartbeat for its match index.",
-    ),
-    own(
-        Bug::Part(PartBug::FormerMemberFollowed),
-        "former-member-followed",
-        "The leader keeps replicating to a member that it has removed.",
-    ),
-    own(
-        Bug::Part(PartBug::ProbesPipelined),
-        "probes-pipelined",
-        "The leader sends further probes before the first one is answered.",
-    ),
-    own(
-        Bug::Part(PartBug::DeposedDropsReads),
-        "deposed-drops-reads",
-        "A leader that steps down drops the reads that wait for a quorum.",
-    ),
-    own(
-        Bug::Part(PartBug::ProposedChangeWaits),
-        "proposed-change-waits",
-        "An operator's change stays in the queue after the leader has proposed it.",
-    ),
-    own(
-        Bug::Part(PartBug::ParentResends),
-        "parent-resends",
-        "A parent sends entries that its child has reported from elsewhere.",
-    ),
-    own(
-        Bug::Part(PartBug::PoisonedKeepsLeader),
-        "poisoned-keeps-leader",
-        "A poisoned peer still names a leader.",
-    ),
-    own(
-        Bug::Part(PartBug::ChunkForgotten),
-        "chunk-forgotten",
-        "A restore ends a fetch without recording the ranks that its chunk has brought.",
     ),
 ];

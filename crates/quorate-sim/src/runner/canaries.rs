@@ -86,7 +86,7 @@ pub fn run_with_bug(mut scenario: Scenario, bug: Bug, keep: Keep) -> Report {
     }
     scenario.bug = None;
     let mut world = World::new(scenario, keep);
-    world.plant(bug);
+    world.plant(bug.into());
     run_world(&mut world);
     Report {
         replay: format!("just canaries {}", bug.name()),
@@ -100,4 +100,46 @@ pub fn run_with_bug(mut scenario: Scenario, bug: Bug, keep: Keep) -> Report {
 /// story is about the majorities.
 fn is_symptom(bug: Bug, invariant: &str) -> bool {
     bug != Bug::Canary(Canary::RaftSingleServer2015) || invariant != "liveness"
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::unstable::{PartBug, plant_part_bug};
+
+    use super::*;
+
+    /// Returns the first invariant that `bug` violates in the first seeds of `family`.
+    fn first_violation(bug: PartBug, family: AnyFamily) -> Option<&'static str> {
+        let (nodes, seconds) = SHORT;
+        (0..36).find_map(|seed| {
+            let mut world = World::new(family.draw(seed, nodes, seconds), Keep::Nothing);
+            world.plant(plant_part_bug(bug));
+            run_world(&mut world);
+            Some(world.report(seconds).violations.first()?.invariant)
+        })
+    }
+
+    #[test]
+    fn the_check_of_each_part_finds_a_bug_in_its_state() {
+        let general = AnyFamily::Family(Family::General);
+        let pauses = AnyFamily::Family(Family::PauseReads);
+        let removals = AnyFamily::RemoveMembers;
+        for (bug, family, check) in [
+            (PartBug::CampaignKeepsLeader, general, "election-state"),
+            (PartBug::HeartbeatMatches, general, "stream-state"),
+            (PartBug::FormerMemberFollowed, removals, "leader-state"),
+            (PartBug::ProbesPipelined, general, "progress-state"),
+            (PartBug::DeposedDropsReads, pauses, "read-state"),
+            (PartBug::ProposedChangeWaits, removals, "membership-state"),
+            (
+                PartBug::ParentResends,
+                AnyFamily::DyingParents,
+                "tree-state",
+            ),
+            (PartBug::PoisonedKeepsLeader, general, "health-state"),
+            (PartBug::ChunkForgotten, AnyFamily::Crowd, "restore-state"),
+        ] {
+            assert_eq!(first_violation(bug, family), Some(check), "{bug:?}");
+        }
+    }
 }

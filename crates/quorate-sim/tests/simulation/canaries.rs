@@ -63,25 +63,6 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
 }
 
 #[test]
-fn the_check_of_each_part_finds_a_bug_in_its_state() {
-    for (name, part) in [
-        ("campaign-keeps-leader", "election-state"),
-        ("heartbeat-matches", "stream-state"),
-        ("former-member-followed", "leader-state"),
-        ("probes-pipelined", "progress-state"),
-        ("deposed-drops-reads", "read-state"),
-        ("proposed-change-waits", "membership-state"),
-        ("parent-resends", "tree-state"),
-        ("poisoned-keeps-leader", "health-state"),
-        ("chunk-forgotten", "restore-state"),
-    ] {
-        let bug = Bug::named(name).unwrap();
-        let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).expect(name);
-        assert_eq!(report.violations[0].invariant, part, "{name}");
-    }
-}
-
-#[test]
 fn a_scenario_differs_from_one_without_the_bug_only_by_the_bug() {
     let with = planted(Canary::Etcd20418, Family::PauseReads, 7, SHORT);
     let mut without = planted(Canary::Etcd20418, Family::PauseReads, 7, SHORT);
