@@ -170,6 +170,9 @@ pub const PROBE_TIME: Duration = Duration::from_secs(2);
 /// How long a starting peer waits for its relay before it prints a ticket without one.
 pub const RELAY_WAIT: Duration = Duration::from_secs(5);
 
+/// The time after a transport's start in which a dial through a relay waits for the public address.
+pub(crate) const PUBLIC_ADDRESS_WAIT: Duration = Duration::from_secs(2);
+
 /// Attempts to find a port that is free in both IPv4 and IPv6.
 pub const PORT_ATTEMPTS: usize = 16;
 

@@ -43,7 +43,10 @@ use crate::{
     congestion::stall,
     inbox::{Event, Events, Inbox},
     initial_rtt, introduction,
-    limits::{DIAL_TIME, DIALS, FLUSH_TIME, HANDSHAKE_TIMEOUT, LINKS, UNAUTHENTICATED_LINKS},
+    limits::{
+        DIAL_TIME, DIALS, FLUSH_TIME, HANDSHAKE_TIMEOUT, LINKS, PUBLIC_ADDRESS_WAIT,
+        UNAUTHENTICATED_LINKS,
+    },
     link::{self, CONTROL_TAG, Link, LinkPath, LinkStats, SendError, Startup},
     presets::{CongestionControl, Tuning},
     redial::{Outage, Redial},
@@ -72,6 +75,7 @@ pub struct Transport {
 #[derive(Debug)]
 struct Inner {
     endpoint: Endpoint,
+    created: Instant,
     tuning: Tuning,
     controller: CongestionControl,
     unanswered: Unanswered,
@@ -124,6 +128,7 @@ impl Transport {
         let (inbox, events) = Inbox::new();
         let inner = Inner {
             endpoint,
+            created: Instant::now(),
             controller,
             unanswered: Unanswered::default(),
             redial: Redial::default(),
@@ -392,6 +397,9 @@ impl Transport {
         if inner.unanswered.has_timed_out(peer) {
             self.reset_stale_path(peer);
         }
+        if addr.relay_urls().next().is_some() {
+            self.wait_for_public_address().await;
+        }
         let is_absent = inner.unanswered.dial(peer);
         let round_trip = if is_absent {
             SINGLE_PACKET_RTT
@@ -417,6 +425,17 @@ impl Transport {
                 .await
         };
         connected.inspect(|_| inner.unanswered.connected(peer))
+    }
+
+    /// Gives a new endpoint the time to learn its public address, which precedes its relay.
+    ///
+    /// If that address arrives while a connection is being set up, hole punching may never use it,
+    /// and the connection stays relayed.
+    async fn wait_for_public_address(&self) {
+        let left = PUBLIC_ADDRESS_WAIT.saturating_sub(self.inner.created.elapsed());
+        if !left.is_zero() {
+            self.wait_for_relay(left).await;
+        }
     }
 
     /// Makes one QUIC handshake.
