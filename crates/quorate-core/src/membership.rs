@@ -95,13 +95,13 @@ pub enum MemberError {
     /// The peer is the only voter.
     #[error("the peer is the group's last voter: promote another member first")]
     LastVoter,
-    /// The leader does not reach a majority of the voters that the change would leave.
+    /// The voters that the change would leave have no majority that is reachable and not stuck.
     #[error(
         "the quorum would be lost: the leader reaches {reachable} of the {voters} voters that the \
-         group would have; start or remove the unreachable voters first"
+         group would have; start or remove the unreachable or stuck voters first"
     )]
     WouldLoseQuorum {
-        /// The number of those voters that the leader reaches, including itself.
+        /// The number of those voters that are reachable and not stuck, including the leader.
         reachable: usize,
         /// The number of voters after the change.
         voters: usize,
@@ -172,7 +172,7 @@ fn not_ready(reason: LearnerReason) -> &'static str {
         LearnerReason::Reader => "runs as a reader: restart it without that option first",
         LearnerReason::Stranger => "is untrusted: give the group a secret key first",
         LearnerReason::OtherVersion => "cannot run the group's state machine: upgrade it first",
-        _ => "does not answer the leader: start it or check its network first",
+        _ => "has no steady, direct link to the leader: start it or check its network first",
     }
 }
 
@@ -321,6 +321,33 @@ pub struct Outrun {
     pub received: u64,
 }
 
+/// The reason why a member is stuck: it answers the leader, but does not keep up with the log.
+///
+/// `Display` gives a predicate that follows the member's name, such as "has a full disk".
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum StuckReason {
+    /// The member accepts no entries until its disk has space.
+    FullDisk,
+    /// The member acknowledges no entries until it has restored a snapshot.
+    Restoring,
+    /// The member has lost its state.
+    NoState,
+    /// The member stores entries too slowly or not at all.
+    Lagging,
+}
+
+impl fmt::Display for StuckReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::FullDisk => "has a full disk",
+            Self::Restoring => "is restoring a snapshot",
+            Self::NoState => "has lost its state",
+            Self::Lagging => "stores entries too slowly",
+        })
+    }
+}
+
 /// One member of a [`Membership`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -344,6 +371,8 @@ pub struct MemberStatus {
     pub lag: Option<u64>,
     /// The rates of a member that cannot catch up with the writes. Only the leader knows them.
     pub outrun: Option<Outrun>,
+    /// The reason why a reachable member is stuck. A leader of release 0.1.3 or earlier gives none.
+    pub stuck: Option<StuckReason>,
     /// The member that passes entries on to this learner. `None` if the leader sends them over a
     /// link of its own, or has not answered.
     pub parent: Option<PeerId>,

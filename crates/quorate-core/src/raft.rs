@@ -38,6 +38,7 @@
 //! | [`read`] | linearizable reads with ReadIndex | 8; D 6.4 |
 //! | [`disk`] | votes and acks after corruption or on a full disk | ours |
 //! | [`health`] | a member that has lost its state, or cannot trust its log | ours |
+//! | [`judgement`] | the leader's judgement of which members are stuck | ours |
 //! | [`peers`] | links, tunnels and announcements | ours |
 //! | [`expiry`] | the deadlines of requests | ours |
 //! | [`upgrade`] | state machine versions | ours |
@@ -70,6 +71,7 @@ mod election;
 mod expiry;
 mod hard_state;
 pub(crate) mod health;
+mod judgement;
 mod log;
 pub(crate) mod membership;
 mod peers;

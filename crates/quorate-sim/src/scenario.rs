@@ -10,6 +10,7 @@ pub(crate) mod extra_groups;
 pub(crate) mod fault;
 pub(crate) mod file;
 pub(crate) mod generate;
+pub(crate) mod lasting_fault;
 pub(crate) mod loaded_join;
 pub(crate) mod member_op;
 pub(crate) mod network_plan;

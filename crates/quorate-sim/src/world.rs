@@ -56,6 +56,7 @@ use crate::{
     },
     scenario::{
         Scenario,
+        lasting_fault::LastingFault,
         loaded_join::LoadedJoin,
         operation::{Action, Operation},
         operation_kind::OperationKind,
@@ -115,6 +116,8 @@ pub struct World {
     pub(crate) access: Option<clients::access::AccessOps>,
     /// The peer that must catch up under load before anything is healed, and its conditions.
     pub(crate) loaded_join: Option<(usize, LoadedJoin)>,
+    /// The fault that the liveness phase applies under writes.
+    pub(crate) lasting_fault: Option<LastingFault>,
     /// The copied data directories.
     pub(crate) images: BTreeMap<u64, Image>,
     /// The running copy of a data directory, until it has been disowned.
@@ -270,6 +273,7 @@ impl World {
             tree: tree::Tree::default(),
             access: None,
             loaded_join: None,
+            lasting_fault: None,
             images: BTreeMap::new(),
             live_clone: None,
             killed_at: 0,

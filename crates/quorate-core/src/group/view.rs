@@ -12,7 +12,7 @@ use crate::{
     fate::HistoryStatus,
     id::{GenesisId, Member, PeerId, SessionId},
     limits,
-    membership::{Hold, Membership},
+    membership::{Hold, Membership, StuckReason},
     raft::{Raft, status::FollowerView},
     sync::DivergenceState,
     time::Time,
@@ -306,6 +306,17 @@ pub fn is_lagging(view: &GroupView<'_>) -> bool {
 /// On the leader: returns the rates of `member` if it cannot catch up with the writes.
 pub fn outrun_member(view: &GroupView<'_>, member: Member) -> Option<crate::membership::Outrun> {
     view.raft()?.outrun_member(member)
+}
+
+/// Returns the stuck members: all on the leader, and the voters elsewhere.
+pub fn stuck_members(view: &GroupView<'_>) -> Vec<(PeerId, StuckReason)> {
+    view.raft().map(Raft::stuck_members).unwrap_or_default()
+}
+
+/// Returns true if the leader has announced that writes wait for a stuck voter.
+pub fn are_writes_blocked(view: &GroupView<'_>) -> bool {
+    let tolerance = view.raft().and_then(Raft::tolerance);
+    tolerance.is_some_and(|tolerance| tolerance.is_blocked)
 }
 
 /// Returns the member that this learner has as its parent in the replication tree.

@@ -250,6 +250,7 @@ impl Raft {
                 && progress.matched() == self.commit.index()
                 && (progress.read() == self.reads.sequence() || progress.is_relayed())
                 && !progress.branch.is_pending()
+                && progress.judgement.is_clear()
                 && !progress.stateless()
                 // Promotions and transfers by priority wait until a member has been stable.
                 && self.is_steady(now, *member, progress)

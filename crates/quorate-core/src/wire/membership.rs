@@ -18,7 +18,10 @@
 //! zone, the voter priority and flags follow them, unless all are defaults. The flags are 1 for a
 //! peer in memory, 2 if it declines children, and 4 if it turns the replication tree off.
 //!
-//! [`super::placement`] has the kinds from 7 to 11, and [`super::tree`] has kind 12.
+//! If a member is stuck, a report ends with four bits for each row, the low ones first: 0, or the
+//! reason. Whole bytes would not fit into a frame.
+//!
+//! [`super::placement`] has the kinds from 7 to 11 and 13, and [`super::tree`] has kind 12.
 
 use std::time::Duration;
 
@@ -33,7 +36,7 @@ use crate::{
     cursor::{Cursor, Index, Term},
     id::{Digest, Member, PeerId, derive},
     limits,
-    membership::{LearnerReason, MemberChange, MemberError, MemberProfile},
+    membership::{LearnerReason, MemberChange, MemberError, MemberProfile, StuckReason},
 };
 
 const PROFILE: u8 = 1;
@@ -44,15 +47,15 @@ const REPORT: u8 = 5;
 const DIGEST: u8 = 6;
 
 /// The extension kinds of this module.
-pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=tree::KIND;
+pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=placement::FULL_DISK;
 
 const ROW_BYTES: usize = 13;
 const REACHABLE: u8 = 0x80;
 const OUTDATED: u8 = 0x40;
 const LACKS_LINKS: u8 = 0x20;
 
-const _: () =
-    assert!(128 + ROW_BYTES * (limits::LEARNERS + 2 * limits::VOTERS) <= limits::CONTROL_FRAME);
+const MOST_ROWS: usize = limits::LEARNERS + 2 * limits::VOTERS;
+const _: () = assert!(128 + ROW_BYTES * MOST_ROWS + MOST_ROWS / 2 <= limits::CONTROL_FRAME);
 
 /// The changes, in the order of their codes.
 const CHANGES: [MemberChange; 3] = [
@@ -130,6 +133,7 @@ pub(crate) struct Row {
     /// [`Row::key_of`] the member. Whole ids would not fit into one control frame.
     pub(crate) key: [u8; 8],
     pub(crate) reachable: bool,
+    pub(crate) stuck: Option<StuckReason>,
     /// Whether another member supports a newer state machine version.
     pub(crate) outdated: bool,
     /// Whether missing links keep the member from being promoted.
@@ -302,6 +306,25 @@ fn reason_of(code: u8) -> Option<LearnerReason> {
     REASONS.get(usize::from(code.checked_sub(1)?)).copied()
 }
 
+pub(super) fn stuck_code(reason: StuckReason) -> u8 {
+    match reason {
+        StuckReason::Lagging => 1,
+        StuckReason::FullDisk => 2,
+        StuckReason::Restoring => 3,
+        StuckReason::NoState => 4,
+    }
+}
+
+/// Reads a reason. A member that is stuck for a reason of a later release also lags.
+pub(super) fn stuck_reason(code: u8) -> StuckReason {
+    match code {
+        2 => StuckReason::FullDisk,
+        3 => StuckReason::Restoring,
+        4 => StuckReason::NoState,
+        _ => StuckReason::Lagging,
+    }
+}
+
 fn put_outcome(out: &mut Vec<u8>, outcome: &Result<Index, MemberError>) {
     match outcome {
         Ok(index) => {
@@ -352,6 +375,11 @@ fn put_report(out: &mut Vec<u8>, report: &Report) {
         out.push(reason | flags | flag(row.lacks_links, LACKS_LINKS));
         out.extend_from_slice(&row.lag.to_le_bytes());
     }
+    if report.rows.iter().any(|row| row.stuck.is_some()) {
+        let code = |row: Option<&Row>| row.and_then(|row| row.stuck).map_or(0, stuck_code);
+        let pairs = report.rows.chunks(2);
+        out.extend(pairs.map(|pair| code(pair.first()) | code(pair.get(1)) << 4));
+    }
 }
 
 fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
@@ -366,11 +394,20 @@ fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
         rows.push(Row {
             key,
             reachable: flags & REACHABLE != 0,
+            stuck: None,
             outdated: flags & OUTDATED != 0,
             lacks_links: flags & LACKS_LINKS != 0,
             learner: reason_of(flags & !(REACHABLE | OUTDATED | LACKS_LINKS)),
             lag: u32::from_le_bytes(reader.array()?),
         });
+    }
+    if reader.remaining() >= count.div_ceil(2) {
+        for pair in rows.chunks_mut(2) {
+            let codes = reader.u8()?;
+            for (row, code) in pair.iter_mut().zip([codes & 0xf, codes >> 4]) {
+                row.stuck = (code != 0).then(|| stuck_reason(code));
+            }
+        }
     }
     Ok(Report {
         target_voters,

@@ -9,10 +9,14 @@
 //! | 9 | `Directory` | count, entries: peer, capabilities, revision, flags, length, profile |
 //! | 10 | `Tolerance` | term, failures, count, zones: name, 1 if the group survives its loss |
 //! | 11 | `Full` | none |
+//! | 13 | `FullDisk` | none |
+//!
+//! If a voter is stuck, `Tolerance` continues with 1 if no write can commit, a count, and each
+//! stuck voter with its reason. Release 0.1.3 ignores those fields, and skips `FullDisk`.
 
 use super::{
     Capabilities, Malformed, Reader,
-    membership::{put_profile, take_profile},
+    membership::{put_profile, stuck_code, stuck_reason, take_profile},
     put_bytes, put_varint,
 };
 use crate::{
@@ -20,7 +24,7 @@ use crate::{
     cursor::Term,
     id::PeerId,
     limits,
-    membership::{MemberProfile, zone_name},
+    membership::{MemberProfile, StuckReason, zone_name},
 };
 
 const CONNECT: u8 = 7;
@@ -28,6 +32,7 @@ const LINKS: u8 = 8;
 const DIRECTORY: u8 = 9;
 const TOLERANCE: u8 = 10;
 const FULL: u8 = 11;
+pub(super) const FULL_DISK: u8 = 13;
 
 const LINKED: u8 = 1;
 const HAS_SECRET: u8 = 2;
@@ -54,6 +59,8 @@ pub(crate) enum PlacementMessage {
     Tolerance(Term, Tolerance),
     /// The group has no room for the receiver.
     Full,
+    /// A follower's answer to a heartbeat while it has no space for entries.
+    FullDisk,
 }
 
 /// The links that a leader has asked for. Each request replaces the last.
@@ -81,6 +88,10 @@ pub(crate) struct Tolerance {
     pub(crate) failures: usize,
     /// The voters' zones, sorted, each with whether the group survives its loss.
     pub(crate) zones: Vec<(String, bool)>,
+    /// The voters that are reachable and stuck.
+    pub(crate) stuck: Vec<(PeerId, StuckReason)>,
+    /// Whether the quorum needs one of those voters, so that writes wait.
+    pub(crate) is_blocked: bool,
 }
 
 impl Requested {
@@ -97,6 +108,7 @@ impl PlacementMessage {
             Self::Directory(_) => DIRECTORY,
             Self::Tolerance(..) => TOLERANCE,
             Self::Full => FULL,
+            Self::FullDisk => FULL_DISK,
         }
     }
 
@@ -114,14 +126,9 @@ impl PlacementMessage {
             }
             Self::Tolerance(term, tolerance) => {
                 put_varint(out, term.0);
-                put_varint(out, tolerance.failures as u64);
-                put_varint(out, tolerance.zones.len() as u64);
-                for (zone, is_survived) in &tolerance.zones {
-                    put_bytes(out, zone.as_bytes());
-                    out.push(u8::from(*is_survived));
-                }
+                put_tolerance(out, tolerance);
             }
-            Self::Full => {}
+            Self::Full | Self::FullDisk => {}
         }
     }
 
@@ -133,19 +140,50 @@ impl PlacementMessage {
             }),
             LINKS => Self::Links(take_peers(reader)?),
             DIRECTORY => Self::Directory(take_list(reader, DIRECTORY_ENTRIES, take_entry)?),
-            TOLERANCE => {
-                let term = Term(reader.varint()?);
-                let failures = reader.varint()?.min(limits::VOTERS as u64) as usize;
-                let zones = take_list(reader, limits::VOTERS, |reader| {
-                    let (zone, is_survived) = (take_zone(reader)?, reader.u8()? == 1);
-                    Ok(zone.map(|zone| (zone, is_survived)))
-                })?;
-                let zones = zones.into_iter().flatten().collect();
-                Self::Tolerance(term, Tolerance { failures, zones })
-            }
+            TOLERANCE => Self::Tolerance(Term(reader.varint()?), take_tolerance(reader)?),
+            FULL_DISK => Self::FullDisk,
             _ => Self::Full,
         })
     }
+}
+
+fn put_tolerance(out: &mut Vec<u8>, tolerance: &Tolerance) {
+    put_varint(out, tolerance.failures as u64);
+    put_varint(out, tolerance.zones.len() as u64);
+    for (zone, is_survived) in &tolerance.zones {
+        put_bytes(out, zone.as_bytes());
+        out.push(u8::from(*is_survived));
+    }
+    if !tolerance.stuck.is_empty() {
+        out.push(u8::from(tolerance.is_blocked));
+        put_varint(out, tolerance.stuck.len() as u64);
+        for (peer, reason) in &tolerance.stuck {
+            out.extend_from_slice(&peer.0);
+            out.push(stuck_code(*reason));
+        }
+    }
+}
+
+fn take_tolerance(reader: &mut Reader) -> Result<Tolerance, Malformed> {
+    let failures = reader.varint()?.min(limits::VOTERS as u64) as usize;
+    let zones = take_list(reader, limits::VOTERS, |reader| {
+        let zone = take_zone(reader)?;
+        let is_survived = reader.u8()? == 1;
+        Ok(zone.map(|zone| (zone, is_survived)))
+    })?;
+    let mut tolerance = Tolerance {
+        failures,
+        zones: zones.into_iter().flatten().collect(),
+        ..Tolerance::default()
+    };
+    if reader.remaining() > 0 {
+        let is_blocked = reader.u8()? == 1;
+        tolerance.stuck = take_list(reader, 2 * limits::VOTERS, |reader| {
+            Ok((PeerId(reader.array()?), stuck_reason(reader.u8()?)))
+        })?;
+        tolerance.is_blocked = is_blocked && !tolerance.stuck.is_empty();
+    }
+    Ok(tolerance)
 }
 
 /// Reads a zone's name. A later release may allow more names, so an invalid one is no error.
@@ -236,6 +274,29 @@ mod tests {
     }
 
     #[test]
+    fn stuck_voters_follow_the_fields_of_a_released_tolerance() {
+        let released = Tolerance {
+            zones: vec![("z".repeat(limits::MEMBER_NAME), true); limits::VOTERS],
+            ..Tolerance::default()
+        };
+        let tolerance = Tolerance {
+            stuck: vec![(PeerId([2; 32]), StuckReason::NoState); 2 * limits::VOTERS],
+            is_blocked: true,
+            ..released.clone()
+        };
+        let [before, bytes] = [&released, &tolerance].map(|tolerance| {
+            let mut bytes = Vec::new();
+            put_tolerance(&mut bytes, tolerance);
+            bytes
+        });
+        assert!(bytes.starts_with(&before) && 128 + bytes.len() <= limits::CONTROL_FRAME);
+        assert_eq!(
+            take_tolerance(&mut Reader::new(bytes.into())),
+            Ok(tolerance)
+        );
+    }
+
+    #[test]
     fn the_largest_messages_fit_a_frame_and_a_truncated_one_is_refused() {
         let peers = vec![PeerId([2; 32]); LISTED_PEERS];
         let (urgent, paced) = (peers.clone(), peers.clone());
@@ -249,8 +310,16 @@ mod tests {
             PlacementMessage::Connect(Requested { urgent, paced }),
             PlacementMessage::Links(peers),
             PlacementMessage::Directory(vec![largest_entry(); DIRECTORY_ENTRIES]),
-            PlacementMessage::Tolerance(Term(3), Tolerance { failures: 7, zones }),
+            PlacementMessage::Tolerance(
+                Term(3),
+                Tolerance {
+                    failures: 7,
+                    zones,
+                    ..Tolerance::default()
+                },
+            ),
             PlacementMessage::Full,
+            PlacementMessage::FullDisk,
         ] {
             let message = Extension::Member(address, MemberMessage::Placement(message));
             let frame = message.encode();

@@ -11,7 +11,10 @@ use std::fmt;
 
 use quorate_core::MemberChange;
 
-use super::{access_op::AccessRequest, loaded_join::LoadedJoin, operation::Action};
+use super::{
+    access_op::AccessRequest, lasting_fault::LastingFault, loaded_join::LoadedJoin,
+    operation::Action,
+};
 
 /// The start of the `text` of an operator's request.
 const MARK: &str = "operator: ";
@@ -52,6 +55,8 @@ pub(crate) enum OperatorRequest {
     Access(AccessRequest),
     /// Makes the peer catch up under load when the safety phase has ended.
     Join(LoadedJoin),
+    /// Gives a member a fault under writes when the safety phase has ended.
+    Lasting(LastingFault),
 }
 
 impl OperatorRequest {
@@ -80,6 +85,7 @@ impl OperatorRequest {
                 Self::Place(zone.parse().ok()?, priority.parse().ok()?)
             }
             ("join", plan) => Self::Join(LoadedJoin::decode(plan)?),
+            ("lasting", plan) => Self::Lasting(LastingFault::decode(plan)?),
             ("access", request) => Self::Access(AccessRequest::decode(request)?),
             (verb, machine) => {
                 let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
@@ -110,6 +116,7 @@ impl fmt::Display for OperatorRequest {
             Self::Place(zone, priority) => write!(f, "place {zone} {priority}"),
             Self::Access(request) => write!(f, "access {request}"),
             Self::Join(plan) => write!(f, "join {plan}"),
+            Self::Lasting(plan) => write!(f, "lasting {plan}"),
         }
     }
 }

@@ -19,6 +19,7 @@
 //! the time to transfer the backlog.
 
 pub(crate) mod heal;
+mod lasting_fault;
 mod loaded_join;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -46,6 +47,7 @@ impl World {
     /// recover within a bound, or a violation is recorded.
     pub fn come_back(&mut self) {
         self.join_under_load();
+        self.bear_lasting_fault();
         if self.heal_quorum() {
             self.mark("liveness: a quorum alone");
             self.settle_down();

@@ -26,6 +26,7 @@ mod quiescence;
 mod replay;
 mod slow_links;
 mod split_brain;
+mod stuck_members;
 mod transfer;
 mod tree;
 mod upgrade;

@@ -11,7 +11,8 @@
 //!    ([`super::leave`]).
 //! 2. Add a joining peer as a learner.
 //! 3. Replace a voter's old incarnation with its new one.
-//! 4. Replace a long-absent voter with a healthy learner. The voter asks to join when it returns.
+//! 4. Replace a voter that has long been absent or stuck with a healthy learner. An absent voter
+//!    asks to join when it returns, and a stuck one becomes a learner.
 //! 5. Promote two learners at a time, up to the configured number of voters.
 //! 6. Swap a voter for a better learner ([`super::promotion`]).
 //!
@@ -143,8 +144,8 @@ impl Raft {
             .or_else(|| self.next_voter_change(now, out))
     }
 
-    /// Returns the configuration that the latest, joint one leads to. A voter that was demoted or
-    /// swapped is a learner in it.
+    /// Returns the configuration that the latest, joint one leads to. A voter that was demoted,
+    /// swapped or stuck is a learner in it.
     fn leave_joint(&self, now: Time) -> Configuration {
         let mut next = self.configurations.latest().1.clone();
         let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
@@ -155,10 +156,12 @@ impl Raft {
                 self.reaches(now, member) && !self.has_asked_to_leave(member.peer)
             }
         };
+        // A removal would interrupt the catch-up of a stuck member.
+        let may_stay = |member| self.uses_placement() || self.stuck(now, member).is_some();
         for member in std::mem::take(&mut next.outgoing) {
             let stays = match self.hold(member.peer) {
                 Some(hold) => hold == Hold::Demoted,
-                None => next.learners.len() < room && self.uses_placement() && is_swapped(member),
+                None => next.learners.len() < room && may_stay(member) && is_swapped(member),
             };
             if stays && next.life_of(member.peer).is_none() {
                 next.learners.push(member);
@@ -190,13 +193,14 @@ impl Raft {
         (next != *self.configurations.latest().1).then_some(next)
     }
 
-    /// Returns true if a learner lacks no more entries than may be in flight. The acks of a relayed
-    /// learner are rare, so its lag is judged by time.
+    /// Returns true if a learner has no symptom. Lag is measured only from the start of this term,
+    /// so the learner must also have an entry of this term.
     fn is_caught_up(&self, member: Member, learner: &Progress) -> bool {
-        if learner.is_relayed() {
-            return !self.is_late(member, learner);
-        }
-        learner.is_replicating() && self.log.last().index.since(learner.matched()) <= CAUGHT_UP
+        let leader = self.role.leader();
+        learner.is_replicating()
+            && leader.is_some_and(|leader| learner.matched() >= leader.first())
+            && learner.judgement.is_clear()
+            && !self.is_late(member, learner)
     }
 
     /// Returns true if a learner has answered recently, and without a pause for a while.
@@ -269,6 +273,8 @@ impl Raft {
             Some(LearnerReason::Stranger)
         } else if progress.versions().is_some() && !self.runs_what_is_in_effect(progress) {
             Some(LearnerReason::OtherVersion)
+        } else if !self.reaches(now, member) {
+            Some(LearnerReason::NotSteady)
         } else if !self.is_caught_up(member, progress) || progress.stateless() {
             Some(LearnerReason::NotCaughtUp)
         } else if !self.is_steady(now, member, progress) {
@@ -288,6 +294,7 @@ impl Raft {
         let enough = configuration.voters.len() + step > self.voter_limit();
         let company = self.ready_learners(now).len() >= step;
         let unreachable = self.unreachable_pairs(now);
+        let successors = self.successors(now);
         let lacks_links = |peer| {
             unreachable
                 .iter()
@@ -309,6 +316,8 @@ impl Raft {
             } else if lacks_links(learner.peer) {
                 // The released reasons have none for this case.
                 return Some((*learner, None));
+            } else if successors.contains(learner) {
+                LearnerReason::Next
             } else if enough {
                 LearnerReason::Enough
             } else if company {
@@ -339,13 +348,20 @@ impl Raft {
         self.profile.replace_after.max(self.profile.election_max)
     }
 
+    /// Returns the voters that are due to be replaced. A stuck voter is due only while the change
+    /// could commit without it.
     pub(super) fn gone_voters(&self, now: Time) -> Vec<Member> {
         let Some(leader) = self.role.leader() else {
             return Vec::new();
         };
         let gone_for = |member: &Member| -> Option<Duration> {
             let progress = leader.followers.get(member)?;
-            Some(now.since(progress.last_contact()))
+            let stuck_for = progress.judgement.stuck_for(now);
+            let stuck_for = stuck_for.filter(|_| self.has_healthy_quorum(now));
+            Some(
+                now.since(progress.last_contact())
+                    .max(stuck_for.unwrap_or_default()),
+            )
         };
         let timeout = self.voter_timeout();
         let voters = &self.configurations.latest().1.voters;
@@ -361,9 +377,6 @@ impl Raft {
         self.configurations.holds().get(peer)
     }
 }
-
-/// The entries that a learner may lack and still count as caught up, since some are in flight.
-const CAUGHT_UP: u64 = 1_024;
 
 /// The heartbeats that a learner must answer without a pause before it is promoted.
 const STEADY_BEATS: u32 = 4;

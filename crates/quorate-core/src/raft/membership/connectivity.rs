@@ -330,7 +330,7 @@ impl Raft {
             if is_restoring && self.peers.is_linked(*member) {
                 restoring.push(*member);
             } else if progress.is_replicating() && configuration.is_learner(*member) {
-                providers.push(*member);
+                providers.extend(progress.judgement.is_clear().then_some(*member));
             } else if progress.is_delegating() && configuration.is_sparse() {
                 all.insert(*member, voters());
             }

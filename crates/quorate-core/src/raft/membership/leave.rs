@@ -52,15 +52,17 @@
 //!   commit later. The removed peer then notices that it has no leader and asks to join.
 //! - A learner dies while it replaces the sole voter. The change waits until the learner is back.
 //! - The remaining voters are unfit. The leader shrinks the group only if it has just heard from a
-//!   majority of them, one of them has the state, and one can run the active version if the leaving
-//!   peer can. Otherwise the removal could stall the group or lose its state.
+//!   majority of them that is not stuck, one of them has the state, and one can run the active
+//!   version if the leaving peer can. Otherwise the removal could stall the group or lose its
+//!   state.
 //!
 //! **Without a history** the peer is no member, and the client is told so at once. A peer that has
 //! asked to join, or expects to bootstrap with others, may be a member without knowing it. It waits
 //! until it knows, and then leaves.
 //!
 //! **The last voter** is refused, because the group would end with it. If it is asked to dissolve
-//! the group, it stops at once, since no other voter is left to commit anything.
+//! the group and no learner is ready, it stops at once, since no other voter is left to commit
+//! anything.
 //!
 //! A peer that has left neither campaigns nor asks to join in this incarnation. If a delayed join
 //! request of its own makes it a member again, it leaves again, and a client that asks it to leave
@@ -244,8 +246,8 @@ impl Raft {
             }
             return;
         }
-        if self.replacement(now, self.me).is_some() {
-            // The next change replaces this leader with one of the learners.
+        if self.best_replacement(now, self.me).is_some() {
+            // That learner replaces this leader once its links and its log are checked.
             return;
         }
         let may_be_replaced = self.someone_may_take_over(now);
@@ -503,7 +505,10 @@ impl Raft {
         let (_, configuration) = self.configurations.latest();
         let enter = self.replacement(now, leaver);
         let next = super::change::joint(configuration, &[leaver], enter.as_slice());
-        let is_responsive = |member: &&Member| **member == self.me || self.is_heard(now, **member);
+        let is_responsive = |member: &&Member| {
+            (**member == self.me || self.is_heard(now, **member))
+                && self.stuck(now, **member).is_none()
+        };
         let responsive = || next.voters.iter().filter(is_responsive);
         if !responsive().any(|member| self.has_state(*member)) {
             out.mark("leave.waits_for_a_state");

@@ -13,7 +13,8 @@
 //! | demote | one fewer | at most the new number, while the peer is a demoted member |
 //!
 //! A voter counts as reachable only if it has answered since the request arrived, so a voter that
-//! has just died cannot justify a change. A refusal that time may lift is therefore sent only after
+//! has just died cannot justify a change. Neither can a stuck voter.
+//! A refusal that time may lift is therefore sent only after
 //! an election timeout.
 //!
 //! A leader that is removed or demoted transfers leadership first. The next leader may have been
@@ -257,7 +258,9 @@ impl Raft {
         if request.change == MemberChange::Promote && self.supports_placement() {
             holds.pin(peer);
         }
-        let reached = |voter: Member| self.has_answered_since(now, voter, arrived);
+        let reached = |voter: Member| {
+            self.has_answered_since(now, voter, arrived) && self.stuck(now, voter).is_none()
+        };
         let living = || next.voters.iter().copied().filter(|voter| reached(*voter));
         if next.is_joint() && !next.quorum(reached) {
             return Err(MemberError::WouldLoseQuorum {

@@ -48,7 +48,7 @@ pub(super) struct Placement<'a> {
     pub(super) voters: Vec<Candidate<'a>>,
     /// The learners that are caught up and responsive, longest present first.
     pub(super) ready: Vec<Candidate<'a>>,
-    /// The voters that have been silent for longer than the profile allows.
+    /// The voters that have been silent or stuck for longer than the profile allows.
     pub(super) gone: Vec<Member>,
     /// The pairs of members that the leader reaches, and that cannot reach each other.
     pub(super) unreachable: BTreeSet<Pair>,
@@ -105,6 +105,19 @@ impl<'a> Placement<'a> {
     pub(super) fn replace(&self, old: Member) -> Option<VoterChange> {
         let new = self.ranked(&self.staying(Some(old))).first()?.1.member;
         Some(VoterChange::Replace { old, new })
+    }
+
+    /// Returns the learners that take the votes of all voters that are gone.
+    pub(super) fn successors(&self) -> Vec<Member> {
+        let mut voters = self.staying(None);
+        let staying = voters.len();
+        for old in &self.gone {
+            let restarted = self.ready.iter().find(|new| new.member.peer == old.peer);
+            let best = || Some(self.ranked(&voters).first()?.1);
+            let successor = restarted.copied().or_else(best);
+            voters.extend(successor);
+        }
+        voters[staying..].iter().map(|new| new.member).collect()
     }
 
     fn grow(&self) -> Option<VoterChange> {

@@ -5,8 +5,9 @@
 //! conditions:
 //!
 //! - Some member has a zone or a voter priority. Earlier releases promised never to demote.
-//! - Every member is known to have this release's rules, and none holds the upgrade.
-//! - All voters and the learner have just answered.
+//! - Every member is known to have this release's rules, and none holds the upgrade. A demoted
+//!   member of an unknown release does not count: it cannot lead, and may be absent for good.
+//! - All voters and the learner have just answered, and none has a symptom.
 //! - The same swap has been the best change for [`SWAP_TIMEOUTS`] election timeouts, so a peer
 //!   that restarts or a link that flaps moves no vote.
 
@@ -17,8 +18,13 @@ use super::{
     placement::{Candidate, Placement, VoterChange},
 };
 use crate::{
-    configuration::Configuration, id::Member, membership::MemberProfile, outbox::Outbox,
-    raft::Raft, time::Time, wire::Capabilities,
+    configuration::Configuration,
+    id::Member,
+    membership::{Hold, MemberProfile},
+    outbox::Outbox,
+    raft::{Raft, replication::progress::Progress},
+    time::Time,
+    wire::Capabilities,
 };
 
 /// 2 s with the default profile.
@@ -44,7 +50,7 @@ impl Raft {
             unreachable: self.unreachable_pairs(now),
             target: self.voter_limit(),
             may_swap: self.uses_placement()
-                && self.supports_placement()
+                && self.supports_swaps()
                 && voters
                     .iter()
                     .all(|voter| self.is_healthy_voter(now, *voter)),
@@ -68,6 +74,19 @@ impl Raft {
         }
         let (old, new) = change.parts();
         Some(joint(self.configurations.latest().1, old.as_slice(), new))
+    }
+
+    /// Returns the learners that will take the votes of the unreachable voters, unless those
+    /// return.
+    pub(super) fn successors(&self, now: Time) -> Vec<Member> {
+        let mut missing = self.configurations.latest().1.voters.clone();
+        missing.retain(|voter| *voter != self.me && !self.reaches(now, *voter));
+        if missing.is_empty() {
+            return missing;
+        }
+        let mut placement = self.placement(now);
+        placement.gone = missing;
+        placement.successors()
     }
 
     /// Returns the best learner for the vote of `old`, and whether it has the links that it needs.
@@ -97,17 +116,26 @@ impl Raft {
     /// Returns true if every member is known to have the rules of placement, and none holds a
     /// release that may lack them.
     pub(super) fn supports_placement(&self) -> bool {
+        let members = self.configurations.latest().1.members();
+        members.iter().all(|member| self.knows_placement(*member))
+    }
+
+    fn supports_swaps(&self) -> bool {
+        let is_exempt = |member: Member| {
+            self.hold(member.peer) == Some(Hold::Demoted) && self.profile_of(member).is_none()
+        };
+        let members = self.configurations.latest().1.members();
+        (members.into_iter()).all(|member| self.knows_placement(member) || is_exempt(member))
+    }
+
+    fn knows_placement(&self, member: Member) -> bool {
         // Only the versions of the collections identify a release. Placement came with the version
         // after that of the second tree format.
         let tree_2_version = self.peers.directory().own.tree_2_version;
         let has_placement = |held: u32| tree_2_version.is_some_and(|version| held > version);
         let allows = |profile: &MemberProfile| profile.held_version.is_none_or(has_placement);
-        let supports = |member: &Member| {
-            (*member == self.me || self.peers.has(member.peer, Capabilities::PLACEMENT))
-                && self.profile_of(*member).is_some_and(allows)
-        };
-        let members = self.configurations.latest().1.members();
-        members.iter().all(supports)
+        (member == self.me || self.peers.has(member.peer, Capabilities::PLACEMENT))
+            && self.profile_of(member).is_some_and(allows)
     }
 
     /// Returns the profile that `member` has last announced.
@@ -137,7 +165,9 @@ impl Raft {
         let Some(leader) = self.role.leader() else {
             return false;
         };
-        let is_steady = |progress| self.is_steady(now, voter, progress);
+        let is_steady = |progress: &Progress| {
+            self.is_steady(now, voter, progress) && progress.judgement.is_clear()
+        };
         self.has_state(voter) && leader.followers.get(&voter).is_none_or(is_steady)
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 
 impl Raft {
     /// Returns true if this leader has a link or a tunnel to `member`, and heard it recently.
-    pub(super) fn reaches(&self, now: Time, member: Member) -> bool {
+    pub(in crate::raft) fn reaches(&self, now: Time, member: Member) -> bool {
         let progress = self.role.progress(member);
         self.peers.has_path(member)
             && progress.is_some_and(|progress| {
@@ -48,9 +48,11 @@ impl Raft {
             let lag = matched.map(|matched| self.commit.index().since(matched).min(known) as u32);
             let learner = leader.membership.learners.get(&member).copied();
             let learner = learner.filter(|_| configuration.is_learner(member));
+            let reachable = member == self.me || self.reaches(now, member);
             Row {
                 key: Row::key_of(member),
-                reachable: member == self.me || self.reaches(now, member),
+                reachable,
+                stuck: self.stuck(now, member).filter(|_| reachable),
                 outdated: supported(member).is_some_and(is_outdated),
                 lacks_links: learner == Some(None),
                 learner: learner.flatten(),
@@ -114,6 +116,7 @@ impl Raft {
                 voter_priority: profile.map_or(0, |profile| profile.voter_priority),
                 lacks_links: row.is_some_and(|row| row.lacks_links) && !voter,
                 lag: lag.map(u64::from),
+                stuck: row.and_then(|row| row.stuck),
                 outrun: self.outrun_member(member),
                 parent: at.and_then(parent_of),
                 reachable: row.map(|row| row.reachable),
@@ -158,6 +161,13 @@ impl Raft {
         };
         let voters = configuration.voters.len();
         let completes_odd = voters.is_multiple_of(2) && voters < membership.target_voters;
-        me.learner == Some(Next) || completes_odd || membership.members.iter().any(is_missing)
+        let members = || membership.members.iter();
+        let missing = || members().filter(|status| is_missing(status));
+        // The leader names a successor for each missing voter, as far as learners are ready.
+        let successors = members().filter(|status| status.learner == Some(Next));
+        me.learner == Some(Next)
+            || completes_odd
+            || missing().any(|voter| voter.member.peer == self.me.peer)
+            || successors.count() < missing().count()
     }
 }

@@ -225,6 +225,7 @@ impl Raft {
             MemberMessage::Tree(message) => self.on_tree_message(now, from, message, out),
             MemberMessage::Placement(message) => match message {
                 PlacementMessage::Links(peers) => self.on_links(from, peers),
+                PlacementMessage::FullDisk => self.on_full_disk(now, from),
                 PlacementMessage::Connect(requested) if self.leader() == Some(from) => {
                     self.on_connect(requested)
                 }

@@ -1,10 +1,13 @@
 //! Fault tolerance: how many further failures a group survives, and the loss of which zones.
 //!
-//! A group survives a loss if one of the remaining healthy voters has links to a majority,
-//! including itself. The leader computes this at each heartbeat and announces every change, so any
-//! member's status has it without a request. No decision depends on it.
+//! Only [healthy](crate::raft::judgement) voters count. A group survives a loss if its leader
+//! remains with links to a majority, or if the remaining voters elect a leader whatever their logs
+//! are. The leader computes this at each heartbeat and announces every change, so any member's
+//! status has it without a request. No decision depends on it.
 
 use crate::{
+    id::{Member, PeerId},
+    membership::StuckReason,
     outbox::Outbox,
     raft::Raft,
     time::Time,
@@ -15,6 +18,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 struct Voter<'a> {
     is_healthy: bool,
+    is_leader: bool,
     zone: Option<&'a str>,
     /// This voter, and the voters that it has links to.
     links: u32,
@@ -32,7 +36,8 @@ impl Raft {
         let members = &self.configurations.latest().1.voters;
         let voters = Vec::from_iter(members.iter().map(|one| {
             Voter {
-                is_healthy: *one == self.me || self.reaches(now, *one),
+                is_healthy: self.is_healthy(now, *one),
+                is_leader: *one == self.me,
                 zone: self
                     .profile_of(*one)
                     .and_then(|profile| profile.zone.as_deref()),
@@ -42,7 +47,12 @@ impl Raft {
             }
         }));
         let term = self.hard_state.term();
-        let tolerance = tolerance(&voters);
+        let stuck = self.stuck_voters(now);
+        let tolerance = Tolerance {
+            is_blocked: !stuck.is_empty() && !self.has_healthy_quorum(now),
+            stuck,
+            ..tolerance(&voters)
+        };
         let is_new = self.tolerance() != Some(&tolerance);
         let Some(leader) = self.role.leader_mut() else {
             return;
@@ -60,6 +70,16 @@ impl Raft {
         }
         self.membership.tolerance = Some((term, tolerance));
     }
+
+    /// Returns the voters that this leader reaches and that are stuck.
+    fn stuck_voters(&self, now: Time) -> Vec<(PeerId, StuckReason)> {
+        let stuck = |voter: Member| {
+            let reason = self.stuck(now, voter)?;
+            (voter == self.me || self.reaches(now, voter)).then_some((voter.peer, reason))
+        };
+        let voters = self.configurations.latest().1.all_voters();
+        voters.into_iter().filter_map(stuck).collect()
+    }
 }
 
 fn bitmap<T>(items: &[T], holds: impl Fn(&T) -> bool) -> u32 {
@@ -70,17 +90,35 @@ fn bitmap<T>(items: &[T], holds: impl Fn(&T) -> bool) -> u32 {
     bits.map(|(_, at)| 1 << at).sum()
 }
 
+/// Returns the voters among `alive` that have links to `majority` of them, including themselves.
+fn with_majority(voters: &[Voter<'_>], alive: u32, majority: usize) -> u32 {
+    let has_majority = |voter: &Voter<'_>| (voter.links & alive).count_ones() as usize >= majority;
+    bitmap(voters, has_majority) & alive
+}
+
+/// Returns true if the voters in `alive` elect a leader, whichever of them have the newest logs.
+///
+/// A voter without a majority cannot win. Its log may also be newer than all others, and then it
+/// votes for nobody, so it is left out. Of the voters that remain in the end, the one with the
+/// newest log wins.
+fn elects_leader(voters: &[Voter<'_>], mut alive: u32, majority: usize) -> bool {
+    loop {
+        let remaining = with_majority(voters, alive, majority);
+        if remaining == alive {
+            return alive != 0;
+        }
+        alive = remaining;
+    }
+}
+
 fn tolerance(voters: &[Voter<'_>]) -> Tolerance {
-    let (healthy, majority) = (
-        bitmap(voters, |voter| voter.is_healthy),
-        voters.len() / 2 + 1,
-    );
+    let healthy = bitmap(voters, |voter| voter.is_healthy);
+    let leader = bitmap(voters, |voter| voter.is_leader);
+    let majority = voters.len() / 2 + 1;
     let survives = |lost: u32| {
         let alive = healthy & !lost;
-        bitmap(voters, |voter| {
-            (voter.links & alive).count_ones() as usize >= majority
-        }) & alive
-            != 0
+        with_majority(voters, alive, majority) & leader != 0
+            || elects_leader(voters, alive, majority)
     };
     let is_full_mesh =
         bitmap(voters, |voter| voter.links & healthy == healthy) & healthy == healthy;
@@ -101,6 +139,7 @@ fn tolerance(voters: &[Voter<'_>]) -> Tolerance {
     Tolerance {
         failures: fatal.saturating_sub(1),
         zones: zones.into_iter().map(judge).collect(),
+        ..Tolerance::default()
     }
 }
 
@@ -112,6 +151,7 @@ mod tests {
     fn voters(zones: &str) -> Vec<Voter<'_>> {
         let voter = |at: usize| Voter {
             is_healthy: true,
+            is_leader: at == 0,
             zone: Some(&zones[at..=at]),
             links: u32::MAX,
         };
@@ -119,7 +159,9 @@ mod tests {
     }
 
     fn survived(voters: &[Voter<'_>]) -> (usize, String) {
-        let Tolerance { failures, zones } = tolerance(voters);
+        let Tolerance {
+            failures, zones, ..
+        } = tolerance(voters);
         let zones = zones.into_iter().filter(|zone| zone.1);
         (failures, zones.map(|zone| zone.0).collect())
     }
@@ -144,6 +186,15 @@ mod tests {
         let mut voters = voters("aabbc");
         voters[0].is_healthy = false;
         assert_eq!(survived(&voters), (1, "ac".to_owned()));
+    }
+
+    #[test]
+    fn a_second_hub_is_no_spare_because_its_log_may_be_the_oldest() {
+        let mut voters = voters("abcde");
+        for (at, voter) in voters.iter_mut().enumerate().skip(2) {
+            voter.links = 0b11 | 1 << at;
+        }
+        assert_eq!(survived(&voters), (0, "bcde".to_owned()));
     }
 
     #[test]

@@ -15,8 +15,8 @@
 //! The target campaigns at once and skips the pre-vote, which peers that hear the leader would
 //! refuse. After an election timeout the leader cancels the transfer and resumes. It starts no
 //! other transfer for as long again, so a dead target causes only a pause. A target must be a voter
-//! of the new configuration that is replicating, was heard recently and has a state. Without such a
-//! voter the leader continues to lead.
+//! of the new configuration that is replicating, was heard recently, has a state and is not stuck.
+//! Without such a voter the leader continues to lead.
 //!
 //! **Reads.** There are no leases. Voters confirm a read by answering in the leader's term after
 //! the read arrived. If another leader had been elected by then, every quorum would contain a voter
@@ -243,7 +243,7 @@ impl Raft {
             let stays = needed || !self.has_asked_to_leave(voter.peer);
             let is_recent = now.since(progress.last_contact()) < self.profile.election_min;
             let runs = to.is_some() || self.runs_what_is_in_effect(progress);
-            let able = runs && !progress.stateless();
+            let able = runs && !progress.stateless() && progress.judgement.stuck().is_none();
             let fit = stays && is_recent && able && progress.is_replicating();
             // Another voter is preferred to the last target that failed.
             let fresh = transfers.failed_target != Some(*voter);

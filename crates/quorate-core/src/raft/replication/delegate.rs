@@ -102,7 +102,7 @@ impl Raft {
             let is_responsive = now.since(progress.last_contact()) < self.profile.election_min;
             if progress.is_delegating() {
                 late.push(*member);
-            } else if progress.is_replicating() && is_responsive {
+            } else if progress.is_replicating() && is_responsive && progress.judgement.is_clear() {
                 providers.push((*member, progress.matched().min(progress.told_commit())));
             }
         }

@@ -17,7 +17,7 @@ use crate::{
     outbox::Outbox,
     raft::{Raft, role::Cause},
     time::Time,
-    wire::{Append, Message},
+    wire::{Append, Message, PlacementMessage},
 };
 
 impl Raft {
@@ -100,6 +100,9 @@ impl Raft {
             self.raise_commit(commit);
             self.clear_unbounded_vote_floor(commit, out);
             self.measure_lag(now, from, commit, out);
+            if self.disk.is_full() {
+                out.place(from, PlacementMessage::FullDisk);
+            }
             self.stream.request_ack();
         }
     }

@@ -16,8 +16,8 @@ use crate::{
     invariant::{Checked, ensure},
     outbox::Outbox,
     raft::{
-        Raft, membership::LeaderMembership, planted::PlantedProgress, quiescence::IdleCounter,
-        read::ReadRounds, role::Cause, status::FollowerView, tree::assignment::CommitTimes,
+        Raft, judgement::LogTimes, membership::LeaderMembership, planted::PlantedProgress,
+        quiescence::IdleCounter, read::ReadRounds, role::Cause, status::FollowerView,
     },
     random::Purpose,
     time::{Time, Wall},
@@ -45,7 +45,7 @@ pub(crate) struct Leader {
     pub(in crate::raft) membership: LeaderMembership,
     pub(in crate::raft) reads: ReadRounds,
     pub(in crate::raft) idle: IdleCounter,
-    pub(in crate::raft) commit_times: CommitTimes,
+    pub(in crate::raft) log_times: LogTimes,
     /// For a planted bug.
     pub(in crate::raft) planted_progress: PlantedProgress,
 }
@@ -87,7 +87,7 @@ impl Leader {
             membership: LeaderMembership::new(is_transfer),
             reads: ReadRounds::default(),
             idle: IdleCounter::default(),
-            commit_times: CommitTimes::default(),
+            log_times: LogTimes::default(),
             planted_progress: PlantedProgress::default(),
         }
     }
@@ -211,6 +211,7 @@ impl Raft {
         }
         self.check_for_loss(now, out);
         self.broadcast_heartbeat(now, out);
+        self.judge_members(now, out);
         self.tick_connectivity(now, out);
         self.tick_tree(now, out);
         self.tick_membership(now, out);

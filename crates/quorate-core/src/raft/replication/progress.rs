@@ -34,6 +34,7 @@ use crate::{
     limits,
     membership::Outrun,
     raft::{
+        judgement::Judgement,
         membership::{Announced, connectivity::FollowerLinks},
         tree::assignment::Branch,
     },
@@ -81,6 +82,7 @@ pub(crate) struct Progress {
     pub(in crate::raft) links: FollowerLinks,
     pub(in crate::raft) announced: Announced,
     pub(in crate::raft) branch: Branch,
+    pub(in crate::raft) judgement: Judgement,
 }
 
 /// The follower's recent large gaps, which decide whether the next one is delegated.
@@ -170,6 +172,7 @@ impl Progress {
             links: FollowerLinks::default(),
             announced: Announced::default(),
             branch: Branch::default(),
+            judgement: Judgement::default(),
         }
     }
 
@@ -418,7 +421,8 @@ impl Progress {
         append_timeout: Duration,
     ) -> bool {
         self.matched = self.matched.max(matched);
-        self.branch.note_ack(now);
+        self.branch.note_ack();
+        self.judgement.note_ack(now);
         let proven = match self.mode {
             Mode::Replicate => {
                 self.inflights.answered(matched, now, append_timeout);

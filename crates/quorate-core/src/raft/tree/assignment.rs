@@ -18,20 +18,14 @@ use crate::{
     cursor::Index,
     id::{Member, PeerId},
     limits,
-    membership::MemberProfile,
+    membership::{MemberProfile, StuckReason},
     outbox::Outbox,
     time::Time,
     wire::{Assignment, Capabilities, TreeMessage, TreeStatus},
 };
 
 /// The time between two heartbeats to a relayed learner, unless the profile's interval is longer.
-const ROUND: Duration = Duration::from_millis(500);
-
-/// The lag, beside a few round trips, at which a member is late.
-const LATE: Duration = Duration::from_secs(1);
-
-/// The commit indexes that are kept to measure lag, one per round.
-const SAMPLES: usize = 32;
+pub(in crate::raft) const ROUND: Duration = Duration::from_millis(500);
 
 /// The time that a learner gets to reach its parent: longer than one dial may take.
 const TRIAL: Duration = Duration::from_secs(6);
@@ -68,17 +62,6 @@ pub(crate) struct Branch {
     heartbeat_at: Time,
     /// When the oldest unanswered heartbeat was sent.
     unanswered: Option<Time>,
-    acked_at: Time,
-}
-
-/// The leader's recent commit indexes, oldest first.
-#[derive(Clone, Hash, Debug, Default)]
-pub(in crate::raft) struct CommitTimes(VecDeque<CommitSample>);
-
-#[derive(Clone, Copy, Hash, Debug)]
-struct CommitSample {
-    at: Time,
-    commit: Index,
 }
 
 impl Branch {
@@ -105,9 +88,8 @@ impl Branch {
     }
 
     #[inline]
-    pub(in crate::raft) fn note_ack(&mut self, now: Time) {
+    pub(in crate::raft) fn note_ack(&mut self) {
         self.unanswered = None;
-        self.acked_at = now;
     }
 
     /// Returns true if a heartbeat must be sent now, and records it.
@@ -266,22 +248,11 @@ impl Raft {
         }
     }
 
-    /// Samples the commit index, counts skipped heartbeats as answered, and drops failed parents.
+    /// Counts skipped heartbeats as answered, and drops failed parents.
     fn observe_followers(&mut self, now: Time) {
         let Some(leader) = self.role.leader_mut() else {
             return;
         };
-        let samples = &mut leader.commit_times.0;
-        let is_new = |sample: &CommitSample| {
-            now.since(sample.at) >= ROUND && sample.commit < self.commit.index()
-        };
-        if samples.back().is_none_or(is_new) {
-            samples.push_back(CommitSample {
-                at: now,
-                commit: self.commit.index(),
-            });
-            samples.drain(..samples.len().saturating_sub(SAMPLES));
-        }
         for (member, progress) in leader.followers.iter_mut() {
             let round_trip = self.timeouts.round_trip_to(*member);
             let unanswered = progress.branch.unanswered;
@@ -341,7 +312,10 @@ impl Raft {
         let is_trusted = votes
             || self.peers.is_trusted(member.peer)
             || self.planted.has_bug(Bug::UntrustedParent);
+        let stuck = progress.judgement.stuck();
+        // A lagging member keeps its children here, because its own parent may be the cause.
         let serves = follows
+            && stuck.is_none_or(|reason| reason == StuckReason::Lagging)
             && is_trusted
             && self.peers.has_path(member)
             && profile.is_some_and(MemberProfile::takes_children)
@@ -372,24 +346,17 @@ impl Raft {
             parent: parent.and_then(|parent| all.binary_search(&parent).ok()),
             zone: profile.and_then(|profile| profile.zone.as_deref()),
             keeps_children: serves || is_expected,
-            takes_children: serves && is_settled && now >= branch.serve_at,
+            takes_children: serves
+                && is_settled
+                && progress.judgement.is_clear()
+                && now >= branch.serve_at,
             is_late: self.is_late(member, progress),
+            is_stuck: stuck.is_some(),
+            has_moved: now.since(branch.since) < SETTLING && branch.failures > 0,
             may_move,
             avoided: positions(&mut branch.avoided.iter()),
             linked: positions(&mut progress.links.reported()),
         }
-    }
-
-    /// Returns true if `member` lacked, at its last ack, an entry that was committed long before.
-    pub(in crate::raft) fn is_late(&self, member: Member, progress: &Progress) -> bool {
-        let Some(leader) = self.role.leader() else {
-            return false;
-        };
-        let samples = &leader.commit_times.0;
-        let lacked =
-            samples.get(samples.partition_point(|sample| sample.commit <= progress.matched()));
-        let limit = LATE + self.timeouts.round_trip_to(member) * 4;
-        lacked.is_some_and(|sample| progress.branch.acked_at.since(sample.at) > limit)
     }
 
     /// Records the parent that was chosen for `member`, and sends the assignment until the learner
@@ -413,8 +380,11 @@ impl Raft {
         let has_answered = progress.versions().is_some();
         let branch = &mut progress.branch;
         if branch.parent != parent {
-            if is_late && branch.parent.is_some() && parent.is_some() {
-                out.mark("tree.late_learner_moved");
+            if is_late && branch.parent.is_some() {
+                out.mark(match parent {
+                    Some(_) => "tree.late_learner_moved",
+                    None => "tree.late_learner_returned",
+                });
                 branch.note_failure(now);
             }
             branch.assign(now, parent);

@@ -2,7 +2,7 @@
 //!
 //! A member keeps its parent unless that parent fails, or another one is much closer to the leader.
 //! So a steady tree does not change. A member without a parent gets its entries from the leader,
-//! and has depth 1.
+//! and has depth 1. The leader is also the last resort of a member that its parent holds back.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -24,6 +24,9 @@ pub(super) struct Node<'a> {
     /// Whether the member may get more children.
     pub(super) takes_children: bool,
     pub(super) is_late: bool,
+    pub(super) is_stuck: bool,
+    /// Whether the member has just left a parent that failed, and so may be about to catch up.
+    pub(super) has_moved: bool,
     /// Whether the member may get a new parent now.
     pub(super) may_move: bool,
     /// The parents that have failed this member.
@@ -59,10 +62,21 @@ impl Shape<'_> {
                     children[old] -= 1;
                 }
                 children[parent] += 1;
+            } else if self.is_held_back(child)
+                && let Some(old) = self.nodes[child].parent.take()
+            {
+                children[old] -= 1;
             }
             waiting[child] = false;
         }
         self.lift(&children, &mut waiting);
+    }
+
+    /// Returns true if `child` is stuck below a parent that has had the time to catch up. A child
+    /// that is merely late stays, because the leader's uplink may be the bottleneck.
+    fn is_held_back(&self, child: usize) -> bool {
+        let node = &self.nodes[child];
+        node.is_stuck && node.parent.is_some_and(|at| !self.nodes[at].has_moved)
     }
 
     /// Moves one member up, if a parent of its zone has room at least two levels higher. Failures
@@ -235,6 +249,26 @@ mod tests {
         shape.nodes.iter_mut().for_each(|node| node.is_late = true);
         shape.improve();
         assert_eq!(parents(&shape), before);
+    }
+
+    #[test]
+    fn a_stuck_tree_returns_to_the_leader_one_level_at_a_time() {
+        let mut shape = shape(1, 15);
+        let direct = |shape: &Shape<'_>| parents(shape).iter().filter(|at| at.is_none()).count();
+        for node in &mut shape.nodes {
+            node.is_late = true;
+            node.is_stuck = true;
+            node.has_moved = node.parent.is_some();
+        }
+        for _ in 0..5 {
+            shape.improve();
+        }
+        assert_eq!(direct(&shape), 3);
+        for node in &mut shape.nodes {
+            node.has_moved = false;
+        }
+        shape.improve();
+        assert_eq!(direct(&shape), 7);
     }
 
     #[test]

@@ -41,6 +41,7 @@ fn samples() -> Vec<MemberMessage> {
     let row = Row {
         key: [7; 8],
         reachable: true,
+        stuck: None,
         outdated: true,
         lacks_links: false,
         learner: Some(LearnerReason::Next),
@@ -106,6 +107,37 @@ fn settings_follow_the_fields_of_a_released_profile() {
     let message = Extension::Member(ADDRESS, MemberMessage::Profile(profile));
     let released = Extension::Member(ADDRESS, MemberMessage::Profile(MemberProfile::default()));
     let expected = [&released.encode()[..], &[101, 1, 0, 8]].concat();
+    assert_eq!(message.encode(), expected);
+    assert_eq!(Extension::decode(&message.encode()), Ok(Some(message)));
+}
+
+#[test]
+fn reasons_of_stuck_members_follow_the_rows_of_a_released_report() {
+    use StuckReason::{FullDisk, Lagging, NoState, Restoring};
+    let report = |reasons: [Option<StuckReason>; 5]| {
+        let row = |stuck| Row {
+            key: [7; 8],
+            reachable: true,
+            stuck,
+            outdated: false,
+            lacks_links: false,
+            learner: None,
+            lag: 9,
+        };
+        let report = Report {
+            target_voters: 3,
+            rows: reasons.map(row).to_vec(),
+        };
+        Extension::Member(ADDRESS, MemberMessage::Report { number: 1, report })
+    };
+    let message = report([
+        Some(Lagging),
+        None,
+        Some(FullDisk),
+        Some(Restoring),
+        Some(NoState),
+    ]);
+    let expected = [&report([None; 5]).encode()[..], &[0x01, 0x32, 0x04]].concat();
     assert_eq!(message.encode(), expected);
     assert_eq!(Extension::decode(&message.encode()), Ok(Some(message)));
 }

@@ -150,6 +150,8 @@ pub enum AnyFamily {
     /// A learner catches up with three members over a thin link that fails periodically, while
     /// writes take up to four fifths of it, or more than all of it.
     LoadedJoiner,
+    /// One member has a full or slow disk or a thin link, while writes go on and voters stop.
+    LastingFaults,
 }
 
 impl AnyFamily {
@@ -171,6 +173,7 @@ impl AnyFamily {
             Self::PartialConnectivity,
             Self::DyingParents,
             Self::LoadedJoiner,
+            Self::LastingFaults,
         ])
     }
 
@@ -192,6 +195,7 @@ impl AnyFamily {
             Self::PartialConnectivity => "partial-connectivity",
             Self::DyingParents => "dying-parents",
             Self::LoadedJoiner => "loaded-joiner",
+            Self::LastingFaults => "lasting-faults",
         }
     }
 
@@ -228,6 +232,7 @@ impl AnyFamily {
                 finish(placement::partial_connectivity(seed, (nodes, seconds), rng))
             }
             Self::DyingParents => finish(placement::dying_parents(seed, (nodes, seconds), rng)),
+            Self::LastingFaults => finish(placement::lasting_faults(seed, seconds, rng)),
             Self::LoadedJoiner => finish(bandwidth::loaded_joiner(seed, seconds, rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }

@@ -1,6 +1,6 @@
 //! The generators of scenarios in which it matters which members vote or relay.
 //!
-//! All have more than five peers, so their groups keep only the links that they need.
+//! Most have more than five peers, so their groups keep only the links that they need.
 
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use crate::{
     scenario::{
         Scenario, Storage,
         fault::{Fault, FaultKind},
+        lasting_fault::{KINDS, LastingFault, LastingKind, Victim},
         member_op::OperatorRequest,
         operation::{Operation, OperationPlan},
     },
-    util::rng::Rng,
+    util::rng::{DurationRange, Rng},
 };
 
 /// Draws a scenario whose peers start in any order in three or four zones, which fail as a whole.
@@ -113,6 +114,46 @@ pub(super) fn dying_parents(seed: u64, (nodes, seconds): (usize, u64), rng: &mut
             add_named(&mut scenario, rng, name, every);
         }
     }
+    scenario
+}
+
+/// Draws a group of one, three or five voters and up to eight learners, in which one member gets a
+/// lasting fault.
+pub(super) fn lasting_faults(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario {
+    let voters = [1, 3, 5][rng.index(3)];
+    let has_tree = voters == 1 || rng.coin();
+    let learners = rng.index(4) + if has_tree { 5 } else { 0 };
+    let modes = vec![Bootstrap::Join; voters + learners];
+    let mut scenario = Scenario::calm(seed, Storage::Disk, &modes);
+    scenario.safety = Duration::from_secs(seconds);
+    scenario.profile.voters = voters;
+    scenario.profile.reserve_entries = rng.scaled(8, 8_192);
+    if rng.coin() {
+        // The claims must also hold while a stuck voter keeps its vote.
+        scenario.profile.replace_after = Duration::from_secs(120);
+    }
+    bootstrap_together(&mut scenario, voters);
+    let one_way = rng.scaled(100, 20_000);
+    scenario.network.delay = DurationRange::micros(one_way, one_way + one_way / 16);
+    let has_zones = rng.coin();
+    for peer in 0..modes.len() {
+        scenario.peers[peer].reader = peer >= voters && rng.coin();
+        if has_zones {
+            place(&mut scenario, peer, peer as u32 % 3 + 1, rng.below(2));
+        }
+    }
+    let (kind, _) = KINDS[rng.index(KINDS.len())];
+    let has_disk_fault = matches!(kind, LastingKind::FullDisk | LastingKind::SlowDisk);
+    let victims = [
+        (Victim::Leader, voters > 1 && has_disk_fault),
+        (Victim::Follower, voters > 1),
+        (Victim::Parent, has_tree),
+        (Victim::Learner, learners > 0),
+    ];
+    let victims = Vec::from_iter(victims.iter().filter(|(_, exists)| *exists));
+    let (victim, _) = *victims[rng.index(victims.len())];
+    let fault = OperatorRequest::Lasting(LastingFault { kind, victim });
+    request(&mut scenario, Duration::ZERO, 0, fault);
     scenario
 }
 

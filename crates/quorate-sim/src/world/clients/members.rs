@@ -71,6 +71,7 @@ impl World {
             }
             OperatorRequest::Uninvited => _ = self.tree.uninvited.insert(peer),
             OperatorRequest::Join(plan) => self.loaded_join = Some((peer, plan)),
+            OperatorRequest::Lasting(plan) => self.lasting_fault = Some(plan),
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }
