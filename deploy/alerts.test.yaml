@@ -98,6 +98,16 @@ tests:
 
   - interval: 1m
     input_series:
+      - { series: quorate_group_stuck_members, values: 0x9 1x9 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="QuorateMemberStuck", alertstate="firing"})
+        eval_time: 14m
+      - expr: count(ALERTS{alertname="QuorateMemberStuck", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ value: 1 }]
+
+  - interval: 1m
+    input_series:
       - { series: quorate_checkpoint_failures_total, values: 0x9 1 }
     promql_expr_test:
       - expr: count(ALERTS{alertname="QuorateCheckpointFailing", alertstate="firing"})

@@ -68,6 +68,14 @@ groups:
           summary: Member {{ $labels.peer }} cannot keep up.
           description: Check its disk and its link. Only the leader reports this.
 
+      - alert: QuorateMemberStuck
+        expr: quorate_group_stuck_members > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A member answers, but does not keep up with the log.
+          description: Run `quorate members` to see the member and the cause.
+
       - alert: QuorateCheckpointFailing
         expr: increase(quorate_checkpoint_failures_total[1h]) > 0
         labels: { severity: warning }

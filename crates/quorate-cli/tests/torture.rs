@@ -6,6 +6,7 @@ mod full_disk;
 mod load;
 mod restarts;
 mod small_volume;
+mod stuck_voter;
 mod volume;
 
 use std::{net::SocketAddr, time::Instant};

@@ -25,7 +25,9 @@ pub use crate::{
         checkpoint::CheckpointBody,
         peers::{CatalogGroup, CatalogPeer, PeersBody},
         status::status_body,
-        warnings::{clock_warning, digest_mismatch, lag_warning, quota_warning, upgrade_hold},
+        warnings::{
+            clock_warning, digest_mismatch, lag_warning, quota_warning, stuck_warning, upgrade_hold,
+        },
     },
     serve::{
         by_key::serve as serve_by_key,

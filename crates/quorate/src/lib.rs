@@ -184,6 +184,7 @@ pub mod catch_up;
 mod compat;
 pub mod data_dir;
 mod driver;
+pub mod health;
 #[cfg(feature = "backup")]
 pub mod history;
 pub mod limits;

@@ -32,6 +32,7 @@ export function Problems({
     ["States differ", status.digest_mismatch],
     ["The state is near its limit", status.quota_warning],
     ["This peer cannot keep up", status.lag_warning],
+    ["A member is stuck", status.stuck_warning?.replace(/\b[0-9a-f]{10}\b/g, name)],
     ["Disk problem", status.disk],
     ["The backup is failing", status.backup?.error],
     ["The backup is off", status.backup_warning],

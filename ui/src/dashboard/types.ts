@@ -33,6 +33,7 @@ export interface Status {
   backup_warning?: string;
   quota_warning?: string;
   lag_warning?: string;
+  stuck_warning?: string;
   digest_mismatch?: string;
 }
 

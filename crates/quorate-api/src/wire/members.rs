@@ -44,6 +44,9 @@ pub struct MemberBody {
     /// Present while the group writes faster than the member receives, if the leader was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_warning: Option<String>,
+    /// The cause, while the member answers the leader but does not keep up with the log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stuck: Option<String>,
     /// The member that passes entries on to this one. Absent if the leader sends them itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,

@@ -78,6 +78,9 @@ pub struct StatusBody {
     /// Present while the group writes faster than this peer receives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_warning: Option<String>,
+    /// Present while a member is stuck. Only the leader names stuck learners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stuck_warning: Option<String>,
     /// Present while this peer cannot write its audit log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit_warning: Option<String>,
@@ -118,6 +121,9 @@ pub struct StatusBody {
     pub problems: Vec<String>,
     /// Why the group is stalled, if it is.
     pub standstill: Option<String>,
+    /// Present while this peer is behind its group, so that requests through it wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind: Option<String>,
     /// Another history of the group that is reachable, if both have user commands.
     #[serde(default)]
     pub conflict: Option<String>,

@@ -127,9 +127,20 @@ impl LocalPeer {
         }
     }
 
-    /// Says why the group is stalled, if it is.
+    /// Says why requests through this peer do not complete, if the cause is known.
     pub(crate) fn why(&self) -> Option<String> {
-        self.stall(&self.group.status(), None)
+        let status = self.group.status();
+        let stall = self.stall(&status, None);
+        stall.or_else(|| status_text::behind(&status))
+    }
+
+    /// Says why a watch should move to another peer, if it should.
+    pub(crate) fn why_not_following(&self) -> Option<String> {
+        match self.group.status().stall()?.cause {
+            // A restore ends with a difference, and blocked writes are the same at every peer.
+            StallReason::CatchingUp { .. } | StallReason::StuckVoters => None,
+            _ => self.why(),
+        }
     }
 
     /// Says why the group is stalled, with the addresses and problems in `discovery`.

@@ -63,9 +63,18 @@ pub fn stall(status: &GroupStatus, discovery: Option<&DiscoveryStatus>) -> Optio
     if let Some(discovery) = discovery {
         stall = stall.with_discovery(discovery);
     }
-    // The group is available; only this peer lags.
-    let elsewhere = matches!(stall.cause, StallReason::CatchingUp { .. });
-    (!elsewhere).then(|| stall.to_string())
+    (!is_local(&stall.cause)).then(|| stall.to_string())
+}
+
+/// Says why this peer is behind a group that is available, if it is.
+pub(crate) fn behind(status: &GroupStatus) -> Option<String> {
+    let stall = status.stall().filter(|stall| is_local(&stall.cause))?;
+    Some(stall.to_string())
+}
+
+fn is_local(cause: &StallReason) -> bool {
+    use StallReason::{CatchingUp, FullDisk, Lagging};
+    matches!(cause, CatchingUp { .. } | FullDisk | Lagging)
 }
 
 /// Says what is wrong with the disk of a peer's log, if anything is.

@@ -241,7 +241,7 @@ struct Watcher<E> {
 
     timer: Arc<Timer>,
     last_sent: Instant,
-    /// When this watch first saw the peer without a quorum.
+    /// When this watch first saw the peer without a quorum, or behind the group.
     stalled_since: Option<Instant>,
 
     stopping: watch::Receiver<bool>,
@@ -490,7 +490,7 @@ impl<E: Encoder> Watcher<E> {
                 self.end_difference(anchor);
             }
         }
-        match self.app.why() {
+        match self.app.why_not_following() {
             None => self.stalled_since = None,
             Some(why) => {
                 let since = self.stalled_since.get_or_insert_with(Instant::now);

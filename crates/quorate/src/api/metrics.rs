@@ -18,6 +18,7 @@ use crate::{
 /// | `quorate_group_role` | group, role | 1 for this peer's Raft role, else 0 |
 /// | `quorate_group_voter` | group | 1 if this peer is a voter |
 /// | `quorate_group_tolerated_failures` | group | Further voters that may fail, or -1 if unknown |
+/// | `quorate_group_stuck_members` | group | Stuck members; only the leader counts learners |
 /// | `quorate_group_survives_zone_loss` | group, zone | 1 if the group survives the zone's loss |
 /// | `quorate_group_term` | group | Current term |
 /// | `quorate_group_commit_index`, `_applied_index` | group | Commit index, applied index |

@@ -80,6 +80,8 @@ pub(crate) struct GroupMetrics {
     pub(crate) connected_voters: Family<OfGroup, Gauge>,
     /// Further voters that may fail before the quorum is lost, or -1 if that is unknown
     pub(crate) tolerated_failures: Family<OfGroup, Gauge>,
+    /// Members that answer but do not keep up: all on the leader, and the voters elsewhere
+    pub(crate) stuck_members: Family<OfGroup, Gauge>,
     /// 1 if the group survives the loss of this zone
     pub(crate) survives_zone_loss: Family<OfZone, Gauge>,
     /// 1 if the volume of the log is full

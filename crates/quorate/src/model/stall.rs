@@ -8,7 +8,7 @@ use std::{fmt, path::PathBuf};
 use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
     Bootstrap, CloseCode, Cursor, DivergenceState, GenesisId, PeerId, Role, Versions,
-    limits::LEARNERS,
+    limits::LEARNERS, membership::StuckReason,
 };
 
 use quorate_net::Address;
@@ -37,6 +37,9 @@ pub struct Stall {
     pub refused: Option<(PeerId, CloseCode)>,
     /// The reasons for those of `missing` whose links are up.
     absent: Vec<(PeerId, Absence)>,
+    /// The voters that are stuck.
+    stuck: Vec<(PeerId, StuckReason)>,
+    is_learner: bool,
     /// The addresses of those of `missing` that have one.
     addresses: Vec<(PeerId, Address)>,
     /// The discovery problem that explains the stall.
@@ -208,11 +211,21 @@ pub enum StallReason {
     },
     /// The group has reached its limit of members, so the leader does not add this peer.
     GroupFull,
+    /// The quorum needs a voter that is stuck, so writes wait. Linearizable reads continue.
+    /// [`GroupStatus::stuck_members`] has the voters.
+    StuckVoters,
+    /// The group has a leader, but this peer has no space for its entries.
+    FullDisk,
+    /// The group has a leader, but this peer is several seconds behind it.
+    Lagging,
 }
 
 /// The message for [`StallReason::EarlierLifeOver`].
 const INCARNATION_ENDED: &str =
     "this peer's previous incarnation has ended, and no peer to join has been discovered";
+
+/// The message for [`StallReason::Lagging`].
+const LAGGING: &str = "this peer still fetches the entries that it has missed";
 
 /// The next step for a peer that is being admitted, or has lost its leader during its first
 /// catch-up.
@@ -222,6 +235,16 @@ const AWAIT_LEADER: &str =
 /// The next step for a catch-up without a known obstacle. An outage or a full disk takes seconds to
 /// notice, so the text promises nothing.
 const WAIT: &str = "wait, and check this peer's links and disk if it stops advancing";
+
+/// The next step for [`StallReason::StuckVoters`].
+const RESTORE_QUORUM: &str =
+    "start any missing voter, or run `quorate status` on a stuck one to see what it needs";
+
+/// The next step for [`StallReason::HistoryElsewhere`].
+const USE_OTHER_DIRECTORY: &str = "start that peer with this group, and this peer will join it; or \
+                                   remove the directory, which deletes its data; or use \
+                                   `--bootstrap alone` (`Bootstrap::Alone`), which creates a \
+                                   second history that can never be merged with the first";
 
 /// The next step for [`StallReason::GroupFull`].
 const MAKE_ROOM: &str = "stop a learner, and remove it with `quorate member remove` or wait until \
@@ -264,6 +287,9 @@ impl StallReason {
             _ if status.left => Some(Self::Left),
             _ if !(status.is_voter() || status.is_learner()) => Some(Self::NotAdmitted),
             _ if led && status.lacks_state() => Some(Self::NoState),
+            _ if led && status.are_writes_blocked => Some(Self::StuckVoters),
+            _ if led && status.lacks_space => Some(Self::FullDisk),
+            _ if led && status.is_lagging => Some(Self::Lagging),
             _ if led => None,
             _ if status.log_cut_short && status.votes_alone() => Some(Self::LogCutShort),
             _ if quorum() => Some(Self::NoLeader),
@@ -309,6 +335,7 @@ impl Stall {
         let missing = match cause {
             StallReason::NoQuorum { .. }
             | StallReason::OnlyLearner { .. }
+            | StallReason::StuckVoters
             | StallReason::NoLeader => status.missing(),
             _ => Vec::new(),
         };
@@ -325,12 +352,17 @@ impl Stall {
                 .find_map(|voter| Some((voter.peer, voter.refused?))),
             _ => None,
         };
+        let mut stuck = status.stuck_members.clone();
+        let voters = status.configuration.all_voters();
+        stuck.retain(|(peer, _)| voters.iter().any(|voter| voter.peer == *peer));
         Self {
             cause,
             since,
             missing,
             refused,
             absent: status.absent.clone(),
+            stuck,
+            is_learner: status.is_learner(),
             addresses: Vec::new(),
             problem: None,
             conflict: status.conflict.is_some(),
@@ -406,12 +438,7 @@ impl Stall {
                  new data directory, which begins empty (the old log is kept in this data \
                  directory as lost-*)"
             }
-            StallReason::HistoryElsewhere { .. } => {
-                "start that peer with this group, and this peer will join it; or remove the \
-                 directory, which deletes its data; or use `--bootstrap alone` \
-                 (`Bootstrap::Alone`), which creates a second history that can never be merged \
-                 with the first"
-            }
+            StallReason::HistoryElsewhere { .. } => USE_OTHER_DIRECTORY,
             StallReason::Founding { .. } => "start the other peers, or check the network to them",
             StallReason::NoGroup { .. } => {
                 "start a member of the group, or check the network to it; this peer then joins"
@@ -420,7 +447,11 @@ impl Stall {
                 "start its members or restore the network to them, and this peer will join it"
             }
             StallReason::NotAdmitted => self.obstacle.map_or(AWAIT_LEADER, Obstacle::help),
-            StallReason::CatchingUp { .. } => self.obstacle.map_or(WAIT, Obstacle::help),
+            StallReason::CatchingUp { .. } | StallReason::Lagging | StallReason::FullDisk => {
+                self.obstacle.map_or(WAIT, Obstacle::help)
+            }
+            StallReason::StuckVoters => RESTORE_QUORUM,
+            StallReason::NoLeader if self.is_learner => AWAIT_LEADER,
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
                 "start the missing voters with their data directories, or restore the network to \
                  them; if their data is gone for good, see `quorate recover --help`"
@@ -488,6 +519,9 @@ impl Stall {
                 )
             }
             StallReason::NoState => write!(f, "this peer has had no state for {ago}"),
+            StallReason::StuckVoters => self.describe_stuck_voters(f, &ago),
+            StallReason::FullDisk => write!(f, "this peer's disk has been full for {ago}"),
+            StallReason::Lagging => write!(f, "{LAGGING}, and has been behind for {ago}"),
             StallReason::CatchingUp {
                 phase,
                 items,
@@ -503,6 +537,13 @@ impl Stall {
             | StallReason::NoGroup { .. }
             | StallReason::Dissolved { .. }) => describe_waiting(f, cause, &ago),
         }
+    }
+
+    fn describe_stuck_voters(&self, f: &mut fmt::Formatter<'_>, ago: &Ago) -> fmt::Result {
+        let describe =
+            |(peer, reason): &(PeerId, StuckReason)| format!("voter {} {reason}", peer.short());
+        let voters = Vec::from_iter(self.stuck.iter().map(describe)).join(", ");
+        write!(f, "no quorum for writes for {ago}: {voters}")
     }
 
     fn describe_catch_up(

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CloseCode, Configuration, Cursor, DivergenceState, GenesisId, GroupId, GroupView,
     LearnerReason, Member, MemberView, PeerId, Role, SessionView, Term, Versions,
+    membership::StuckReason,
 };
 use quorate_env::unstable as env;
 use quorate_net::rendezvous::BootstrapGuard;
@@ -92,8 +93,12 @@ pub struct GroupStatus {
     /// to each. Always empty in a group of up to five members.
     pub idle_members: Vec<PeerId>,
     /// The number of further voters that may fail, whichever they are, before the group loses its
-    /// quorum. `None` without a leader, or under a leader of release 0.1.2 or earlier.
+    /// quorum. A stuck voter counts as failed. `None` without a leader, or under a leader of
+    /// release 0.1.2 or earlier.
     pub tolerated_failures: Option<usize>,
+    /// The members that answer the leader but do not keep up with the log. The leader lists all of
+    /// them, and any other peer the voters.
+    pub stuck_members: Vec<(PeerId, StuckReason)>,
     /// The voters' [zones](crate::GroupBuilder::zone) whose loss the group would survive now.
     pub survivable_zones: Vec<String>,
     /// The voters' zones whose loss would stop the group.
@@ -148,7 +153,9 @@ pub struct GroupStatus {
     /// Whether the log is known to match the leader's.
     log_caught_up: bool,
     /// Whether this peer has lacked a committed entry for several seconds.
-    is_lagging: bool,
+    pub(super) is_lagging: bool,
+    /// Whether the leader has announced that writes wait for a stuck voter.
+    pub(super) are_writes_blocked: bool,
     /// The voters that take no part although a link to their peers is up.
     pub(super) absent: Vec<(PeerId, Absence)>,
     /// The reason for the current stall, and when it began.
@@ -249,6 +256,7 @@ impl GroupStatus {
             peers: Arc::default(),
             idle_members: Vec::new(),
             tolerated_failures: None,
+            stuck_members: Vec::new(),
             survivable_zones: Vec::new(),
             critical_zones: Vec::new(),
             is_group_full: false,
@@ -273,6 +281,7 @@ impl GroupStatus {
             last_catch_up: None,
             log_caught_up: false,
             is_lagging: false,
+            are_writes_blocked: false,
             absent: Vec::new(),
             stalled: None,
         }
@@ -441,6 +450,7 @@ impl GroupStatus {
             peers: Arc::clone(shown.peers),
             idle_members: idle.collect(),
             tolerated_failures: tolerance.map(|it| it.0),
+            stuck_members: quorate_core::unstable::stuck_members(view),
             survivable_zones: zones(view, true),
             critical_zones: zones(view, false),
             is_group_full: view.is_group_full(),
@@ -464,6 +474,7 @@ impl GroupStatus {
             last_catch_up: shown.last_catch_up.cloned(),
             log_caught_up: view.is_log_caught_up(),
             is_lagging: quorate_core::unstable::is_lagging(view),
+            are_writes_blocked: quorate_core::unstable::are_writes_blocked(view),
             absent: shown.absent(view),
             stalled: self.stalled.clone(),
             peer: self.peer,

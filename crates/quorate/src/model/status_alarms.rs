@@ -21,6 +21,7 @@ pub(crate) struct StatusAlarms {
     limit: Arc<Gauge>,
     near_limit: Arc<Gauge>,
     mismatches: Arc<Gauge>,
+    stuck_members: Arc<Gauge>,
     outrun: Arc<Gauge>,
     outrun_written: Arc<Gauge>,
     outrun_received: Arc<Gauge>,
@@ -40,6 +41,7 @@ impl StatusAlarms {
             limit: meters.group.max_state_bytes.get_or_create(&of),
             near_limit: meters.group.quota_warning.get_or_create(&of),
             mismatches: meters.group.digest_mismatches.get_or_create(&of),
+            stuck_members: meters.group.stuck_members.get_or_create(&of),
             outrun: meters.sync.outrun.get_or_create(&of),
             outrun_written: meters.sync.outrun_write_rate.get_or_create(&of),
             outrun_received: meters.sync.outrun_receive_rate.get_or_create(&of),
@@ -60,6 +62,7 @@ impl StatusAlarms {
             warn!(target: TARGET, group, bytes, limit, enforced, "{what}");
         }
         self.has_warned = is_near || (self.has_warned && bytes > limit / 10 * 7);
+        self.stuck_members.set(status.stuck_members.len() as i64);
         self.observe_rates(status);
         let group = self.group.as_str();
         if self.differing == status.digest_mismatches {

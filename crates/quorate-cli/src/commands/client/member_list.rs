@@ -95,6 +95,10 @@ fn table(members: &[MemberBody], full: bool) -> String {
     let head = head.map(str::to_owned).collect();
     let mut text = columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>());
     for member in members {
+        if let Some(cause) = &member.stuck {
+            let label = format!("STUCK {}", words::id(&member.peer, full));
+            text += &columns(&[vec![label, format!("this member {cause}")]]);
+        }
         if let Some(warning) = &member.lag_warning {
             let label = format!("LAG {}", words::id(&member.peer, full));
             text += &columns(&[vec![label, warning.clone()]]);

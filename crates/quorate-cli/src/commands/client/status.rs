@@ -278,6 +278,7 @@ fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     rows.extend(status.digest_mismatch.clone().map(|it| ("ALARM", it)));
     rows.extend(status.quota_warning.clone().map(|it| ("QUOTA", it)));
     rows.extend(status.lag_warning.clone().map(|it| ("LAG", it)));
+    rows.extend(status.stuck_warning.clone().map(|text| ("STUCK", text)));
     rows.extend(status.audit_warning.clone().map(|it| ("AUDIT", it)));
     rows.extend(status.clock_warning.clone().map(|it| ("CLOCK", it)));
     let stall = status.standstill.as_deref().unwrap_or_default();
@@ -295,9 +296,10 @@ fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     rows
 }
 
-/// Says whether the group can commit, and if not, why.
+/// Says whether writes and linearizable reads through the peer complete, and if not, why.
 fn availability(status: &StatusBody, full: bool) -> String {
-    match (&status.standstill, &status.leader) {
+    let obstacle = status.standstill.as_ref().or(status.behind.as_ref());
+    match (obstacle, &status.leader) {
         (Some(why), _) => format!("no: {why}"),
         (None, Some(leader)) if *leader == status.peer => {
             format!("yes: this peer is the leader in term {}", status.term)

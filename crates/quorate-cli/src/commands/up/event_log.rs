@@ -467,7 +467,8 @@ impl Formatter {
         if let Some(what) = words::disk(status) {
             return State::of(format!("ALARM: disk: {what}"));
         }
-        let Some(stall) = status.stall() else {
+        let stall = status.stall();
+        let Some(stall) = stall.filter(|stall| stall.cause != StallReason::Lagging) else {
             if quorate::unstable::is_replaying(status) {
                 return State::of(REPLAYING.to_owned());
             }

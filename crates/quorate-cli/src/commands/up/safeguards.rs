@@ -13,7 +13,7 @@ use quorate::{
     platform::{sync_all, sync_directory},
 };
 use quorate_http::unstable::{
-    clock_warning, digest_mismatch, lag_warning, quota_warning, upgrade_hold,
+    clock_warning, digest_mismatch, lag_warning, quota_warning, stuck_warning, upgrade_hold,
 };
 
 use super::memory;
@@ -187,9 +187,10 @@ pub(super) async fn log_alarms(group: Group) {
     type Message<'a> = &'a (dyn Fn(&GroupStatus) -> Option<String> + Sync);
     let access = group.access();
     let clock = |_: &GroupStatus| clock_warning(&access);
-    let mut alarms: [(Message<'_>, Level, &str, bool); 5] = [
+    let mut alarms: [(Message<'_>, Level, &str, bool); 6] = [
         (&quota_warning, Level::Warn, "quota", false),
         (&lag_warning, Level::Warn, "lag", false),
+        (&stuck_warning, Level::Warn, "stuck", false),
         (&clock, Level::Warn, "clock", false),
         (&upgrade_hold, Level::Info, "upgrade hold", false),
         (&digest_mismatch, Level::Error, "ALARM", false),

@@ -7,7 +7,9 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use quorate::{Configuration, Member, Read};
+use quorate::{
+    Configuration, GroupStatus, Member, MemberStatus, Read, StallReason, unstable::is_replaying,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -67,7 +69,7 @@ pub(crate) async fn readyz(
     let (timeout, spare) = (params.timeout()?, params.flag("spare")?);
     // Probes usually give up after a second, so a known stall is reported without waiting.
     let status = app.group.status();
-    let stall = || status.stall().map(|stall| stall.to_string());
+    let stall = || read_stall(&status);
     // Without a leader, the rates are old, and the stall says more.
     let lag = status.leader.and(super::warnings::lag_warning(&status));
     if let Some(why) = lag.or_else(stall) {
@@ -76,7 +78,7 @@ pub(crate) async fn readyz(
     // A linearizable read also proves that this peer has applied all that was committed.
     let response = serve_read(&app, timeout).await.map_err(|error| {
         let status = app.group.status();
-        if status.leader.is_some() && quorate::unstable::is_replaying(&status) {
+        if status.leader.is_some() && is_replaying(&status) {
             not_ready("this peer still fetches the entries that it has missed")
         } else {
             error
@@ -94,15 +96,23 @@ pub(crate) async fn readyz(
     if status.configuration.is_joint() || !status.configuration_committed {
         return Err(not_ready("a membership change is in progress"));
     }
-    let is_healthy = |voter: Member| {
-        let known = membership.members.iter().find(|it| it.member == voter);
-        let is_current = |lag| lag <= SPARE_LAG;
-        known.is_some_and(|it| it.reachable == Some(true) && it.lag.is_some_and(is_current))
+    let trouble = |voter: Member| {
+        let known = membership
+            .members
+            .iter()
+            .find(|status| status.member == voter);
+        let trouble = known.map_or_else(|| Some("is unknown to the leader".to_owned()), trouble)?;
+        Some(format!("voter {} {trouble}", voter.peer.short()))
     };
-    if !tolerates_a_failure(&status.configuration, is_healthy) {
-        return Err(not_ready(
-            "the group would lose its quorum with one more voter",
-        ));
+    if !tolerates_a_failure(&status.configuration, |voter| trouble(voter).is_none()) {
+        let voters = status.configuration.all_voters().into_iter();
+        let mut why = "the group would lose its quorum with one more voter".to_owned();
+        why.extend(
+            voters
+                .filter_map(trouble)
+                .map(|trouble| format!("; {trouble}")),
+        );
+        return Err(not_ready(why));
     }
     if status.tolerated_failures == Some(0) {
         return Err(not_ready(
@@ -110,6 +120,27 @@ pub(crate) async fn readyz(
         ));
     }
     Ok(response)
+}
+
+/// Describes a stall that keeps this peer from serving current reads.
+fn read_stall(status: &GroupStatus) -> Option<String> {
+    let stall = status.stall()?;
+    let may_serve = match stall.cause {
+        StallReason::StuckVoters | StallReason::FullDisk => !is_replaying(status),
+        _ => false,
+    };
+    (!may_serve).then(|| stall.to_string())
+}
+
+/// Says why the group cannot count on a voter, if it cannot.
+fn trouble(voter: &MemberStatus) -> Option<String> {
+    if voter.reachable != Some(true) {
+        return Some("is unreachable".to_owned());
+    }
+    // A leader of release 0.1.3 or earlier reports only the lag.
+    let lags = voter.lag.is_none_or(|lag| lag > SPARE_LAG);
+    let stuck = voter.stuck.map(|reason| reason.to_string());
+    stuck.or_else(|| lags.then(|| "has not caught up".to_owned()))
 }
 
 /// Returns true if the healthy voters are a quorum without any one of them.

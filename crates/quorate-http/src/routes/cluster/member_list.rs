@@ -44,6 +44,7 @@ pub(crate) async fn list(
         line.name = member.name.as_ref().map(|name| name.as_str().to_owned());
         line.lag = member.lag;
         line.lag_warning = (member.outrun).map(|rates| warnings::outrun(rates, "this member"));
+        line.stuck = member.stuck.map(|reason| reason.to_string());
         line.parent = member.parent.map(|it| it.to_string());
         line.zone.clone_from(&member.zone);
         line.voter_priority = Some(member.voter_priority).filter(|it| *it > 0);

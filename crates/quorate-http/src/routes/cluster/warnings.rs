@@ -1,5 +1,5 @@
-//! The messages about the quota, lag, clocks, upgrade holds and digest mismatches, for the status
-//! and the log.
+//! The messages about the quota, lag, stuck members, clocks, upgrade holds and digest mismatches,
+//! for the status and the log.
 
 use quorate::{
     GroupStatus, PeerId,
@@ -38,6 +38,14 @@ pub(super) fn outrun(rates: Outrun, peer: &str) -> String {
         "the group writes {written}/s and {peer} receives {received}/s, so it cannot catch up; \
          write less, or give the peer a faster link or disk"
     )
+}
+
+/// Names the stuck members and their causes.
+pub fn stuck_warning(status: &GroupStatus) -> Option<String> {
+    let members = status.stuck_members.iter();
+    let members = members.map(|(peer, reason)| format!("member {} {reason}", peer.short()));
+    let members = Vec::from_iter(members).join(", ");
+    (!members.is_empty()).then(|| format!("{members}; run `quorate status` there for the details"))
 }
 
 /// Describes a wall clock that differs from the leader's.

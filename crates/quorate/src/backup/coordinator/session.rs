@@ -28,6 +28,7 @@ use crate::{
     base::clock,
     limits::{BACKUP_BACKOFF, BACKUP_MARK_DELAY, BACKUP_POLL},
     mailbox::tap::{Forked, GroupState, Polled},
+    model::stall::{Stall, StallReason},
 };
 
 /// A task that can fail.
@@ -184,7 +185,11 @@ impl Session {
 
     fn has_leader(&self) -> bool {
         let status = self.context.group.status.borrow();
-        status.leader.is_some() && status.stall().is_none()
+        let is_led = |stall: Stall| {
+            use StallReason::{FullDisk, Lagging, StuckVoters};
+            matches!(stall.cause, FullDisk | Lagging | StuckVoters)
+        };
+        status.leader.is_some() && status.stall().is_none_or(is_led)
     }
 
     /// Takes the result of a poll, and drops what the store no longer needs.

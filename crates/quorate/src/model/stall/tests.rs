@@ -281,3 +281,32 @@ fn a_catch_up_needs_no_action_only_while_it_advances() {
     assert!(cut_off.contains("500 bytes from earlier"), "{cut_off}");
     assert!(cut_off.ends_with(AWAIT_LEADER), "{cut_off}");
 }
+
+/// A follower of peer 2, which has lost its link to peer 3.
+fn follower() -> GroupStatus {
+    let mut status = status(&[seen(2, LinkState::Up, None), seen(3, LinkState::Down, None)]);
+    status.leader = Some(member(2));
+    status
+}
+
+#[test]
+fn blocked_writes_name_the_stuck_voter_and_the_missing_one() {
+    let mut status = follower();
+    status.stuck_members = vec![(member(1).peer, StuckReason::FullDisk)];
+    assert_eq!(said(&status, 5), None);
+    status.are_writes_blocked = true;
+    let parts = [
+        "voter 0101010101 has a full disk",
+        "0303030303 disconnected",
+    ];
+    assert_said(&status, 5, &parts);
+}
+
+#[test]
+fn a_peer_that_is_behind_names_its_own_cause() {
+    let mut status = follower();
+    status.is_lagging = true;
+    assert_said(&status, 5, &["has been behind for 5 s", "links and disk"]);
+    status.lacks_space = true;
+    assert_said(&status, 5, &["has been full for 5 s", "free space"]);
+}
