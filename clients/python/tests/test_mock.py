@@ -54,7 +54,7 @@ class Handler(BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers.get("content-length", 0)))
         server = self.server
         if self.path.endswith("/v1/status"):
-            answer = 200, {"genesis": server.genesis, "leader": "a"}
+            answer = 200, {"genesis": server.genesis, "leader": "a", "behind": server.behind}
         elif self.path.startswith("/v1/clients/"):
             server.released.append(f"{self.command} {self.path.partition('?')[0]}")
             answer = error(404, "no_route")
@@ -99,6 +99,7 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         server.script, server.genesis = list(script), genesis
         server.paths, server.keys, server.clients = [], [], 0
         server.nonces, server.released, server.probe_status = [], [], 200
+        server.behind = None
         server.url = f"http://127.0.0.1:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         self.addCleanup(server.server_close)
@@ -109,6 +110,14 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         client = Client([it.url for it in servers], timeout=timeout)
         self.addCleanup(client.close)
         return client
+
+    def test_a_peer_that_is_behind_is_the_last_choice(self) -> None:
+        stale, current = self.serve(result(1)), self.serve(result(2))
+        stale.behind = "this peer's disk has been full for 9 s"
+        self.assertEqual(self.client(stale).counter("c").get(), 1)
+        # The survey waits for both peers, however slow the machine is.
+        with mock.patch("quorate._survey._GRACE", PATIENCE):
+            self.assertEqual(self.client(stale, current).counter("c").get(), 2)
 
     def test_a_retry_keeps_its_key(self):
         server = self.serve(None, (502, "proxy"), error(409, "superseded"), result(1))

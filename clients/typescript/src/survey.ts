@@ -4,7 +4,8 @@ import { is, QuorateError } from "./error.js";
 import { type Failure, json, type Reply } from "./http.js";
 import { SURVEY_GRACE } from "./limits.js";
 
-type Status = Record<"genesis" | "leader" | "standstill" | "poisoned" | "conflict", string | null>;
+type StatusField = "genesis" | "leader" | "standstill" | "behind" | "poisoned" | "conflict";
+type Status = Record<StatusField, string | null>;
 
 export interface Choice {
   peer: string;
@@ -62,7 +63,8 @@ function choose(peers: readonly string[], results: Map<string, Status | QuorateE
   throw new QuorateError(kind, `no peer answered: ${errors.map((it) => it.message).join("; ")}`);
 }
 
-/** A lower rank is better, and 0 means that the peer has a quorum. */
-function rank({ genesis, leader, standstill, poisoned }: Status): number {
-  return (poisoned ? 8 : 0) + (leader ? 0 : 4) + (genesis ? 0 : 2) + (standstill ? 1 : 0);
+/** A lower rank is better, and 0 means that the peer has a quorum and is current. */
+function rank({ genesis, leader, standstill, behind, poisoned }: Status): number {
+  const worstFirst = [poisoned, !leader, !genesis, standstill, behind];
+  return worstFirst.reduce((sum: number, fault) => 2 * sum + (fault ? 1 : 0), 0);
 }

@@ -47,6 +47,22 @@ test("a success that is not a peer's leaves the outcome unknown", async (context
   await assert.rejects(added, { kind: "outcome_unknown", message: /not from a Quorate peer/ });
 });
 
+test("a peer that is behind is the last choice", async (context) => {
+  const [stale, current] = [await Peer.start(context), await Peer.start(context)];
+  const respond = stale.respond.bind(stale);
+  const status = { genesis: "aa", leader: "a", behind: "a full disk" };
+  // The stale peer answers last, so the survey cannot end without the other one.
+  const hasAnswered = new Promise<void>((resolve) => {
+    const respondAtOnce = current.respond.bind(current);
+    current.respond = (exchange, body) => resolve(respondAtOnce(exchange, body));
+  });
+  stale.respond = (exchange) => void hasAnswered.then(() => respond(exchange, status));
+  const read = new Client([stale.url, current.url], PATIENT).counter("n").get();
+  await current.answer({ result: 2 });
+  assert.equal(await read, 2);
+  assert.equal(stale.unanswered, 0);
+});
+
 test("a client does not choose between two histories", async (context) => {
   const peer = await Peer.start(context);
   const status = { genesis: "aa", leader: "a", conflict: "bb" };

@@ -59,7 +59,7 @@ class Survey:
             and self._genesis is not None
             and status.get("genesis") == self._genesis
             and not status.get("conflict")
-            and _has_quorum(status)
+            and not any(_rank(status))
         )
 
     async def wait(self, runtime: Runtime, timeout: float) -> None:
@@ -85,8 +85,13 @@ class Survey:
                 f"the peers belong to different histories: {', '.join(found)}; "
                 "compare them with `quorate status`"
             )
-        best = min(statuses, key=lambda it: (not _has_quorum(statuses[it]), it not in histories))
+        best = min(statuses, key=lambda peer: _rank(statuses[peer]))
         return best, next(iter(histories.values()), None)
+
+
+def _rank(status: Status) -> tuple[bool, ...]:
+    """Returns a peer's faults, the worst first. A lower rank is better."""
+    return not _has_quorum(status), not status.get("genesis"), bool(status.get("behind"))
 
 
 def _has_quorum(status: Status) -> bool:

@@ -158,6 +158,7 @@ pub struct StatusSummary {
     pub genesis: Option<String>,
     pub leader: Option<String>,
     pub standstill: Option<String>,
+    pub behind: Option<String>,
     pub poisoned: Option<String>,
     pub conflict: Option<String>,
 }
@@ -254,6 +255,11 @@ impl StatusSummary {
         self.leader.is_some() && self.standstill.is_none() && self.poisoned.is_none()
     }
 
+    /// Returns true if the peer has a quorum and keeps up with the group.
+    pub fn is_current(&self) -> bool {
+        self.is_available() && self.behind.is_none()
+    }
+
     /// Returns true if the peer has the history `genesis`, and knows of no other.
     pub fn continues(&self, genesis: &str) -> bool {
         self.genesis.as_deref() == Some(genesis) && self.conflict.is_none()
@@ -266,6 +272,7 @@ impl StatusSummary {
             self.poisoned.is_some(),
             self.leader.is_none(),
             self.genesis.is_none(),
+            self.behind.is_some(),
         )
     }
 }

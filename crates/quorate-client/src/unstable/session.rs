@@ -223,11 +223,11 @@ impl Session {
         }
     }
 
-    /// Replaces `peer` unless it reports at once that it is available.
+    /// Replaces `peer` unless it reports at once that it is current.
     async fn check(&self, peer: &Arc<Peer>) {
         let answer = peer.ask_once(ApiRequest::get("/v1/status", PROBE_TIME));
         let status = answer.await.and_then(|it| it.json::<StatusSummary>());
-        if !status.is_ok_and(|it| it.is_available()) {
+        if !status.is_ok_and(|status| status.is_current()) {
             self.replace(peer).await;
         }
     }

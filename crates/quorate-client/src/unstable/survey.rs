@@ -37,7 +37,7 @@ impl<'a> Survey<'a> {
         Self::take_after(None, endpoints, timeout).await
     }
 
-    /// Like [`Self::take`], but ends at the first available peer that can replace `failed`. The
+    /// Like [`Self::take`], but ends at the first current peer that can replace `failed`. The
     /// history is known then, so a peer that hangs need not be awaited a second time.
     pub async fn take_after(
         failed: Option<&Peer>,
@@ -62,7 +62,7 @@ impl<'a> Survey<'a> {
             };
             if let (Ok(status), Some((failed, genesis))) = (&result, &origin)
                 && endpoints[at] != *failed
-                && status.is_available()
+                && status.is_current()
                 && status.continues(genesis)
             {
                 results.fill_with(|| None);

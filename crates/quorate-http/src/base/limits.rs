@@ -103,7 +103,7 @@ pub(crate) const SHARED_CHUNK_BYTES: usize = 4 << 10;
 /// The interval at which idle watches are checked for a revoked token and a lost quorum.
 pub(crate) const WATCH_CHECK: Duration = Duration::from_secs(1);
 
-/// How long a peer may be without a quorum before its watches end: longer than an election.
+/// How long a peer may lag or lack a quorum before its watches end: longer than an election.
 pub(crate) const WATCH_STALL: Duration = Duration::from_secs(5);
 
 /// Bytes of encoded events that watchers share: several of the largest, with their values. A

@@ -389,7 +389,10 @@ impl<E: Encoder> Watcher<E> {
 
     /// Sends `batch` and the batches that are ready after it, up to about one chunk.
     fn send_changes(&mut self, mut batch: GroupBatch) -> Result<(), ApiError> {
-        self.stalled_since = None;
+        // A lagging peer applies entries too, so only a replay or a difference postpones the end.
+        if !self.changes.is_live() {
+            self.stalled_since = None;
+        }
         let mut bytes = 0;
         self.lookahead = loop {
             bytes += self.send_batch(&batch)?;
@@ -495,8 +498,11 @@ impl<E: Encoder> Watcher<E> {
             Some(why) => {
                 let since = self.stalled_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= WATCH_STALL {
-                    self.send_progress();
-                    self.end(&stalled(&why));
+                    // The client first gets the changes that this peer has.
+                    if !self.look_ahead() {
+                        self.send_progress();
+                        self.end(&stalled(&why));
+                    }
                     return;
                 }
             }
