@@ -70,6 +70,10 @@ pub enum PeerInput {
         /// Whether bytes of the bulk lane have arrived.
         bulk: bool,
     },
+    /// As [`Input::Found`], for a peer that is known to be running on this machine. A slow dial to
+    /// that peer means overload, so further dials wait for it. The input has no stable API.
+    #[doc(hidden)]
+    FoundRunning(PeerId),
     /// The free space on the volume that holds the log and the checkpoints.
     ///
     /// A driver reports it before it opens groups, and whenever it has changed noticeably. A peer

@@ -254,6 +254,10 @@ impl Peer {
                 entries,
                 bulk,
             } => self.on_arriving(now, link, (entries, bulk), effects),
+            PeerInput::FoundRunning(peer) => {
+                self.on_io(now, Input::Found(peer), effects);
+                self.links.note_running(peer);
+            }
             PeerInput::FreeSpace { bytes } => self.on_free_space(now, bytes, effects),
             PeerInput::SetMemberProfile { group, profile } => {
                 self.with_group(now, group, effects, |group, out| {

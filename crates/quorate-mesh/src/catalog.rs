@@ -17,6 +17,7 @@ mod events;
 mod filter;
 pub(crate) mod fuzzing;
 mod message;
+mod overload;
 mod record;
 mod replica;
 mod rtt;

@@ -7,6 +7,7 @@
 //!     founder-<group id>          locked by the peer that may bootstrap the group
 //!     reminders-<group id>/       bootstrap guards: the data directories that hold the group
 //!     .sweep                      locked while records are added or removed
+//!     .start-<number>             locked by a `quorate up` while it starts
 //! ```
 //!
 //! This needs no network, no fixed port and no multicast, which many machines and all containers

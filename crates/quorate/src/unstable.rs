@@ -1,6 +1,9 @@
 //! Items that only Quorate's other crates use. This module has no stable API.
 
-use quorate_core::GenesisId;
+use std::path::PathBuf;
+
+use quorate_core::{GenesisId, NetworkId};
+use quorate_net::rendezvous::Rendezvous;
 use quorate_state::{
     collections::{
         Command, OpOutcome, Outcome, Raw,
@@ -35,6 +38,12 @@ pub fn limit_backlogs<M>(mut builder: GroupBuilder<M>, bytes: usize) -> GroupBui
 /// Returns true if the peer is a follower that still fetches entries that it has missed.
 pub fn is_replaying(status: &crate::GroupStatus) -> bool {
     status.is_replaying()
+}
+
+/// Returns the user's rendezvous directory for `network`, and creates it if it is missing.
+pub fn rendezvous_directory(network: &str) -> Option<PathBuf> {
+    let rendezvous = Rendezvous::open(None, NetworkId::from_name(network)).ok()?;
+    Some(rendezvous.path().to_owned())
 }
 
 /// Returns the machine's keys that `batch` changes.

@@ -24,6 +24,7 @@ mod read_only;
 mod recovery;
 mod role;
 mod safeguards;
+mod start_slot;
 mod tls;
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
@@ -55,6 +56,7 @@ use crate::{
 use discovery::JoinPolicy;
 use event_log::EventLog;
 pub(crate) use options::UpArgs;
+use start_slot::StartSlot;
 
 const RESTART: &str =
     "fix that cause and start the peer again; `quorate up --help` lists the options";
@@ -92,9 +94,11 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let backup = backup::prepare(&mut args)?;
     let capacity = capacity(&args)?;
     let (inputs, mut guard, listener) = prepare(&mut args, invitation)?;
-    // The files above may be pipes, and a signal must end a process that waits for one.
+    let slot = StartSlot::take(&inputs.name).await;
+    // A signal must end a process that waits for a slot, or for a file above that is a pipe.
     let mut signals = Signals::install_for_peer(&[])?;
     let network = build(&args, &inputs).await?;
+    let slot = slot.filter(StartSlot::is_needed);
     guard.local_token = inputs.local_token.open(&network);
     let (tls, http, mut given) = (inputs.tls, inputs.http, inputs.secret);
     if let Some(invitation) = &inputs.invitation {
@@ -105,6 +109,9 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
         }
     }
     let (group, secret, policy) = join(&args, &network, given).await?;
+    if let Some(slot) = slot {
+        slot.keep_while_joining(&group);
+    }
     let backup = backup::start(backup, &args, &network, &group, &secret).await?;
 
     let (stop, stopping) = watch::channel(false);

@@ -345,6 +345,8 @@ impl Links {
             known.answered = true;
         }
         let greeting = link.check(keys, keys.groups(), 0);
+        let peer = link.peer;
+        self.end_handshake(peer);
         self.refresh();
         greeting
     }
@@ -475,6 +477,7 @@ impl Links {
     /// Removes a link. Returns the member whose route it was, if any.
     pub(crate) fn down(&mut self, id: LinkId, now: Time, random: &mut Random) -> Option<Member> {
         let link = self.links.remove(&id)?;
+        self.end_handshake(link.peer);
         let routed = self.routes.get(&link.peer) == Some(&id);
         if routed {
             self.routes.remove(&link.peer);
@@ -508,7 +511,7 @@ impl Links {
         };
         let greeted = |link: &Link| link.peer == peer && link.incarnation.is_some();
         let answered = self.links.values().any(greeted);
-        let new = Known::new(now.after(wait), answered);
+        let new = Known::new(now.after(wait), self.known.len(), answered);
         self.known.entry(peer).or_insert(new).end_absence();
         self.refresh();
     }

@@ -27,13 +27,14 @@ use super::{
     Catalog,
     contacts::Contacts,
     message::Message,
+    overload::Overload,
     record::{PeerKeys, Stamp},
     replica::{Effect, Replica},
     session::Report,
     sessions::Sessions,
 };
 use crate::{
-    limits::{CATALOG_TICK, DEPARTURE_TIME, SESSION_INBOX},
+    limits::{CATALOG_TICK, DEPARTURE_TIME, JOINS_PER_TICK, SESSION_INBOX},
     mesh::{Incoming, lock},
 };
 
@@ -54,6 +55,7 @@ struct Task {
     neighbors: BTreeSet<PeerId>,
     sessions: Sessions,
     contacts: Contacts,
+    overload: Overload,
     /// The sessions that have failed since this peer last lost a neighbor.
     failures: u32,
     tick_at: Instant,
@@ -115,6 +117,7 @@ impl Task {
             neighbors: BTreeSet::new(),
             sessions: Sessions::new(catalog.clone(), reports),
             contacts: Contacts::new(now),
+            overload: Overload::new(now, random()),
             failures: 0,
             tick_at: now,
             catalog,
@@ -133,6 +136,7 @@ impl Task {
             self.inputs.push_back(Input::Timer(timer.remove()));
         }
         if self.tick_at <= now {
+            self.overload.note_tick(now - self.tick_at);
             self.tick_at = now + CATALOG_TICK;
             self.replica.expire(now);
             let idle = self.sessions.close_idle(&self.neighbors, now);
@@ -220,11 +224,13 @@ impl Task {
             0 => 0,
             _ => entries.values().filter(|it| it.is_live()).count().max(1),
         };
-        let pending = self.sessions.pending_dials(now);
+        let withheld = JOINS_PER_TICK - self.overload.allowed_joins(candidates.len(), now);
+        let pending = self.sessions.pending_dials(now) + withheld;
         let selected = self
             .contacts
             .select(&candidates, reached, pending, now, random);
         for peer in selected {
+            self.overload.note_join(now, random());
             if !self.sessions.has(peer) {
                 self.ensure_session(peer);
                 self.inputs.push_back(Input::Join(peer));

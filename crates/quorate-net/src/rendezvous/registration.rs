@@ -46,6 +46,15 @@ struct Shown {
     reminders: BTreeMap<GroupId, BootstrapGuard>,
 }
 
+/// The result of [`Own::look`].
+#[derive(Debug)]
+pub(super) enum Look {
+    /// This peer's record was missing, so the absence of others means nothing.
+    Restored,
+    Skipped,
+    Scanned(Vec<Found>),
+}
+
 impl Registration {
     pub(super) fn new(
         rendezvous: Rendezvous,
@@ -137,14 +146,17 @@ impl Drop for Registration {
 }
 
 impl Own {
-    /// Returns the running peers, or `None` if this peer's own record had to be restored.
-    pub(super) fn look(&self) -> Result<Option<Vec<Found>>, RendezvousError> {
+    /// Checks this peer's own record, and then reads the others if `scans` is true.
+    pub(super) fn look(&self, scans: bool) -> Result<Look, RendezvousError> {
         if self.put_back()? {
             let directory = self.rendezvous.dir.display();
             info!(%directory, "restored this peer's missing rendezvous record");
-            return Ok(None);
+            return Ok(Look::Restored);
         }
-        self.rendezvous.scan().map(Some)
+        if !scans {
+            return Ok(Look::Skipped);
+        }
+        self.rendezvous.scan().map(Look::Scanned)
     }
 
     /// Restores the record, and the directory if necessary. Returns true if the record was missing.

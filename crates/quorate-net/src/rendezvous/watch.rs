@@ -3,6 +3,9 @@
 //! The directory is polled, more often after a change. File notifications would report new and
 //! removed records, but not the lock that a dying process releases, so polling would be needed
 //! anyway.
+//!
+//! Every peer reads every record, so the pause between two scans grows with the number of records.
+//! A hundred peers would otherwise keep two cores busy with that alone.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -10,19 +13,22 @@ use quorate_core::PeerId;
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, spawn_blocking},
-    time::sleep,
+    time::{Instant, sleep},
 };
 use tracing::warn;
 
 use super::{
     Found, PeerRecord,
-    registration::{Own, Registration},
+    registration::{Look, Own, Registration},
 };
 use crate::limits::SIGHTINGS;
 
 /// The polling intervals after a change, and while nothing changes.
 const OFTEN: Duration = Duration::from_millis(100);
 const SELDOM: Duration = Duration::from_millis(500);
+
+/// The least pause between two scans, for each record: about a thousand times the cost of its read.
+const PAUSE_PER_RECORD: Duration = Duration::from_millis(20);
 
 /// The number of polls without a change after which the longer interval applies.
 const QUIET_LOOKS: u32 = 50;
@@ -78,9 +84,11 @@ impl Registration {
 async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
     let mut known: BTreeMap<PeerId, PeerRecord> = BTreeMap::new();
     let (mut quiet, mut fails) = (0, false);
+    let mut scan_at = Instant::now();
     loop {
+        let scans = Instant::now() >= scan_at;
         let looking = Arc::clone(&own);
-        let looked = spawn_blocking(move || looking.look()).await;
+        let looked = spawn_blocking(move || looking.look(scans)).await;
         // The runtime is shutting down.
         let Ok(looked) = looked else { return };
         let failed = looked.as_ref().err();
@@ -88,26 +96,35 @@ async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
             warn!(%error, "cannot read the rendezvous directory: keeping the known peers");
         }
         fails = failed.is_some();
-        let Ok(Some(seen)) = looked else {
-            // Keep the known peers: an unreadable or recreated directory says nothing about them.
-            // Poll often, because a peer that starts once the directory is usable again must find
-            // this record before it concludes that it is alone.
-            quiet = 0;
-            sleep(OFTEN).await;
-            continue;
+        let news = match looked {
+            Ok(Look::Scanned(seen)) => {
+                scan_at = Instant::now() + PAUSE_PER_RECORD * seen.len() as u32;
+                compare(&mut known, seen, own.peer)
+            }
+            Ok(Look::Skipped) => Vec::new(),
+            Ok(Look::Restored) | Err(_) => {
+                // Keep the known peers: an unreadable or recreated directory says nothing about
+                // them. Poll often, because a peer that starts once the directory is usable again
+                // must find this record before it concludes that it is alone.
+                quiet = 0;
+                sleep(OFTEN).await;
+                continue;
+            }
         };
-        let news = compare(&mut known, seen, own.peer);
         quiet = if news.is_empty() { quiet + 1 } else { 0 };
         for event in news {
             if tell.send(event).await.is_err() {
                 return;
             }
         }
-        sleep(if quiet < QUIET_LOOKS { OFTEN } else { SELDOM }).await;
+        let least = if quiet < QUIET_LOOKS { OFTEN } else { SELDOM };
+        let until_scan = scan_at.saturating_duration_since(Instant::now());
+        sleep(until_scan.clamp(least, SELDOM)).await;
     }
 }
 
-/// Updates `known`, and returns the changes.
+/// Updates `known`, and returns the changes. The peers that have run longest come first, because
+/// they are the most likely to have a group.
 pub(crate) fn compare(
     known: &mut BTreeMap<PeerId, PeerRecord>,
     seen: Vec<Found>,
@@ -122,15 +139,15 @@ pub(crate) fn compare(
         .keys()
         .filter(|peer| !seen.contains_key(peer))
         .map(|peer| DiscoveryEvent::Lost(*peer));
-    let found = seen
-        .iter()
-        .filter(|(peer, record)| known.get(peer) != Some(record))
-        .map(|(peer, record)| {
-            DiscoveryEvent::Found(Found {
-                peer: *peer,
-                card: record.clone(),
-            })
-        });
+    let mut changed = Vec::from_iter(&seen);
+    changed.retain(|(peer, record)| known.get(peer) != Some(record));
+    changed.sort_by_key(|(_, record)| (record.started, record.pid));
+    let found = changed.into_iter().map(|(peer, record)| {
+        DiscoveryEvent::Found(Found {
+            peer: *peer,
+            card: record.clone(),
+        })
+    });
     let news = lost.chain(found).collect();
     *known = seen;
     news
@@ -148,6 +165,17 @@ mod tests {
                 ..PeerRecord::default()
             },
         }
+    }
+
+    #[test]
+    fn the_oldest_peers_are_reported_first() {
+        let mut newest = found(1, 1);
+        newest.card.started = 1;
+        let seen = vec![newest.clone(), found(2, 8), found(3, 7)];
+        assert_eq!(
+            compare(&mut BTreeMap::new(), seen, PeerId([9; 32])),
+            [found(3, 7), found(2, 8), newest].map(DiscoveryEvent::Found)
+        );
     }
 
     #[test]

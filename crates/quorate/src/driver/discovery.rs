@@ -21,6 +21,7 @@ mod tests;
 use std::{collections::BTreeMap, future::pending, path::PathBuf, sync::Arc};
 
 use chrono::{DateTime, Utc};
+use futures::FutureExt as _;
 use quorate_core::{Event, GenesisId, GroupId, Input, LinkId, PeerId};
 use quorate_net::{
     Address, AnyTransport, Transport,
@@ -143,6 +144,11 @@ impl Discovery {
 
     pub(super) fn rendezvous(&self) -> Option<&Rendezvous> {
         Some(&self.local.as_ref()?.place.as_ref()?.0)
+    }
+
+    /// Returns true if `peer` holds the lock on its record in the rendezvous directory.
+    pub(super) fn is_running_here(&self, peer: PeerId) -> bool {
+        self.rendezvous().is_some() && self.addresses.get(peer, Source::Rendezvous).is_some()
     }
 
     /// Takes an event of the core. Returns false for a refusal that repeats the last one.
@@ -302,27 +308,35 @@ impl Discovery {
 
     /// Applies what the sources have reported, and saves the address book if it has changed.
     pub(super) fn take_updates(&mut self) {
-        match self.discovered.take() {
-            Some(DiscoveryEvent::Found(found)) if found.card.is_mesh_only() => {
+        // Dials are paced by the number of known peers, so the events of a scan are taken together.
+        while let Some(event) = self.discovered.take() {
+            self.on_local_event(event);
+            let local = self.local.as_mut();
+            self.discovered = local.and_then(|local| local.events.recv().now_or_never()?);
+        }
+        self.take_source_updates();
+        self.peer_exchange.keep();
+    }
+
+    fn on_local_event(&mut self, event: DiscoveryEvent) {
+        match event {
+            DiscoveryEvent::Found(found) if found.card.is_mesh_only() => {
                 self.set_mesh_only(found.peer, Some(found.card.addresses));
             }
-            Some(DiscoveryEvent::Found(found)) => {
+            DiscoveryEvent::Found(found) => {
                 self.peer_exchange.discovered(found.peer);
                 self.set_addresses(found.peer, Source::Rendezvous, found.card.addresses);
                 // The record is the peer's own announcement, and it is removed when the peer stops.
                 self.remove_addresses(found.peer, &EXCHANGED);
                 self.remove_addresses(found.peer, &[Source::Catalog]);
             }
-            Some(DiscoveryEvent::Lost(peer)) => {
+            DiscoveryEvent::Lost(peer) => {
                 self.set_mesh_only(peer, None);
                 if self.peer_exchange.lost(peer) {
                     self.remove_addresses(peer, &[Source::Rendezvous]);
                 }
             }
-            None => {}
         }
-        self.take_source_updates();
-        self.peer_exchange.keep();
     }
 
     pub(super) fn take_request(&mut self, request: DiscoveryRequest) {

@@ -106,7 +106,12 @@ impl Driver {
         for _ in 0..self.done.len() {
             if let Some(input) = self.done.pop_front() {
                 any = true;
-                self.step(now, input);
+                match input {
+                    Input::Found(peer) if self.discovery.is_running_here(peer) => {
+                        self.step(now, PeerInput::FoundRunning(peer));
+                    }
+                    input => self.step(now, input),
+                }
             }
         }
         any |= self.work(until);

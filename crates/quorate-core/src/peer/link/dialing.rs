@@ -5,6 +5,8 @@
 //! Three rules therefore slow down every dial on which no quorum depends:
 //!
 //! - A peer has only [`PACED_DIALS`] of them in progress, so they follow the rate of its link.
+//!   A dial to a peer that runs on this machine is in progress until that peer answers. If more
+//!   dials began whenever some were slow, a hundred local peers would never settle.
 //! - A peer waits before a dial that the other side is expected to make.
 //! - The backoff for such a dial is a quarter of the absence, and all peers that have long been
 //!   absent share one backoff. A hundred dead peers then cost as much as one.
@@ -41,6 +43,9 @@ const RARE_WAIT: Duration = Duration::from_millis(500);
 /// The shortest wait of a late dial per known peer: one handshake at 256 kbit/s beside a restore.
 const LATE_WAIT_PER_PEER: Duration = Duration::from_secs(2);
 
+/// The wait per known peer after a timeout on this machine: about ten times a handshake's work.
+const OVERLOAD_WAIT_PER_PEER: Duration = Duration::from_millis(100);
+
 /// The longest backoff, and half of the longest wait.
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
@@ -51,6 +56,8 @@ const LONG_ABSENCE: Duration = Duration::from_secs(15);
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Known {
     pub(super) need: Need,
+    /// The number of peers that were known before this one. It orders the first dials.
+    position: usize,
     /// The start of the dial in progress.
     dialed_at: Option<Time>,
     /// The end of the short backoff, which applies to every need.
@@ -66,13 +73,16 @@ pub(super) struct Known {
     pub(super) is_released: bool,
     /// Whether the peer has sent a `Hello`, or a dial has failed, since its address became known.
     pub(super) answered: bool,
+    /// Whether the peer is known to be running on this machine.
+    is_running: bool,
 }
 
 impl Known {
-    pub(super) fn new(dial_at: Time, answered: bool) -> Self {
+    pub(super) fn new(dial_at: Time, position: usize, answered: bool) -> Self {
         Self {
             need: Need::None,
             dialed_at: None,
+            position,
             dial_at,
             pause: FIRST_BACKOFF,
             waits_until: Time(0),
@@ -80,6 +90,7 @@ impl Known {
             is_queued: false,
             is_released: false,
             answered,
+            is_running: false,
         }
     }
 
@@ -112,7 +123,10 @@ impl Links {
         let count = self.known.len();
         for (peer, known) in &mut self.known {
             let before = std::mem::replace(&mut known.need, need_of(*peer));
-            if known.need <= before {
+            // A joiner that has found its leader would otherwise go on to dial all other peers.
+            let has_become_late =
+                known.need == Need::Late && before > Need::Late && count > FEW_PEERS;
+            if known.need <= before && !has_become_late {
                 continue;
             }
             let wait = match known.need {
@@ -125,7 +139,10 @@ impl Links {
                 true => Time(0),
                 false => now.after(draw(wait * 2, random)),
             };
-            (known.absent_since, known.is_released) = (None, false);
+            if !has_become_late {
+                known.absent_since = None;
+                known.is_released = false;
+            }
         }
         self.refresh();
     }
@@ -136,13 +153,24 @@ impl Links {
         let has_many = self.known.len() > FEW_PEERS;
         let is_paced = |known: &Known| has_many && known.need != Need::Now;
         let dials = self.known.values().filter(|it| is_paced(it));
-        let ends = dials.filter_map(|it| Some(it.dialed_at?.after(dial_time)));
+        let time_for = |known: &Known| {
+            if known.is_running {
+                HANDSHAKE_TIMEOUT
+            } else {
+                dial_time
+            }
+        };
+        let ends = dials.filter_map(|known| Some(known.dialed_at?.after(time_for(known))));
+        let ends = ends.chain(self.local_handshake_ends());
         let mut ends = Vec::from_iter(ends.filter(|end| *end > now));
         let waiting = self.known.iter_mut();
         let waiting = waiting.filter(|(peer, it)| it.due_at() <= now && !linked.contains(peer));
         let mut waiting = Vec::from_iter(waiting);
         // Dead peers must not keep the turn from a peer that has waited longer.
-        waiting.sort_by_key(|(_, it)| (it.need < Need::Soon, it.answered, it.dial_at));
+        waiting.sort_by_key(|(_, known)| {
+            let retry_at = known.answered.then_some(known.dial_at);
+            (known.need < Need::Soon, retry_at, known.position)
+        });
         let mut due = Vec::new();
         for (peer, known) in waiting {
             let absence = known
@@ -160,13 +188,37 @@ impl Links {
             if is_long_absent {
                 self.shared_backoff = now.after(long_backoff(absence));
             }
-            ends.extend(is_paced(known).then(|| now.after(dial_time)));
+            ends.extend(is_paced(known).then(|| now.after(time_for(known))));
             known.dialed_at = Some(now);
             due.push(*peer);
         }
         self.dequeue_at = ends.into_iter().min().unwrap_or(now);
         self.refresh();
         due
+    }
+
+    pub(crate) fn note_running(&mut self, peer: PeerId) {
+        if let Some(known) = self.known.get_mut(&peer) {
+            known.is_running = true;
+        }
+    }
+
+    /// Returns the timeouts of the dialed links to running peers that have sent no `Hello`.
+    fn local_handshake_ends(&self) -> impl Iterator<Item = Time> {
+        let is_running = |peer| self.known.get(peer).is_some_and(|known| known.is_running);
+        self.links
+            .values()
+            .filter(move |link| {
+                link.tls.dialed && link.incarnation.is_none() && is_running(&link.peer)
+            })
+            .map(|link| link.up_at.after(HANDSHAKE_TIMEOUT))
+    }
+
+    /// Gives a queued dial its turn, if it may have waited for a handshake with `peer`.
+    pub(super) fn end_handshake(&mut self, peer: PeerId) {
+        if self.known.get(&peer).is_some_and(|known| known.is_running) {
+            self.dequeue_at = Time(0);
+        }
     }
 
     /// Records that a dial has succeeded or failed, which gives a queued one its turn.
@@ -179,13 +231,18 @@ impl Links {
     /// Schedules another attempt after a failed dial.
     ///
     /// The short backoff counts from the start of that dial. A dial that timed out is thus repeated
-    /// at once, and a network that returns never waits for a backoff.
+    /// at once, and a network that returns never waits for a backoff. No network fails within one
+    /// machine, so there a timeout among many peers means overload, and the next dial waits.
     pub(crate) fn dial_failed(&mut self, peer: PeerId, now: Time, random: &mut Random) {
         let began = self.known.get(&peer).and_then(|known| known.dialed_at);
         self.end_dial(peer, now);
         self.dial_later(peer, now, MAX_BACKOFF, random);
+        let others = self.known.len().saturating_sub(FEW_PEERS) as u32;
         if let (Some(known), Some(began)) = (self.known.get_mut(&peer), began) {
             known.dial_at = began.after(known.dial_at.since(now)).max(now);
+            if known.is_running && others > 0 && now.since(began) >= MAX_BACKOFF {
+                known.dial_at = now.after(draw(OVERLOAD_WAIT_PER_PEER * others, random));
+            }
         }
         self.refresh();
     }

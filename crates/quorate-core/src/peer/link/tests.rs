@@ -316,3 +316,39 @@ fn a_dial_that_timed_out_is_repeated_at_once_and_a_refused_one_backs_off() {
         }
     }
 }
+
+#[test]
+fn slow_peers_of_this_machine_are_dialed_two_at_a_time_in_the_order_of_their_discovery() {
+    let groups = [("red", 1, "map")];
+    let mut side = Side::new(8, &groups);
+    let peer = |number| PeerId([number; 32]);
+    let second = |seconds| Time(0).after(Duration::from_secs(seconds));
+    for number in [3, 9, 2, 10, 11, 12, 13] {
+        side.links.found(peer(number), Time(0));
+        side.links.note_running(peer(number));
+    }
+    side.links
+        .set_needs(Time(9), |_| Need::Soon, &mut Random::new(1, peer(8)));
+    assert_eq!(side.links.due(second(1)), [peer(3), peer(9)]);
+    assert_eq!(side.links.due(second(3)), []);
+
+    let mut other = Side::new(3, &groups);
+    side.up(3, true);
+    other.up(8, false);
+    assert_eq!(side.links.due(second(4)), []);
+    assert_eq!(side.hear(other.said()), Ok(1));
+    assert!(side.links.deadline() <= second(4));
+    assert_eq!(side.links.due(second(4)), [peer(2)]);
+
+    side.links
+        .dial_failed(peer(9), second(6), &mut Random::new(1, peer(8)));
+    assert!(side.links.known[&peer(9)].due_at() > second(6));
+}
+
+#[test]
+fn the_end_of_a_search_postpones_its_remaining_dials() {
+    let (mut links, mut random) = among_ten(Need::Soon);
+    assert_eq!(links.due(Time(0)).len(), 3);
+    links.set_needs(Time(1), |_| Need::Late, &mut random);
+    assert!(links.deadline().since(Time(0)) >= Duration::from_secs(20));
+}

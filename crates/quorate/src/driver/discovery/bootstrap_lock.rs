@@ -37,6 +37,10 @@ use crate::{
 /// The polling interval for the lock, which equals that of peer discovery.
 const LOOK: Duration = Duration::from_millis(100);
 
+/// The interval for each known peer. Those may poll too, and a hundred would keep a core busy.
+const LOOK_PER_PEER: Duration = Duration::from_millis(20);
+const LONGEST_LOOK: Duration = Duration::from_secs(2);
+
 /// Starts a task that polls for the bootstrap lock, and notifies the driver once it holds the lock.
 pub(in crate::driver) fn seek(
     rendezvous: &Rendezvous,
@@ -101,8 +105,10 @@ async fn wait(
             // The runtime is shutting down.
             Err(_) => return None,
         }
+        let peers = status.borrow().peers.len() as u32;
+        let pause = LOOK.max(LOOK_PER_PEER * peers).min(LONGEST_LOOK);
         // An error from `wait_for` means that the driver has stopped.
-        if timeout(LOOK, status.wait_for(over)).await.is_ok() {
+        if timeout(pause, status.wait_for(over)).await.is_ok() {
             return None;
         }
     }
