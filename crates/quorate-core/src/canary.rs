@@ -139,6 +139,14 @@ pub enum Bug {
     UntrustedParent,
     /// The leader gives a learner one of its own descendants as its parent.
     ParentCycle,
+    /// A stuck member keeps its children in the replication tree.
+    StuckParentKept,
+    /// A voter is replaced only if it is silent, and not if it is stuck.
+    StuckVoterKept,
+    /// A stuck voter counts for the failures that the group survives.
+    StuckVoterCounted,
+    /// A group whose quorum needs a stuck voter claims to be available.
+    BlockedWritesHidden,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -245,6 +253,10 @@ impl Bug {
             Self::RelayedLogUnchecked,
             Self::UntrustedParent,
             Self::ParentCycle,
+            Self::StuckParentKept,
+            Self::StuckVoterKept,
+            Self::StuckVoterCounted,
+            Self::BlockedWritesHidden,
         ])
     }
 

@@ -367,6 +367,9 @@ pub struct MemberStatus {
     /// Whether this learner is not promoted because it has failed to connect to a voter or to
     /// another learner. `learner` is then `None`.
     pub lacks_links: bool,
+    /// The member that keeps this learner from taking the vote of a worse voter. That member is an
+    /// unhealthy voter, has not connected, or runs or holds a release before 0.1.3.
+    pub swap_blocker: Option<PeerId>,
     /// The number of committed entries that the member has not acknowledged, if the leader knows.
     pub lag: Option<u64>,
     /// The rates of a member that cannot catch up with the writes. Only the leader knows them.

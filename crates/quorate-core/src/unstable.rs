@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 pub use crate::canary::part::PartBug;
 pub use crate::group::view::{
-    are_writes_blocked, has_unchecked_entries, is_lagging, leader_commit, outrun_member, parent,
-    stuck_members, tunnel,
+    are_writes_blocked, has_slow_writes, has_unchecked_entries, is_lagging, leader_commit,
+    outrun_member, parent, stuck_members, tunnel,
 };
 use crate::id::Member;
 pub use crate::invariant::BrokenInvariant;

@@ -45,7 +45,7 @@ pub use control_frame::{decode_control, decode_control_into, encode_control};
 pub(crate) use extension::Extension;
 pub(crate) use fragment::{Fragment, FragmentContent, FragmentHash};
 pub use log_fetch::{LogFetch, LogReply, LogRequest};
-pub(crate) use membership::{MemberMessage, Report, Row};
+pub(crate) use membership::{BlockedSwap, MemberMessage, Report, Row};
 pub(crate) use placement::{
     DIRECTORY_ENTRIES, DirectoryEntry, LISTED_PEERS, PlacementMessage, Requested, Tolerance,
 };

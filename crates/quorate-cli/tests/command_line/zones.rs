@@ -99,3 +99,25 @@ fn a_voter_priority_takes_the_vote_of_a_voter_unless_only_that_has_a_data_direct
         (votes(&durable) && preferred.iter().filter(|it| votes(it)).count() == 2).then_some(())
     });
 }
+
+#[test]
+fn members_names_the_member_that_blocks_a_swap() {
+    let world = World::new();
+    let voter = world.up(&["--voters", "1", "--hold-upgrade", "0.1.2"]);
+    voter.wait_ready();
+    let learner = world.up(&[
+        "--voters",
+        "1",
+        "--bootstrap",
+        "join",
+        "--voter-priority",
+        "10",
+    ]);
+    let id = voter.status()["peer"].as_str().unwrap()[..10].to_owned();
+    eventually("the reason", || {
+        let ran = world.run(&["members", "--http", &learner.http.to_string()]);
+        ran.out
+            .contains(&format!("gets a vote once member {id}"))
+            .then_some(())
+    });
+}

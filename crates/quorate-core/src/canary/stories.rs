@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 82] = [
+static CATALOG: [Description; 86] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -508,5 +508,25 @@ static CATALOG: [Description; 82] = [
         Bug::ParentCycle,
         "parent-cycle",
         "The leader gives a learner one of its own descendants as its parent.",
+    ),
+    own(
+        Bug::StuckParentKept,
+        "stuck-parent-kept",
+        "A stuck member keeps its children in the replication tree.",
+    ),
+    own(
+        Bug::StuckVoterKept,
+        "stuck-voter-kept",
+        "A voter is replaced only if it is silent, and not if it is stuck.",
+    ),
+    own(
+        Bug::StuckVoterCounted,
+        "stuck-voter-counted",
+        "A stuck voter counts for the failures that the group survives.",
+    ),
+    own(
+        Bug::BlockedWritesHidden,
+        "blocked-writes-hidden",
+        "A group whose quorum needs a stuck voter claims to be available.",
     ),
 ];

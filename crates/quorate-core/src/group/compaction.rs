@@ -139,7 +139,10 @@ impl Group {
             self.checkpoints.is_writing() || (hopeful && self.checkpoints.awaits_retry())
         };
         let throttled = helps && self.is_low_on_space();
+        let is_disk_the_limit = self.free_space == Some(free);
+        let has_failed = self.checkpoints.failures() > 0;
         if let Some(raft) = &mut self.raft {
+            raft.set_compaction_blocked(throttled && is_disk_the_limit && has_failed);
             raft.limit_appends(if throttled { 0 } else { (free / 4).max(1) });
         }
     }

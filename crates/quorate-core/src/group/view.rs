@@ -284,7 +284,7 @@ impl<'a> GroupView<'a> {
 
     /// Returns true if the disk has no space for pending writes.
     pub fn lacks_space(&self) -> bool {
-        self.raft().is_some_and(Raft::is_short_of_space)
+        self.raft().is_some_and(Raft::reports_full_disk)
     }
 
     fn raft(&self) -> Option<&'a Raft> {
@@ -301,6 +301,11 @@ pub fn leader_commit(view: &GroupView<'_>) -> Index {
 /// Returns true if this peer has lacked a committed entry for several seconds.
 pub fn is_lagging(view: &GroupView<'_>) -> bool {
     view.raft().is_some_and(Raft::is_lagging)
+}
+
+/// Returns true if this follower's writes wait for the leader's answer for several seconds.
+pub fn has_slow_writes(view: &GroupView<'_>) -> bool {
+    view.raft().is_some_and(Raft::has_slow_writes)
 }
 
 /// On the leader: returns the rates of `member` if it cannot catch up with the writes.

@@ -18,9 +18,10 @@
 //! store keeps the floor across restarts.
 //!
 //! **Full disk.** Pending writes are delayed and not lost, so nothing is rolled back. Acks and
-//! votes that depend on such a write keep waiting.
+//! votes that depend on such a write keep waiting. A full disk can thus prevent every election, so
+//! a voter without a leader reports its full disk to all linked peers.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::{Raft, role::Cause};
 use crate::{
@@ -28,13 +29,18 @@ use crate::{
     cursor::{Cursor, Index},
     disk_op::{DiskId, DiskWrite},
     event::Role,
+    id::{Member, PeerId},
     outbox::Outbox,
     time::Time,
+    wire::PlacementMessage,
 };
 
 /// The election timeouts between two transfers that a slow disk causes: 30 s on a LAN. A leader
 /// that cannot transfer steps down after its disk has hung for as long.
 const SLOW_DISK_TIMEOUTS: u32 = 64;
+
+/// How long a voter's report of a full disk counts: several times its interval.
+const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 
 /// The disk conditions that restrict this peer.
 #[derive(Clone, Hash, Debug)]
@@ -45,6 +51,10 @@ pub(super) struct Disk {
     full: bool,
     /// The most bytes of pending appends that the free space allows.
     append_limit: u64,
+    /// Whether appends wait for a compaction whose checkpoint has failed on a nearly full disk.
+    is_compaction_blocked: bool,
+    /// The voters that have reported a full disk while no leader was known, each with the time.
+    full_voters: BTreeMap<PeerId, Time>,
     /// On a leader: its oldest pending write, and when that write was first seen to be the oldest.
     oldest: Option<(DiskId, Time)>,
     /// On a leader: a commit index that was ahead of its durable log, and when that was seen.
@@ -59,6 +69,8 @@ impl Disk {
             vote_floor,
             full: false,
             append_limit: u64::MAX,
+            is_compaction_blocked: false,
+            full_voters: BTreeMap::new(),
             oldest: None,
             lag: None,
             next_transfer_at: Time(0),
@@ -81,9 +93,37 @@ impl Raft {
         self.disk.vote_floor
     }
 
-    /// Returns true while writes are waiting for disk space.
-    pub(crate) fn is_short_of_space(&self) -> bool {
-        self.disk.full
+    /// Returns true while this peer refuses entries for lack of space. That can begin before any
+    /// write to the log fails.
+    pub(crate) fn reports_full_disk(&self) -> bool {
+        self.disk.full || self.disk.is_compaction_blocked
+    }
+
+    pub(crate) fn set_compaction_blocked(&mut self, is_blocked: bool) {
+        self.disk.is_compaction_blocked = is_blocked;
+    }
+
+    /// Without a leader: reports this voter's full disk, and forgets the others' old reports.
+    pub(crate) fn exchange_full_disks(&mut self, now: Time, out: &mut Outbox) {
+        let reports = &mut self.disk.full_voters;
+        reports.retain(|_, reported_at| now.since(*reported_at) < REPORT_LIFETIME);
+        if self.disk.full && self.configurations.latest().1.is_voter(self.me) {
+            reports.insert(self.me.peer, now);
+            for peer in self.peers.linked() {
+                out.place(*peer, PlacementMessage::FullDisk);
+            }
+        }
+    }
+
+    pub(super) fn note_full_voter(&mut self, now: Time, from: Member) {
+        if self.leader().is_none() && self.configurations.latest().1.is_voter(from) {
+            self.disk.full_voters.insert(from.peer, now);
+        }
+    }
+
+    /// Without a leader: returns the voters that report a full disk.
+    pub(super) fn full_voters(&self) -> impl Iterator<Item = PeerId> {
+        self.disk.full_voters.keys().copied()
     }
 
     /// Limits the bytes of pending appends. Zero stops appends.

@@ -182,11 +182,12 @@ impl Raft {
         }
     }
 
-    /// On the leader: records that a follower's disk is full.
+    /// Records that a member's disk is full.
     pub(super) fn on_full_disk(&mut self, now: Time, from: Member) {
         if let Some(progress) = self.role.progress_mut(from) {
             progress.judgement.full_at = Some(now);
         }
+        self.note_full_voter(now, from);
     }
 
     /// On the leader: returns the reason why `member`, which may be this peer, is stuck.
@@ -200,9 +201,21 @@ impl Raft {
         (waited > LATE + GRACE).then_some(StuckReason::Lagging)
     }
 
+    /// As [`Self::stuck`], but only for a member that still answers. A member with a full disk may
+    /// be unable to store the term, and then sends its reports but no acks.
+    pub(super) fn reported_stuck(&self, now: Time, member: Member) -> Option<StuckReason> {
+        let reason = self.stuck(now, member)?;
+        let answers = member == self.me || self.reaches(now, member);
+        (answers || reason == StuckReason::FullDisk).then_some(reason)
+    }
+
     /// Returns the stuck members that this peer knows of: all on the leader, and the voters
-    /// elsewhere.
+    /// elsewhere. Without a leader, only the voters' own reports are known.
     pub(crate) fn stuck_members(&self) -> Vec<(PeerId, StuckReason)> {
+        if self.leader().is_none() {
+            let full = self.full_voters();
+            return full.map(|peer| (peer, StuckReason::FullDisk)).collect();
+        }
         let voters = self.tolerance().map(|tolerance| tolerance.stuck.clone());
         let mut stuck = voters.unwrap_or_default();
         let followers = self.role.leader().map(|leader| leader.followers.iter());

@@ -33,6 +33,7 @@
 //! cover the entries that are not yet applied. So duplicates are appended unchecked, and are
 //! detected only when they are applied.
 
+mod delay;
 pub(crate) mod outcome;
 pub(crate) mod queue;
 
@@ -222,6 +223,11 @@ impl Raft {
         let term = self.hard_state.term();
         let index = self.append_own(vec![Entry { term, body }], out);
         Some(Cursor::new(term, index))
+    }
+
+    /// Returns true if this follower's writes wait for the leader's answer for several seconds.
+    pub(crate) fn has_slow_writes(&self) -> bool {
+        !self.is_leader() && self.proposals.are_slow()
     }
 
     /// Returns the number of pending proposals and reads.

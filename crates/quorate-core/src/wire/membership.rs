@@ -18,8 +18,9 @@
 //! zone, the voter priority and flags follow them, unless all are defaults. The flags are 1 for a
 //! peer in memory, 2 if it declines children, and 4 if it turns the replication tree off.
 //!
-//! If a member is stuck, a report ends with four bits for each row, the low ones first: 0, or the
-//! reason. Whole bytes would not fit into a frame.
+//! If a member is stuck or a swap is blocked, a report continues with four bits for each row, the
+//! low ones first: 0, or the reason why the member is stuck. Whole bytes would not fit into a
+//! frame. The two keys of a [`BlockedSwap`] follow.
 //!
 //! [`super::placement`] has the kinds from 7 to 11 and 13, and [`super::tree`] has kind 12.
 
@@ -50,12 +51,14 @@ const DIGEST: u8 = 6;
 pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=placement::FULL_DISK;
 
 const ROW_BYTES: usize = 13;
+const SWAP_BYTES: usize = 16;
 const REACHABLE: u8 = 0x80;
 const OUTDATED: u8 = 0x40;
 const LACKS_LINKS: u8 = 0x20;
 
 const MOST_ROWS: usize = limits::LEARNERS + 2 * limits::VOTERS;
-const _: () = assert!(128 + ROW_BYTES * MOST_ROWS + MOST_ROWS / 2 <= limits::CONTROL_FRAME);
+const _: () =
+    assert!(128 + ROW_BYTES * MOST_ROWS + MOST_ROWS / 2 + SWAP_BYTES <= limits::CONTROL_FRAME);
 
 /// The changes, in the order of their codes.
 const CHANGES: [MemberChange; 3] = [
@@ -125,6 +128,14 @@ pub(crate) enum MemberMessage {
 pub(crate) struct Report {
     pub(crate) target_voters: usize,
     pub(crate) rows: Vec<Row>,
+    pub(crate) blocked_swap: Option<BlockedSwap>,
+}
+
+/// A learner that should vote, and the member that prevents the swap. Both are keys of rows.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct BlockedSwap {
+    pub(crate) learner: [u8; 8],
+    pub(crate) blocker: [u8; 8],
 }
 
 /// The leader's view of one member.
@@ -375,10 +386,14 @@ fn put_report(out: &mut Vec<u8>, report: &Report) {
         out.push(reason | flags | flag(row.lacks_links, LACKS_LINKS));
         out.extend_from_slice(&row.lag.to_le_bytes());
     }
-    if report.rows.iter().any(|row| row.stuck.is_some()) {
+    if report.blocked_swap.is_some() || report.rows.iter().any(|row| row.stuck.is_some()) {
         let code = |row: Option<&Row>| row.and_then(|row| row.stuck).map_or(0, stuck_code);
         let pairs = report.rows.chunks(2);
         out.extend(pairs.map(|pair| code(pair.first()) | code(pair.get(1)) << 4));
+    }
+    if let Some(swap) = report.blocked_swap {
+        out.extend(swap.learner);
+        out.extend(swap.blocker);
     }
 }
 
@@ -409,9 +424,17 @@ fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
             }
         }
     }
+    let mut blocked_swap = None;
+    if reader.remaining() >= SWAP_BYTES {
+        blocked_swap = Some(BlockedSwap {
+            learner: reader.array()?,
+            blocker: reader.array()?,
+        });
+    }
     Ok(Report {
         target_voters,
         rows,
+        blocked_swap,
     })
 }
 

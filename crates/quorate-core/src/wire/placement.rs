@@ -59,7 +59,8 @@ pub(crate) enum PlacementMessage {
     Tolerance(Term, Tolerance),
     /// The group has no room for the receiver.
     Full,
-    /// A follower's answer to a heartbeat while it has no space for entries.
+    /// A follower's answer to a heartbeat while it has no space for entries. A voter without a
+    /// leader sends it to all linked peers.
     FullDisk,
 }
 

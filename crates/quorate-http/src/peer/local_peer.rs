@@ -137,8 +137,8 @@ impl LocalPeer {
     /// Says why a watch should move to another peer, if it should.
     pub(crate) fn why_not_following(&self) -> Option<String> {
         match self.group.status().stall()?.cause {
-            // A restore ends with a difference, and blocked writes are the same at every peer.
-            StallReason::CatchingUp { .. } | StallReason::StuckVoters => None,
+            // This peer still has every change.
+            StallReason::StuckVoters | StallReason::SlowWrites => None,
             _ => self.why(),
         }
     }

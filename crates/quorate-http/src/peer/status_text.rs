@@ -73,8 +73,8 @@ pub(crate) fn behind(status: &GroupStatus) -> Option<String> {
 }
 
 fn is_local(cause: &StallReason) -> bool {
-    use StallReason::{CatchingUp, FullDisk, Lagging};
-    matches!(cause, CatchingUp { .. } | FullDisk | Lagging)
+    use StallReason::{CatchingUp, FullDisk, Lagging, SlowWrites};
+    matches!(cause, CatchingUp { .. } | FullDisk | Lagging | SlowWrites)
 }
 
 /// Says what is wrong with the disk of a peer's log, if anything is.

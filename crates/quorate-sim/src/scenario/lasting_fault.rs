@@ -21,6 +21,10 @@ pub(crate) enum LastingKind {
     ThinDownlink,
     /// The member keeps up, but cannot pass the entries on.
     ThinUplink,
+    /// The member sends, and receives nothing.
+    NoDownlink,
+    /// The member receives, and sends nothing.
+    NoUplink,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,11 +37,13 @@ pub(crate) enum Victim {
     Learner,
 }
 
-pub(crate) const KINDS: [(LastingKind, &str); 4] = [
+pub(crate) const KINDS: [(LastingKind, &str); 6] = [
     (LastingKind::FullDisk, "full-disk"),
     (LastingKind::SlowDisk, "slow-disk"),
     (LastingKind::ThinDownlink, "thin-downlink"),
     (LastingKind::ThinUplink, "thin-uplink"),
+    (LastingKind::NoDownlink, "no-downlink"),
+    (LastingKind::NoUplink, "no-uplink"),
 ];
 
 const VICTIMS: [(Victim, &str); 4] = [

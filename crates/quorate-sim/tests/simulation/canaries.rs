@@ -55,6 +55,8 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
         (Bug::RelayedLogUnchecked, "promoted-after-check"),
         (Bug::UntrustedParent, "parent-is-trusted"),
         (Bug::ParentCycle, "tree-is-steady"),
+        (Bug::StuckParentKept, "trouble-is-own"),
+        (Bug::StuckVoterKept, "stuck-voter-replaced"),
     ] {
         let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).unwrap();
         assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());

@@ -230,7 +230,6 @@ impl Meter {
         gauges.has_leader.set(i64::from(view.leader.is_some()));
         gauges.voters.set(number(voters.len()));
         gauges.connected_voters.set(number(connected));
-        gauges.disk_full.set(i64::from(view.lacks_space()));
         let conflicts = view.reported_conflicts().count();
         gauges.conflicts.set(number(conflicts));
         gauges.term.set(number(view.ballot.term.0));
@@ -252,6 +251,10 @@ impl Meter {
         self.show_tolerance(view);
         self.commit.flush();
         self.apply.flush();
+    }
+
+    pub(crate) fn show_full_disk(&self, is_full: bool) {
+        self.gauges.disk_full.set(i64::from(is_full));
     }
 
     fn show_tolerance(&mut self, view: &GroupView<'_>) {

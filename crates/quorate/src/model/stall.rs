@@ -47,6 +47,10 @@ pub struct Stall {
     /// Whether another history of the group is reachable.
     conflict: bool,
     stepped_aside: bool,
+    /// Whether the peer of [`StallReason::HistoryElsewhere`] is running.
+    is_holder_running: bool,
+    /// Whether every voter but the leader lags, and there are several.
+    do_all_followers_lag: bool,
     /// The reason why a catch-up will not end by itself, if there is one.
     obstacle: Option<Obstacle>,
     /// The bytes that a restore has fetched, and those of its snapshot.
@@ -218,11 +222,17 @@ pub enum StallReason {
     FullDisk,
     /// The group has a leader, but this peer is several seconds behind it.
     Lagging,
+    /// Writes through this peer wait for the leader for several seconds, as behind a thin uplink.
+    /// Linearizable reads continue.
+    SlowWrites,
 }
 
 /// The message for [`StallReason::EarlierLifeOver`].
 const INCARNATION_ENDED: &str =
     "this peer's previous incarnation has ended, and no peer to join has been discovered";
+
+/// The message for [`StallReason::SlowWrites`].
+const SLOW_WRITES: &str = "this peer's writes have queued on their way to the leader";
 
 /// The message for [`StallReason::Lagging`].
 const LAGGING: &str = "this peer still fetches the entries that it has missed";
@@ -245,6 +255,22 @@ const USE_OTHER_DIRECTORY: &str = "start that peer with this group, and this pee
                                    remove the directory, which deletes its data; or use \
                                    `--bootstrap alone` (`Bootstrap::Alone`), which creates a \
                                    second history that can never be merged with the first";
+
+/// The next step for [`StallReason::HistoryElsewhere`] while the other directory is in use.
+const AWAIT_HOLDER: &str = "that peer is running; if this lasts, check that it has opened this \
+                            group, and that this machine is not overloaded";
+
+/// The next step for [`StallReason::StuckVoters`] if the followers have only the leader in common.
+const RELIEVE_LEADER: &str = "all followers lag, so the leader's link may be the cause: write \
+                              less, or restart the leader so that another voter takes over";
+
+/// The next step for [`StallReason::LogCutShort`].
+const REFILL_LOG: &str = "start the other members; if there are none, stop this peer and see \
+                          `quorate recover --help`, which keeps the data before the damage (the \
+                          old log is kept in this data directory as lost-*)";
+
+/// The time without a leader after which an election is no longer expected to end by itself.
+const LONG_ELECTION: TimeDelta = TimeDelta::seconds(5);
 
 /// The next step for [`StallReason::GroupFull`].
 const MAKE_ROOM: &str = "stop a learner, and remove it with `quorate member remove` or wait until \
@@ -290,6 +316,7 @@ impl StallReason {
             _ if led && status.are_writes_blocked => Some(Self::StuckVoters),
             _ if led && status.lacks_space => Some(Self::FullDisk),
             _ if led && status.is_lagging => Some(Self::Lagging),
+            _ if led && status.has_slow_writes => Some(Self::SlowWrites),
             _ if led => None,
             _ if status.log_cut_short && status.votes_alone() => Some(Self::LogCutShort),
             _ if quorum() => Some(Self::NoLeader),
@@ -355,6 +382,13 @@ impl Stall {
         let mut stuck = status.stuck_members.clone();
         let voters = status.configuration.all_voters();
         stuck.retain(|(peer, _)| voters.iter().any(|voter| voter.peer == *peer));
+        let lags = |(peer, reason): &&(PeerId, StuckReason)| {
+            *reason == StuckReason::Lagging
+                && status.leader.is_some_and(|leader| leader.peer != *peer)
+        };
+        let lagging = stuck.iter().filter(lags).count();
+        let guard = status.elsewhere.as_ref();
+        let holder = guard.and_then(|guard| status.peer(guard.peer));
         Self {
             cause,
             since,
@@ -367,6 +401,8 @@ impl Stall {
             problem: None,
             conflict: status.conflict.is_some(),
             stepped_aside: status.stepped_aside,
+            is_holder_running: holder.is_some_and(PeerStatus::is_in_sight),
+            do_all_followers_lag: lagging > 1 && lagging + 1 == voters.len(),
             obstacle: Obstacle::of(status),
             earlier_bytes: (status.progress.as_ref()).map_or(0, |progress| progress.attempts.bytes),
             restored_bytes: (status.progress.as_ref())
@@ -418,6 +454,7 @@ impl Stall {
                  the address of one"
             }
             StallReason::GroupFull => MAKE_ROOM,
+            StallReason::SlowWrites => "write through another peer, or check this peer's uplink",
             StallReason::Closed => "open the network again",
             StallReason::Left => "restart this peer to rejoin as a new member",
             StallReason::Poisoned(_) => {
@@ -438,6 +475,7 @@ impl Stall {
                  new data directory, which begins empty (the old log is kept in this data \
                  directory as lost-*)"
             }
+            StallReason::HistoryElsewhere { .. } if self.is_holder_running => AWAIT_HOLDER,
             StallReason::HistoryElsewhere { .. } => USE_OTHER_DIRECTORY,
             StallReason::Founding { .. } => "start the other peers, or check the network to them",
             StallReason::NoGroup { .. } => {
@@ -450,23 +488,32 @@ impl Stall {
             StallReason::CatchingUp { .. } | StallReason::Lagging | StallReason::FullDisk => {
                 self.obstacle.map_or(WAIT, Obstacle::help)
             }
+            StallReason::StuckVoters if self.do_all_followers_lag => RELIEVE_LEADER,
             StallReason::StuckVoters => RESTORE_QUORUM,
-            StallReason::NoLeader if self.is_learner => AWAIT_LEADER,
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
                 "start the missing voters with their data directories, or restore the network to \
                  them; if their data is gone for good, see `quorate recover --help`"
             }
             StallReason::Diverged { doubt, .. } => describe_divergence(doubt).1,
-            StallReason::NoLeader => "an election is in progress",
-            StallReason::LogCutShort => {
-                "start the other members; if there are none, stop this peer and see `quorate \
-                 recover --help`, which keeps the data before the damage (the old log is kept in \
-                 this data directory as lost-*)"
-            }
+            StallReason::NoLeader => self.election_help(),
+            StallReason::LogCutShort => REFILL_LOG,
             StallReason::NoState => {
                 "the state is loaded from a checkpoint or fetched from other peers; if this \
                  persists, see the `checkpoint` line of `quorate status`"
             }
+        }
+    }
+
+    fn election_help(&self) -> &'static str {
+        if !self.stuck.is_empty() {
+            "free space on that disk, or start any missing voter"
+        } else if self.is_learner {
+            AWAIT_LEADER
+        } else if clock::today() - self.since < LONG_ELECTION {
+            "an election is in progress"
+        } else {
+            "if this lasts, start any missing voter, and check the voters' disks and the links \
+             between them"
         }
     }
 
@@ -511,7 +558,7 @@ impl Stall {
                 )
             }
             StallReason::GroupFull => write!(f, "the group has its limit of {LEARNERS} learners"),
-            StallReason::NoLeader => write!(f, "no leader for {ago}"),
+            StallReason::NoLeader => write!(f, "no leader for {ago}{}", self.stuck_voters()),
             StallReason::LogCutShort => {
                 write!(
                     f,
@@ -519,7 +566,10 @@ impl Stall {
                 )
             }
             StallReason::NoState => write!(f, "this peer has had no state for {ago}"),
-            StallReason::StuckVoters => self.describe_stuck_voters(f, &ago),
+            StallReason::StuckVoters => {
+                write!(f, "no quorum for writes for {ago}{}", self.stuck_voters())
+            }
+            StallReason::SlowWrites => write!(f, "{SLOW_WRITES} for {ago}"),
             StallReason::FullDisk => write!(f, "this peer's disk has been full for {ago}"),
             StallReason::Lagging => write!(f, "{LAGGING}, and has been behind for {ago}"),
             StallReason::CatchingUp {
@@ -539,11 +589,15 @@ impl Stall {
         }
     }
 
-    fn describe_stuck_voters(&self, f: &mut fmt::Formatter<'_>, ago: &Ago) -> fmt::Result {
+    /// Returns a colon and the stuck voters with their reasons, or nothing if no voter is stuck.
+    fn stuck_voters(&self) -> String {
+        if self.stuck.is_empty() {
+            return String::new();
+        }
         let describe =
             |(peer, reason): &(PeerId, StuckReason)| format!("voter {} {reason}", peer.short());
         let voters = Vec::from_iter(self.stuck.iter().map(describe)).join(", ");
-        write!(f, "no quorum for writes for {ago}: {voters}")
+        format!(": {voters}")
     }
 
     fn describe_catch_up(

@@ -97,7 +97,8 @@ pub struct GroupStatus {
     /// release 0.1.2 or earlier.
     pub tolerated_failures: Option<usize>,
     /// The members that answer the leader but do not keep up with the log. The leader lists all of
-    /// them, and any other peer the voters.
+    /// them, and any other peer the voters. Without a leader, these are the voters that report a
+    /// full disk.
     pub stuck_members: Vec<(PeerId, StuckReason)>,
     /// The voters' [zones](crate::GroupBuilder::zone) whose loss the group would survive now.
     pub survivable_zones: Vec<String>,
@@ -154,6 +155,8 @@ pub struct GroupStatus {
     log_caught_up: bool,
     /// Whether this peer has lacked a committed entry for several seconds.
     pub(super) is_lagging: bool,
+    /// Whether the writes that this peer forwards wait for several seconds.
+    pub(super) has_slow_writes: bool,
     /// Whether the leader has announced that writes wait for a stuck voter.
     pub(super) are_writes_blocked: bool,
     /// The voters that take no part although a link to their peers is up.
@@ -174,6 +177,7 @@ pub(crate) struct Shown<'a> {
     pub(crate) peers: &'a Arc<[PeerStatus]>,
     /// The peers whose links carry nothing.
     pub(crate) silent: &'a [PeerId],
+    pub(crate) lacks_space: bool,
     pub(crate) now: DateTime<Utc>,
 }
 
@@ -281,6 +285,7 @@ impl GroupStatus {
             last_catch_up: None,
             log_caught_up: false,
             is_lagging: false,
+            has_slow_writes: false,
             are_writes_blocked: false,
             absent: Vec::new(),
             stalled: None,
@@ -412,15 +417,12 @@ impl GroupStatus {
     }
 
     fn updated(&self, view: &GroupView<'_>, shown: &Shown<'_>) -> Self {
-        let why = |member: &MemberView| {
-            let why = member.followed.as_ref()?.learner?;
-            Some((member.member.peer, why))
-        };
         let (conflict, quota) = (view.reported_conflicts().next(), view.max_state_bytes());
-        let (others, tolerance) = (shown.members.iter(), view.fault_tolerance());
-        let idle = others
-            .map(|it| it.member.peer)
-            .filter(|it| view.is_idle_member(*it));
+        let tolerance = view.fault_tolerance();
+        let others = shown.members.iter().map(|other| other.member.peer);
+        let idle = others.filter(|peer| view.is_idle_member(*peer));
+        // The rates say nothing about a peer that waits for space.
+        let outrun = view.outrun().filter(|_| !shown.lacks_space);
         Self {
             genesis: view.genesis,
             me: Some(view.me),
@@ -443,8 +445,8 @@ impl GroupStatus {
             upgrade_holds: view.upgrade_holds(),
             digests_compared: view.digests_compared(),
             digest_mismatches: view.digest_mismatches().collect(),
-            is_outrun: view.is_outrun(),
-            outrun: view.outrun(),
+            is_outrun: outrun.is_some(),
+            outrun,
             session: view.session(),
             progress: shown.progress.cloned(),
             peers: Arc::clone(shown.peers),
@@ -454,7 +456,7 @@ impl GroupStatus {
             survivable_zones: zones(view, true),
             critical_zones: zones(view, false),
             is_group_full: view.is_group_full(),
-            learners: shown.members.iter().filter_map(why).collect(),
+            learners: shown.members.iter().filter_map(learner_reason).collect(),
             snapshots: view.snapshots().collect(),
             pinned_bytes: view.pinned_bytes(),
             refused: self.refused,
@@ -468,12 +470,13 @@ impl GroupStatus {
             stepped_aside: view.has_stepped_aside(),
             epoch: shown.epoch,
             awaits: view.awaits(),
-            lacks_space: view.lacks_space(),
+            lacks_space: shown.lacks_space,
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
             last_catch_up: shown.last_catch_up.cloned(),
             log_caught_up: view.is_log_caught_up(),
             is_lagging: quorate_core::unstable::is_lagging(view),
+            has_slow_writes: quorate_core::unstable::has_slow_writes(view),
             are_writes_blocked: quorate_core::unstable::are_writes_blocked(view),
             absent: shown.absent(view),
             stalled: self.stalled.clone(),
@@ -499,6 +502,10 @@ impl GroupStatus {
             (cause, since)
         });
     }
+}
+
+fn learner_reason(view: &MemberView) -> Option<(PeerId, LearnerReason)> {
+    Some((view.member.peer, view.followed.as_ref()?.learner?))
 }
 
 /// Returns the voters' zones whose loss the group survives, or those whose loss it does not.

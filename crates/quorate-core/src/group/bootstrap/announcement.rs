@@ -1,5 +1,6 @@
 //! The announcement of this peer's status in a group, sent to every peer that has proven the key.
 
+use super::join::ASK_EVERY;
 use crate::{
     group::Group,
     id::{GenesisId, Member},
@@ -88,6 +89,9 @@ impl Group {
         }
         if self.formation.on_announcement(from, announcement) {
             self.link_needs.reviewed = None;
+            if announcement.leader == Some(from) {
+                self.ask_at = self.ask_at.min(now.after(ASK_EVERY));
+            }
         }
         if announcement.established && std::mem::take(&mut self.found_nobody) {
             self.ask_at = now;

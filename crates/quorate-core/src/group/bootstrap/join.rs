@@ -10,6 +10,7 @@ use super::split_brain::preference;
 use crate::{
     group::Group,
     id::{GenesisId, Member},
+    limits,
     outbox::Outbox,
     raft::Raft,
     time::Time,
@@ -17,7 +18,11 @@ use crate::{
 };
 
 /// The interval at which a join or leave request is repeated.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+pub(super) const ASK_EVERY: Duration = Duration::from_millis(200);
+
+/// The interval for a joiner whose requests burden other peers than the leader. A hundred waiting
+/// joiners must leave their machine the time to admit them.
+const ASK_SELDOM: Duration = Duration::from_secs(1);
 
 impl Group {
     /// Returns true if this peer has no leader and is not leaving, so it should ask to join.
@@ -33,13 +38,26 @@ impl Group {
         self.raft.as_ref().is_some_and(Raft::wants_out)
     }
 
+    fn ask_interval(&self) -> Duration {
+        let announcements = self.formation.established_peers();
+        let mut leaders = announcements.filter_map(|(_, announcement)| announcement.leader);
+        let is_forwarded =
+            self.raft.is_none() && leaders.any(|leader| !self.is_linked(leader.peer));
+        let has_many_links = self.peers.len() > limits::FULL_MESH;
+        if self.wants_in() && (is_forwarded || has_many_links) {
+            ASK_SELDOM
+        } else {
+            ASK_EVERY
+        }
+    }
+
     /// Sends a join or leave request if one is due.
     pub(in crate::group) fn ask_the_group(&mut self, now: Time, out: &mut Outbox) {
         let wants_out = self.wants_out();
         if !(wants_out || self.wants_in()) || now < self.ask_at {
             return;
         }
-        self.ask_at = now.after(ASK_EVERY);
+        self.ask_at = now.after(self.ask_interval());
         // Repeat the announcement with each request, in case the last one was lost.
         self.told = None;
         let member = self.me;
@@ -53,6 +71,9 @@ impl Group {
                 },
             );
             return;
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.exchange_full_disks(now, out);
         }
         if !wants_out {
             self.ask_through_tunnel(now, out);

@@ -357,7 +357,9 @@ impl Raft {
         let gone_for = |member: &Member| -> Option<Duration> {
             let progress = leader.followers.get(member)?;
             let stuck_for = progress.judgement.stuck_for(now);
-            let stuck_for = stuck_for.filter(|_| self.has_healthy_quorum(now));
+            let stuck_for = stuck_for.filter(|_| {
+                self.has_healthy_quorum(now) && !self.planted.has_bug(Bug::StuckVoterKept)
+            });
             Some(
                 now.since(progress.last_contact())
                     .max(stuck_for.unwrap_or_default()),

@@ -24,7 +24,7 @@ use crate::{
     outbox::Outbox,
     raft::{Raft, replication::progress::Progress},
     time::Time,
-    wire::Capabilities,
+    wire::{BlockedSwap, Capabilities, Row},
 };
 
 /// 2 s with the default profile.
@@ -49,11 +49,7 @@ impl Raft {
             gone: self.gone_voters(now),
             unreachable: self.unreachable_pairs(now),
             target: self.voter_limit(),
-            may_swap: self.uses_placement()
-                && self.supports_swaps()
-                && voters
-                    .iter()
-                    .all(|voter| self.is_healthy_voter(now, *voter)),
+            may_swap: self.uses_placement() && self.swap_blocker(now).is_none(),
             planted: self.planted,
         }
     }
@@ -120,12 +116,31 @@ impl Raft {
         members.iter().all(|member| self.knows_placement(*member))
     }
 
-    fn supports_swaps(&self) -> bool {
+    /// Returns the swap that would be the next change, if a member did not prevent it.
+    pub(super) fn blocked_swap(&self, now: Time) -> Option<BlockedSwap> {
+        let blocker = self.swap_blocker(now)?;
+        let mut placement = self.placement(now);
+        placement.may_swap = self.uses_placement();
+        let VoterChange::Swap { new, .. } = placement.next_change()? else {
+            return None;
+        };
+        Some(BlockedSwap {
+            learner: Row::key_of(new),
+            blocker: Row::key_of(blocker),
+        })
+    }
+
+    /// Returns a member whose release or health prevents all swaps.
+    fn swap_blocker(&self, now: Time) -> Option<Member> {
         let is_exempt = |member: Member| {
             self.hold(member.peer) == Some(Hold::Demoted) && self.profile_of(member).is_none()
         };
-        let members = self.configurations.latest().1.members();
-        (members.into_iter()).all(|member| self.knows_placement(member) || is_exempt(member))
+        let configuration = self.configurations.latest().1;
+        configuration.members().into_iter().find(|member| {
+            let is_supported = self.knows_placement(*member) || is_exempt(*member);
+            let votes = configuration.voters.contains(member);
+            !is_supported || (votes && !self.is_healthy_voter(now, *member))
+        })
     }
 
     fn knows_placement(&self, member: Member) -> bool {

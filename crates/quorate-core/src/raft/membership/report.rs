@@ -52,7 +52,7 @@ impl Raft {
             Row {
                 key: Row::key_of(member),
                 reachable,
-                stuck: self.stuck(now, member).filter(|_| reachable),
+                stuck: self.reported_stuck(now, member),
                 outdated: supported(member).is_some_and(is_outdated),
                 lacks_links: learner == Some(None),
                 learner: learner.flatten(),
@@ -62,6 +62,7 @@ impl Raft {
         Some(Report {
             target_voters: self.target_voters(),
             rows: members.into_iter().map(row).collect(),
+            blocked_swap: self.blocked_swap(now),
         })
     }
 
@@ -95,9 +96,11 @@ impl Raft {
         let members = configuration.members();
         let keys = Vec::from_iter(members.iter().map(|member| Row::key_of(*member)));
         let rows = report.map_or(&[][..], |report| &report.rows);
+        let peer_of = |key| Some(members[keys.iter().position(|known| *known == key)?].peer);
+        let blocked_swap = report.and_then(|report| report.blocked_swap);
         let parent_of = |at: usize| {
             let row = rows.get(usize::from((*self.membership.requests.parents.get(at)?)?))?;
-            Some(members[keys.iter().position(|key| *key == row.key)?].peer)
+            peer_of(row.key)
         };
         let status = |(&member, key): (&Member, &[u8; 8])| {
             let at = rows.iter().position(|row| row.key == *key);
@@ -115,6 +118,9 @@ impl Raft {
                 zone: profile.and_then(|profile| profile.zone.clone()),
                 voter_priority: profile.map_or(0, |profile| profile.voter_priority),
                 lacks_links: row.is_some_and(|row| row.lacks_links) && !voter,
+                swap_blocker: blocked_swap
+                    .filter(|swap| swap.learner == *key && !voter)
+                    .and_then(|swap| peer_of(swap.blocker)),
                 lag: lag.map(u64::from),
                 stuck: row.and_then(|row| row.stuck),
                 outrun: self.outrun_member(member),

@@ -6,6 +6,7 @@
 //! status has it without a request. No decision depends on it.
 
 use crate::{
+    canary::Bug,
     id::{Member, PeerId},
     membership::StuckReason,
     outbox::Outbox,
@@ -36,7 +37,8 @@ impl Raft {
         let members = &self.configurations.latest().1.voters;
         let voters = Vec::from_iter(members.iter().map(|one| {
             Voter {
-                is_healthy: self.is_healthy(now, *one),
+                is_healthy: self.is_healthy(now, *one)
+                    || (self.planted.has_bug(Bug::StuckVoterCounted) && self.reaches(now, *one)),
                 is_leader: *one == self.me,
                 zone: self
                     .profile_of(*one)
@@ -49,7 +51,9 @@ impl Raft {
         let term = self.hard_state.term();
         let stuck = self.stuck_voters(now);
         let tolerance = Tolerance {
-            is_blocked: !stuck.is_empty() && !self.has_healthy_quorum(now),
+            is_blocked: !stuck.is_empty()
+                && !self.has_healthy_quorum(now)
+                && !self.planted.has_bug(Bug::BlockedWritesHidden),
             stuck,
             ..tolerance(&voters)
         };
@@ -73,10 +77,7 @@ impl Raft {
 
     /// Returns the voters that this leader reaches and that are stuck.
     fn stuck_voters(&self, now: Time) -> Vec<(PeerId, StuckReason)> {
-        let stuck = |voter: Member| {
-            let reason = self.stuck(now, voter)?;
-            (voter == self.me || self.reaches(now, voter)).then_some((voter.peer, reason))
-        };
+        let stuck = |voter: Member| Some((voter.peer, self.reported_stuck(now, voter)?));
         let voters = self.configurations.latest().1.all_voters();
         voters.into_iter().filter_map(stuck).collect()
     }

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{may_repeat, name_of, outcome};
+use super::{delay::ForwardDelay, may_repeat, name_of, outcome};
 use crate::{
     canary::{Canary, Planted},
     client::{Reply, RequestId},
@@ -41,6 +41,7 @@ pub(crate) struct Proposals {
     forwarded: BTreeMap<u64, Forwarded>,
     next_number: u64,
     forwarded_bytes: usize,
+    delay: ForwardDelay,
     /// The unsent outcomes of other peers' proposals.
     pub(super) outcomes: BTreeMap<Member, Vec<(u64, ForwardOutcome)>>,
     /// For each member, the next expected proposal number of each of its latest boots.
@@ -139,6 +140,14 @@ impl Proposals {
     /// Returns true if a proposal waits to be appended or forwarded.
     pub(in crate::raft) fn has_queued(&self) -> bool {
         !self.queue.is_empty()
+    }
+
+    pub(in crate::raft) fn measure_delay(&mut self, now: Time) {
+        self.delay.on_heartbeat(now);
+    }
+
+    pub(super) fn are_slow(&self) -> bool {
+        self.delay.is_slow()
     }
 
     /// Returns how many proposals wait.
@@ -379,6 +388,7 @@ impl Proposals {
     /// Requeues the forwarded proposals that are safe to resend. They may have been lost in transit
     /// or with their leader.
     pub(in crate::raft) fn resend(&mut self) {
+        self.delay = ForwardDelay::default();
         let all = self.planted.has(Canary::UnnamedResent);
         let numbers: Vec<u64> = self
             .forwarded
@@ -440,6 +450,7 @@ impl Proposals {
         outcome: ForwardOutcome,
         out: &mut Outbox,
     ) -> Option<Queued> {
+        self.delay.note_answer(number);
         let forwarded = self.take_forwarded(number)?;
         let sent = forwarded.sent;
         match outcome {
@@ -491,6 +502,7 @@ impl Proposals {
                     sent: queued.sent,
                 };
                 self.forwarded.insert(self.next_number, forwarded);
+                self.delay.note_sent(self.next_number);
                 self.next_number += 1;
             }
             if proposals.is_empty() {

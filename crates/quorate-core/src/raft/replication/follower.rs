@@ -100,7 +100,8 @@ impl Raft {
             self.raise_commit(commit);
             self.clear_unbounded_vote_floor(commit, out);
             self.measure_lag(now, from, commit, out);
-            if self.disk.is_full() {
+            self.proposals.measure_delay(now);
+            if self.reports_full_disk() {
                 out.place(from, PlacementMessage::FullDisk);
             }
             self.stream.request_ack();

@@ -276,7 +276,7 @@ impl Raft {
     /// Returns the rates if the group commits data faster than this follower receives it.
     pub(crate) fn outrun(&self) -> Option<Outrun> {
         // A peer with a full disk drops entries, and reports that cause instead.
-        let applies = !self.is_leader() && !self.disk.is_full();
+        let applies = !self.is_leader() && !self.reports_full_disk();
         self.lag.verdict.filter(|_| applies)
     }
 

@@ -312,7 +312,8 @@ impl Raft {
         let is_trusted = votes
             || self.peers.is_trusted(member.peer)
             || self.planted.has_bug(Bug::UntrustedParent);
-        let stuck = progress.judgement.stuck();
+        let is_judged = !self.planted.has_bug(Bug::StuckParentKept);
+        let stuck = progress.judgement.stuck().filter(|_| is_judged);
         // A lagging member keeps its children here, because its own parent may be the cause.
         let serves = follows
             && stuck.is_none_or(|reason| reason == StuckReason::Lagging)

@@ -49,6 +49,7 @@ fn samples() -> Vec<MemberMessage> {
     };
     let report = Report {
         target_voters: 3,
+        blocked_swap: None,
         rows: vec![row; 2],
     };
     all.push(MemberMessage::Report { number, report });
@@ -126,6 +127,7 @@ fn reasons_of_stuck_members_follow_the_rows_of_a_released_report() {
         };
         let report = Report {
             target_voters: 3,
+            blocked_swap: None,
             rows: reasons.map(row).to_vec(),
         };
         Extension::Member(ADDRESS, MemberMessage::Report { number: 1, report })

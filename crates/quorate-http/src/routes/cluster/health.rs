@@ -106,7 +106,7 @@ pub(crate) async fn readyz(
     };
     if !tolerates_a_failure(&status.configuration, |voter| trouble(voter).is_none()) {
         let voters = status.configuration.all_voters().into_iter();
-        let mut why = "the group would lose its quorum with one more voter".to_owned();
+        let mut why = "the group would lose its quorum if one more voter failed".to_owned();
         why.extend(
             voters
                 .filter_map(trouble)
@@ -116,7 +116,8 @@ pub(crate) async fn readyz(
     }
     if status.tolerated_failures == Some(0) {
         return Err(not_ready(
-            "some voters cannot reach each other, so the group would not survive every failure",
+            "some voters cannot reach each other, so the group would not survive every failure; \
+             `quorate status` on each voter shows the links that are down",
         ));
     }
     Ok(response)
@@ -126,7 +127,9 @@ pub(crate) async fn readyz(
 fn read_stall(status: &GroupStatus) -> Option<String> {
     let stall = status.stall()?;
     let may_serve = match stall.cause {
-        StallReason::StuckVoters | StallReason::FullDisk => !is_replaying(status),
+        StallReason::StuckVoters | StallReason::FullDisk | StallReason::SlowWrites => {
+            !is_replaying(status)
+        }
         _ => false,
     };
     (!may_serve).then(|| stall.to_string())
@@ -134,13 +137,15 @@ fn read_stall(status: &GroupStatus) -> Option<String> {
 
 /// Says why the group cannot count on a voter, if it cannot.
 fn trouble(voter: &MemberStatus) -> Option<String> {
+    if let Some(reason) = voter.stuck {
+        return Some(reason.to_string());
+    }
     if voter.reachable != Some(true) {
         return Some("is unreachable".to_owned());
     }
     // A leader of release 0.1.3 or earlier reports only the lag.
     let lags = voter.lag.is_none_or(|lag| lag > SPARE_LAG);
-    let stuck = voter.stuck.map(|reason| reason.to_string());
-    stuck.or_else(|| lags.then(|| "has not caught up".to_owned()))
+    lags.then(|| "has not caught up".to_owned())
 }
 
 /// Returns true if the healthy voters are a quorum without any one of them.
@@ -157,6 +162,6 @@ async fn serve_read(app: &LocalPeer, timeout: Duration) -> Result<Response, ApiE
 }
 
 fn not_ready(why: impl Into<String>) -> ApiError {
-    let hint = "wait, or run `quorate members` to see the state of each member";
+    let hint = "run `quorate members` to see the state of each member";
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", why, hint)
 }

@@ -48,7 +48,7 @@ pub(crate) async fn list(
         line.parent = member.parent.map(|it| it.to_string());
         line.zone.clone_from(&member.zone);
         line.voter_priority = Some(member.voter_priority).filter(|it| *it > 0);
-        line.why = learner_reason(member).map(str::to_owned);
+        line.why = learner_reason(member);
         let peer = discovery
             .as_ref()
             .and_then(|it| it.peer(member.member.peer));
@@ -58,11 +58,18 @@ pub(crate) async fn list(
     Ok(json(StatusCode::OK, &body))
 }
 
-fn learner_reason(member: &MemberStatus) -> Option<&'static str> {
-    match member.hold {
+fn learner_reason(member: &MemberStatus) -> Option<String> {
+    if let Some(blocker) = member.swap_blocker {
+        return Some(format!(
+            "gets a vote once member {} is healthy and fully upgraded, or is removed",
+            blocker.short()
+        ));
+    }
+    let reason = match member.hold {
         Some(Hold::Removed) => Some("removed by an operator"),
         Some(_) => Some("demoted by an operator"),
         None if member.lacks_links => Some("cannot reach all who would vote with it"),
         None => member.learner.map(status_text::learner_reason),
-    }
+    };
+    reason.map(str::to_owned)
 }

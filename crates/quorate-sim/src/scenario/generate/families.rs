@@ -150,7 +150,8 @@ pub enum AnyFamily {
     /// A learner catches up with three members over a thin link that fails periodically, while
     /// writes take up to four fifths of it, or more than all of it.
     LoadedJoiner,
-    /// One member has a full or slow disk or a thin link, while writes go on and voters stop.
+    /// One member has a full or slow disk, or a thin or one-sided link, while writes go on and
+    /// voters stop.
     LastingFaults,
 }
 

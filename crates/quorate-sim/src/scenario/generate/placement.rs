@@ -15,7 +15,7 @@ use crate::{
     scenario::{
         Scenario, Storage,
         fault::{Fault, FaultKind},
-        lasting_fault::{KINDS, LastingFault, LastingKind, Victim},
+        lasting_fault::{KINDS, LastingFault, Victim},
         member_op::OperatorRequest,
         operation::{Operation, OperationPlan},
     },
@@ -143,9 +143,8 @@ pub(super) fn lasting_faults(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario
         }
     }
     let (kind, _) = KINDS[rng.index(KINDS.len())];
-    let has_disk_fault = matches!(kind, LastingKind::FullDisk | LastingKind::SlowDisk);
     let victims = [
-        (Victim::Leader, voters > 1 && has_disk_fault),
+        (Victim::Leader, voters > 1),
         (Victim::Follower, voters > 1),
         (Victim::Parent, has_tree),
         (Victim::Learner, learners > 0),

@@ -26,6 +26,10 @@ impl AnyFamily {
             | Bug::RelayedLogUnchecked
             | Bug::UntrustedParent
             | Bug::ParentCycle => Self::DyingParents,
+            Bug::StuckParentKept
+            | Bug::StuckVoterKept
+            | Bug::StuckVoterCounted
+            | Bug::BlockedWritesHidden => Self::LastingFaults,
             _ => Self::Family(Family::General),
         }
     }

@@ -4,7 +4,8 @@
 //! holds nobody back, and nothing checks what the group says of it. Here a [`LastingFault`] runs
 //! under writes before anything is healed, and the group's claims are put to the test:
 //!
-//! - `trouble-is-own`: all other members are current again after [`ROUTED_AROUND`].
+//! - `trouble-is-own`: all other members are current again after [`ROUTED_AROUND`]. A leader with
+//!   a thin link only has to go on committing.
 //! - `stuck-voter-replaced`: a healthy learner takes the vote of a stuck voter, and keeps it.
 //! - `survives-what-it-says`: the group writes after as many voters are stopped as it claims to
 //!   survive. The claim is no lower than the healthy voters allow.
@@ -69,6 +70,11 @@ impl Trial {
     fn is_victim_stuck(&self) -> bool {
         self.plan.kind != LastingKind::ThinUplink
     }
+
+    fn has_thin_leader(&self) -> bool {
+        use LastingKind::{ThinDownlink, ThinUplink};
+        self.plan.victim == Victim::Leader && matches!(self.plan.kind, ThinDownlink | ThinUplink)
+    }
 }
 
 impl World {
@@ -102,13 +108,24 @@ impl World {
             LastingKind::SlowDisk => self.nodes[victim].slow_disk = Some(SLOW),
             LastingKind::ThinDownlink => self.set_bandwidth(victim, None, Some(THIN)),
             LastingKind::ThinUplink => self.set_bandwidth(victim, Some(THIN), None),
+            LastingKind::NoDownlink => self.cut(&self.ways_into(&[victim])),
+            LastingKind::NoUplink => {
+                let mut ways = self.ways_of(victim);
+                ways.retain(|(from, _)| *from == victim);
+                self.cut(&ways);
+            }
         }
-        let steps: [fn(&mut Self, &mut Trial); 4] = [
-            Self::require_others_current,
-            Self::require_replacement,
-            Self::require_survival,
-            Self::require_true_availability,
-        ];
+        let steps: &[fn(&mut Self, &mut Trial)] = if trial.has_thin_leader() {
+            // Every write crosses the leader's link, so the group is as slow as that link.
+            &[Self::require_progress]
+        } else {
+            &[
+                Self::require_others_current,
+                Self::require_replacement,
+                Self::require_survival,
+                Self::require_true_availability,
+            ]
+        };
         for step in steps {
             if self.violation().is_none() {
                 step(self, &mut trial);
@@ -145,6 +162,15 @@ impl World {
         let committed = self.configurations().pop().unwrap_or_default();
         let votes = |peer: &usize| self.member(*peer).is_some_and(|me| committed.is_voter(me));
         (0..self.peers()).filter(votes).collect()
+    }
+
+    fn require_progress(&mut self, trial: &mut Trial) {
+        self.write_for(trial, ROUTED_AROUND);
+        let before = trial.commits.back().copied();
+        self.write_for(trial, CLAIM_LAG * 6);
+        if trial.commits.back().copied() <= before {
+            self.fail_trial(trial, "trouble-is-own", "no entry is committed");
+        }
     }
 
     fn require_others_current(&mut self, trial: &mut Trial) {

@@ -161,3 +161,35 @@ fn the_family_of_lasting_faults_has_no_violation() {
         assert!(report.violations.is_empty(), "{report}");
     }
 }
+
+#[test]
+fn a_full_disk_that_prevents_every_election_is_known_to_the_other_members() {
+    let mut world = group(3, 3);
+    fill_disk(&mut world, 2, 20);
+    world.power_off(0);
+    world.run_for(Duration::from_secs(10));
+    let view = world.view(1).unwrap();
+    let full = (world.member(2).unwrap().peer, StuckReason::FullDisk);
+    assert_eq!((view.leader, stuck_members(&view)), (None, vec![full]));
+    wait(&mut world, 40, "recovery", |world| {
+        let view = world.view(1).unwrap();
+        view.leader.is_some() && stuck_members(&view).is_empty()
+    });
+}
+
+#[test]
+fn a_former_leader_that_cannot_store_the_new_term_is_reported_with_its_full_disk() {
+    let mut world = group(3, 3);
+    let lasts = Duration::from_secs(60);
+    world.inject(FaultKind::NoSpace { peer: 0, lasts });
+    let large = quorate_sim::Action::Insert {
+        key: 0,
+        size: 100_000,
+    };
+    world.ask(0, large, PATIENCE).unwrap();
+    world.run_for(Duration::from_secs(10));
+    let view = world.view(1).unwrap();
+    let full = (world.member(0).unwrap().peer, StuckReason::FullDisk);
+    assert!(view.leader.is_some());
+    assert_eq!(stuck_members(&view), [full]);
+}

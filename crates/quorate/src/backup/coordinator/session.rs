@@ -186,8 +186,8 @@ impl Session {
     fn has_leader(&self) -> bool {
         let status = self.context.group.status.borrow();
         let is_led = |stall: Stall| {
-            use StallReason::{FullDisk, Lagging, StuckVoters};
-            matches!(stall.cause, FullDisk | Lagging | StuckVoters)
+            use StallReason::{FullDisk, Lagging, SlowWrites, StuckVoters};
+            matches!(stall.cause, FullDisk | Lagging | SlowWrites | StuckVoters)
         };
         status.leader.is_some() && status.stall().is_none_or(is_led)
     }

@@ -113,6 +113,8 @@ pub(in crate::driver) struct Host {
     bytes: u64,
     /// The limit on `data_bytes` as of the last turn.
     enforced_limit: Option<u64>,
+    /// Whether the checkpoint of a restored snapshot waits for disk space.
+    restore_lacks_space: bool,
     data_bytes: u64,
     pub(in crate::driver) writes: Writes,
     alarms: StatusAlarms,
@@ -198,6 +200,7 @@ impl Host {
             items: 0,
             bytes: 0,
             enforced_limit: None,
+            restore_lacks_space: false,
             data_bytes: 0,
             writes: Writes::default(),
             alarms: StatusAlarms::new(&shared.meters, label),
@@ -302,10 +305,14 @@ impl Host {
                 }
                 Some(self.finish_load(genesis, state, newest, staged))
             }
-            Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
+            Outcome::Written { anchor, kept } => {
+                self.restore_lacks_space = false;
+                self.state.checkpoint_written(anchor, kept)
+            }
             Outcome::Ran(job) => self.finish_job(job),
             Outcome::Cost { .. } => None,
             Outcome::NeedsSpace => {
+                self.restore_lacks_space = true;
                 self.staging.iter_mut().for_each(Staging::clear);
                 None
             }
@@ -598,7 +605,6 @@ impl Host {
         if view.session().is_none() {
             self.sessions.none_under_way();
         }
-        self.meter.show(view, members, self.items, self.bytes);
         let shown = Shown {
             items: self.items,
             bytes: self.bytes,
@@ -609,8 +615,11 @@ impl Host {
             members,
             peers,
             silent,
+            lacks_space: view.lacks_space() || self.restore_lacks_space,
             now,
         };
+        self.meter.show(view, members, self.items, self.bytes);
+        self.meter.show_full_disk(shown.lacks_space);
         self.status.send_if_modified(|status| {
             let has_changed = status.refresh(view, &shown);
             self.enforced_limit = status.max_state_bytes.filter(|_| status.enforces_quota);

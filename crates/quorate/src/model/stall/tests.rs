@@ -310,3 +310,44 @@ fn a_peer_that_is_behind_names_its_own_cause() {
     status.lacks_space = true;
     assert_said(&status, 5, &["has been full for 5 s", "free space"]);
 }
+
+#[test]
+fn an_election_that_lasts_promises_nothing_and_names_a_full_disk() {
+    let mut status = follower();
+    status.leader = None;
+    assert_said(&status, 1, &["an election is in progress"]);
+    assert_said(&status, 60, &["start any missing voter"]);
+    status.stuck_members = vec![(member(2).peer, StuckReason::FullDisk)];
+    assert_said(
+        &status,
+        1,
+        &["voter 0202020202 has a full disk", "free space"],
+    );
+}
+
+#[test]
+fn followers_that_all_lag_point_to_the_leader() {
+    let mut status = follower();
+    status.are_writes_blocked = true;
+    status.stuck_members = vec![(member(1).peer, StuckReason::Lagging)];
+    assert_said(&status, 5, &[RESTORE_QUORUM]);
+    status
+        .stuck_members
+        .push((member(3).peer, StuckReason::Lagging));
+    assert_said(&status, 5, &["the leader's link"]);
+}
+
+#[test]
+fn the_removal_of_a_running_peers_directory_is_never_advised() {
+    let mut status = status(&[seen(2, LinkState::Down, None)]);
+    status.genesis = None;
+    status.elsewhere = Some(BootstrapGuard {
+        peer: member(2).peer,
+        directory: "/data/shop".into(),
+    });
+    let text = said(&status, 60).unwrap();
+    assert!(
+        text.contains("is running") && !text.contains("remove"),
+        "{text}"
+    );
+}
