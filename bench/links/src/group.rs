@@ -1,6 +1,9 @@
 //! A group of `quorate up` processes, and the peers that join it.
 
 use std::{
+    collections::BTreeMap,
+    fs::File,
+    io,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU16, Ordering::Relaxed},
     time::Instant,
@@ -20,6 +23,9 @@ use crate::{
 
 /// The allocator's settings that the book recommends for a peer with little memory.
 const SMALL_PEER: &str = "MIMALLOC_ALLOW_THP=0 MIMALLOC_PURGE_DELAY=0";
+
+const WITH_VOLUME: &str =
+    r#"mkdir volume && mount -t tmpfs -o size=48m volume volume && exec "$0" "$@""#;
 
 /// A `quorate` binary, and the user's options for its peers.
 #[derive(Clone, Debug)]
@@ -55,8 +61,19 @@ impl Program {
              exec env {SMALL_PEER} \"$0\" \"$@\"",
             mib << 20
         );
+        self.start_through(&script, host, port, arguments)
+    }
+
+    /// Starts a shell script with private mounts, which gets the peer's command as its arguments.
+    fn start_through(
+        &self,
+        script: &str,
+        host: &Host,
+        port: u16,
+        arguments: &[String],
+    ) -> anyhow::Result<Server> {
         let path = self.path.to_str().context("the path is not UTF-8")?;
-        let wrapper = ["--mount", "sh", "-c", &script, path].map(str::to_owned);
+        let wrapper = ["--mount", "sh", "-c", script, path].map(str::to_owned);
         let arguments = [&wrapper, arguments].concat();
         Server::start(host, port, Path::new("unshare"), &arguments)
     }
@@ -66,6 +83,8 @@ impl Program {
 pub(crate) enum Storage {
     Disk,
     Memory,
+    /// A small volume for each peer, which [`Peer::fill_volume`] fills.
+    Volume,
 }
 
 #[derive(Debug)]
@@ -135,9 +154,32 @@ impl Group {
         Ok(())
     }
 
+    /// Starts a peer in `zone` that may get a vote, and waits until it knows the leader.
+    pub(crate) fn add_in_zone(&mut self, host: &Host, zone: &str) -> anyhow::Result<()> {
+        let member = self.start_peer(host, &["--zone", zone, "--peer", &self.ticket])?;
+        member.wait_for("leader", |status| status["leader"].is_string())?;
+        self.members.push(member);
+        Ok(())
+    }
+
     /// Starts a peer that never votes, and returns without waiting for it.
     pub(crate) fn start_joiner(&self, host: &Host) -> anyhow::Result<Peer> {
         self.start_peer(host, &["--reader", "--peer", &self.ticket])
+    }
+
+    pub(crate) fn members(&self) -> &[Peer] {
+        &self.members
+    }
+
+    /// Returns the learners' ids, each with that of its parent in the replication tree.
+    pub(crate) fn parents(&self) -> anyhow::Result<BTreeMap<String, Option<String>>> {
+        let body = self.members[0].0.request("GET", "/v1/members", None)?;
+        let list: Value = serde_json::from_slice(&body)?;
+        let members = list["members"].as_array().context("no list of members")?;
+        let text = |value: &Value| value.as_str().map(str::to_owned);
+        let learners = members.iter().filter(|member| member["counts"] != "voter");
+        let entry = |learner: &Value| Some((text(&learner["peer"])?, text(&learner["parent"])));
+        Ok(learners.filter_map(entry).collect())
     }
 
     /// Returns the highest term among the members.
@@ -186,11 +228,18 @@ impl Group {
         let storage = match self.storage {
             Storage::Disk => "--data-dir=data",
             Storage::Memory => "--memory",
+            Storage::Volume => "--data-dir=volume/data",
         };
         let words = [&["up", "--json", &listen, &http, storage], role].concat();
         let mut arguments = Vec::from_iter(words.into_iter().map(str::to_owned));
         arguments.extend_from_slice(&self.program.flags);
-        self.program.start(host, port, &arguments).map(Peer)
+        let server = match self.storage {
+            Storage::Volume => self
+                .program
+                .start_through(WITH_VOLUME, host, port, &arguments),
+            Storage::Disk | Storage::Memory => self.program.start(host, port, &arguments),
+        };
+        server.map(Peer)
     }
 
     /// Writes `entries` through the first member.
@@ -251,12 +300,25 @@ impl Peer {
         wait::pause(SETTLE)
     }
 
-    fn status(&self) -> anyhow::Result<Value> {
+    /// Fills the peer's [`Storage::Volume`].
+    pub(crate) fn fill_volume(&self) -> anyhow::Result<()> {
+        let mut filler = File::create(self.0.working_directory().join("volume/filler"))?;
+        match io::copy(&mut io::repeat(0), &mut filler) {
+            Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn status(&self) -> anyhow::Result<Value> {
         let body = self.0.request("GET", "/v1/status", None)?;
         Ok(serde_json::from_slice(&body)?)
     }
 
-    fn wait_for(&self, what: &str, holds: impl Fn(&Value) -> bool) -> anyhow::Result<()> {
+    pub(crate) fn wait_for(
+        &self,
+        what: &str,
+        holds: impl Fn(&Value) -> bool,
+    ) -> anyhow::Result<()> {
         let is_ready = || self.status().is_ok_and(|status| holds(&status));
         self.0.wait_for(what, is_ready)
     }

@@ -30,6 +30,10 @@ impl Lan {
         hosts.try_for_each(|host| limit(&host.namespace, DEVICE, mbit))
     }
 
+    pub(crate) fn limit_uplink(&self, index: usize, mbit: u32) -> anyhow::Result<()> {
+        limit(&self.hosts[index].namespace, DEVICE, mbit)
+    }
+
     pub(crate) fn limit_downlink(&self, index: usize, mbit: u32) -> anyhow::Result<()> {
         limit(&self.switch, &format!("port{index}"), mbit)
     }

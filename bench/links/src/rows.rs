@@ -3,6 +3,7 @@
 mod crowd;
 mod difference;
 mod fairness;
+mod health;
 mod heavy_writes;
 mod large_group;
 mod outages;
@@ -70,6 +71,12 @@ pub(crate) enum Row {
     /// The time until 100 peers on one machine serve reads
     #[value(name = "members-100")]
     Members100,
+    /// The time for which a parent with a full disk or a thin link holds back other readers
+    StuckParent,
+    /// The time until the status and the probe report a voter with a full disk
+    StuckVoter,
+    /// Swaps and changes of parent among 35 healthy members, in ten minutes of bursts
+    Bursts,
 }
 
 const CLEAN: Case = Case {
@@ -139,6 +146,9 @@ impl Row {
             Self::Members35 => return large_group::traffic(options),
             Self::Readers => large_group::readers(options),
             Self::Members100 => large_group::one_machine(options),
+            Self::StuckParent => return health::stuck_parent(options),
+            Self::StuckVoter => health::stuck_voter(options),
+            Self::Bursts => health::bursts(options),
         };
         Ok(vec![line?])
     }

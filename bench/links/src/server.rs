@@ -66,6 +66,11 @@ impl Server {
         Ok(())
     }
 
+    /// Returns a path through which the process's private mounts are visible.
+    pub(crate) fn working_directory(&self) -> PathBuf {
+        format!("/proc/{}/cwd", self.process().id()).into()
+    }
+
     pub(crate) fn peak_rss_mib(&self) -> anyhow::Result<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process().id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,18 +1,20 @@
 //! The costs of a large group: its traffic, the effect of readers on writes, and its start.
 
 use std::{
-    iter,
+    path::Path,
     time::{Duration, Instant},
 };
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
+use tempfile::TempDir;
 
 use crate::{
-    group::{Group, Storage},
+    group::{Group, Peer, Storage},
     lan::Lan,
     limits::SETUP,
     namespace::{Host, Traffic},
     options::Options,
+    server::Server,
     state::{LAST_KEY, random_bytes},
     table::{Line, figure},
     wait,
@@ -109,14 +111,36 @@ pub(super) fn readers(options: &Options) -> anyhow::Result<Line> {
     })
 }
 
+/// Starts the peers as a user does: without tickets, so that they find each other on the machine.
 pub(super) fn one_machine(options: &Options) -> anyhow::Result<Line> {
-    let host = Host::isolated()?;
-    let voters = iter::repeat_n(&host, VOTERS);
-    let group = Group::start(options.quorate().on_wan(), Storage::Memory, voters)?;
-    group.flush()?;
-    let (term, began) = (group.term()?, Instant::now());
-    let start = |_| group.start_joiner(&host);
-    let joiners: Vec<_> = (VOTERS..LOCAL_PEERS).map(start).collect::<Result<_, _>>()?;
+    let (host, program) = (Host::isolated()?, options.quorate().on_wan());
+    let home = TempDir::with_prefix("bench-links-")?;
+    let start = |number: usize, role: &[&str]| {
+        let port = 7000 + u16::try_from(number)?;
+        let mut arguments = vec![
+            format!("HOME={}", home.path().display()),
+            format!("XDG_RUNTIME_DIR={}", home.path().display()),
+            program.path.display().to_string(),
+            "up".to_owned(),
+            format!("--http=127.0.0.1:{port}"),
+        ];
+        arguments.extend(role.iter().map(|word| (*word).to_owned()));
+        arguments.extend_from_slice(&program.flags);
+        Server::start(&host, port, Path::new("env"), &arguments).map(Peer)
+    };
+    let voters = (0..VOTERS).map(|number| start(number, &["--expect=3", "--data-dir=data"]));
+    let voters: Vec<_> = voters.collect::<Result<_, _>>()?;
+    wait::retry("write a key", || {
+        let content = Some(("text/plain", &b"loaded"[..]));
+        voters[0]
+            .0
+            .request("PUT", &format!("/v1/kv/{LAST_KEY}"), content)
+    })?;
+    let term = || voters[0].status()?["term"].as_u64().context("no term");
+
+    let (first_term, began) = (term()?, Instant::now());
+    let joiners = (VOTERS..LOCAL_PEERS).map(|number| start(number, &["--memory"]));
+    let joiners: Vec<_> = joiners.collect::<Result<_, _>>()?;
     let mut is_finished = true;
     for joiner in &joiners {
         is_finished &= joiner.catches_up(began)?;
@@ -128,8 +152,8 @@ pub(super) fn one_machine(options: &Options) -> anyhow::Result<Line> {
         ),
         quorate: figure(began.elapsed().as_secs_f64(), is_finished),
         etcd: None,
-        target: "",
-        elections: group.term()? - term,
+        target: "at most 45",
+        elections: term()? - first_term,
     })
 }
 
