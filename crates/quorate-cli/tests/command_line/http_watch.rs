@@ -1,7 +1,7 @@
 //! Watches over HTTP deliver each change once and in order, across reconnects. After a snapshot
 //! they deliver the difference.
 
-use quorate_tests::{Request, Stream, Up, World, eventually, http::Event};
+use quorate_tests::{PATIENCE, Request, Stream, Up, World, eventually, http::Event};
 use serde_json::{Value, json};
 
 fn watch(up: &Up, parameters: &str) -> Stream {
@@ -14,9 +14,9 @@ fn watch(up: &Up, parameters: &str) -> Stream {
 }
 
 fn put(up: &Up, key: &str, value: &str) -> String {
-    let answer = Request::put(format!("/v1/kv/{key}"), value)
-        .send(up.http)
-        .unwrap();
+    // A retry would repeat the event, so the write gets as long as any other wait of a test.
+    let path = format!("/v1/kv/{key}?timeout_ms={}", PATIENCE.as_millis());
+    let answer = Request::put(path, value).send(up.http).unwrap();
     assert_eq!(answer.status, 200, "{answer:?}");
     answer.cursor().to_owned()
 }
