@@ -232,7 +232,8 @@ impl Raft {
                     && !progress.stateless()
                     && self.runs_what_is_in_effect(progress)
                     && self.is_caught_up(**member, progress)
-                    && self.is_steady(now, **member, progress)
+                    && (self.is_steady(now, **member, progress)
+                        || self.keeps_planned_swap(now, **member))
             })
             .map(|(member, progress)| (progress.stable_since(), *member))
             .collect();

@@ -9,7 +9,8 @@
 //!   member of an unknown release does not count: it cannot lead, and may be absent for good.
 //! - All voters and the learner have just answered, and none has a symptom.
 //! - The same swap has been the best change for [`SWAP_TIMEOUTS`] election timeouts, so a peer
-//!   that restarts or a link that flaps moves no vote.
+//!   that restarts or a link that flaps moves no vote. A late answer does not restart that time,
+//!   or a busy machine would never swap.
 
 use std::time::Duration;
 
@@ -63,13 +64,28 @@ impl Raft {
             return None;
         }
         if matches!(change, VoterChange::Swap { .. }) {
-            if now.since(*since) < self.profile.election_max.saturating_mul(SWAP_TIMEOUTS) {
+            let wait = self.profile.election_max.saturating_mul(SWAP_TIMEOUTS);
+            let voters = self.configurations.latest().1.voters.iter();
+            let have_answered = voters.chain(change.parts().1).all(|member| {
+                let progress = leader.followers.get(member);
+                progress.is_none_or(|progress| self.is_steady(now, *member, progress))
+            });
+            if now.since(*since) < wait || !have_answered {
                 return None;
             }
             out.mark("placement.swap");
         }
         let (old, new) = change.parts();
         Some(joint(self.configurations.latest().1, old.as_slice(), new))
+    }
+
+    /// Returns true if `learner` is to get a vote by a swap, and is still reachable.
+    pub(super) fn keeps_planned_swap(&self, now: Time, learner: Member) -> bool {
+        let leader = self.role.leader();
+        let planned = leader.and_then(|leader| leader.membership.connectivity.change.as_ref());
+        matches!(planned, Some((VoterChange::Swap { new, .. }, _)) if *new == learner)
+            && self.peers.is_linked(learner)
+            && self.reaches(now, learner)
     }
 
     /// Returns the learners that will take the votes of the unreachable voters, unless those
@@ -180,9 +196,9 @@ impl Raft {
         let Some(leader) = self.role.leader() else {
             return false;
         };
-        let is_steady = |progress: &Progress| {
-            self.is_steady(now, voter, progress) && progress.judgement.is_clear()
+        let is_well = |progress: &Progress| {
+            self.peers.is_linked(voter) && self.reaches(now, voter) && progress.judgement.is_clear()
         };
-        self.has_state(voter) && leader.followers.get(&voter).is_none_or(is_steady)
+        self.has_state(voter) && leader.followers.get(&voter).is_none_or(is_well)
     }
 }

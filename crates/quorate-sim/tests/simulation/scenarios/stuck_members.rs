@@ -193,3 +193,17 @@ fn a_former_leader_that_cannot_store_the_new_term_is_reported_with_its_full_disk
     assert!(view.leader.is_some());
     assert_eq!(stuck_members(&view), [full]);
 }
+
+#[test]
+fn short_pauses_of_a_voter_or_the_learner_do_not_prevent_a_swap() {
+    for peer in [1, 3] {
+        let mut world = group(4, 3);
+        world.place(3, None, 10);
+        for _ in 0..10 {
+            let lasts = Duration::from_millis(170);
+            world.inject(FaultKind::Pause { peer, lasts });
+            world.run_for(Duration::from_millis(710));
+        }
+        assert!(votes(&world, 3), "peer {peer} paused");
+    }
+}
