@@ -5,7 +5,7 @@ use bytes::Bytes;
 pub use crate::canary::part::PartBug;
 pub use crate::group::view::{
     are_writes_blocked, has_slow_writes, has_unchecked_entries, is_lagging, leader_commit,
-    outrun_member, parent, stuck_members, tunnel,
+    outrun_member, parent, stuck_members, tunnel, unlinked_voters,
 };
 use crate::id::Member;
 pub use crate::invariant::BrokenInvariant;

@@ -103,6 +103,9 @@ pub struct StatusBody {
     /// The number of further voters that may fail. Null without a leader that reports it.
     #[serde(default)]
     pub tolerated_failures: Option<u64>,
+    /// The ids of two voters that the leader reaches and that have no link to each other.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlinked_voters: Vec<String>,
     /// The voters' zones whose loss the group would survive now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub survivable_zones: Vec<String>,

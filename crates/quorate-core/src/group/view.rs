@@ -456,3 +456,8 @@ impl Group {
             .collect()
     }
 }
+
+/// Returns two healthy voters that have no link to each other, according to the leader.
+pub fn unlinked_voters(view: &GroupView<'_>) -> Option<[PeerId; 2]> {
+    view.raft()?.tolerance()?.unlinked
+}

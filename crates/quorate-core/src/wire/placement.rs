@@ -11,8 +11,9 @@
 //! | 11 | `Full` | none |
 //! | 13 | `FullDisk` | none |
 //!
-//! If a voter is stuck, `Tolerance` continues with 1 if no write can commit, a count, and each
-//! stuck voter with its reason. Release 0.1.3 ignores those fields, and skips `FullDisk`.
+//! If a voter is stuck or lacks a link, `Tolerance` continues with 1 if no write can commit, a
+//! count, each stuck voter with its reason, and the two ends of a missing link, if there is one.
+//! Release 0.1.3 ignores those fields, and skips `FullDisk`.
 
 use super::{
     Capabilities, Malformed, Reader,
@@ -93,6 +94,8 @@ pub(crate) struct Tolerance {
     pub(crate) stuck: Vec<(PeerId, StuckReason)>,
     /// Whether the quorum needs one of those voters, so that writes wait.
     pub(crate) is_blocked: bool,
+    /// Two healthy voters that have no link to each other.
+    pub(crate) unlinked: Option<[PeerId; 2]>,
 }
 
 impl Requested {
@@ -155,13 +158,14 @@ fn put_tolerance(out: &mut Vec<u8>, tolerance: &Tolerance) {
         put_bytes(out, zone.as_bytes());
         out.push(u8::from(*is_survived));
     }
-    if !tolerance.stuck.is_empty() {
+    if !tolerance.stuck.is_empty() || tolerance.unlinked.is_some() {
         out.push(u8::from(tolerance.is_blocked));
         put_varint(out, tolerance.stuck.len() as u64);
         for (peer, reason) in &tolerance.stuck {
             out.extend_from_slice(&peer.0);
             out.push(stuck_code(*reason));
         }
+        out.extend(tolerance.unlinked.iter().flatten().flat_map(|peer| peer.0));
     }
 }
 
@@ -183,6 +187,9 @@ fn take_tolerance(reader: &mut Reader) -> Result<Tolerance, Malformed> {
             Ok((PeerId(reader.array()?), stuck_reason(reader.u8()?)))
         })?;
         tolerance.is_blocked = is_blocked && !tolerance.stuck.is_empty();
+    }
+    if reader.remaining() > 0 {
+        tolerance.unlinked = Some([PeerId(reader.array()?), PeerId(reader.array()?)]);
     }
     Ok(tolerance)
 }
@@ -283,6 +290,7 @@ mod tests {
         let tolerance = Tolerance {
             stuck: vec![(PeerId([2; 32]), StuckReason::NoState); 2 * limits::VOTERS],
             is_blocked: true,
+            unlinked: Some([PeerId([3; 32]), PeerId([4; 32])]),
             ..released.clone()
         };
         let [before, bytes] = [&released, &tolerance].map(|tolerance| {

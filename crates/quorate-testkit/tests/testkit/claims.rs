@@ -237,3 +237,24 @@ fn a_peer_whose_writes_queue_on_its_uplink_is_unavailable_until_they_have_left()
         });
     });
 }
+
+#[test]
+fn two_voters_that_cannot_reach_each_other_are_named() {
+    check(0..1, |sim| {
+        Shape::new(3, 0, 0).add_hosts(sim, false);
+        sim.client("operator", |host| async move {
+            let mut peers = formed(&host, 3).await;
+            let leader = peers[0].status().await["leader"].take();
+            peers.retain(|peer| leader != peer.id);
+            host.inject(Fault::cut(&peers[0].name, &peers[1].name), FOR_GOOD);
+            host.inject(Fault::cut(&peers[1].name, &peers[0].name), FOR_GOOD);
+            let why = until(async || peers[0].get("/readyz?spare=1", secs(1)).await.err()).await;
+            let listed = peers[0].status().await["unlinked_voters"].to_string();
+            for peer in &peers {
+                assert!(why.contains(&peer.id[..10]), "{why}");
+                assert!(listed.contains(&peer.id), "{listed}");
+            }
+            Ok(())
+        });
+    });
+}

@@ -100,6 +100,9 @@ pub struct GroupStatus {
     /// them, and any other peer the voters. Without a leader, these are the voters that report a
     /// full disk.
     pub stuck_members: Vec<(PeerId, StuckReason)>,
+    /// Two voters that the leader reaches and that have no link to each other. Missing links can
+    /// lower [`Self::tolerated_failures`]. If several are missing, this is one of them.
+    pub unlinked_voters: Option<[PeerId; 2]>,
     /// The voters' [zones](crate::GroupBuilder::zone) whose loss the group would survive now.
     pub survivable_zones: Vec<String>,
     /// The voters' zones whose loss would stop the group.
@@ -261,6 +264,7 @@ impl GroupStatus {
             idle_members: Vec::new(),
             tolerated_failures: None,
             stuck_members: Vec::new(),
+            unlinked_voters: None,
             survivable_zones: Vec::new(),
             critical_zones: Vec::new(),
             is_group_full: false,
@@ -453,6 +457,7 @@ impl GroupStatus {
             idle_members: idle.collect(),
             tolerated_failures: tolerance.map(|it| it.0),
             stuck_members: quorate_core::unstable::stuck_members(view),
+            unlinked_voters: quorate_core::unstable::unlinked_voters(view),
             survivable_zones: zones(view, true),
             critical_zones: zones(view, false),
             is_group_full: view.is_group_full(),

@@ -202,6 +202,9 @@ fn survival(status: &StatusBody) -> String {
             text += &format!("; {how} of zone {}", zones.join(" or "));
         }
     }
+    if let [one, other] = &status.unlinked_voters[..] {
+        text += &format!("; voters {one:.10} and {other:.10} cannot reach each other");
+    }
     text
 }
 

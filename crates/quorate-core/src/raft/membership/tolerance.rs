@@ -55,6 +55,7 @@ impl Raft {
                 && !self.has_healthy_quorum(now)
                 && !self.planted.has_bug(Bug::BlockedWritesHidden),
             stuck,
+            unlinked: missing_link(&voters).map(|ends| ends.map(|at| members[at].peer)),
             ..tolerance(&voters)
         };
         let is_new = self.tolerance() != Some(&tolerance);
@@ -89,6 +90,15 @@ fn bitmap<T>(items: &[T], holds: impl Fn(&T) -> bool) -> u32 {
         .zip(0..u32::BITS)
         .filter(|(item, _)| holds(item));
     bits.map(|(_, at)| 1 << at).sum()
+}
+
+/// Returns the positions of two healthy voters that have no link to each other.
+fn missing_link(voters: &[Voter<'_>]) -> Option<[usize; 2]> {
+    let healthy = bitmap(voters, |voter| voter.is_healthy);
+    voters.iter().enumerate().find_map(|(at, voter)| {
+        let unlinked = healthy & !voter.links;
+        (voter.is_healthy && unlinked != 0).then_some([at, unlinked.trailing_zeros() as usize])
+    })
 }
 
 /// Returns the voters among `alive` that have links to `majority` of them, including themselves.

@@ -88,7 +88,7 @@ pub(crate) async fn readyz(
     let membership = membership.map_err(|error| not_ready(error.to_string()))?;
     let status = app.group.status();
     if membership.awaits_promotion {
-        return Err(not_ready("this peer waits for a missing voter's place"));
+        return Err(not_ready(awaited_place(&membership.members)));
     }
     if !spare {
         return Ok(response);
@@ -115,12 +115,27 @@ pub(crate) async fn readyz(
         return Err(not_ready(why));
     }
     if status.tolerated_failures == Some(0) {
-        return Err(not_ready(
-            "some voters cannot reach each other, so the group would not survive every failure; \
+        let voters = match status.unlinked_voters {
+            Some([one, other]) => format!("voters {} and {}", one.short(), other.short()),
+            None => "some voters".to_owned(),
+        };
+        return Err(not_ready(format!(
+            "{voters} cannot reach each other, so the group would not survive every failure; \
              `quorate status` on each voter shows the links that are down",
-        ));
+        )));
     }
     Ok(response)
+}
+
+/// Describes a learner's wait for a vote, with the voters that are missing.
+fn awaited_place(members: &[MemberStatus]) -> String {
+    let mut why = "this peer waits for a missing voter's place".to_owned();
+    for status in members {
+        if status.voter && status.reachable == Some(false) {
+            why += &format!("; voter {} is unreachable", status.member.peer.short());
+        }
+    }
+    why
 }
 
 /// Describes a stall that keeps this peer from serving current reads.
