@@ -74,6 +74,10 @@ pub enum PeerInput {
     /// that peer means overload, so further dials wait for it. The input has no stable API.
     #[doc(hidden)]
     FoundRunning(PeerId),
+    /// Whether the checkpoint of a restored snapshot waits for disk space. The input has no stable
+    /// API.
+    #[doc(hidden)]
+    RestoreBlocked { group: GroupId, is_blocked: bool },
     /// The free space on the volume that holds the log and the checkpoints.
     ///
     /// A driver reports it before it opens groups, and whenever it has changed noticeably. A peer

@@ -264,6 +264,9 @@ impl Peer {
                     group.set_member_profile(profile, out);
                 });
             }
+            PeerInput::RestoreBlocked { group, is_blocked } => {
+                self.on_restore_blocked(now, group, is_blocked, effects);
+            }
             PeerInput::CheckpointCost { group, bytes } => {
                 self.with_group(now, group, effects, |group, _| {
                     group.note_checkpoint_cost(bytes)

@@ -1,4 +1,6 @@
-//! The reports of a group in which one voter has a full disk. Mounting the volume needs root.
+//! The reports of a group in which one member has a full disk. Mounting the volume needs root.
+
+use std::{fs::File, io::Read};
 
 use quorate_tests::{Request, Up, World, eventually, settles};
 
@@ -84,4 +86,34 @@ fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
     volume.unfill();
     await_output(&world, &leader, "status", "available yes");
     await_response(&full, "/readyz", 200, "");
+}
+
+#[test]
+fn the_leader_names_a_full_disk_that_holds_up_a_restore() {
+    let world = World::new();
+    let Some(volume) = Volume::mount(&world, 16) else {
+        return;
+    };
+    let leader = world.up(&["--bootstrap", "alone"]);
+    leader.wait_ready();
+    // Random values keep their size in a compressed checkpoint.
+    let mut random = File::open("/dev/urandom").unwrap();
+    for key in 0..40 {
+        let mut value = vec![0; LARGE];
+        random.read_exact(&mut value).unwrap();
+        let put = Request::put(format!("/v1/kv/{key}"), value);
+        eventually("a write", || {
+            put.send(leader.http)
+                .filter(|response| response.status == 200)
+        });
+    }
+    let joiner = world.up(&["--bootstrap", "join", "--data-dir", &volume.data_dir()]);
+    await_response(&leader, "/v1/status", 200, "has a full disk");
+    await_output(&world, &joiner, "status", "free space on this peer's disk");
+
+    volume.resize(128);
+    await_response(&joiner, "/readyz", 200, "");
+    eventually("a healthy member", || {
+        leader.status()["stuck_warning"].is_null().then_some(())
+    });
 }

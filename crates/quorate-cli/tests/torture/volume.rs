@@ -40,6 +40,14 @@ impl Volume {
         assert_eq!(full.kind(), ErrorKind::StorageFull);
     }
 
+    /// Changes the volume's size.
+    pub(crate) fn resize(&self, mebibytes: u32) {
+        let options = format!("remount,size={mebibytes}m");
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &options]).arg(&self.0);
+        assert!(mount.status().unwrap().success());
+    }
+
     /// Gives back what [`Self::fill`] took.
     pub(crate) fn unfill(&self) {
         fs::remove_file(self.0.join("filler")).unwrap();

@@ -19,6 +19,21 @@ use crate::{
 };
 
 impl Peer {
+    /// Handles [`crate::PeerInput::RestoreBlocked`].
+    pub(super) fn on_restore_blocked(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        is_blocked: bool,
+        effects: &mut Effects,
+    ) {
+        self.with_group(now, id, effects, |group, _| {
+            if let Some(raft) = &mut group.raft {
+                raft.set_restore_blocked(is_blocked);
+            }
+        });
+    }
+
     /// Handles [`crate::PeerInput::FreeSpace`].
     pub(super) fn on_free_space(&mut self, now: Now, bytes: u64, effects: &mut Effects) {
         self.free_space = Some(bytes);

@@ -53,6 +53,8 @@ pub(super) struct Disk {
     append_limit: u64,
     /// Whether appends wait for a compaction whose checkpoint has failed on a nearly full disk.
     is_compaction_blocked: bool,
+    /// Whether the checkpoint of a restored snapshot waits for space.
+    is_restore_blocked: bool,
     /// The voters that have reported a full disk while no leader was known, each with the time.
     full_voters: BTreeMap<PeerId, Time>,
     /// On a leader: its oldest pending write, and when that write was first seen to be the oldest.
@@ -70,6 +72,7 @@ impl Disk {
             full: false,
             append_limit: u64::MAX,
             is_compaction_blocked: false,
+            is_restore_blocked: false,
             full_voters: BTreeMap::new(),
             oldest: None,
             lag: None,
@@ -96,7 +99,11 @@ impl Raft {
     /// Returns true while this peer refuses entries for lack of space. That can begin before any
     /// write to the log fails.
     pub(crate) fn reports_full_disk(&self) -> bool {
-        self.disk.full || self.disk.is_compaction_blocked
+        self.disk.full || self.disk.is_compaction_blocked || self.disk.is_restore_blocked
+    }
+
+    pub(crate) fn set_restore_blocked(&mut self, is_blocked: bool) {
+        self.disk.is_restore_blocked = is_blocked;
     }
 
     pub(crate) fn set_compaction_blocked(&mut self, is_blocked: bool) {

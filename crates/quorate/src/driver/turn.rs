@@ -81,6 +81,11 @@ impl Driver {
             let now = self.shared.clock.now();
             return self.step(now, PeerInput::CheckpointCost { group, bytes });
         }
+        let is_blocked = matches!(outcome, Outcome::NeedsSpace);
+        if is_blocked || matches!(outcome, Outcome::Written { .. }) {
+            let now = self.shared.clock.now();
+            self.step(now, PeerInput::RestoreBlocked { group, is_blocked });
+        }
         let host = self.hosts.get_mut(&group);
         let done = host.and_then(|host| host.complete(outcome));
         self.done

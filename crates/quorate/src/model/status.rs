@@ -180,7 +180,6 @@ pub(crate) struct Shown<'a> {
     pub(crate) peers: &'a Arc<[PeerStatus]>,
     /// The peers whose links carry nothing.
     pub(crate) silent: &'a [PeerId],
-    pub(crate) lacks_space: bool,
     pub(crate) now: DateTime<Utc>,
 }
 
@@ -425,8 +424,7 @@ impl GroupStatus {
         let tolerance = view.fault_tolerance();
         let others = shown.members.iter().map(|other| other.member.peer);
         let idle = others.filter(|peer| view.is_idle_member(*peer));
-        // The rates say nothing about a peer that waits for space.
-        let outrun = view.outrun().filter(|_| !shown.lacks_space);
+        let outrun = view.outrun();
         Self {
             genesis: view.genesis,
             me: Some(view.me),
@@ -475,7 +473,7 @@ impl GroupStatus {
             stepped_aside: view.has_stepped_aside(),
             epoch: shown.epoch,
             awaits: view.awaits(),
-            lacks_space: shown.lacks_space,
+            lacks_space: view.lacks_space(),
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
             last_catch_up: shown.last_catch_up.cloned(),

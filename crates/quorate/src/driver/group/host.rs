@@ -113,8 +113,6 @@ pub(in crate::driver) struct Host {
     bytes: u64,
     /// The limit on `data_bytes` as of the last turn.
     enforced_limit: Option<u64>,
-    /// Whether the checkpoint of a restored snapshot waits for disk space.
-    restore_lacks_space: bool,
     data_bytes: u64,
     pub(in crate::driver) writes: Writes,
     alarms: StatusAlarms,
@@ -200,7 +198,6 @@ impl Host {
             items: 0,
             bytes: 0,
             enforced_limit: None,
-            restore_lacks_space: false,
             data_bytes: 0,
             writes: Writes::default(),
             alarms: StatusAlarms::new(&shared.meters, label),
@@ -305,14 +302,10 @@ impl Host {
                 }
                 Some(self.finish_load(genesis, state, newest, staged))
             }
-            Outcome::Written { anchor, kept } => {
-                self.restore_lacks_space = false;
-                self.state.checkpoint_written(anchor, kept)
-            }
+            Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
             Outcome::Ran(job) => self.finish_job(job),
             Outcome::Cost { .. } => None,
             Outcome::NeedsSpace => {
-                self.restore_lacks_space = true;
                 self.staging.iter_mut().for_each(Staging::clear);
                 None
             }
@@ -615,11 +608,10 @@ impl Host {
             members,
             peers,
             silent,
-            lacks_space: view.lacks_space() || self.restore_lacks_space,
             now,
         };
         self.meter.show(view, members, self.items, self.bytes);
-        self.meter.show_full_disk(shown.lacks_space);
+        self.meter.show_full_disk(view.lacks_space());
         self.status.send_if_modified(|status| {
             let has_changed = status.refresh(view, &shown);
             self.enforced_limit = status.max_state_bytes.filter(|_| status.enforces_quota);
