@@ -195,7 +195,7 @@ fn commands_report_a_lost_quorum_and_the_missing_voters() {
         standstill.contains("2 of 3 voters missing").then_some(())
     });
     let put = run(&["put", "k", "v", "--timeout-ms", "500"]);
-    let put = put.fails(4, "without a leader or a quorum", "quorate status");
+    let put = put.fails(4, "nothing was changed: no quorum", "quorate status");
     let status = run(&["status"]).code(0);
     for id in &gone {
         assert!(status.out.contains(id), "{id} in {}", status.out);
@@ -203,7 +203,7 @@ fn commands_report_a_lost_quorum_and_the_missing_voters() {
     }
     assert!(status.out.contains("no: no quorum for"), "{}", status.out);
     let get = run(&["get", "k", "--timeout-ms", "500"]);
-    get.fails(4, "without a leader or a quorum", "quorate status");
+    get.fails(4, "nothing was changed: no quorum", "quorate status");
     run(&["get", "k", "--consistency", "local"]).fails(3, "no key", "quorate put");
     let health = Request::get("/healthz?timeout_ms=300").send(left.http);
     assert_eq!(health.unwrap().error(503), "no_quorum");

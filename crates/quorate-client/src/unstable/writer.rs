@@ -353,12 +353,15 @@ async fn can_release(session: &Session) -> Result<bool, Failure> {
 async fn no_quorum(session: &Session) -> Failure {
     let call = ApiRequest::get("/v1/status", ANSWER_TIME);
     let status = session.peer().ask_once(call).await;
-    let mut message = "timed out without a leader or a quorum: nothing was changed".to_owned();
     let status = status.and_then(|it| it.json::<StatusSummary>());
-    if let Some(why) = status.ok().and_then(|it| it.standstill) {
-        message = format!("{message}; {}", escape::inert(&why));
-    }
-    let hint = "run `quorate status` to see which peers are missing, then retry";
+    let why = status
+        .ok()
+        .and_then(|status| status.standstill.or(status.behind));
+    let why = why
+        .as_deref()
+        .unwrap_or("no leader or no quorum has answered");
+    let message = format!("timed out, and nothing was changed: {}", escape::inert(why));
+    let hint = "run `quorate status` for the details, then retry";
     Failure::new(Code::NoQuorum, message, hint)
 }
 

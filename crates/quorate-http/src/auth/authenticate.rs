@@ -92,8 +92,8 @@ impl From<TokenFailure> for ApiError {
                 return Self::new(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "out_of_contact",
-                    "this peer has no contact with a leader or is still catching up, so it cannot \
-                     tell whether the token is valid: nothing was changed",
+                    "this peer has no contact with a leader, is still catching up or has a full \
+                     disk, so it cannot tell whether the token is valid: nothing was changed",
                     "ask another peer, or use the administrator's token",
                 );
             }

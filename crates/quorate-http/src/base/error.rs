@@ -119,14 +119,16 @@ impl ApiError {
         serde_json::to_string(&self.body).expect("the body has only strings")
     }
 
-    /// This peer sees no leader or no quorum. `why` adds the cause, if it is known.
+    /// A request did not reach a quorum. `why` is the cause, which may be this peer's own.
     pub(crate) fn no_quorum(why: Option<String>) -> Self {
-        let message = "timed out without a leader or a quorum: nothing was changed";
+        let why = why
+            .as_deref()
+            .unwrap_or("no leader or no quorum has answered");
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "no_quorum",
-            why.map_or_else(|| message.to_owned(), |why| format!("{message}; {why}")),
-            "run `quorate status` to see which peers are missing, then retry",
+            format!("timed out, and nothing was changed: {why}"),
+            "run `quorate status` for the details, then retry",
         )
     }
 
