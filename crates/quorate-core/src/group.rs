@@ -338,7 +338,8 @@ impl Group {
         if let Some(raft) = &mut self.raft {
             raft.on_disk(now.time, id, result.is_err(), out);
             // The log is dropped in slices, and an idle follower has no tick for the next one.
-            if raft.log().base().index < self.checkpoints.compaction.target {
+            let is_idle = raft.log().last() == self.applier.applied;
+            if is_idle || raft.log().base().index < self.checkpoints.compaction.target {
                 self.compact_log(out);
             }
         }

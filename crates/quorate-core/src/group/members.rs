@@ -104,7 +104,17 @@ impl Group {
                     self.link_needs.reviewed = None;
                 }
                 let may_poison = matches!(message, MemberMessage::Tree(TreeMessage::Check { .. }));
+                let unpins_log = matches!(
+                    message,
+                    MemberMessage::Tree(
+                        TreeMessage::Received { .. } | TreeMessage::Unsubscribe { .. }
+                    )
+                );
                 raft.on_member_message(now.time, from, message, out);
+                // An idle parent has neither a tick nor an apply at which to compact.
+                if unpins_log && raft.log().last() == self.applier.applied {
+                    self.compact_log(out);
+                }
                 if may_poison {
                     self.follow_up(now, out);
                 }

@@ -24,6 +24,7 @@ mod permanent_faults;
 mod placement;
 mod quiescence;
 mod replay;
+mod retention;
 mod slow_links;
 mod split_brain;
 mod stuck_members;
