@@ -95,9 +95,11 @@ pub(crate) const PACKED_CHANGE: usize = 1 << 10;
 /// value each.
 pub(crate) const RETAINED_CHANGES: usize = 512;
 
-/// Previous values that a transaction logs for a rollback, before it takes a snapshot instead: at
-/// most 5 MiB of copies.
+/// Previous values of any size that a transaction can log for a rollback. It logs more small ones.
 pub const UNDO_ITEMS: usize = 128;
+
+/// Bytes of that log, after which the transaction takes a snapshot instead.
+pub(crate) const UNDO_BYTES: usize = UNDO_ITEMS * (KEY + INLINE_VALUE as usize);
 
 /// Levels of nesting in a `Cbor` value: as many as `serde_json` parses, and few enough for the
 /// stack. The limit decides which rows decode, so all peers must use the same.

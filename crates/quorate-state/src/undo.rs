@@ -38,7 +38,7 @@ impl Undo {
 
     /// Prepares for one write to `tree`. Returns the log if the write must call [`Self::record`].
     pub(crate) fn before_write(&mut self, tree: &Tree) -> Option<&mut Self> {
-        if self.items.len() >= limits::UNDO_ITEMS {
+        if self.bytes.len() + size_of_val(&self.items[..]) >= limits::UNDO_BYTES {
             self.snapshot(tree);
         }
         self.snapshot.is_none().then_some(self)

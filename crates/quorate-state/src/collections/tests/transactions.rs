@@ -88,8 +88,9 @@ fn a_refused_operation_undoes_writes_and_range_removals() {
 #[test]
 fn a_rollback_restores_the_writes_before_and_after_its_snapshot() {
     let mut fixture = Fixture::new();
-    let keys: Vec<_> = (0..limits::UNDO_ITEMS as u32)
-        .map(u32::to_be_bytes)
+    // All these keys together overflow the undo log.
+    let keys: Vec<_> = (0..limits::UNDO_BYTES as u32 / 4_000)
+        .map(|key| key.to_be_bytes().repeat(1_000))
         .collect();
     let large = vec![7; 2 * limits::INLINE_VALUE as usize];
     fixture.run(&Command::All(vec![
