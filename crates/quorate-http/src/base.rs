@@ -2,6 +2,7 @@
 
 pub(crate) mod blob;
 pub(crate) mod body;
+pub(crate) mod budget;
 pub(crate) mod capacity;
 pub(crate) mod codec;
 pub(crate) mod connection;

@@ -2,6 +2,7 @@
 
 pub(crate) mod builder;
 pub(crate) mod by_key;
+mod large_response;
 pub(crate) mod notice;
 pub(crate) mod rendezvous;
 mod run_queue;

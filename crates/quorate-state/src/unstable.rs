@@ -6,6 +6,7 @@ pub mod guard;
 use crate::{
     Replica, View,
     collections::lease::{self, LeaseId},
+    tree::{Tree, Weighing},
 };
 
 /// Returns true if an owner may take one more of a resource of which `total` are taken, `own` by
@@ -43,4 +44,11 @@ pub fn orphaned_leases(state: View<'_>) -> impl Iterator<Item = LeaseId> + '_ {
 /// Returns the first byte of the machine keys of a table's rows.
 pub fn table_number<K, V>(table: &crate::Table<K, V>) -> u8 {
     table.number
+}
+
+/// Returns a function that measures the memory which `older` does not share with `newer`. Each call
+/// looks up at most `nodes` nodes, and the last call returns the bytes.
+pub fn weigh(older: &Tree, newer: Tree, nodes: usize) -> impl FnMut() -> Option<u64> + use<> {
+    let mut weighing = Weighing::new(older);
+    move || weighing.advance(&newer, nodes)
 }

@@ -50,7 +50,7 @@ use crate::{
         given_secret, local_token::LocalToken, no_rendezvous, secret_notes, stored_secret,
         tags::join_as,
     },
-    platform::{memory::available, resources::raise_open_files, signals::disarm_hangup},
+    platform::{resources::raise_open_files, signals::disarm_hangup},
 };
 
 use discovery::JoinPolicy;
@@ -274,7 +274,7 @@ fn capacity(args: &UpArgs) -> Result<http::Capacity, Failure> {
         watches: args.http_max_watches.map(|it| it as usize),
     };
     raise_open_files(wanted.files());
-    wanted.capacity(available()).map_err(|reason| {
+    wanted.capacity(args.safeguards.memory()).map_err(|reason| {
         let hint = "lower --http-max-connections or --http-max-watches, or raise the hard limit on \
                     open files: `ulimit -Hn`, or LimitNOFILE under systemd";
         Failure::new(Code::Failed, reason, hint)

@@ -1,12 +1,9 @@
 //! The memory that this process may use.
 
-#[cfg(target_os = "linux")]
-mod linux;
-
 /// Returns the bytes of memory that this process may use, if they are known.
 pub(crate) fn available() -> Option<u64> {
     #[cfg(target_os = "linux")]
-    return linux::available();
+    return quorate_http::unstable::memory_limit();
     // macOS does not enforce its limits on memory, and a Windows job object's are not read.
     #[cfg(not(target_os = "linux"))]
     {

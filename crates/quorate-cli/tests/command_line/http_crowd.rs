@@ -98,26 +98,29 @@ fn the_soft_limit_on_files_is_raised_and_the_hard_one_is_named() {
 
 #[test]
 fn large_bodies_are_limited_and_small_requests_go_on() {
-    raise_open_files();
     let world = World::new();
-    let up = world.up(&["--bootstrap=alone", "--http-max-connections=2000"]);
+    let up = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);
     up.wait_ready();
     put(&up, "large", vec![0; 100_000]);
-    let head = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999\r\n\r\n";
+    let head = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 524288\r\n\r\nx";
     let upload = |_| {
         let mut socket = TcpStream::connect(up.http).unwrap();
         std::io::Write::write_all(&mut socket, head).unwrap();
         socket
     };
     let get = || Request::get("/v1/kv/large").send(up.http);
-    // A request of this test can take the place of an upload, so there are some more of those.
-    let uploads = Vec::from_iter((0..1_100).map(upload));
+    // Each upload reserves 1 MiB.
+    let uploads = Vec::from_iter((0..40).map(upload));
     let refused = eventually("there is no room", || get().filter(|it| it.status != 200));
     assert_eq!(refused.error(429), "busy");
     let message = refused.json()["message"].to_string();
-    assert!(message.contains("1024 large bodies"), "{message}");
+    assert!(message.contains("for large requests"), "{message}");
     let small = Request::put("/v1/kv/small", "v").send(up.http);
     assert_eq!(small.unwrap().status, 200);
+    let removal = Request::delete("/v1/kv/small");
+    for request in [removal, Request::get("/readyz"), Request::get("/metrics")] {
+        assert_eq!(request.send(up.http).unwrap().status, 200);
+    }
     drop(uploads);
     eventually("there is room again", || {
         get().filter(|it| it.status == 200)

@@ -20,8 +20,9 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
 use crate::base::{
+    budget::Reservation,
     error::ApiError,
-    limits::{BODY_TIME, DRAIN, DRAIN_TIME},
+    limits::{BODY_TIME, DRAIN, DRAIN_TIME, LARGE_BODY},
 };
 
 /// The error of a body that the server itself has ended, with the response to give.
@@ -36,13 +37,34 @@ pub async fn json<T: DeserializeOwned>(
     shape: &str,
 ) -> Result<T, ApiError> {
     check_type(request.headers(), "application/json")?;
-    let body = take(request.into_body(), most).await?;
+    let body = read(request, most).await?;
     serde_json::from_slice(&body)
         .map_err(|error| ApiError::malformed(format!("invalid request body: {error}"), shape))
 }
 
+/// As [`take`], but a large body first waits for the request's reservation.
+pub(crate) fn read(
+    mut request: Request,
+    most: usize,
+) -> impl Future<Output = Result<Bytes, ApiError>> {
+    let reservation = request.extensions_mut().remove();
+    gather(request.into_body(), most, reservation)
+}
+
 /// Reads a whole body of at most `most` bytes.
-pub async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError> {
+pub async fn take(body: Body, most: usize) -> Result<Bytes, ApiError> {
+    gather(body, most, None).await
+}
+
+async fn gather(
+    mut body: Body,
+    most: usize,
+    mut reservation: Option<Reservation>,
+) -> Result<Bytes, ApiError> {
+    let expected = body
+        .size_hint()
+        .exact()
+        .map_or(most, |bytes| bytes as usize);
     let said = body.size_hint().lower();
     if said > most as u64 {
         tokio::spawn(drain(body));
@@ -59,6 +81,15 @@ pub async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError> {
         if gathered.len() + data.len() > most {
             tokio::spawn(drain(body));
             return Err(ApiError::too_large(most));
+        }
+        let is_large = said.max((gathered.len() + data.len()) as u64) > LARGE_BODY;
+        if let Some(reservation) = reservation.take_if(|_| is_large) {
+            // The command is a second copy of the body.
+            if let Err(refused) = reservation.resize(2 * expected).await {
+                tokio::spawn(drain(body));
+                return Err(refused);
+            }
+            gathered.reserve(said as usize);
         }
         gathered.extend_from_slice(&data);
         let earned = Duration::from_secs(data.len() as u64) / TRICKLE_RATE;

@@ -1,11 +1,11 @@
-//! How many connections and watches a server takes.
+//! How many connections and watches a server takes, and how it divides its memory.
 
 use tokio::sync::Semaphore;
 
 use crate::base::{
     limits::{
-        CONNECTION_BYTES, CONNECTIONS, FEW_CONNECTIONS, REFUSALS, RESERVED_FILES,
-        UNSENT_EVENT_BYTES,
+        ASSUMED_MEMORY, CONNECTION_BYTES, CONNECTIONS, FEW_CONNECTIONS, LEAST_BUDGET, REFUSALS,
+        RESERVED_FILES, UNSENT_EVENT_BYTES,
     },
     platform::open_files,
 };
@@ -17,6 +17,28 @@ pub struct Capacity {
     pub(crate) watches: usize,
     /// Bytes of events that the watches' connections have not taken yet.
     pub(crate) unsent_bytes: usize,
+    /// Bytes of large requests and responses.
+    pub(crate) body_bytes: usize,
+    /// Bytes that the snapshots of listings and exports pin, apart from the newest one.
+    pub(crate) snapshot_bytes: usize,
+}
+
+impl Capacity {
+    /// Returns the same counts, with the limits in bytes that fit into `memory`.
+    pub(crate) fn with_memory(self, memory: Option<u64>) -> Self {
+        Self::new(self.connections, self.watches, memory)
+    }
+
+    fn new(connections: usize, watches: usize, memory: Option<u64>) -> Self {
+        let memory = usize::try_from(memory.unwrap_or(ASSUMED_MEMORY)).unwrap_or(usize::MAX);
+        Self {
+            connections,
+            watches,
+            unsent_bytes: (memory / 32).clamp(UNSENT_EVENT_BYTES / 8, UNSENT_EVENT_BYTES),
+            body_bytes: (memory / 8).clamp(LEAST_BUDGET, Semaphore::MAX_PERMITS),
+            snapshot_bytes: memory / 16,
+        }
+    }
 }
 
 /// The limits that the operator has asked for.
@@ -78,12 +100,7 @@ impl Wanted {
         // Every release has served 256 watches, however few files it had.
         let least = self.connections.map_or(FEW_CONNECTIONS / 4, |_| 0);
         let watches = share.max(least);
-        let unsent = size(memory.map(|it| it / 32)).unwrap_or(usize::MAX);
-        Capacity {
-            connections,
-            watches: self.watches.unwrap_or(watches),
-            unsent_bytes: unsent.clamp(UNSENT_EVENT_BYTES / 8, UNSENT_EVENT_BYTES),
-        }
+        Capacity::new(connections, self.watches.unwrap_or(watches), memory)
     }
 
     fn or_connections(self, default: usize) -> usize {

@@ -67,12 +67,20 @@ pub(crate) const RUNNABLE_CONNECTIONS: usize = 128;
 /// TLS handshakes in that queue. With an RSA key, each takes a millisecond or more.
 pub(crate) const RUNNABLE_HANDSHAKES: usize = 4;
 
-/// Bytes of a request's body from which it counts as large, and four times as many for a response.
+/// Bytes of a request's body from which it counts as large.
 pub(crate) const LARGE_BODY: u64 = 16 << 10;
 
-/// Large bodies in transfer over TCP. Further ones are refused with 429, because each can take
-/// about 1 MiB.
-pub(crate) const LARGE_BODIES: usize = 1_024;
+/// Bytes of a response from which it counts as large. A socket's buffer takes a smaller one.
+pub(crate) const LARGE_RESPONSE: usize = 64 << 10;
+
+/// The memory that a server assumes if it cannot find out. It leaves room for 1,024 pages.
+pub(crate) const ASSUMED_MEMORY: u64 = 8 << 30;
+
+/// The least budget for bodies: more than the largest request or response needs.
+pub(crate) const LEAST_BUDGET: usize = 16 << 20;
+
+/// How long a request waits for that budget: well within a client's default timeout.
+pub(crate) const BUDGET_WAIT: Duration = Duration::from_secs(1);
 
 /// Bytes of encrypted records that a TLS connection buffers: one record.
 pub(crate) const TLS_BUFFER: usize = 16 << 10;
@@ -119,12 +127,20 @@ pub(crate) const PAGE_ITEMS: usize = 10_000;
 /// Bytes of JSON in a page. A single larger item makes a page of its own.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
-/// Snapshots that are retained for the further pages of listings. Listings at one cursor share a
-/// snapshot, and each snapshot keeps the values that are overwritten meanwhile in memory.
+/// The memory for building a page: its items, and their JSON.
+pub(crate) const PAGE_MEMORY: usize = 2 * PAGE_BYTES;
+
+/// Nodes of a snapshot that are weighed before the task yields: a few milliseconds.
+pub(crate) const WEIGHED_NODES: usize = 4_096;
+
+/// Snapshots that are retained for listings and exports, which keeps a search of them short.
 pub(crate) const PAGE_SNAPSHOTS: usize = 256;
 
-/// How long such a snapshot is retained after its last page has arrived: three default calls of a
-/// client.
+/// How long such a snapshot outlasts its listings, so that a client can repeat the last page.
+pub(crate) const LAST_PAGE_TIME: Duration = Duration::from_secs(5);
+
+/// How long such a snapshot waits for the next request after a page has arrived: three default
+/// calls of a client.
 pub(crate) const PAGE_SNAPSHOT_IDLE: Duration = Duration::from_secs(30);
 
 /// Exports at a time. Each keeps the values that are overwritten meanwhile in memory.

@@ -68,6 +68,10 @@ impl Backlog {
         })
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.chunks().bytes
+    }
+
     fn chunks(&self) -> MutexGuard<'_, Chunks> {
         self.chunks.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -33,7 +33,7 @@ pub(crate) struct App {
     pub(crate) backlog: Arc<Backlog>,
     /// The timers of the watches.
     pub(crate) idle_watches: Arc<IdleWatches>,
-    /// The states of the listings in progress.
+    /// The states of the listings and exports in progress.
     pub(crate) pages: PageSnapshots,
     /// Limits the number of running exports.
     pub(crate) exports: Arc<Slots>,
@@ -43,16 +43,16 @@ pub(crate) struct App {
 }
 
 impl App {
-    pub(crate) fn new(peer: Arc<LocalPeer>, group: Group) -> Self {
+    pub(crate) fn new(peer: Arc<LocalPeer>, group: Group, backlog: Arc<Backlog>) -> Self {
         Self {
             kv: group.map(KV),
             group,
             writer: Writer::default(),
             watchers: Slots::new(peer.capacity.watches, "open watches"),
             events: SharedEvents::default(),
-            backlog: Backlog::new(peer.capacity.unsent_bytes),
+            backlog,
             idle_watches: Arc::default(),
-            pages: PageSnapshots::new(),
+            pages: PageSnapshots::new(peer.capacity.snapshot_bytes),
             exports: Slots::new(EXPORTS, "running exports"),
             long_polls: Slots::new(LONG_POLLS, "requests that wait for a lock or a job"),
             peer,

@@ -1,13 +1,17 @@
-//! The snapshots that are retained for the further pages of listings.
+//! The snapshots that listings and exports keep, and the limit on their memory.
 //!
 //! A snapshot's id grants nothing: each page is authorized like any other request. The id is
 //! random, so that a caller cannot guess its way to a state from before its rights began.
 //!
 //! A large page can take minutes on a thin link, and buffers hide when it arrives. Its snapshot
 //! therefore stays for as long as the page needs at the least rate, or until the next is requested.
+//!
+//! Each snapshot counts with the memory that it does not share with the next newer one. That weight
+//! changes only with the table, so the request that adds a snapshot enforces the limit. The newest
+//! snapshot does not count. It pins at most one copy of the state, for which the quota leaves room,
+//! and so a single export always completes.
 
 use std::{
-    collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
@@ -15,26 +19,45 @@ use std::{
 use quorate::{Position, Snapshot};
 use quorate_api::limits::LEAST_RATE;
 use quorate_env::unstable as env;
-use tokio::time::{Instant, sleep};
+use quorate_state::{Fork, unstable::weigh};
+use tokio::{
+    sync::Notify,
+    task::yield_now,
+    time::{Instant, sleep},
+};
 
 use crate::{
     base::{
+        connection::Origin,
         consistency::Consistency,
         error::ApiError,
-        limits::{PAGE_SNAPSHOT_IDLE, PAGE_SNAPSHOTS},
+        limits::{LAST_PAGE_TIME, PAGE_SNAPSHOT_IDLE, PAGE_SNAPSHOTS, WEIGHED_NODES},
         params::{Params, gone},
     },
     peer::local_peer::LocalPeer,
 };
 
-/// The retained snapshots. A full table evicts the least recently used one.
+/// The retained snapshots.
 #[derive(Debug)]
-pub(crate) struct PageSnapshots<S = Snapshot>(Arc<Mutex<Table<S>>>);
+pub(crate) struct PageSnapshots<S = Snapshot> {
+    table: Arc<Mutex<Table<S>>>,
+    /// The limit on the weights of all snapshots, in bytes.
+    limit: usize,
+    /// Keeps concurrent requests from weighing the same snapshots.
+    weighing: tokio::sync::Mutex<()>,
+}
+
+/// An export's place in the table, which it gives up when this is dropped.
+#[derive(Debug)]
+pub(crate) struct ExportPin<S = Snapshot> {
+    table: Arc<Mutex<Table<S>>>,
+    id: String,
+}
 
 #[derive(Debug)]
 struct Table<S> {
-    /// Ordered by their last use.
-    entries: VecDeque<Entry<S>>,
+    /// Ordered by their cursors.
+    entries: Vec<Entry<S>>,
     /// Whether a task expires the entries.
     is_swept: bool,
 }
@@ -45,20 +68,47 @@ struct Entry<S> {
     position: Position,
     snapshot: S,
     used: Instant,
+    holder: Holder,
+    /// The bytes that the snapshot does not share with the one at this position.
+    weight: Option<(usize, Position)>,
+}
+
+#[derive(Debug)]
+enum Holder {
+    Listings(Listings),
+    /// An export, with the signal that closes its connection.
+    Export(Arc<Notify>),
+}
+
+/// The listings that share one snapshot.
+#[derive(Debug, Default)]
+struct Listings {
     /// The pages whose successor has not been requested yet.
     open_pages: usize,
+    /// Whether any listing has requested its second page.
+    is_continued: bool,
     /// The time that the largest page needs at the least rate.
     transfer_time: Duration,
 }
 
 impl<S> Entry<S> {
-    /// Returns the time until the entry is idle.
-    fn left(&self) -> Duration {
-        let mut lifetime = PAGE_SNAPSHOT_IDLE;
-        if self.open_pages > 0 {
-            lifetime += self.transfer_time;
+    fn is_expired(&self) -> bool {
+        let lifetime = match &self.holder {
+            Holder::Export(_) => return false,
+            Holder::Listings(Listings { open_pages: 0, .. }) => LAST_PAGE_TIME,
+            Holder::Listings(listings) => PAGE_SNAPSHOT_IDLE + listings.transfer_time,
+        };
+        self.used.elapsed() >= lifetime
+    }
+
+    /// Ranks the work that an eviction would waste. Clients repeat a listing by themselves.
+    fn eviction_cost(&self) -> u8 {
+        match &self.holder {
+            Holder::Listings(Listings { open_pages: 0, .. }) => 0,
+            Holder::Listings(listings) if !listings.is_continued => 1,
+            Holder::Listings(_) => 2,
+            Holder::Export(_) => 3,
         }
-        lifetime.saturating_sub(self.used.elapsed())
     }
 }
 
@@ -79,8 +129,8 @@ impl PageSnapshots {
             Some((at, snapshot)) if peer.place(at.cursor) == Some(at) => Ok(snapshot),
             _ => Err(gone(
                 format!(
-                    "this peer does not have the listing's snapshot: a peer keeps its last \
-                     {PAGE_SNAPSHOTS}, each for {} s after a page",
+                    "this peer does not have the listing's snapshot: a peer keeps it for {} s \
+                     after a page, unless its memory is short",
                     PAGE_SNAPSHOT_IDLE.as_secs()
                 ),
                 "start the listing again",
@@ -89,7 +139,7 @@ impl PageSnapshots {
     }
 
     /// Retains the snapshot of a page that has a successor, and returns its id.
-    pub(crate) fn retain(
+    pub(crate) async fn retain(
         &self,
         peer: &LocalPeer,
         snapshot: Snapshot,
@@ -98,85 +148,205 @@ impl PageSnapshots {
         // Every response from a last known state reports its age, which only a new read learns.
         let position = peer.place(snapshot.cursor());
         let position = position.filter(|_| !matches!(read, Consistency::LastKnown))?;
-        Some(self.insert(position, snapshot))
+        let id = self.insert_listing(position, snapshot);
+        self.trim(unshared_bytes).await;
+        Some(id)
+    }
+
+    /// Counts the snapshot of an export. An eviction closes the connection `origin`.
+    pub(crate) async fn pin(
+        &self,
+        peer: &LocalPeer,
+        snapshot: Snapshot,
+        origin: Option<Origin>,
+    ) -> Result<ExportPin, ApiError> {
+        let position = Position::new(peer.joined()?.genesis, snapshot.cursor());
+        let close = origin.map(|origin| Arc::clone(origin.close()));
+        let pin = self.insert_export(position, snapshot, close.unwrap_or_default());
+        self.trim(unshared_bytes).await;
+        Ok(pin)
+    }
+}
+
+async fn unshared_bytes(older: Snapshot, newer: Snapshot) -> usize {
+    let mut step = weigh(
+        &Fork::from(older).tree,
+        Fork::from(newer).tree,
+        WEIGHED_NODES,
+    );
+    loop {
+        match step() {
+            Some(bytes) => return bytes as usize,
+            None => yield_now().await,
+        }
     }
 }
 
 impl<S: Clone + Send + 'static> PageSnapshots<S> {
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Table {
-            entries: VecDeque::new(),
+    pub(crate) fn new(limit: usize) -> Self {
+        let table = Table {
+            entries: Vec::new(),
             is_swept: false,
-        })))
+        };
+        Self {
+            table: Arc::new(Mutex::new(table)),
+            limit,
+            weighing: tokio::sync::Mutex::new(()),
+        }
+    }
+
+    /// Returns the weights of all snapshots, as last measured.
+    pub(crate) fn bytes(&self) -> usize {
+        locked(&self.table).bytes()
     }
 
     /// Gives a response of `bytes` the time to arrive, in case it is a page of the snapshot at
     /// `position`.
     pub(crate) fn allow_transfer(&self, position: Position, bytes: u64) {
-        let mut table = locked(&self.0);
-        let mut entries = table.entries.iter_mut();
-        if let Some(entry) = entries.rfind(|entry| entry.position == position) {
-            let needed = Duration::from_secs(bytes) / LEAST_RATE;
-            entry.transfer_time = entry.transfer_time.max(needed);
+        for entry in &mut locked(&self.table).entries {
+            if let Holder::Listings(listings) = &mut entry.holder
+                && entry.position == position
+            {
+                let needed = Duration::from_secs(bytes) / LEAST_RATE;
+                listings.transfer_time = listings.transfer_time.max(needed);
+            }
         }
     }
 
     fn get(&self, id: &[u8]) -> Option<(Position, S)> {
-        let mut table = locked(&self.0);
-        let entry = table.touch(|it| it.id.as_bytes() == id)?;
-        entry.open_pages = entry.open_pages.saturating_sub(1);
+        let entries = &mut locked(&self.table).entries;
+        let entry = entries.iter_mut().find(|entry| entry.id.as_bytes() == id)?;
+        let Holder::Listings(listings) = &mut entry.holder else {
+            return None;
+        };
+        listings.open_pages = listings.open_pages.saturating_sub(1);
+        listings.is_continued = true;
+        entry.used = Instant::now();
         Some((entry.position, entry.snapshot.clone()))
     }
 
-    fn insert(&self, position: Position, snapshot: S) -> String {
-        let mut table = locked(&self.0);
-        if let Some(entry) = table.touch(|it| it.position == position) {
-            entry.open_pages += 1;
-            return entry.id.clone();
-        }
-        let id = data_encoding::HEXLOWER.encode(&env::secret()[..16]);
-        table.entries.push_back(Entry {
-            id: id.clone(),
-            position,
-            snapshot,
-            used: Instant::now(),
-            open_pages: 1,
-            transfer_time: Duration::ZERO,
-        });
-        if table.entries.len() > PAGE_SNAPSHOTS {
-            table.entries.pop_front();
+    fn insert_listing(&self, position: Position, snapshot: S) -> String {
+        let mut table = locked(&self.table);
+        for entry in &mut table.entries {
+            if let Holder::Listings(listings) = &mut entry.holder
+                && entry.position == position
+            {
+                listings.open_pages += 1;
+                entry.used = Instant::now();
+                return entry.id.clone();
+            }
         }
         if !std::mem::replace(&mut table.is_swept, true) {
-            tokio::spawn(sweep(Arc::downgrade(&self.0)));
+            tokio::spawn(sweep(Arc::downgrade(&self.table)));
         }
-        id
+        let listings = Listings {
+            open_pages: 1,
+            ..Listings::default()
+        };
+        table.insert(position, snapshot, Holder::Listings(listings))
+    }
+
+    fn insert_export(&self, position: Position, snapshot: S, close: Arc<Notify>) -> ExportPin<S> {
+        ExportPin {
+            table: Arc::clone(&self.table),
+            id: locked(&self.table).insert(position, snapshot, Holder::Export(close)),
+        }
+    }
+
+    /// Evicts snapshots until the others fit the limit. `unshared` weighs a snapshot against a
+    /// newer one. Cancel-safe: the next call goes on.
+    async fn trim<F: Future<Output = usize>>(&self, unshared: impl Fn(S, S) -> F) {
+        let _turn = self.weighing.lock().await;
+        loop {
+            let (id, successor, weighing) = {
+                let mut table = locked(&self.table);
+                let Some([older, newer]) = table.unweighed() else {
+                    if table.bytes() <= self.limit && table.entries.len() <= PAGE_SNAPSHOTS {
+                        return;
+                    }
+                    table.evict();
+                    continue;
+                };
+                let weighing = unshared(older.snapshot.clone(), newer.snapshot.clone());
+                (older.id.clone(), newer.position, weighing)
+            };
+            let bytes = weighing.await;
+            let entries = &mut locked(&self.table).entries;
+            if let Some(entry) = entries.iter_mut().find(|entry| entry.id == id) {
+                entry.weight = Some((bytes, successor));
+            }
+        }
     }
 }
 
 impl<S> Table<S> {
-    /// Finds an entry, and makes it the most recently used one.
-    fn touch(&mut self, is_wanted: impl Fn(&Entry<S>) -> bool) -> Option<&mut Entry<S>> {
-        let at = self.entries.iter().rposition(is_wanted)?;
-        let mut entry = self.entries.remove(at)?;
-        entry.used = Instant::now();
-        self.entries.push_back(entry);
-        self.entries.back_mut()
+    fn insert(&mut self, position: Position, snapshot: S, holder: Holder) -> String {
+        let id = data_encoding::HEXLOWER.encode(&env::secret()[..16]);
+        let entry = Entry {
+            id: id.clone(),
+            position,
+            snapshot,
+            used: Instant::now(),
+            holder,
+            weight: None,
+        };
+        let is_older = |other: &Entry<S>| other.position.cursor <= position.cursor;
+        self.entries
+            .insert(self.entries.partition_point(is_older), entry);
+        id
     }
 
-    /// Drops the idle entries, and returns the time until the next check.
-    fn expire(&mut self) -> Option<Duration> {
-        self.entries.retain(|entry| !entry.left().is_zero());
+    fn bytes(&self) -> usize {
+        let older = self.entries.iter().rev().skip(1);
+        older
+            .filter_map(|entry| entry.weight)
+            .map(|(bytes, _)| bytes)
+            .sum()
+    }
+
+    /// Returns an entry and its successor, if the entry was not weighed against that one.
+    fn unweighed(&self) -> Option<&[Entry<S>]> {
+        self.entries.windows(2).find(|pair| {
+            let successor = pair[0].weight.map(|(_, successor)| successor);
+            successor != Some(pair[1].position)
+        })
+    }
+
+    /// Drops the least recently used of the snapshots whose loss costs least.
+    fn evict(&mut self) {
+        let entries = self.entries.iter().enumerate();
+        let victim = entries.min_by_key(|(_, entry)| (entry.eviction_cost(), entry.used));
+        if let Some((at, _)) = victim
+            && let Holder::Export(close) = self.entries.remove(at).holder
+        {
+            tracing::warn!(
+                "ended an export, because its snapshot and those of later exports exceed their \
+                 memory; run one export at a time"
+            );
+            close.notify_one();
+        }
+    }
+
+    /// Drops the idle entries. Returns false if none remains.
+    fn expire(&mut self) -> bool {
+        self.entries.retain(|entry| !entry.is_expired());
         self.is_swept = !self.entries.is_empty();
-        let soonest = self.entries.iter().map(Entry::left).min()?;
-        Some(soonest.min(PAGE_SNAPSHOT_IDLE))
+        self.is_swept
+    }
+}
+
+impl<S> Drop for ExportPin<S> {
+    fn drop(&mut self) {
+        locked(&self.table)
+            .entries
+            .retain(|entry| entry.id != self.id);
     }
 }
 
 /// Frees idle snapshots even if no further request arrives. Ends once the table is empty.
 async fn sweep<S>(table: Weak<Mutex<Table<S>>>) {
-    let expire = || table.upgrade().and_then(|table| locked(&table).expire());
-    while let Some(time) = expire() {
-        sleep(time).await;
+    while table.upgrade().is_some_and(|table| locked(&table).expire()) {
+        sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -185,45 +355,4 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(index: usize) -> Position {
-        format!("{}/1/{index}", "ab".repeat(16)).parse().unwrap()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_full_table_evicts_the_least_recently_used_snapshot() {
-        let table = PageSnapshots::new();
-        let ids = Vec::from_iter((0..PAGE_SNAPSHOTS).map(|it| table.insert(at(it), it)));
-        assert_eq!(table.insert(at(0), 0), ids[0]);
-        table.insert(at(PAGE_SNAPSHOTS), PAGE_SNAPSHOTS);
-        assert_eq!(table.get(ids[0].as_bytes()), Some((at(0), 0)));
-        assert_eq!(table.get(ids[1].as_bytes()), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_snapshot_outlasts_the_transfer_of_a_page_but_not_its_listing() {
-        let table = PageSnapshots::new();
-        let id = table.insert(at(1), ());
-        table.allow_transfer(at(1), 1_000_000);
-        sleep(Duration::from_secs(250)).await;
-        assert!(table.get(id.as_bytes()).is_some());
-        sleep(PAGE_SNAPSHOT_IDLE * 2).await;
-        assert!(table.get(id.as_bytes()).is_none());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_idle_snapshot_is_freed_without_a_request() {
-        let (table, state) = (PageSnapshots::new(), Arc::new(()));
-        for _ in 0..2 {
-            let id = table.insert(at(1), Arc::clone(&state));
-            for _ in 0..3 {
-                sleep(PAGE_SNAPSHOT_IDLE / 2).await;
-                assert!(table.get(id.as_bytes()).is_some());
-            }
-            sleep(PAGE_SNAPSHOT_IDLE * 2).await;
-            assert_eq!(Arc::strong_count(&state), 1);
-        }
-    }
-}
+mod tests;

@@ -12,9 +12,9 @@ pub(crate) mod txn;
 use std::sync::Arc;
 
 use axum::{
-    body::Body,
+    body::{Body, HttpBody as _},
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse as _, Response},
 };
 use quorate::{Branch, Committed, Cursor, KeyRange, Read, Revision, Snapshot, Write};
@@ -31,7 +31,9 @@ use crate::{
     base::{
         blob::{Blob, KV},
         body,
+        budget::Reservation,
         error::ApiError,
+        limits::LARGE_RESPONSE,
         metadata::{metadata_body, write_etag},
         parameter::{self, RawValue},
         params::{self, Params},
@@ -68,10 +70,25 @@ pub(crate) async fn get(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let key = params::key(request.uri(), "")?;
-    let params = Params::of(request.uri(), &["consistency", "timeout_ms"])?;
-    let read = params.read(&app)?;
-    Precondition::of_read(request.headers())?;
+    let reservation = Reservation::of(&request);
+    let (head, _) = request.into_parts();
+    loop {
+        let response = read_value(&app, &head).await?;
+        let bytes = response.body().size_hint().lower() as usize;
+        if bytes <= LARGE_RESPONSE || reservation.try_resize(bytes) {
+            return Ok(response);
+        }
+        // A request must not hold its copy while it waits. The value may grow meanwhile.
+        drop(response);
+        reservation.resize(bytes.next_power_of_two()).await?;
+    }
+}
+
+async fn read_value(app: &App, head: &Parts) -> Result<Response, ApiError> {
+    let key = params::key(&head.uri, "")?;
+    let params = Params::of(&head.uri, &["consistency", "timeout_ms"])?;
+    let read = params.read(app)?;
+    Precondition::of_read(&head.headers)?;
     let snapshot = app.read(read, params.timeout()?).await?;
     let position = app.place(snapshot.cursor());
     let view = snapshot.view(&app.kv);
@@ -86,7 +103,7 @@ pub(crate) async fn get(
     let unknown = || has_revisions(&snapshot).then_some(Revision::ZERO);
     let tag = entry.modified.or_else(unknown);
     let metadata = metadata_body(&entry, expiry);
-    let mut response = if precondition::is_not_modified(request.headers(), &key, tag)? {
+    let mut response = if precondition::is_not_modified(&head.headers, &key, tag)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
         let kind = HeaderValue::from_static("application/octet-stream");
@@ -130,7 +147,7 @@ pub(crate) async fn put(
     let range = content_range(request.headers());
     let expiry = params.expiry(&Caller::of(&request));
     // The body is read first, so that a client that is still sending receives the refusal.
-    let value = Blob(body::take(request.into_body(), largest(&key)).await?);
+    let value = Blob(body::read(request, largest(&key)).await?);
     check_whole(range.as_deref(), value.0.len())?;
     let (condition, expiry, options) = (condition?, expiry?, options.with_bytes(&value.0));
     let has_revisions = app.has_revisions();

@@ -22,6 +22,7 @@ use crate::{
     base::{
         capacity::{Capacity, Wanted},
         limits::SHUTDOWN_TIME,
+        platform::memory_limit,
     },
     peer::local_peer::{Exposed, LocalPeer},
     routes::{
@@ -280,6 +281,9 @@ impl Builder {
         }
         let capacity = self.limits.capacity(None);
         let capacity = capacity.map_err(|reason| Error::Limit { reason })?;
+        // A simulation must not depend on the machine.
+        let memory = memory_limit().filter(|_| !quorate_env::unstable::is_simulated());
+        let capacity = capacity.with_memory(memory);
         let origins = self.origins.into_iter().map(|origin| {
             cors::origin(&origin).map_err(|reason| Error::InvalidOrigin { origin, reason })
         });

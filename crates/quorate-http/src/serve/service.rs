@@ -28,20 +28,21 @@ use crate::{
         rate_limit::Attempts,
     },
     base::{
+        budget::Budget,
         capacity::Capacity,
         error::ApiError,
         event_source::{end_at_outage, is_event_source},
         limits::{LARGE_BODY, RUNNABLE_CONNECTIONS},
         response::{CURSOR, mark},
     },
-    peer::{data_state::App, local_peer::LocalPeer},
+    peer::{backlog::Backlog, data_state::App, local_peer::LocalPeer},
     routes::{
         cluster::{health, metrics::Usage},
         dashboard, kv,
         router::router,
         table::{GET_KEY, PUT_KEY},
     },
-    serve::{by_key::KeyStream, run_queue::RunQueue},
+    serve::{by_key::KeyStream, large_response::RequestMemory, run_queue::RunQueue},
 };
 
 /// Routes behind a guard.
@@ -54,6 +55,8 @@ pub struct Service {
     peer: Option<Arc<LocalPeer>>,
     /// The state of the data routes, if they are served.
     app: Option<Arc<App>>,
+    bodies: Budget,
+    backlog: Arc<Backlog>,
     pub(super) run_queue: RunQueue,
     /// Each open TCP connection holds a permit.
     pub(super) connections: Arc<Semaphore>,
@@ -61,13 +64,16 @@ pub struct Service {
 
 /// Returns the routes of `peer` behind `guard`. The data routes serve the collections of `data`.
 pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<Service> {
-    let app = data.map(|group| Arc::new(App::new(Arc::clone(&peer), group)));
+    let backlog = Backlog::new(peer.capacity.unsent_bytes);
+    let app = data.map(|group| Arc::new(App::new(Arc::clone(&peer), group, Arc::clone(&backlog))));
     let routes = router(&peer, app.as_ref(), guard.token.is_some());
     Arc::new(Service {
         routes: TowerToHyperService::new(routes),
         guard,
         attempts: Attempts::new(),
         connections: Arc::new(Semaphore::new(peer.capacity.connections)),
+        bodies: Budget::new(peer.capacity.body_bytes),
+        backlog,
         peer: Some(peer),
         app,
         run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
@@ -78,6 +84,7 @@ impl Service {
     /// Puts routes that belong to no peer behind `guard`.
     pub fn new(routes: Router, guard: Guard) -> Arc<Self> {
         let routes = TowerToHyperService::new(routes);
+        let capacity = Capacity::default();
         Arc::new(Self {
             routes,
             guard,
@@ -85,7 +92,9 @@ impl Service {
             peer: None,
             app: None,
             run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
-            connections: Arc::new(Semaphore::new(Capacity::default().connections)),
+            connections: Arc::new(Semaphore::new(capacity.connections)),
+            bodies: Budget::new(capacity.body_bytes),
+            backlog: Backlog::new(capacity.unsent_bytes),
         })
     }
 
@@ -213,8 +222,12 @@ impl Service {
             request.extensions_mut().insert(Usage {
                 connections: peer.capacity.connections - self.connections.available_permits(),
                 watches: self.app.as_ref().map_or(0, |app| app.watchers.len()),
+                body_bytes: self.bodies.used(),
+                snapshot_bytes: self.app.as_ref().map_or(0, |app| app.pages.bytes()),
+                unsent_bytes: self.backlog.bytes(),
             });
         }
+        let memory = RequestMemory::begin(&mut request, self.bodies.reservation());
         // The router allocates several times per request, so the two busiest routes skip it.
         let key = request.uri().path().strip_prefix("/v1/kv/");
         let app = key.filter(|key| !key.is_empty()).and(self.app.as_ref());
@@ -228,6 +241,9 @@ impl Service {
             }
             _ => self.call_router(request).await,
         };
+        if let Some(memory) = memory {
+            response = memory.finish(response, &self.backlog).await;
+        }
         if !response.headers().contains_key(CURSOR) {
             mark(&mut response, peer.position());
         }

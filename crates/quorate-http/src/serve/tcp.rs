@@ -6,11 +6,10 @@ use std::{
 };
 
 use axum::{
-    body::{Body, HttpBody as _, to_bytes},
-    http::{HeaderValue, Method, StatusCode, header},
-    response::{IntoResponse as _, Response},
+    body::Body,
+    http::{HeaderValue, StatusCode, header},
+    response::IntoResponse as _,
 };
-use bytes::Bytes;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -19,7 +18,7 @@ use hyper_util::{
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpSocket},
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    sync::watch,
     task::{JoinHandle, JoinSet, spawn_blocking},
     time::{Instant, sleep, timeout},
 };
@@ -30,10 +29,7 @@ use crate::{
         body,
         connection::{Origin, Socket},
         error::ApiError,
-        limits::{
-            DRAIN_TIME, HEAD_BYTES, HEAD_TIME, LARGE_BODIES, LARGE_BODY, LISTEN_BACKLOG, REFUSALS,
-            TAKE_TIME,
-        },
+        limits::{DRAIN_TIME, HEAD_BYTES, HEAD_TIME, LISTEN_BACKLOG, REFUSALS, TAKE_TIME},
         platform::reuse_address,
     },
     serve::{
@@ -70,7 +66,6 @@ pub async fn serve(
     let renewals = tls.clone().map(|tls| tls.follow_renewals(notify));
     let _renewals: JoinSet<()> = renewals.into_iter().collect();
     let graceful = GracefulShutdown::new();
-    let large_bodies = Arc::new(Semaphore::new(LARGE_BODIES));
     let mut refusals = Refusals::new(service.capacity().connections, notify);
     let http = http1();
     loop {
@@ -89,12 +84,12 @@ pub async fn serve(
             continue;
         };
         let handshake = tls::accept(tls.clone(), socket.clone());
-        let (routes, large_bodies) = (Arc::clone(&service), Arc::clone(&large_bodies));
+        let routes = Arc::clone(&service);
         let close = Arc::clone(&socket.close);
         let routes = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Origin::Tcp(socket.clone()));
-            let (routes, large_bodies) = (Arc::clone(&routes), Arc::clone(&large_bodies));
-            async move { Ok::<_, Infallible>(respond(&routes, request, large_bodies).await) }
+            let routes = Arc::clone(&routes);
+            async move { Ok::<_, Infallible>(routes.respond(request.map(Body::new)).await) }
         });
         let (http, watcher, service) = (http.clone(), graceful.watcher(), Arc::clone(&service));
         tokio::spawn(async move {
@@ -120,48 +115,6 @@ pub async fn serve(
     timeout(grace, graceful.shutdown())
         .await
         .unwrap_or_default();
-}
-
-/// Returns the response to a request. A large body, in either direction, needs a permit of `room`.
-async fn respond(service: &Service, request: Request<Incoming>, room: Arc<Semaphore>) -> Response {
-    let refusal = || {
-        let error = ApiError::at_limit(LARGE_BODIES, "large bodies in transfer");
-        let mut response = error.into_response();
-        add_common_headers(&mut response);
-        response
-    };
-    let (request, mut _permit) = (request.map(Body::new), None);
-    if (request.body().size_hint().upper()).is_none_or(|bytes| bytes > LARGE_BODY) {
-        let Ok(permit) = room.try_acquire() else {
-            tokio::spawn(body::drain(request.into_body()));
-            return refusal();
-        };
-        _permit = Some(permit);
-    }
-    // The response to a write must not be replaced, and a stream has limits of its own.
-    let is_read = request.method() == Method::GET;
-    let response = service.respond(request).await;
-    if !is_read || (response.body().size_hint().exact()).is_none_or(|it| it <= 4 * LARGE_BODY) {
-        return response;
-    }
-    let Ok(_permit) = Arc::clone(&room).try_acquire_owned() else {
-        return refusal();
-    };
-    let (head, body) = response.into_parts();
-    let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
-    Response::from_parts(head, Bytes::from_owner(LargeBody { bytes, _permit }).into())
-}
-
-/// A body that keeps its permit until it has been written.
-struct LargeBody {
-    bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for LargeBody {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 /// Returns the options of every HTTP connection.
@@ -274,7 +227,8 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 mod tests {
     use std::task::{Context, Poll};
 
-    use axum::{Router, routing::get};
+    use axum::{Router, response::Response, routing::get};
+    use bytes::Bytes;
     use hyper_util::service::TowerToHyperService;
     use tokio::{
         io::{AsyncWriteExt as _, duplex},

@@ -1,4 +1,4 @@
-//! The options of `quorate up` for the quota, the upgrade hold and the comparison of digests.
+//! The options of `quorate up` for the memory, the quota, the upgrade hold and digests.
 
 use std::{
     fs::{self, File},
@@ -42,6 +42,13 @@ const ALARM_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Safeguards")]
 pub(crate) struct SafeguardArgs {
+    /// Size the default quota, the log and the buffers for this much memory, such as 512MiB.
+    ///
+    /// Set it for peers that share a machine. The operating system does not enforce it.
+    ///
+    /// [default: the memory of the container or the machine]
+    #[arg(long, value_name = "SIZE", value_parser = memory_size)]
+    max_memory: Option<u64>,
     /// Refuse writes that would grow the keys and values beyond this size, such as 2GiB, or `none`.
     ///
     /// The smallest limit of all voters applies. Reads and removals go on. In a group that release
@@ -103,13 +110,23 @@ impl Hold {
 }
 
 impl SafeguardArgs {
+    /// Returns the bytes of memory that the peer may use, if they are known.
+    pub(super) fn memory(&self) -> Option<u64> {
+        self.max_memory.into_iter().chain(available()).min()
+    }
+
     /// Applies the options, and stores or loads the hold in `data_dir`.
     pub(super) fn apply(
         &self,
         mut builder: GroupBuilder,
         data_dir: Option<&Path>,
     ) -> Result<GroupBuilder, Failure> {
-        let memory = available();
+        let memory = self.memory();
+        if let Some(bytes) = memory.filter(|bytes| Some(*bytes) < self.max_memory) {
+            let has = bytes >> 20;
+            let text = format!("--max-memory has no effect: this process may use only {has} MiB");
+            event(Level::Warn, &text);
+        }
         if let Some(bytes) = memory.filter(|it| *it < memory::RESERVE) {
             let (has, needs) = (bytes >> 20, memory::RESERVE >> 20);
             let text = format!(
@@ -118,7 +135,7 @@ impl SafeguardArgs {
             );
             event(Level::Warn, &text);
         }
-        if let Some(warning) = memory.and_then(address_space_warning) {
+        if let Some(warning) = available().and_then(address_space_warning) {
             event(Level::Warn, &warning);
         }
         if let Some(memory) = memory {
@@ -216,6 +233,16 @@ pub(super) async fn log_alarms(group: Group) {
 fn is_off(text: &str) -> bool {
     let words = ["none", "never", "off", "unlimited"];
     words.iter().any(|it| text.trim().eq_ignore_ascii_case(it))
+}
+
+fn memory_size(text: &str) -> Result<u64, String> {
+    match parse::size(text)? {
+        ..memory::RESERVE => Err(format!(
+            "a peer needs at least {}MiB",
+            memory::RESERVE >> 20
+        )),
+        bytes => Ok(bytes),
+    }
 }
 
 fn state_limit(text: &str) -> Result<Optional<u64>, String> {

@@ -20,6 +20,9 @@ use crate::{
 pub(crate) struct Usage {
     pub(crate) connections: usize,
     pub(crate) watches: usize,
+    pub(crate) body_bytes: usize,
+    pub(crate) snapshot_bytes: usize,
+    pub(crate) unsent_bytes: usize,
 }
 
 /// Returns the metrics of this peer and of its endpoint.
@@ -38,6 +41,7 @@ pub(crate) async fn metrics(
     let usage = request.extensions().get().copied().unwrap_or_default();
     let text = audit_metrics(request.extensions().get())
         + &usage_metrics(usage, app.capacity)
+        + &memory_metrics(usage, app.capacity)
         + &app.net.metrics().openmetrics();
     let mut response = Response::new(Body::from(text));
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -62,6 +66,28 @@ fn usage_metrics(usage: Usage, capacity: Capacity) -> String {
         format!("# HELP {name} {help}.\n# TYPE {name} gauge\n{name} {value}\n")
     };
     gauges.map(gauge).concat()
+}
+
+fn memory_metrics(usage: Usage, capacity: Capacity) -> String {
+    let family = |name: &str, help: &str, values: [usize; 3]| {
+        let mut text = format!("# HELP {name} {help}.\n# TYPE {name} gauge\n");
+        for (kind, bytes) in ["bodies", "snapshots", "unsent"].into_iter().zip(values) {
+            text += &format!("{name}{{kind=\"{kind}\"}} {bytes}\n");
+        }
+        text
+    };
+    let used = [usage.body_bytes, usage.snapshot_bytes, usage.unsent_bytes];
+    let limits = [
+        capacity.body_bytes,
+        capacity.snapshot_bytes,
+        capacity.unsent_bytes,
+    ];
+    family("quorate_memory_bytes", "Memory in use for clients", used)
+        + &family(
+            "quorate_memory_limit_bytes",
+            "The limit on that memory",
+            limits,
+        )
 }
 
 /// Both metrics are 0 without an audit log. The peer's registry is closed to other crates.

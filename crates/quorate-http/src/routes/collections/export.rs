@@ -85,7 +85,9 @@ pub(crate) async fn export(
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["consistency", "timeout_ms"])?;
     let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
-    let permit = app.exports.take(Caller::of(&request).guard().owner())?;
+    let slot = app.exports.take(Caller::of(&request).guard().owner())?;
+    let origin = request.extensions().get().cloned();
+    let permit = (slot, app.pages.pin(&app, snapshot.clone(), origin).await?);
     let position = app.place(snapshot.cursor());
     // A job of a simulated host cannot wait for the task that sends its chunks.
     let room = if env::is_simulated() { 1 << 20 } else { 1 };
@@ -245,7 +247,7 @@ pub(crate) async fn import(
     );
     precondition::refuse_any(request.headers())?;
     let caller = Caller::of(&request);
-    let body = body::take(request.into_body(), IMPORT_BODY).await?;
+    let body = body::read(request, IMPORT_BODY).await?;
     let body = quorate_api::encoding::without_bom(body.into());
     let options = options.with_bytes(&body);
     let lines = (1..).zip(body.split(|byte| *byte == b'\n'));

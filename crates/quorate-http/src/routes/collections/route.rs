@@ -29,7 +29,10 @@ use super::{
 };
 use crate::{
     auth::{caller::Caller, rights::Right},
-    base::{body, codec::Codec, connection::Origin, error::ApiError, params::Params, precondition},
+    base::{
+        body, budget::Reservation, codec::Codec, connection::Origin, error::ApiError,
+        limits::PAGE_MEMORY, params::Params, precondition,
+    },
     peer::{data_state::App, writer::WriteOptions},
 };
 
@@ -117,6 +120,10 @@ pub(crate) async fn operate(
     }
     let (caller, socket) = (Caller::of(&request), request.extensions().get().cloned());
     let client = Client { caller, socket };
+    if matches!(operation.run, Run::List) {
+        let reservation = Reservation::of(&request);
+        reservation.resize(PAGE_MEMORY).await?;
+    }
     let (cursor, result) = match operation.run {
         Run::Watch => {
             let codec = app.fixed_codec(target.kind, &target.name)?;
@@ -170,7 +177,7 @@ pub(super) async fn read_json<T: DeserializeOwned>(
     options: &mut WriteOptions,
 ) -> Result<T, ApiError> {
     precondition::refuse_any(request.headers())?;
-    let json = encoding::without_bom(body::take(request.into_body(), TXN_BODY).await?.into());
+    let json = encoding::without_bom(body::read(request, TXN_BODY).await?.into());
     let json = if json.trim_ascii().is_empty() {
         b"{}"
     } else {
@@ -225,7 +232,7 @@ async fn read(
             let page = spawn_blocking(move || page(View::new(&tree), &input));
             let mut page = page.await.map_err(|_| ApiError::stopping())??;
             if page.next.is_some() {
-                page.snapshot = app.pages.retain(app, snapshot, read);
+                page.snapshot = app.pages.retain(app, snapshot, read).await;
             }
             outcome::json(&page)
         }

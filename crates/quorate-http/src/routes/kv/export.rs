@@ -47,7 +47,9 @@ pub(crate) async fn export(
     let params = Params::of(request.uri(), &["prefix", "consistency", "timeout_ms"])?;
     let range = KeyRange::all().prefix(params.bytes("prefix").unwrap_or_default());
     let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
-    let permit = app.exports.take(Caller::of(&request).guard().owner())?;
+    let slot = app.exports.take(Caller::of(&request).guard().owner())?;
+    let origin = request.extensions().get().cloned();
+    let permit = (slot, app.pages.pin(&app, snapshot.clone(), origin).await?);
     let position = app.place(snapshot.cursor());
     let items = entries(&app, &snapshot, &range)?;
     // The permit moves into the task, so that a scan counts even after its client has gone.

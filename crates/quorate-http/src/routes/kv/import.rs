@@ -70,7 +70,7 @@ pub(crate) async fn import(
     body::check_type(request.headers(), "application/octet-stream")
         .or_else(|_| body::check_type(request.headers(), "application/x-ndjson"))?;
     let caller = Caller::of(&request);
-    let body = body::take(request.into_body(), IMPORT_BODY).await;
+    let body = body::read(request, IMPORT_BODY).await;
     let body = body.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => too_large(&format!("over {IMPORT_BODY} bytes of JSON")),
         _ => error,

@@ -23,8 +23,9 @@ use quorate_api::{
 use crate::{
     base::{
         blob::{Blob, KV},
+        budget::Reservation,
         error::ApiError,
-        limits::PAGE_BYTES,
+        limits::{PAGE_BYTES, PAGE_MEMORY},
         metadata::metadata_body,
         parameter,
         params::Params,
@@ -63,6 +64,8 @@ pub(crate) async fn list(
     let (range, limit) = (range(&params)?, params.limit()?);
     let (keys_only, with_metadata) = (params.flag("keys_only")?, params.flag("metadata")?);
     let read = params.read(&app)?;
+    let reservation = Reservation::of(&request);
+    reservation.resize(PAGE_MEMORY).await?;
     let snapshot = app.pages.read(&app, &params, read).await?;
     let page = snapshot.page::<Vec<u8>, Blob>(KV, &range, limit);
     let page = page.map_err(|error| ApiError::of_read(&error, None))?;
@@ -92,8 +95,10 @@ pub(crate) async fn list(
             metadata,
         });
     }
-    let retain = |_| app.pages.retain(&app, snapshot.clone(), read);
-    let retained = next.as_ref().and_then(retain);
+    let retained = match next {
+        Some(_) => app.pages.retain(&app, snapshot.clone(), read).await,
+        None => None,
+    };
     let (next, next_base64) = next.map(entry::text_or_base64).unwrap_or_default();
     let next = next_base64.is_none().then_some(next);
     Ok(app.respond(snapshot.cursor(), |cursor| PageBody {

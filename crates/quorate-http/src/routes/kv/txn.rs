@@ -51,7 +51,7 @@ pub(crate) async fn txn(
     precondition::refuse_any(request.headers())?;
     body::check_type(request.headers(), "application/json")?;
     let caller = Caller::of(&request);
-    let json = body::take(request.into_body(), TXN_BODY).await;
+    let json = body::read(request, TXN_BODY).await;
     let json = json.map_err(|error| error.with_size_hint(SPLIT))?;
     let options = options.with_json(&json);
     let plan = input::plan(&app, &caller, json.into())?;
