@@ -21,7 +21,7 @@ use crate::{
     wait,
 };
 
-/// The allocator's settings that the book recommends for a peer with little memory.
+/// The allocator's settings for a peer with little memory, which a released peer lacks.
 const SMALL_PEER: &str = "MIMALLOC_ALLOW_THP=0 MIMALLOC_PURGE_DELAY=0";
 
 const WITH_VOLUME: &str =

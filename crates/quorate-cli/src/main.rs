@@ -146,6 +146,12 @@ fn run() -> ExitCode {
     if let Some(outcome) = process::supervisor::run_if_internal() {
         return outcome.report();
     }
+    if let Err(error) = platform::allocator::configure() {
+        output::say(format_args!(
+            "warning: cannot configure the allocator: {error}; set MIMALLOC_ALLOW_THP=0 and \
+             MIMALLOC_PURGE_DELAY=0"
+        ));
+    }
     if let Err(error) = process::init::start() {
         output::say(format_args!(
             "warning: cannot handle signals as PID 1: {error}"

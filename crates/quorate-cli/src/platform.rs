@@ -5,6 +5,7 @@
 //! This module prints nothing. Where a system cannot keep a promise, the caller gets an error or
 //! the text of a warning.
 
+pub(crate) mod allocator;
 pub(crate) mod directories;
 pub(crate) mod files;
 pub(crate) mod memory;

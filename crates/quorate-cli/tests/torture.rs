@@ -4,6 +4,8 @@
 mod checkpoints;
 mod full_disk;
 mod load;
+#[cfg(target_os = "linux")]
+mod memory;
 mod restarts;
 mod small_volume;
 mod stuck_voter;

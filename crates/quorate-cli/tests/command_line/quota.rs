@@ -147,3 +147,19 @@ fn a_limit_on_the_address_space_causes_a_warning() {
     let up = Up::start(command);
     up.wait_line(|line| line.contains("1536 MiB of address space"));
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn little_memory_adds_the_allocators_settings_to_those_of_the_user() {
+    let world = World::new();
+    let mut command = world.command(&["up", "--memory", "--max-memory", "600MiB"]);
+    command.env("MIMALLOC_PURGE_DELAY", "7");
+    command.env_remove("MIMALLOC_ALLOW_THP");
+    let up = Up::start(command);
+    up.wait_ready();
+    assert_eq!(up.status()["max_state_bytes"], 100 << 20);
+    let variables = std::fs::read(format!("/proc/{}/environ", up.pid())).unwrap();
+    let variables = String::from_utf8_lossy(&variables);
+    assert!(variables.contains("MIMALLOC_PURGE_DELAY=7\0"));
+    assert!(variables.contains("MIMALLOC_ALLOW_THP=0\0"));
+}
