@@ -120,6 +120,12 @@ impl Inflights {
         self.size = limits::WINDOW_LEAST;
     }
 
+    /// Takes the appends after `index` for first transmissions, whose responses resize the window.
+    pub(crate) fn sample_after(&mut self, index: Index) {
+        self.highest = index;
+        self.judged = self.judged.min(index);
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.flights.is_empty()
     }

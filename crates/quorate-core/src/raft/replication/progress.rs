@@ -494,6 +494,8 @@ impl Progress {
             // The first window can be seconds of a thin link. Its appends would time out and be
             // sent twice, and a change of the leader would waste them all.
             self.inflights.start_small();
+            // The first probe was at the log's end, which makes the whole gap look sent before.
+            self.inflights.sample_after(self.next.previous());
         }
         delegates
     }

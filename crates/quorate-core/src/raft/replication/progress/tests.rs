@@ -176,3 +176,14 @@ fn a_delegated_replay_starts_with_the_smallest_window() {
     assert!(progress.delegate(Index(900)));
     assert_eq!(progress.append(), limits::WINDOW_LEAST / 4);
 }
+
+#[test]
+fn the_window_of_a_delegated_replay_grows_after_a_probe_at_the_end_of_the_log() {
+    let mut progress = Progress::new(7, Index(900), Time(1));
+    progress.sent(Index(900), 10, Time(1), MAX_TIMEOUT);
+    progress.restart(Mode::Replicate, Index(1));
+    assert!(progress.delegate(Index(900)));
+    progress.sent(Index(10), limits::WINDOW_LEAST, Time(2), MAX_TIMEOUT);
+    progress.acked(Index(10), Index(0), Time(3), MAX_TIMEOUT);
+    assert_eq!(progress.append(), limits::WINDOW_LEAST / 2);
+}
