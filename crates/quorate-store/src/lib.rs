@@ -35,8 +35,11 @@ mod rewrite;
 mod scan;
 mod segment;
 pub mod store;
+mod stored_log;
 pub mod superblock;
 mod timer;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use file::{FileDone, FileError, FileId, FileOp, FileOpId, FileRequest, FileResult, Listed};
 pub use gap::{FindCheckpoint, LogGap};

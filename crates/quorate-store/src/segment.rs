@@ -33,6 +33,7 @@ use crate::{
     file::FileId,
     limits,
     record::{Base, Position, Record},
+    stored_log::Extent,
     superblock::Facts,
 };
 
@@ -247,6 +248,18 @@ impl Segments {
             .drain(at..)
             .map(|segment| segment.number)
             .collect()
+    }
+
+    /// Returns the segments that have entries of `group`, oldest first.
+    pub(crate) fn extents(&self, group: GroupId) -> impl Iterator<Item = Extent> {
+        self.list.iter().filter_map(move |segment| {
+            let end = Position {
+                segment: segment.number,
+                offset: segment.end,
+            };
+            let highest = segment.held.get(&group)?.highest;
+            Some(Extent { end, highest })
+        })
     }
 
     /// Returns how many segments there are.

@@ -51,6 +51,7 @@ use crate::{
     record::{Base, Position, SEGMENT_HEADER, SegmentHeader},
     recovery::StoreOptions,
     segment::{self, Segments, end_of},
+    stored_log::Extent,
     superblock::Superblock,
 };
 use removal::Removals;
@@ -305,6 +306,19 @@ impl Store {
     /// Returns how many segment files the log has.
     pub fn segments(&self) -> usize {
         self.segments.len()
+    }
+
+    pub(crate) fn marker(&self) -> u64 {
+        self.superblock.marker
+    }
+
+    /// Returns the synced parts of the segments that have entries of `group`.
+    pub(crate) fn extents(&self, group: GroupId) -> Vec<Extent> {
+        let mut extents = Vec::from_iter(self.segments.extents(group));
+        if let Some((last, pending)) = extents.last_mut().zip(self.pending_batch.as_ref()) {
+            last.end = last.end.min(pending.batch.at);
+        }
+        extents
     }
 
     /// Queues an operation. Returns false if it does not fit its group's log.

@@ -12,7 +12,7 @@ use quorate_core::{
 };
 use quorate_store::{
     DiskCompletion, Fate, FileError, FileOp, FileRequest, MemoryFiles, Opened, Recovery,
-    RecoveryError, Store, StoreEffects, StoreOptions, Unsynced, genesis_entry,
+    RecoveryError, Store, StoreEffects, StoreOptions, Unsynced, genesis_entry, unstable::StoredLog,
 };
 pub use quorate_tests::Dice;
 
@@ -338,6 +338,27 @@ impl Driver {
     pub fn settle(&mut self) {
         while !self.pump(64) {}
         assert!(self.store.is_idle());
+    }
+
+    /// Reads each log without a pending operation from the files, and compares it with the model.
+    pub fn check_reads(&self) {
+        for (group, past) in self
+            .pasts
+            .iter()
+            .filter(|(_, past)| past.durable == past.ids.len())
+        {
+            let (log, stored) = (&past.now().0, StoredLog::of(&self.store, *group));
+            let mut offset = 0;
+            while offset < log.entries.len() {
+                let after = log.cursor(offset);
+                let found = stored.read(after.index, |name| self.files.content(name).ok_or(()));
+                let found = found.expect("the file exists").expect("it has the entry");
+                let (term, entries) = found.after(after.index).expect("it has the entry");
+                assert_eq!(term, after.term);
+                assert!(log.entries[offset..].starts_with(entries));
+                offset += entries.len();
+            }
+        }
     }
 
     /// Takes note of completions, which come in order for each group.

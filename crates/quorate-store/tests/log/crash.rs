@@ -144,6 +144,7 @@ fn check(driver: &Driver, recovered: &[RecoveredGroup]) -> Result<(), TestCaseEr
 /// Loses power or only the process, perhaps again during recovery, and goes on with what was
 /// recovered.
 fn crash(mut driver: Driver, dice: &mut Dice, segment_bytes: u64) -> Result<Driver, TestCaseError> {
+    driver.check_reads();
     let options = options(segment_bytes);
     loop {
         // If only the process dies, what was written is read back, synced or not.
