@@ -3,6 +3,7 @@
 pub mod devices;
 pub mod guard;
 
+pub use crate::tree::section::owned::{OwnedSection, OwnedSections};
 use crate::{
     Replica, View,
     collections::lease::{self, LeaseId},

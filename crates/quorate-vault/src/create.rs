@@ -220,7 +220,22 @@ impl Checkpointer {
         &mut self,
         about: About,
         parts: impl Iterator<Item = Part<'a>> + Send,
+        progress: impl FnMut(Progress) -> ControlFlow<()> + Send,
+    ) -> Result<ListedCheckpoint, CreateError> {
+        let digest = about.digest;
+        self.create_then_digest(about, parts, progress, |_| digest)
+            .await
+    }
+
+    /// As [`Self::create`], but `digest` replaces that of `about` after the last part. The method
+    /// has no stable API.
+    #[doc(hidden)]
+    pub async fn create_then_digest<'a, P: Iterator<Item = Part<'a>> + Send>(
+        &mut self,
+        mut about: About,
+        mut parts: P,
         mut progress: impl FnMut(Progress) -> ControlFlow<()> + Send,
+        digest: impl FnOnce(P) -> [u8; 32] + Send,
     ) -> Result<ListedCheckpoint, CreateError> {
         if let Some(identifier) = &about.identifier {
             check_identifier(identifier)?;
@@ -238,9 +253,14 @@ impl Checkpointer {
         }
         let (least, most) = parts.size_hint();
         draft.progress.parts_known = most.filter(|most| *most == least).map(|parts| parts as u64);
-        let written = self.write_parts(&mut draft, parts, &mut progress).await;
+        let written = self
+            .write_parts(&mut draft, &mut parts, &mut progress)
+            .await;
         let manifest = match written {
-            Ok(()) => self.write_manifest(&mut draft, about).await,
+            Ok(()) => {
+                about.digest = digest(parts);
+                self.write_manifest(&mut draft, about).await
+            }
             Err(error) => Err(error),
         };
         let checkpoint = match manifest {

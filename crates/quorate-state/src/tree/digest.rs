@@ -158,11 +158,17 @@ pub(super) fn divide(parts: u64) -> u64 {
 
 /// Returns the summary of a non-empty run of sibling nodes.
 pub(super) fn fold(children: &[Child]) -> Summary {
+    fold_with(children, Child::summary)
+}
+
+/// As [`fold`], for anything that has a summary.
+pub(super) fn fold_with<T>(children: &[T], summary: impl Fn(&T) -> Summary + Copy) -> Summary {
     if let [child] = children {
-        return child.summary();
+        return summary(child);
     }
     let (left, right) = children.split_at(divide(children.len() as u64) as usize);
-    Summary::pair(&fold(left), &fold(right)).expect("a tree in memory has countable bytes")
+    Summary::pair(&fold_with(left, summary), &fold_with(right, summary))
+        .expect("a tree in memory has countable bytes")
 }
 
 impl Child {

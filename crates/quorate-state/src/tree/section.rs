@@ -17,6 +17,8 @@
 //! Rejected alternative: content-defined chunking of the bytes, as in generic backup tools. The
 //! whole tree would have to be encoded just to find that nothing has changed.
 
+pub(crate) mod owned;
+
 use std::ops::Range;
 
 use bytes::Bytes;

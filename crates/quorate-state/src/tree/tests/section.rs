@@ -10,7 +10,7 @@ use crate::{
     tree::{
         Assembly, Rebuild,
         chunk::Want,
-        section::{DecodedPart, NotTheTree},
+        section::{DecodedPart, NotTheTree, owned::OwnedSections},
     },
 };
 
@@ -25,7 +25,29 @@ fn parts(tree: &Tree, (most, part): (u64, usize)) -> Vec<([u8; 32], Vec<u8>)> {
             .iter()
             .all(|(_, bytes)| (1..=part).contains(&bytes.len()))
     );
+    let mut owned = OwnedSections::within(tree.clone(), most, part);
+    let encoded = owned
+        .by_ref()
+        .map(|part| (part.get().key(), part.get().encode().to_vec()));
+    assert!(Vec::from_iter(encoded) == parts);
+    assert_eq!(owned.digest(), Some(tree.digest()));
     parts
+}
+
+#[test]
+fn owned_sections_pin_only_what_is_left() {
+    let mut tree = Tree::new(SALT);
+    assert!(parts(&tree, (1, 1)).is_empty());
+    for key in 0..20_000_u32 {
+        tree.insert(&key.to_be_bytes(), &[1; 96]).unwrap();
+    }
+    let mut sections = OwnedSections::within(tree.clone(), 20_000, 1 << 20);
+    let taken = sections.nth(50).unwrap().get().ranks().end;
+    assert_eq!(sections.unshared_bytes(), 0);
+    let (_, released) = tree.unshared();
+    assert!(released >= taken * 100);
+    drop(tree);
+    assert_eq!(sections.unshared_bytes(), (20_000 - taken) * 100);
 }
 
 fn rebuild<'a>(
