@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::{entry::Entry, wire::entry_size};
+use crate::{entry::Entry, limits, wire::entry_size};
 
 /// A sequence of consecutive entries. Clones and slices share the storage.
 #[derive(Clone, Default)]
@@ -155,6 +155,22 @@ impl LogEntries {
             first: 0,
             len: 0,
         }
+    }
+
+    /// Splits a long sequence into batches, because a batch is freed only with its last entry.
+    pub(crate) fn in_batches(entries: Vec<Entry>) -> Self {
+        let mut all = Self::new();
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for entry in entries {
+            bytes += entry_size(&entry);
+            batch.push(entry);
+            if bytes >= limits::APPLY_BYTES {
+                all.push(std::mem::take(&mut batch).into());
+                bytes = 0;
+            }
+        }
+        all.push(batch.into());
+        all
     }
 
     /// Returns the number of entries.

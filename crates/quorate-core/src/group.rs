@@ -12,6 +12,7 @@
 //! | [`applier`], [`state`] | applying committed entries, and state machine failures |
 //! | [`catch_up`], [`state_sync`] | snapshot transfer, which replaces the InstallSnapshot RPC |
 //! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
+//! | [`memory`] | eviction of entries, and shortages of memory |
 //! | [`divergence`], [`digest_comparison`] | comparison of state digests |
 //! | [`members`] | names, and operator membership requests |
 //! | [`links`] | the peers to which the group needs links |
@@ -29,6 +30,7 @@ mod dispatch;
 pub(crate) mod divergence;
 pub(crate) mod links;
 mod members;
+mod memory;
 pub(crate) mod presence;
 pub(crate) mod quiescence;
 pub(crate) mod snapshot_sharing;
@@ -66,6 +68,7 @@ use crate::{
     id::{GenesisId, GroupId, Member, PeerId},
     input::OpenGroup,
     invariant::{BrokenInvariant, in_part},
+    memory::MemoryPolicy,
     outbox::Outbox,
     profile::GroupProfile,
     raft::{Raft, RaftStart, membership::directory::Directory},
@@ -100,6 +103,7 @@ pub(crate) struct Group {
     applier: Applier,
     state_sync: StateSync,
     checkpoints: Checkpoints,
+    memory: MemoryPolicy,
     /// The free bytes on the volume, if the driver reports them.
     pub(crate) free_space: Option<u64>,
     /// The local time at which each marker was appended, by index.
@@ -149,6 +153,7 @@ pub(crate) struct Owner {
     pub(crate) seed: u64,
     pub(crate) planted: Planted,
     pub(crate) has_distinct_terms: bool,
+    pub(crate) memory: MemoryPolicy,
 }
 
 impl Group {
@@ -162,10 +167,7 @@ impl Group {
         out: &mut Outbox,
     ) -> Self {
         let Owner {
-            me,
-            seed,
-            planted,
-            has_distinct_terms,
+            me, seed, planted, ..
         } = owner;
         let refused = recovered
             .iter()
@@ -194,6 +196,7 @@ impl Group {
             applier: Applier::new(open.versions, planted),
             state_sync: StateSync::new(&open.profile),
             checkpoints: Checkpoints::default(),
+            memory: owner.memory,
             free_space: None,
             markers: BTreeMap::new(),
             peers: Vec::new(),
@@ -210,7 +213,7 @@ impl Group {
             link_needs: LinkNeeds::default(),
             tunnels: Tunnels::default(),
             refused_by: None,
-            has_distinct_terms,
+            has_distinct_terms: owner.has_distinct_terms,
             left: false,
             slot: 0,
             due: Time::NEVER,
@@ -339,7 +342,7 @@ impl Group {
             raft.on_disk(now.time, id, result.is_err(), out);
             // The log is dropped in slices, and an idle follower has no tick for the next one.
             let is_idle = raft.log().last() == self.applier.applied;
-            if is_idle || raft.log().base().index < self.checkpoints.compaction.target {
+            if is_idle || raft.stored_base().index < self.checkpoints.compaction.target {
                 self.compact_log(out);
             }
         }
@@ -394,6 +397,11 @@ impl Group {
         // Until the current history has begun, the state may still belong to the previous one.
         let applied = self.begun.then_some(self.applier.applied);
         match (&mut self.raft, op) {
+            (Some(raft), ClientOp::Write { .. })
+                if raft.pending_bytes() as u64 >= self.memory.queued_bytes() =>
+            {
+                out.reply(request, Reply::Busy);
+            }
             (Some(raft), ClientOp::Write { command, deadline }) => {
                 raft.submit(request, Proposal::Command(command), deadline, out);
             }
@@ -471,6 +479,7 @@ impl Group {
                 raft.answer_reads(self.applier.applied, out);
             }
         }
+        self.evict_entries(now.time, out);
         self.plan_compaction(now.time, out);
         self.maybe_checkpoint(now, out);
         // A follower is throttled by the checkpoint that may have just begun.

@@ -78,6 +78,9 @@ pub enum PeerInput {
     /// API.
     #[doc(hidden)]
     RestoreBlocked { group: GroupId, is_blocked: bool },
+    /// A report about a group's memory. The input has no stable API.
+    #[doc(hidden)]
+    Memory(GroupId, Box<crate::memory::MemoryInput>),
     /// The free space on the volume that holds the log and the checkpoints.
     ///
     /// A driver reports it before it opens groups, and whenever it has changed noticeably. A peer

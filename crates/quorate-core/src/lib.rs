@@ -49,6 +49,7 @@ pub mod input;
 mod invariant;
 pub mod limits;
 pub mod membership;
+mod memory;
 mod outbox;
 pub mod peer;
 pub mod profile;

@@ -46,6 +46,7 @@ use crate::{
     invariant::BrokenInvariant,
     limits,
     membership::MemberError,
+    memory::MemoryPolicy,
     outbox::Outbox,
     random::Random,
     scratch::Scratch,
@@ -101,6 +102,7 @@ pub struct Peer {
     /// Whether this incarnation has been started before.
     restarted: bool,
     has_distinct_terms: bool,
+    pub(crate) memory: MemoryPolicy,
     groups: BTreeMap<GroupId, Group>,
     /// The groups that have had an input since the last settle, each once.
     touched: Vec<GroupId>,
@@ -154,6 +156,7 @@ impl Peer {
             succeeds: recovered.succeeds,
             restarted: recovered.restarted,
             has_distinct_terms: false,
+            memory: MemoryPolicy::default(),
             groups: BTreeMap::new(),
             touched: Vec::new(),
             due: TimerQueue::default(),
@@ -267,6 +270,9 @@ impl Peer {
             PeerInput::RestoreBlocked { group, is_blocked } => {
                 self.on_restore_blocked(now, group, is_blocked, effects);
             }
+            PeerInput::Memory(id, input) => self.with_group(now, id, effects, |group, out| {
+                group.on_memory(now, *input, out);
+            }),
             PeerInput::CheckpointCost { group, bytes } => {
                 self.with_group(now, group, effects, |group, _| {
                     group.note_checkpoint_cost(bytes)
@@ -496,6 +502,7 @@ impl Peer {
                 seed: self.seed,
                 planted: self.planted,
                 has_distinct_terms: self.has_distinct_terms,
+                memory: self.memory,
             },
             recovered,
             now.time,

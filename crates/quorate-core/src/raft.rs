@@ -64,7 +64,7 @@
 //!   Either its removal is in an entry that others may lack (D 4.2.2 has the leader do this), or
 //!   peers with shorter logs count on its vote.
 
-mod compaction;
+pub(crate) mod compaction;
 mod disk;
 mod dispatch;
 mod election;

@@ -5,11 +5,12 @@ use bytes::Bytes;
 pub use crate::canary::part::PartBug;
 pub use crate::group::view::{
     are_writes_blocked, has_slow_writes, has_unchecked_entries, is_lagging, leader_commit,
-    outrun_member, parent, stuck_members, tunnel, unlinked_voters,
+    outrun_member, parent, readable_base, stuck_members, tunnel, unlinked_voters, wanted_entries,
 };
 use crate::id::Member;
 pub use crate::invariant::BrokenInvariant;
-use crate::peer::Peer;
+pub use crate::memory::{MemoryInput, MemoryPolicy};
+use crate::peer::{LogFetchLimiter, Peer};
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
 pub use crate::selection::{Comparison, Query, is_itemize};
 use crate::wire::{
@@ -22,6 +23,17 @@ use crate::wire::{
 /// Returns the first invariant that does not hold.
 pub fn check_invariants(peer: &Peer) -> Result<(), BrokenInvariant> {
     peer.check_invariants()
+}
+
+/// Sets how the groups of a new peer use memory.
+pub fn with_memory(mut peer: Peer, policy: MemoryPolicy) -> Peer {
+    peer.memory = policy;
+    peer
+}
+
+/// Counts bytes of evicted entries that the driver has served itself.
+pub fn note_served(limiter: &mut LogFetchLimiter, bytes: usize) {
+    limiter.spent += bytes;
 }
 
 /// Returns the setting that plants `bug` in a peer.

@@ -14,6 +14,7 @@ pub(crate) mod faults;
 pub(crate) mod host;
 pub(crate) mod liveness;
 pub(crate) mod lock;
+mod memory;
 pub(crate) mod node;
 pub(crate) mod placement;
 pub(crate) mod queue;

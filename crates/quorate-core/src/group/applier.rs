@@ -12,7 +12,7 @@ use super::Group;
 use crate::{
     canary::{Canary, Planted},
     cursor::{Cursor, Index},
-    entries::Entries,
+    entries::{Entries, LogEntries},
     entry::{Body, Entry, Marker},
     event::GroupEvent,
     limits,
@@ -31,6 +31,8 @@ pub(crate) struct Applier {
     pub(crate) applied: Cursor,
     /// The last cursor that was passed to the state machine.
     handed: Cursor,
+    /// Committed entries after `handed`, which the driver has read from the disk.
+    evicted: LogEntries,
     /// The total bytes of entries passed to the state machine.
     bytes_handed: u64,
     /// The number of submitted batches that are not answered yet.
@@ -61,6 +63,7 @@ impl Applier {
         Self {
             applied: Cursor::ZERO,
             handed: Cursor::ZERO,
+            evicted: LogEntries::new(),
             bytes_handed: 0,
             under_way: 0,
             version: Versions::BEGINNING,
@@ -82,20 +85,17 @@ impl Applier {
         raft: &Raft,
         out: &mut Outbox,
     ) -> Option<Option<(Cursor, Marker)>> {
-        if self.stuck
-            || self.under_way >= AHEAD
-            || self.handed.index >= raft.commit()
-            || self.handed.index < raft.log().base().index
-        {
+        if self.stuck || self.under_way >= AHEAD || self.handed.index >= raft.commit() {
             return None;
         }
         let first = self.handed.index.next();
         let committed = usize::try_from(raft.commit().since(self.handed.index)).ok()?;
-        let mut entries = raft.log().slice_of_batch(
-            first,
-            committed.min(limits::APPLY_ENTRIES),
-            limits::APPLY_BYTES,
-        );
+        let most = committed.min(limits::APPLY_ENTRIES);
+        let mut entries = if self.has_evicted_entries() {
+            self.evicted.slice(0, most, limits::APPLY_BYTES)
+        } else {
+            raft.log().slice_of_batch(first, most, limits::APPLY_BYTES)
+        };
         if entries.is_empty() {
             return None;
         }
@@ -126,6 +126,7 @@ impl Applier {
         let first = Cursor::new(entries.first()?.term, first);
         let outcomes = raft.awaits(last_index);
         self.handed = cursor;
+        self.evicted.drop_first(entries.len());
         self.bytes_handed += entries.bytes() as u64;
         self.under_way += 1;
         self.note_upgrades(&entries, out);
@@ -135,6 +136,15 @@ impl Applier {
             outcomes,
         });
         Some(marker)
+    }
+
+    pub(super) fn has_evicted_entries(&self) -> bool {
+        !self.evicted.is_empty()
+    }
+
+    /// Takes the entries after the last submitted one.
+    pub(super) fn take_evicted_entries(&mut self, entries: Entries) {
+        self.evicted.push(entries);
     }
 
     /// Returns how many of `entries` come before the first command that cannot be run here.

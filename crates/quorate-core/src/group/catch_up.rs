@@ -161,7 +161,7 @@ impl Group {
             return raft.stop_staging();
         }
         let share = if is_free {
-            u64::MAX
+            self.memory.queued_bytes()
         } else {
             state_bytes / STAGED_SHARE
         };
@@ -274,7 +274,7 @@ impl Group {
         } = restored;
         self.applier.installed(anchor, version, items, bytes);
         raft.note_version(anchor.index, version, out);
-        if anchor.index < raft.log().base().index {
+        if anchor.index < raft.readable_base().index {
             // The log starts after this anchor, so a newer snapshot is needed.
             out.mark("install.below_the_log");
             self.state_sync.session = None;
@@ -301,13 +301,14 @@ impl Group {
         // The log cannot advance the local state if the state is outvoted, the log starts too late,
         // or the next commands have an unsupported version.
         let begins_late = outvoted
-            || self.applier.handed().index < raft.log().base().index
+            || self.applier.handed().index < raft.readable_base().index
             || self.applier.is_passed_over();
+        let reads_evicted = self.applier.handed().index < raft.log().base().index;
         // A peer that is loading a checkpoint has no state either. It may wait for ever, for
         // example if a newer binary wrote the checkpoint.
         let presence = if begins_late && !awaits_checkpoint {
             StatePresence::Lost
-        } else if awaits_checkpoint || self.state_sync.divergence.contradicted {
+        } else if awaits_checkpoint || reads_evicted || self.state_sync.divergence.contradicted {
             StatePresence::Uncertain
         } else {
             StatePresence::Present

@@ -10,7 +10,7 @@
 //!   the older one and the log give the same state.
 //! - The limit in bytes grows with the cost of the latest checkpoint. Scattered writes make each
 //!   checkpoint rewrite the whole state, so with a fixed limit the disk traffic per write would
-//!   grow with the state. Appends keep the short limit, and with it a short log in memory.
+//!   grow with the state. Appends keep the short limit, and with it a short log.
 //! - A checkpoint counts only once it is reported durable.
 //! - An install cancels the checkpoint in progress. The installed state is itself checkpointed
 //!   before the install is answered, because the log now starts after it.
@@ -36,6 +36,7 @@ use crate::{
     limits,
     outbox::Outbox,
     profile::CheckpointPolicy,
+    raft::Raft,
     state_op::{Restored, StateOp},
     time::{Now, Time},
 };
@@ -87,6 +88,12 @@ impl Checkpoints {
     /// Returns the cursors of the two latest checkpoints, older first.
     pub(crate) fn kept(&self) -> [Cursor; 2] {
         self.kept
+    }
+
+    /// Returns the indexes of the two latest checkpoints, and of the one that is being written.
+    pub(super) fn indexes(&self) -> [Index; 3] {
+        let [older, latest] = self.kept;
+        [older, latest, self.writing.unwrap_or(latest)].map(|cursor| cursor.index)
     }
 
     /// Returns true while a checkpoint is being written.
@@ -199,6 +206,10 @@ impl Group {
     pub(crate) fn want_checkpoint(&mut self, out: &mut Outbox) {
         out.mark("checkpoint.wanted_for_a_long_log");
         self.checkpoints.wanted = Some(Index(0));
+        if self.raft.as_ref().is_some_and(Raft::has_evicted) {
+            // Such a log cannot be copied, and an idle group would write no second checkpoint.
+            self.start_compaction(out);
+        }
     }
 
     /// Requests a checkpoint for when the state reaches the index of one that was skipped at
@@ -214,12 +225,13 @@ impl Group {
         self.checkpoints.cost = bytes;
     }
 
-    /// Returns the bytes of entries that pay for the latest checkpoint. The log holds two such
-    /// intervals in memory, which must fit into the room that the state leaves in its quota.
+    /// Returns the bytes of entries that pay for the latest checkpoint. A start reads two such
+    /// intervals into memory, which must fit into the room that the state leaves in its quota.
     fn proportional_interval(&self) -> u64 {
         let quota = self.directory.own.max_state_bytes.unwrap_or(u64::MAX);
         let room = quota.saturating_sub(self.applier.bytes);
-        self.checkpoints.cost.min(room) / 2
+        let quarters = if self.evicts_entries() { 3 } else { 2 };
+        (self.checkpoints.cost.saturating_mul(quarters) / 4).min(room / 2)
     }
 
     /// Starts a checkpoint if one is due.
@@ -277,7 +289,12 @@ impl Group {
         let interval = policy.interval.filter(|_| self.may_checkpoint());
         let due = interval.map(|interval| checkpoints.since.0.after(interval));
         let deadlines = checkpoints.asked.iter().map(|asked| asked.deadline);
-        let timers = [due, checkpoints.retry_at, checkpoints.compaction.shrink_at];
+        let Compaction {
+            shrink_at,
+            evict_at,
+            ..
+        } = checkpoints.compaction;
+        let timers = [due, checkpoints.retry_at, shrink_at, evict_at];
         let first = deadlines.chain(timers.into_iter().flatten()).min();
         first.unwrap_or(Time::NEVER)
     }
@@ -389,7 +406,10 @@ impl Group {
         } else {
             applied.index
         };
-        let (retained, pinned) = (self.log_budget(), self.pinned_log_budget());
+        let (retained, mut pinned) = (self.log_budget(), self.pinned_log_budget());
+        if !self.evicts_entries() {
+            pinned = pinned.min(self.memory.pinned_log_bytes());
+        }
         let Some(raft) = &mut self.raft else {
             return;
         };

@@ -13,8 +13,8 @@
 //! The budget is an eighth of the free space plus the group's own log. Each group sees the logs of
 //! the other groups as used space, so the groups need no coordination.
 //!
-//! The log is also in memory. [`crate::MemberProfile::max_log_bytes`] therefore acts like a volume
-//! of twice that size, on which writes are throttled once the log fills half.
+//! A start reads the whole log into memory. [`crate::MemberProfile::max_log_bytes`] therefore acts
+//! like a volume of twice that size, on which writes are throttled once the log fills half.
 //!
 //! A *full compaction* drops the log up to the index that was applied when the compaction began.
 //! The log is cut only to what two checkpoints cover, so a full compaction writes two. In an idle
@@ -54,6 +54,8 @@ pub(crate) struct Compaction {
     peak_bytes: u64,
     /// When to compact because the state has shrunk.
     pub(super) shrink_at: Option<Time>,
+    /// When to evict the next slice of a long log.
+    pub(super) evict_at: Option<Time>,
 }
 
 impl Group {
@@ -103,6 +105,8 @@ impl Group {
 
     /// Starts the compaction that was scheduled after a shrink, unless the state has grown back.
     pub(super) fn tick_compaction(&mut self, now: Time, out: &mut Outbox) {
+        // The group evicts when it settles.
+        self.checkpoints.compaction.evict_at = None;
         let due = self
             .checkpoints
             .compaction
@@ -153,9 +157,9 @@ impl Group {
         policy.is_some_and(|policy| !policy.only_restored && policy != CheckpointPolicy::default())
     }
 
-    fn start_compaction(&mut self, out: &mut Outbox) {
+    pub(super) fn start_compaction(&mut self, out: &mut Outbox) {
         let index = self.applier.handed().index;
-        let base = self.raft.as_ref().map(|raft| raft.log().base().index);
+        let base = self.raft.as_ref().map(|raft| raft.stored_base().index);
         self.checkpoints.compaction.peak_bytes = self.applier.bytes;
         if base.is_some_and(|base| base < index) && self.checkpoints.compaction.target < index {
             out.mark("checkpoint.full_compaction");
@@ -174,8 +178,8 @@ impl Group {
         peak.saturating_sub(self.applier.bytes) >= threshold
     }
 
-    /// Returns about how many bytes the entries in the log take.
+    /// Returns about how many bytes the entries in the log take, including evicted ones.
     pub(crate) fn log_bytes(&self) -> u64 {
-        self.raft.as_ref().map_or(0, |raft| raft.log().bytes())
+        self.raft.as_ref().map_or(0, Raft::stored_bytes)
     }
 }

@@ -329,6 +329,17 @@ pub fn parent(view: &GroupView<'_>) -> Option<Member> {
     view.group.parent()
 }
 
+/// Returns the cursor after which the log can be read. The entries up to [`GroupView::base`] are
+/// evicted, and must be read from the disk.
+pub fn readable_base(view: &GroupView<'_>) -> Cursor {
+    view.raft().map_or(Cursor::ZERO, Raft::readable_base)
+}
+
+/// Returns the index after which the group waits for evicted entries, if it does.
+pub fn wanted_entries(view: &GroupView<'_>) -> Option<Index> {
+    view.group.wanted_entries()
+}
+
 /// Returns true if a parent has sent this peer entries that no leader has confirmed.
 pub fn has_unchecked_entries(view: &GroupView<'_>) -> bool {
     view.raft().is_some_and(Raft::has_unchecked_entries)

@@ -66,7 +66,7 @@ impl Peer {
         self.with_group(now, id, effects, |group, out| {
             let copied = group
                 .raft
-                .as_ref()
+                .as_mut()
                 .map(|raft| fits && raft.copy_forward(out));
             if copied == Some(false) {
                 group.want_checkpoint(out);

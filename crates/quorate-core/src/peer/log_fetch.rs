@@ -20,7 +20,7 @@ pub struct LogFetchLimiter {
     /// The start of the current window.
     since: Time,
     /// The bytes served in that window, including the excess of the previous window.
-    spent: usize,
+    pub(crate) spent: usize,
 }
 
 /// Short windows keep a burst, and so the delay of the driver's other work, small.

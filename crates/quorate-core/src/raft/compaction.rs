@@ -4,6 +4,9 @@
 //! snapshot. It also retains the entries that live snapshots, healthy followers and a backup still
 //! need, up to a limit in bytes. A follower that needs compacted entries restores a snapshot.
 
+pub(crate) mod eviction;
+
+use self::eviction::Evicted;
 use super::Raft;
 use crate::{
     cursor::{Cursor, Index},
@@ -19,6 +22,7 @@ use crate::{
 pub(super) struct Compaction {
     retention: Retention,
     next_scan: NextScan,
+    evicted: Evicted,
 }
 
 /// The limits that the free disk space puts on the log.
@@ -85,8 +89,9 @@ impl Raft {
         most: Index,
         out: &mut Outbox,
     ) {
+        self.compact_evicted(most, out);
         let base = self.log.base().index;
-        if most <= base {
+        if most <= base || self.has_evicted() {
             return;
         }
         // Compact in slices, because freeing a million entries at once would stall the driver.
@@ -146,24 +151,29 @@ impl Raft {
             return;
         }
         let base = Cursor::new(term, keep_after);
+        self.store_base(base, out);
+        self.log.compact_log(base);
+        self.compaction.next_scan = NextScan::default();
+    }
+
+    /// Lets the log on disk start after `base`.
+    fn store_base(&mut self, base: Cursor, out: &mut Outbox) {
         out.write(DiskWrite::Base {
             base,
-            configuration: Box::new(self.configurations.stored_at(keep_after)),
+            configuration: Box::new(self.configurations.stored_at(base.index)),
             genesis: self.genesis,
             keep: true,
         });
-        self.log.compact_log(base);
-        self.configurations.compact_log(keep_after);
-        self.compaction.next_scan = NextScan::default();
+        self.configurations.compact_log(base.index);
     }
 
     /// Rewrites the log so that the store can delete its older records. Returns false if the log is
     /// too large for that. A log with only a genesis has its own record and needs no rewrite.
-    pub(crate) fn copy_forward(&self, out: &mut Outbox) -> bool {
+    pub(crate) fn copy_forward(&mut self, out: &mut Outbox) -> bool {
         if self.log.last().index <= Genesis::CURSOR.index {
             return true;
         }
-        if self.log.bytes() > limits::COPIED_LOG {
+        if self.log.bytes() > limits::COPIED_LOG || self.has_evicted() {
             return false;
         }
         let cursor = self.log.base();
@@ -174,6 +184,7 @@ impl Raft {
         };
         let entries = self.log.slice(self.log.first(), usize::MAX, usize::MAX);
         out.copy_forward(base, entries);
+        self.compaction.evicted.note_copy(self.log.last().index);
         true
     }
 

@@ -74,7 +74,7 @@ impl Log {
         let mut log = Self {
             base,
             last: base,
-            entries: entries.into(),
+            entries: LogEntries::in_batches(entries),
             bytes,
             writing: VecDeque::new(),
             writing_bytes: 0,

@@ -86,7 +86,12 @@ impl Raft {
 
     /// Returns true if the queued, forwarded and uncommitted bytes have reached their limit.
     fn is_full(&self) -> bool {
-        self.proposals.bytes() + self.open_bytes() >= limits::UNCOMMITTED_BYTES
+        self.pending_bytes() >= limits::UNCOMMITTED_BYTES
+    }
+
+    /// Returns the bytes of the commands that are queued, forwarded or uncommitted.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.proposals.bytes() + self.open_bytes()
     }
 
     /// On the leader: returns the bytes that wait for a commit or for the local disk. Followers may

@@ -72,7 +72,9 @@ fn in_order(view: &GroupView<'_>, began: Cursor) -> Result<(), Found> {
     // A peer may have no state, or a checkpoint older than its log's base. Its applied index is
     // then below the base until it has restored a snapshot.
     let stateless = [Cursor::ZERO, began].contains(&view.applied);
-    let sound = (view.base.index <= view.applied.index || stateless)
+    // A state that is rebuilt applies evicted entries.
+    let is_rebuilt = view.state_lost.is_some();
+    let sound = (view.base.index <= view.applied.index || stateless || is_rebuilt)
         && view.applied.index <= view.commit
         && view.commit <= last
         && view.durable <= last

@@ -7,11 +7,12 @@
 
 use std::collections::VecDeque;
 
-use quorate_core::{Boot, DiskOp, GroupId, Incarnation, Member, Planted, Recovered, Time};
+use quorate_core::{Boot, DiskOp, GroupId, Incarnation, Index, Member, Planted, Recovered, Time};
 use quorate_store::{
     DiskCompletion, Fate, FileError, FileOp, FileOpId, FileRequest, FileResult, LogGap,
     MemoryFiles, Opened, Recovery, RecoveryError, Report, Store, StoreEffects, StoreOptions,
     StoreTimer, Unsynced,
+    unstable::{StoredEntries, StoredLog},
 };
 
 use super::{rot, vault::Vault};
@@ -175,6 +176,14 @@ impl Disk {
             running.store.remember(boots, &mut running.effects);
             running.run_cached(&mut self.files, &mut self.faults, done);
         }
+    }
+
+    /// Reads the segment that has a group's entry after `after`.
+    pub(crate) fn read_entries(&self, group: GroupId, after: Index) -> Option<StoredEntries> {
+        let running = self.running.as_ref().filter(|_| !self.faults.unreadable)?;
+        let log = StoredLog::of(&running.store, group);
+        log.read(after, |name| self.files.content(name).ok_or(()))
+            .ok()?
     }
 
     /// Returns the latest boot of a member that is remembered durably.

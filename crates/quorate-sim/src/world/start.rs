@@ -8,7 +8,7 @@ use std::{
 
 use quorate_core::{
     Bootstrap, GroupProfile, Input, Member, NetworkId, OpenGroup, Peer, PeerConfig, Recovered,
-    Versions,
+    Versions, unstable::with_memory,
 };
 use quorate_state::StateHost;
 use quorate_store::{RecoveryError, Report};
@@ -79,7 +79,7 @@ impl World {
             number: starts,
             member,
             versions,
-            peer: Peer::new(config, recovered),
+            peer: with_memory(Peer::new(config, recovered), super::memory::POLICY),
             clock,
             inbox: VecDeque::new(),
             member_replies: Vec::new(),

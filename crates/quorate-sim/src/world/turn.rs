@@ -68,6 +68,7 @@ impl World {
             idle &= matches!(input, Input::Wake);
             idle &= self.step(number, process, input, &mut output) == 0;
         }
+        self.read_evicted(number, process, &mut output);
         idle &= self.let_settle(number, process, &mut output) == 0;
         self.output = output;
         self.take_member_replies(number);

@@ -221,6 +221,7 @@ impl Raft {
         if anchor.index <= self.log.base().index {
             return false;
         }
+        self.forget_evicted();
         let keep = self.log.matches(anchor);
         let id = out.write(DiskWrite::Base {
             base: anchor,

@@ -429,3 +429,28 @@ fn a_snapshot_that_pins_too_many_bytes_is_dropped_early() {
         assert_eq!((120_000..200_000).contains(&pinned), stays, "{pinned}");
     }
 }
+
+#[test]
+fn a_restore_completes_although_its_providers_keep_running_short_of_memory() {
+    for seed in 0..3 {
+        let mut world = world(seed, &THREE_VOTERS, |scenario| {
+            scenario.profile.reserve_entries = 64;
+            scenario.profile.batch_bytes = 8_000;
+            scenario.profile.catch_up_rate = Some(20_000);
+            scenario.peers.push(PeerPlan {
+                start: Duration::from_secs(1_000_000),
+                ..PeerPlan::calm(Bootstrap::Join)
+            });
+        });
+        fill(&mut world);
+        world.start(3);
+        let has_caught_up = (0..100).any(|round| {
+            world.run_for(Duration::from_secs(1));
+            write(&mut world, 0, round..round + 1, 99);
+            (0..3).for_each(|peer| world.report_shortage(peer));
+            caught_up(&world, 3)
+        });
+        assert!(has_caught_up);
+        assert!(world.marks()["provider.snapshot_dropped_for_memory"] > 3);
+    }
+}

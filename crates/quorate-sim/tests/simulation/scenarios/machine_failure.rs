@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, GroupEvent};
+use quorate_core::{Bootstrap, CheckpointPolicy, GroupEvent};
 use quorate_sim::{Action, DurationRange, FaultKind, Scenario, Storage, World};
 
 use crate::cluster::{
@@ -188,5 +188,32 @@ fn a_second_failure_during_the_replay_poisons_the_group_until_a_restart() {
         settle(&mut world);
         assert_no_violation(&world);
         write_with_retries(&mut world, peer, 7);
+    }
+}
+
+#[test]
+fn a_state_is_rebuilt_from_evicted_entries() {
+    for seed in 0..6 {
+        let mut world = world(seed, &THREE_VOTERS, |scenario| {
+            on_disk(scenario);
+            scenario.profile.reserve_bytes = 2_000;
+            scenario.profile.checkpoints = Some(CheckpointPolicy {
+                entries: Some(150),
+                ..CheckpointPolicy::default()
+            });
+        });
+        settle(&mut world);
+        for first in (0..100 + 150 * (seed as u32 / 2)).step_by(10) {
+            write(&mut world, 0, first..first + 10, 100);
+        }
+        settle(&mut world);
+        assert!(world.view(0).unwrap().log_bytes() <= 2_500);
+        fail_machine(&mut world, 0, 1);
+        Load::new(&[0]).until(&mut world, 10, "rebuilt state", |world| {
+            losses(world, 0) == 1 && world.view(0).unwrap().state_lost.is_none()
+        });
+        settle(&mut world);
+        assert_eq!((restores(&world, 0), poisoned(&world, 0)), (0, 0));
+        assert!(world.marks().contains_key("log.evicted_entries_applied"));
     }
 }

@@ -239,6 +239,7 @@ fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Outbox) -> Group {
         floor,
     };
     let owner = crate::group::Owner {
+        memory: Default::default(),
         has_distinct_terms: false,
         me: member(3, 1),
         seed: 1,

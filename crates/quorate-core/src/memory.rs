@@ -1,0 +1,45 @@
+//! The types with which a driver limits the memory of its groups.
+
+use crate::{cursor::Index, entries::Entries, id::GenesisId};
+
+/// How a peer's groups use memory. By default they keep their whole logs, within fixed limits.
+#[derive(Clone, Copy, Hash, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "unstable")]
+pub struct MemoryPolicy {
+    /// Whether a group with checkpoints keeps only the tail of its log in memory. The driver must
+    /// then read the entries that [`crate::unstable::wanted_entries`] names.
+    pub evicts_entries: bool,
+    /// The bytes that the process may use, if they are known.
+    pub limit: Option<u64>,
+}
+
+impl MemoryPolicy {
+    /// Returns the bytes of entries that a group keeps in memory for others.
+    pub(crate) fn pinned_log_bytes(self) -> u64 {
+        self.limit.map_or(u64::MAX, |limit| limit / 8)
+    }
+
+    /// Returns the bytes of a group's pending commands, and also those of its staged entries.
+    pub(crate) fn queued_bytes(self) -> u64 {
+        self.limit.map_or(u64::MAX, |limit| (limit / 16).max(1))
+    }
+}
+
+/// A driver's report to one group.
+#[derive(Clone, Hash, Debug)]
+#[non_exhaustive]
+pub enum MemoryInput {
+    /// The result of a read of evicted entries.
+    Read {
+        /// The history that was read.
+        genesis: GenesisId,
+        /// The index before the first entry.
+        after: Index,
+        /// The entries, or `None` if the disk has not returned them.
+        entries: Option<Entries>,
+    },
+    /// The driver's readers need the evicted entries after this index, or none.
+    Reading(Option<Index>),
+    /// The process is about to run out of memory, so the group drops its oldest snapshot.
+    Shortage,
+}
