@@ -38,8 +38,8 @@ pub use outbox::{
     DeviceBody, DevicesBody, OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite, RetiredBody,
 };
 pub use status::{
-    CreatedBody, CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, StatusSummary,
-    WaitingBody,
+    CreatedBody, CursorBody, MemoryBody, PeerBody, SessionBody, SourceBody, StatusBody,
+    StatusSummary, WaitingBody,
 };
 pub use txn::{ConditionBody, Operation, OperationBody, ResultBody, TxnBody, TxnResultBody};
 pub use watch::{ChangeEvent, PositionEvent, RangeEvent};

@@ -68,6 +68,8 @@ pub struct Writer {
     timeout: Duration,
     info: Arc<HistoryInfo>,
     watch: Arc<Mutex<Watch>>,
+    /// The parts of a snapshot that are uploaded at once.
+    uploads: usize,
 }
 
 impl Writer {
@@ -96,6 +98,7 @@ impl Writer {
             holder: holder.into(),
             timeout: lease_timeout,
             info: Arc::new(info),
+            uploads: limits::UPLOADS,
             watch: Arc::default(),
         };
         writer.check_group(&writer.reader.catalog())?;

@@ -17,7 +17,6 @@ pub use crate::{
         connection::end_of_input,
         error::{ApiError, json},
         forwarded_stream::end_with_client,
-        platform::memory_limit,
         response::method,
     },
     peer::local_peer::LocalPeer,

@@ -86,7 +86,7 @@ pub use quorate_store::{Inspection as LogInspection, Position as LogPosition};
 pub use inspection::{Damage, GroupFound, Inspection, SegmentFound, Torn, inspect};
 
 /// The log's directory within a data directory.
-const LOG: &str = "log";
+pub(crate) const LOG: &str = "log";
 
 /// The directory of checkpoints within a data directory.
 pub(crate) const CHECKPOINTS: &str = "checkpoints";

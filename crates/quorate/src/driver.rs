@@ -24,6 +24,7 @@ mod link_reports;
 pub(crate) mod log;
 mod log_fetch;
 mod members;
+mod memory;
 mod pause_filter;
 mod quota;
 mod read_barrier;
@@ -43,6 +44,7 @@ use std::{
 
 use quorate_core::{
     DiskOp, Event, GroupId, Input, Now, Peer, PeerId, PeerInput, PeerOutput, Reply, Time,
+    unstable::{MemoryPolicy, with_memory},
 };
 use quorate_net::AnyTransport;
 use quorate_store::DiskCompletion;
@@ -110,6 +112,7 @@ pub(crate) struct Driver {
     now: Now,
     link_reports: LinkReports,
     silence: Silence,
+    next_memory_check: Time,
     expiry: expiry::ExpiryTimers,
     // These buffers are fields so that their allocations are reused.
     output: PeerOutput,
@@ -172,6 +175,10 @@ impl Driver {
         let now = parts.shared.clock.now();
         let mut discovery =
             Discovery::new(parts.transport.clone(), parts.discovery, Clock::date(now));
+        let policy = MemoryPolicy {
+            evicts_entries: true,
+            limit: parts.shared.memory.limit(),
+        };
         Self {
             now,
             done: discovery.take_inputs().collect(),
@@ -179,7 +186,7 @@ impl Driver {
             applied: applied::AppliedStore::start(&parts.shared),
             redemptions: redemption::Redemptions::default(),
             shared: parts.shared,
-            peer: parts.peer,
+            peer: with_memory(parts.peer, policy),
             log: parts.log,
             transport: parts.transport,
             events: parts.events,
@@ -201,6 +208,7 @@ impl Driver {
             over: false,
             link_reports: LinkReports::default(),
             silence: Silence::default(),
+            next_memory_check: Time(0),
             expiry: expiry::ExpiryTimers::default(),
             output: PeerOutput::default(),
             disk: Vec::new(),

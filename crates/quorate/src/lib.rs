@@ -149,6 +149,7 @@
 //! | `quorate::link` | Connections to peers |
 //! | `quorate::sync` | Snapshots and catch-up |
 //! | `quorate::disk` | Data directories |
+//! | `quorate::memory` | Work that is interrupted for lack of memory |
 //! | `quorate::history` | Recovery from history |
 //! | `quorate` | The rest of this crate |
 //! | `quorate_mesh` | The catalog, streams and functions |

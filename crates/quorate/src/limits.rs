@@ -2,7 +2,7 @@
 //!
 //! A *turn* is one iteration of the driver's event loop.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 pub use quorate_core::limits::{COMMAND, VOTERS};
 pub use quorate_state::limits::{
@@ -313,8 +313,40 @@ pub const STAGED_SNAPSHOTS: usize = 4;
 pub const CHECKPOINT_RESULTS: usize = 64;
 
 /// The least bytes of applied entries between checkpoints, by default. The interval is how much a
-/// restart replays, and half of the log's size in memory and on disk.
+/// restart replays, and half of the log's size on disk.
 pub const CHECKPOINT_BYTES: u64 = 32 << 20;
+
+/// The use of the memory above which the pressure is high, and critical. The rest is for the code,
+/// the kernel's buffers, and what is allocated until forks are freed.
+pub(crate) const PRESSURE_PERCENT: [u64; 2] = [70, 80];
+
+/// The time after which all memory that can be given up is free.
+pub(crate) const LASTING_PRESSURE: Duration = Duration::from_secs(10);
+
+/// The least time between two warnings about the memory.
+pub(crate) const PRESSURE_WARNING: Duration = Duration::from_secs(60);
+
+/// The time between two measurements of the memory, each of which takes tens of microseconds.
+pub(crate) const MEMORY_CHECKS: Range<Duration> = Duration::from_millis(10)..Duration::from_secs(1);
+
+/// The most bytes per millisecond by which a peer is expected to grow: the speed of a copy.
+pub(crate) const ALLOCATION_RATE: u64 = 4 << 20;
+
+/// The backoff of a replay that has given up its state for lack of memory.
+pub(crate) const REPLAY_BACKOFF: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(32);
+
+/// Bytes that a checkpoint's fork may pin without ending the throttle, however small the state is.
+pub(crate) const THROTTLED_FORK_BYTES: u64 = 4 << 20;
+
+/// The backoff after a failed read of evicted entries. Beyond it, they count as unreadable.
+pub(crate) const LOG_READ_BACKOFF: Range<Duration> =
+    Duration::from_millis(100)..Duration::from_secs(4);
+
+/// Bytes of evicted entries that are read at once to rebuild a state: two segments.
+pub(crate) const REBUILD_BYTES: usize = 8 << 20;
+
+/// Requests of other peers for which evicted entries are read at once. Each takes a segment.
+pub(crate) const SERVED_LOG_READS: usize = 4;
 
 /// The part of [`CLOSE_TIME`] for transferring leadership and leaving groups. The rest is for
 /// closing links.
@@ -350,6 +382,14 @@ pub const BACKUP_READ_ENTRIES: usize = 16_384;
 
 /// Bytes of entries that a backup reads from the log for one upload.
 pub const BACKUP_READ_BYTES: usize = 8 << 20;
+
+/// The memory of a peer for each part that its backup uploads at once, and for each MiB of a
+/// segment. Both exist in several copies while they are compressed and encrypted.
+#[cfg(feature = "backup")]
+pub(crate) const MEMORY_PER_UPLOAD: u64 = 128 << 20;
+
+/// How long a blocking thread of the checkpoints stays idle. A thread keeps pages of the allocator.
+pub(crate) const IDLE_THREAD: Duration = Duration::from_millis(100);
 
 /// The default size up to which the log grows while it keeps entries for a backup.
 pub const BACKUP_HELD_BYTES: u64 = quorate_core::limits::PINNED_BYTES;

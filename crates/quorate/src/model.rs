@@ -11,6 +11,7 @@ pub(crate) mod changes;
 pub mod checkpoints;
 pub mod discovery;
 pub(crate) mod event;
+pub(crate) mod evicted_log;
 pub(crate) mod leader_clock;
 pub(crate) mod log_segment;
 pub(crate) mod meter;

@@ -2,11 +2,17 @@
 //!
 //! The public items are for Quorate's other crates, and are no part of the stable API.
 
+#[cfg(target_os = "linux")]
+mod memory;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
 mod windows;
 
+#[cfg(target_os = "linux")]
+pub use memory::memory_limit;
+#[cfg(target_os = "linux")]
+pub(crate) use memory::resident_memory;
 #[cfg(unix)]
 pub(crate) use unix::*;
 #[cfg(windows)]
@@ -50,6 +56,17 @@ pub(crate) fn lower_priority() {
 
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn lower_priority() {}
+
+/// Returns `None`, because only Linux tells the limit.
+#[cfg(not(target_os = "linux"))]
+pub fn memory_limit() -> Option<u64> {
+    None
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn resident_memory() -> Option<u64> {
+    None
+}
 
 /// Reads a monotonic clock that goes on while the machine is suspended. Returns `None` where
 /// `Instant` is the best that there is: on Windows, it goes on by itself.

@@ -1,6 +1,6 @@
 //! Items that only Quorate's other crates use. This module has no stable API.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use quorate_core::{GenesisId, NetworkId};
 use quorate_net::rendezvous::Rendezvous;
@@ -15,7 +15,6 @@ use quorate_state::{
 use crate::api::{
     collection::handle::Handle,
     group::Group,
-    open::GroupBuilder,
     outbox_batch::{BatchError, Decision},
     watch::GroupBatch,
     write::{Undecoded, Write},
@@ -23,16 +22,21 @@ use crate::api::{
 
 pub use crate::api::client::{register_client, release_client};
 pub use crate::api::queue::turn::Turn;
+pub use crate::base::memory::{Memory, Pressure};
 
 /// Sets the checks of `write` that are decided in the log. Has no effect after the first poll.
 pub fn guarded<I, O>(write: Write<I, O>, guard: Guard) -> Write<I, O> {
     write.guarded(guard)
 }
 
-/// Lowers the limit on the changes that are queued for all subscribers of the group.
-pub fn limit_backlogs<M>(mut builder: GroupBuilder<M>, bytes: usize) -> GroupBuilder<M> {
-    builder.backlog_bytes = Some(bytes);
-    builder
+/// Returns the memory budget of the peer.
+pub fn memory(network: &crate::Network) -> &Arc<Memory> {
+    &network.shared().memory
+}
+
+/// Returns the bytes of the entries that the group has in memory, in its log or staged.
+pub fn entry_bytes(status: &crate::GroupStatus) -> u64 {
+    status.entry_bytes
 }
 
 /// Returns true if the peer is a follower that still fetches entries that it has missed.

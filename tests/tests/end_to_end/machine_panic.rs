@@ -6,6 +6,7 @@ use std::sync::{
 };
 
 use crate::common::{
+    PATIENCE,
     bank::{Ask, bank, deposit_to},
     soon, wait_for,
 };
@@ -93,5 +94,36 @@ async fn one_panic_rebuilds_the_state_and_a_repeated_panic_poisons_only_its_grou
     let bank = bank(&net).bootstrap(Bootstrap::Alone).open().await.unwrap();
     soon(bank.execute(deposit_to("alice", 5))).await.unwrap();
     assert_eq!(soon(bank.query(Ask::Total, Read::Local)).await, Ok(5));
+    net.close().await;
+}
+
+#[tokio::test]
+async fn the_only_voter_rebuilds_its_state_from_entries_on_disk() {
+    let (memory, directory) = (MemoryNetwork::new(), tempfile::tempdir().unwrap());
+    let net = Network::builder("fragile")
+        .in_process(&memory)
+        .data_dir(directory.path());
+    let net = net.timeout(PATIENCE).build().await.unwrap();
+    let panics_once = Arc::new(AtomicBool::new(false));
+    let machine = Fragile {
+        panics_once: Arc::clone(&panics_once),
+    };
+    let group = net
+        .group(GroupKey::named("fragile"))
+        .machine(machine)
+        .bootstrap(Bootstrap::Alone);
+    let group = group.log_retention(2, 200).open().await.unwrap();
+    let mut events = net.events().await.unwrap();
+    for count in 1..=40 {
+        soon(group.execute(1)).await.unwrap();
+        if count == 10 {
+            soon(group.checkpoint()).await.unwrap();
+        }
+    }
+    assert!(quorate::unstable::entry_bytes(&group.status()) < 500);
+    panics_once.store(true, Ordering::Relaxed);
+    soon(group.submit(1)).await.unwrap();
+    soon(wait_for(&mut events, lost)).await;
+    assert_eq!(soon(group.execute(1)).await.unwrap().outcome, 42);
     net.close().await;
 }

@@ -1,6 +1,6 @@
 //! A peer's status, and the result of a checkpoint.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
@@ -81,6 +81,9 @@ pub struct StatusBody {
     /// Present while a member is stuck. Only the leader names stuck learners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck_warning: Option<String>,
+    /// The memory budget of this peer, and its use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory: Option<MemoryBody>,
     /// Present while this peer cannot write its audit log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit_warning: Option<String>,
@@ -185,6 +188,20 @@ pub struct PeerBody {
     /// `direct` or `relayed`, while the link is up.
     #[serde(default)]
     pub path: Option<String>,
+}
+
+/// The memory budget of a peer, and its use.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct MemoryBody {
+    /// The memory that the process may use, if that is known.
+    pub limit_bytes: Option<u64>,
+    /// The resident memory of the process without its code. Only Linux reports it.
+    pub used_bytes: Option<u64>,
+    /// `normal`, `high` or `critical`.
+    pub pressure: String,
+    /// The bytes by kind of use.
+    pub kinds: BTreeMap<String, u64>,
 }
 
 /// A learner that does not vote yet.

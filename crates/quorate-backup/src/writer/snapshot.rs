@@ -34,6 +34,16 @@ struct Stored {
 }
 
 impl Writer {
+    /// Returns a writer that uploads fewer parts at once. The method has no stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_uploads(&self, uploads: usize) -> Self {
+        Self {
+            uploads: uploads.clamp(1, limits::UPLOADS),
+            ..self.clone()
+        }
+    }
+
     /// Stores a snapshot, unless a snapshot at the same or a later index is stored.
     ///
     /// A part is encoded, on the caller's task, only if the newest snapshot lacks its key. Memory
@@ -149,7 +159,7 @@ impl Writer {
             if stored.by_key.contains_key(&key) {
                 continue;
             }
-            while uploads.len() >= limits::UPLOADS
+            while uploads.len() >= self.uploads
                 && let Some(done) = uploads.next().await
             {
                 finish(done)?;

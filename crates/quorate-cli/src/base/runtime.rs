@@ -15,6 +15,7 @@ use std::{
     pin::Pin,
     sync::{Arc, OnceLock},
     thread,
+    time::Duration,
 };
 
 use quorate_client::unstable::by_key::ByKey;
@@ -55,6 +56,8 @@ pub(crate) fn multi_threaded() -> io::Result<Runtime> {
 }
 
 fn build(mut builder: Builder) -> io::Result<Runtime> {
+    // An idle blocking thread keeps pages of the allocator.
+    builder.thread_keep_alive(Duration::from_millis(100));
     // At tokio's default event interval, a busy runtime lets small frames wait in the sockets.
     builder.event_interval(7).enable_all().build()
 }

@@ -131,6 +131,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
 
     let mut log = EventLog::new(group.clone(), &args, policy.reason.clone());
     tokio::spawn(safeguards::log_alarms(group.clone()));
+    tokio::spawn(crate::platform::allocator::end_huge_pages(group.clone()));
     discovery::monitor(&network, group, policy);
     if let Some(found) = network.recovery() {
         recovery::report(found, &log);
@@ -289,6 +290,9 @@ async fn build(args: &UpArgs, inputs: &Inputs) -> Result<Network, Failure> {
             .tuning(args.profile.tuning())
             .congestion_control(args.congestion_control.into())
             .note(GROUP_NOTE, &args.group);
+        if let Some(bytes) = args.safeguards.memory() {
+            builder = builder.max_memory(bytes);
+        }
         if args.no_compression {
             builder = builder.without_compression();
         }

@@ -1,8 +1,8 @@
-//! The allocator's settings for a peer with little memory.
+//! The allocator's settings for a peer.
 //!
 //! mimalloc keeps freed pages for a second, and prefers huge pages. A loaded peer then needs about
-//! half as much memory again. Without both, a join takes about a fifth longer, so a peer with
-//! plenty of memory keeps them.
+//! half as much memory again. Without both, a start takes about half as long again, so a peer
+//! with plenty of memory keeps them.
 //!
 //! mimalloc reads its settings from the environment before `main`, and has no safe call that
 //! changes them. The process therefore executes itself again.
@@ -51,4 +51,15 @@ pub(crate) fn configure() -> std::io::Result<()> {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn configure() -> std::io::Result<()> {
     Ok(())
+}
+
+/// Stops using huge pages once the peer has caught up. They speed up a start and a join, which
+/// allocate the whole state. Afterwards they mostly keep freed memory resident.
+pub(crate) async fn end_huge_pages(group: quorate::Group) {
+    let is_default = std::env::var_os("MIMALLOC_ALLOW_THP").is_none();
+    if is_default && group.when().caught_up().await.is_ok() {
+        // A kernel that refuses costs only memory.
+        #[cfg(target_os = "linux")]
+        rustix::thread::disable_transparent_huge_pages(true).unwrap_or_default();
+    }
 }

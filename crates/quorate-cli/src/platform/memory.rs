@@ -3,7 +3,7 @@
 /// Returns the bytes of memory that this process may use, if they are known.
 pub(crate) fn available() -> Option<u64> {
     #[cfg(target_os = "linux")]
-    return quorate_http::unstable::memory_limit();
+    return quorate::platform::memory_limit();
     // macOS does not enforce its limits on memory, and a Windows job object's are not read.
     #[cfg(not(target_os = "linux"))]
     {

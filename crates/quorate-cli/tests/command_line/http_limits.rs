@@ -15,13 +15,20 @@ fn connections_over_the_limit_are_refused_at_once() {
     let connect = |_| TcpStream::connect(up.http).unwrap();
     let idle: Vec<TcpStream> = (0..150).map(connect).collect();
     for request in [
-        Request::get("/healthz"),
+        Request::get("/v1/kv/k"),
         Request::put("/v1/kv/k", vec![0; 500_000]),
     ] {
         let refused = request.send(up.http).unwrap();
         assert_eq!(refused.error(429), "busy");
         assert_eq!(refused.header("retry-after"), Some("1"));
     }
+    for path in ["/healthz", "/readyz", "/v1/status", "/metrics"] {
+        assert_eq!(Request::get(path).send(up.http).unwrap().status, 200);
+    }
+    assert_ne!(
+        Request::delete("/v1/kv/k").send(up.http).unwrap().status,
+        429
+    );
     let get = world.run(&["get", "k"]);
     get.fails(1, "limit of 64 open HTTP connections", "try again");
     up.wait_line(|line| line.contains("refusing HTTP connections: 64 are open"));
@@ -83,4 +90,16 @@ fn a_batch_over_the_limit_is_refused_whole() {
     assert!(malformed.json()["message"].to_string().contains("line 3"));
     assert_eq!(world.run(&["list"]).code(0).out, "");
     assert_eq!(import(line.repeat(4_096)).json()["imported"], 4_096);
+}
+
+#[test]
+fn a_connection_ends_after_a_request_with_large_headers() {
+    let world = World::new();
+    let up = world.alone();
+    let padding = "x".repeat(20_000);
+    let text = format!("GET /healthz HTTP/1.1\r\nHost: localhost\r\nX: {padding}\r\n\r\n");
+    let mut socket = TcpStream::connect(up.http).unwrap();
+    std::io::Write::write_all(&mut socket, text.as_bytes()).unwrap();
+    let response = std::io::read_to_string(socket).unwrap();
+    assert!(response.contains("200 OK") && response.contains("connection: close"));
 }

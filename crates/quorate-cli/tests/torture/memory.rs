@@ -1,60 +1,69 @@
-//! A peer near its quota stays within its memory under a seeded mix of requests.
+//! A peer at its quota stays within its memory under a seeded mix of requests.
 //!
-//! Slow readers and writers, checkpoints, a backup and a joiner run beside the requests.
-//! `QUORATE_MIX_MIB` sets the memory, and `QUORATE_MIX_REQUESTS` the requests of each client.
+//! Slow readers and writers, checkpoints, a backup and joiners run beside the requests.
+//!
+//! | `QUORATE_MIX_` | Sets |
+//! |---|---|
+//! | `MIB` | The memory of each peer |
+//! | `VALUE` | The bytes of a value. The default makes large leaves, which a write copies. |
+//! | `SECONDS` | A long run, with nearly all connections that the peer admits, and in a cgroup |
+//! | `BINARY` | Another build of the command |
+
+mod cgroup;
+mod client;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     env, fs,
-    io::Write as _,
-    net::{SocketAddr, TcpStream},
+    io::{Read as _, Write as _},
+    net::TcpStream,
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use quorate_tests::{Dice, Request, Up, World, eventually, pause, rounds};
-use serde_json::json;
+use quorate_tests::{Dice, Request, Up, World, eventually, pause};
+
+use self::{
+    cgroup::Cgroup,
+    client::{Client, Data, LARGE},
+};
 
 const CLIENTS: usize = 24;
 
-/// The connections that each client leaves stalled, at most.
-const STALLED: usize = 24;
+/// The least steps of each client.
+const STEPS: usize = 15;
 
-/// The base64 of an ordinary value. Values of this size make large leaves, which a write copies.
-const ENCODED_VALUE: usize = 12_000;
+/// The time for which bodies stall, and then for which they do not.
+const PERIOD: Duration = Duration::from_secs(30);
 
-const LARGE: usize = 900_000;
-
-/// The reads, which a client either completes or leaves unread.
-const READS: [&str; 8] = [
-    "/v1/kv?limit=25",
-    "/v1/kv?limit=1&keys_only=true",
-    "/v1/kv",
-    "/v1/kv/large",
-    "/v1/collections/map/kv/list",
-    "/v1/collections",
-    "/v1/status",
-    "/v1/leases",
-];
-
-/// The streams, which no client reads.
-const STREAMS: [&str; 4] = [
-    "/v1/export",
-    "/v1/collections/export",
-    "/v1/watch?prefix=key1",
-    "/v1/watch?prefix=large",
-];
-
-fn setting(name: &str, default: usize) -> usize {
-    env::var(name).map_or(default, |text| text.parse().unwrap())
+fn setting(name: &str) -> Option<usize> {
+    Some(
+        env::var(format!("QUORATE_MIX_{name}"))
+            .ok()?
+            .parse()
+            .unwrap(),
+    )
 }
 
-fn import(keys: impl Iterator<Item = usize>, letter: &str) -> Request {
-    let value = letter.repeat(ENCODED_VALUE);
-    let lines = keys.map(|key| format!("{{\"key\":\"key{key}\",\"value\":\"{value}\"}}\n"));
-    Request::new("POST", "/v1/import")
-        .header("Content-Type", "application/x-ndjson")
-        .body(String::from_iter(lines))
+fn mebibytes() -> usize {
+    setting("MIB").unwrap_or(512)
+}
+
+/// A peer that ends before its cgroup does.
+struct Limited {
+    up: Up,
+    cgroup: Option<Cgroup>,
+}
+
+fn start(world: &World, options: &[&str]) -> Limited {
+    let memory = format!("--max-memory={}MiB", mebibytes());
+    let arguments = [&["up", &memory], options].concat();
+    let up = Up::start(match env::var_os("QUORATE_MIX_BINARY") {
+        Some(binary) => world.command_of(binary, &arguments),
+        None => world.command(&arguments),
+    });
+    let cgroup = setting("SECONDS").and_then(|_| Cgroup::limit(up.pid(), mebibytes() << 20));
+    Limited { up, cgroup }
 }
 
 fn succeed(request: &Request, peer: &Up) {
@@ -66,61 +75,34 @@ fn succeed(request: &Request, peer: &Up) {
     eventually("a success", send);
 }
 
-/// Begins a request, and neither finishes its body nor reads its response.
-fn stall(dice: &mut Dice, to: SocketAddr) -> TcpStream {
-    let get = |path| format!("GET {path} HTTP/1.1\r\nHost: {to}\r\n\r\n");
-    let text = match dice.below(8) {
-        0 => format!("PUT /v1/kv/large HTTP/1.1\r\nHost: {to}\r\nContent-Length: {LARGE}\r\n\r\nx"),
-        1..=3 => get(STREAMS[dice.below(STREAMS.len())]),
-        // The socket's buffers would take a single response.
-        _ => get(READS[dice.below(READS.len())]).repeat(4),
+/// Writes keys until the state is within two imports of its quota.
+fn fill(peer: &Up) -> Data {
+    let mut data = Data {
+        keys: 0,
+        value_bytes: setting("VALUE").unwrap_or(9_000),
     };
-    let mut socket = TcpStream::connect(to).unwrap();
-    socket.write_all(text.as_bytes()).unwrap();
-    socket
-}
-
-fn run_client(mut dice: Dice, to: SocketAddr, keys: usize) {
-    let mut stalled = VecDeque::new();
-    for _ in 0..setting("QUORATE_MIX_REQUESTS", rounds(15, 150)) {
-        let letter = ["A", "B", "C"][dice.below(3)];
-        let request = match dice.below(40) {
-            0 => Request::new("POST", "/v1/checkpoint"),
-            1 => {
-                stalled.clear();
-                continue;
-            }
-            2..=4 => Request::put("/v1/kv/large", letter.repeat(LARGE)),
-            5..=6 => Request::post("/v1/txn", &json!({"then": [{"op": "get", "key": "large"}]})),
-            7..=11 => import((0..30).map(|_| dice.below(keys)), letter),
-            12..=19 => import([dice.below(keys)].into_iter(), letter),
-            20..=31 => Request::get(READS[dice.below(READS.len())]),
-            _ => {
-                stalled.push_front(stall(&mut dice, to));
-                stalled.truncate(STALLED);
-                continue;
-            }
-        };
-        // An overloaded peer may refuse a request, let it time out, or close its connection.
-        if let Some(response) = request.send(to) {
-            let is_expected = matches!(response.status, 200 | 202 | 429 | 503 | 504);
-            assert!(is_expected, "{}", String::from_utf8_lossy(&response.body));
-        }
+    let field = |name: &str| peer.status()[name].as_u64().unwrap() as usize;
+    let quota = field("max_state_bytes");
+    let create = Request::new("POST", "/v1/collections/queue/jobs/create");
+    succeed(&create, peer);
+    succeed(&Request::put("/v1/kv/large", "A".repeat(LARGE)), peer);
+    while field("bytes") + 3 * LARGE < quota {
+        succeed(&data.import(data.keys..data.keys + data.batch(), "A"), peer);
+        data.keys += data.batch();
     }
+    data
 }
 
-/// Raises each of `peaks` to the present value of its metric, in MiB.
+/// Raises each of `peaks` to the present use of its kind, in MiB.
 fn note_peaks(peer: &Up, peaks: &mut BTreeMap<String, u64>) {
-    let Some(response) = Request::get("/metrics").send(peer.http) else {
+    // The peer may have no free connection.
+    let response = Request::get("/v1/status").send(peer.http);
+    let Some(response) = response.filter(|response| response.status != 429) else {
         return;
     };
-    assert_eq!(response.status, 200);
-    for line in String::from_utf8(response.body).unwrap().lines() {
-        if let Some(rest) = line.strip_prefix("quorate_memory_bytes") {
-            let (kind, bytes) = rest.split_once(' ').unwrap();
-            let peak = peaks.entry(kind.to_owned()).or_default();
-            *peak = (bytes.parse::<u64>().unwrap() >> 20).max(*peak);
-        }
+    for (kind, bytes) in response.json()["memory"]["kinds"].as_object().unwrap() {
+        let peak = peaks.entry(kind.clone()).or_default();
+        *peak = (bytes.as_u64().unwrap() >> 20).max(*peak);
     }
 }
 
@@ -130,7 +112,7 @@ fn peak_rss(peer: &Up) -> usize {
     let kibibytes = |name| {
         let value = status.lines().find_map(|line| line.strip_prefix(name));
         value
-            .unwrap()
+            .expect("the peer is alive")
             .trim_end_matches("kB")
             .trim()
             .parse::<usize>()
@@ -139,48 +121,104 @@ fn peak_rss(peer: &Up) -> usize {
     (kibibytes("VmHWM:") - kibibytes("RssFile:")) >> 10
 }
 
-#[test]
-fn a_peer_near_its_quota_stays_within_its_memory() {
-    let world = World::new();
-    let mebibytes = setting("QUORATE_MIX_MIB", 512);
-    let memory = format!("--max-memory={mebibytes}MiB");
-    let directory = world.path("data").display().to_string();
-    let backup = format!("--backup=file://{}", world.path("backup").display());
-    let peer = world.up(&[
-        "--bootstrap=alone",
-        "--data-dir",
-        &directory,
-        &memory,
-        &backup,
-        "--backup-plaintext",
-    ]);
-    peer.wait_ready();
-    let quota = peer.status()["max_state_bytes"].as_u64().unwrap() as usize;
-    let keys = quota / 10_500 / 100 * 100;
-    for first in (0..keys).step_by(100) {
-        succeed(&import(first..first + 100, "A"), &peer);
+/// Runs a client, and returns the number of its responses by status.
+fn run(mut client: Client) -> BTreeMap<u16, usize> {
+    let (began, seconds) = (Instant::now(), setting("SECONDS").unwrap_or(0) as u64);
+    (0..STEPS).for_each(|_| client.step(true));
+    while began.elapsed().as_secs() < seconds {
+        client.step((began.elapsed().as_secs() / PERIOD.as_secs()).is_multiple_of(2));
     }
-    succeed(&Request::put("/v1/kv/large", "A".repeat(LARGE)), &peer);
+    client.statuses
+}
 
+#[test]
+fn a_peer_at_its_quota_stays_within_its_memory() {
+    let world = World::new();
+    let directory = format!("--data-dir={}", world.path("data").display());
+    let backup = format!("--backup=file://{}", world.path("backup").display());
+    let peer = start(
+        &world,
+        &[
+            "--bootstrap=alone",
+            &directory,
+            &backup,
+            "--backup-plaintext",
+        ],
+    );
+    peer.up.wait_ready();
+    let data = fill(&peer.up);
+
+    // A peer admits four connections per MiB, and each client needs one for its requests.
+    let stalled = setting("SECONDS").map_or(8, |_| 4 * mebibytes() / CLIENTS - 1);
     let mut dice = Dice::from_env();
-    let to = peer.http;
     let clients = Vec::from_iter((0..CLIENTS).map(|_| {
-        let dice = Dice::of(&mut dice);
-        thread::spawn(move || run_client(dice, to, keys))
+        let client = Client::new(Dice::of(&mut dice), peer.up.http, data, stalled);
+        thread::spawn(move || run(client))
     }));
-    let joiner = world.up(&["--bootstrap=join", "--reader", &memory]);
+    let join = || start(&world, &["--memory", "--bootstrap=join", "--reader"]);
+    let (mut joiner, mut joined_at, mut joiner_peaks) = (join(), Instant::now(), Vec::new());
     let mut peaks = BTreeMap::new();
     while !clients.iter().all(thread::JoinHandle::is_finished) {
-        note_peaks(&peer, &mut peaks);
+        note_peaks(&peer.up, &mut peaks);
+        let is_ready = || {
+            Request::get("/readyz")
+                .send(joiner.up.http)
+                .is_some_and(|response| response.status == 200)
+        };
+        if joined_at.elapsed() > 3 * PERIOD && is_ready() {
+            joiner_peaks.push(peak_rss(&joiner.up));
+            joiner = join();
+            joined_at = Instant::now();
+        }
         pause(Duration::from_millis(200));
     }
-    clients
+    eprintln!("peaks by kind, in MiB: {peaks:?}");
+    let mut statuses = BTreeMap::<u16, usize>::new();
+    for (status, count) in clients
         .into_iter()
-        .for_each(|client| client.join().unwrap());
+        .flat_map(|client| client.join().unwrap())
+    {
+        *statuses.entry(status).or_default() += count;
+    }
 
-    succeed(&Request::get("/v1/kv"), &peer);
-    succeed(&Request::get("/v1/kv/large"), &joiner);
-    let rss = [&peer, &joiner].map(peak_rss);
-    eprintln!("peak RSS of the peer and the joiner: {rss:?} of {mebibytes} MiB; {peaks:?}");
-    assert!(rss.iter().all(|peak| *peak <= mebibytes));
+    succeed(&Request::get("/v1/kv"), &peer.up);
+    succeed(&Request::get("/v1/kv/large"), &joiner.up);
+    joiner_peaks.push(peak_rss(&joiner.up));
+    let (peak, limit) = (peak_rss(&peer.up), mebibytes());
+    eprintln!("peak RSS: {peak} of {limit} MiB; joiners: {joiner_peaks:?}");
+    eprintln!(
+        "in a cgroup: {}; responses: {statuses:?}",
+        peer.cgroup.is_some()
+    );
+    assert!(peak <= limit && joiner_peaks.iter().all(|peak| *peak <= limit));
+    assert!(statuses[&200] > CLIENTS);
+}
+
+#[test]
+fn small_requests_with_large_results_or_many_elements_stay_within_the_memory() {
+    let world = World::new();
+    let peer = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);
+    // JSON needs six bytes for this character.
+    succeed(&Request::put("/v1/kv/large", "\u{1}".repeat(LARGE)), &peer);
+    let objects = format!(r#"{{"value":[{}0]}}"#, r#"{"":0},"#.repeat(280_000));
+    let request = Request::new("POST", "/v1/collections/cell/cell/set").body(objects);
+    assert_eq!(request.send(peer.http).unwrap().error(413), "too_large");
+
+    let body = r#"{"then":[{"op":"get","key":"large"}]}"#;
+    let text = format!(
+        "POST /v1/txn HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        peer.http,
+        body.len()
+    );
+    let mut sockets = Vec::from_iter((0..600).map(|_| TcpStream::connect(peer.http).unwrap()));
+    for socket in &mut sockets {
+        socket.write_all(text.as_bytes()).unwrap();
+    }
+    for mut socket in sockets {
+        let mut head = [0; 12];
+        socket.read_exact(&mut head).unwrap();
+        assert!(matches!(&head, b"HTTP/1.1 200" | b"HTTP/1.1 429"));
+    }
+    assert!(peak_rss(&peer) < 128);
 }

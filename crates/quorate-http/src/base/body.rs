@@ -51,6 +51,14 @@ pub(crate) fn read(
     gather(request.into_body(), most, reservation)
 }
 
+/// As [`read`], for JSON of any structure, and with room for parsing it.
+pub(crate) async fn read_to_parse(request: Request, most: usize) -> Result<Bytes, ApiError> {
+    let reservation = Reservation::of(&request);
+    let json = read(request, most).await?;
+    reservation.grow_to_parse(&json).await?;
+    Ok(json)
+}
+
 /// Reads a whole body of at most `most` bytes.
 pub async fn take(body: Body, most: usize) -> Result<Bytes, ApiError> {
     gather(body, most, None).await

@@ -1,33 +1,56 @@
 //! The memory for large requests and responses.
 //!
-//! A request has one reservation, first for its own body and then for its response. It holds
-//! nothing while it waits, so requests cannot block each other for good. Requests wait in order.
+//! A request has one reservation, first for its own body and then for its response. Requests wait
+//! in order, and only briefly, so those that hold a part cannot block each other for good.
 //! Small bodies need no reservation, so probes, renewals and removals always have room.
+//!
+//! One token gets three quarters of the budget, so its slow transfers cannot lock out the others.
+//! Under high pressure on the peer's memory, no reservation grows once a quarter is in use. Under
+//! critical pressure none grows, which holds back the large writes that make forks expensive.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-use axum::extract::Request;
-use bytes::Bytes;
-use quorate_api::text::size;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
-use crate::base::{error::ApiError, limits::BUDGET_WAIT};
+use axum::{extract::Request, http::StatusCode};
+use bytes::Bytes;
+use quorate::unstable::{Memory, Pressure};
+use quorate_api::text::size;
+use quorate_state::unstable::guard::Owner;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{sleep, timeout},
+};
 
-/// A number of bytes that reservations draw from. Clones share the bytes.
-#[derive(Clone, Debug)]
+use crate::base::{
+    error::ApiError,
+    limits::{BUDGET_POLL, BUDGET_WAIT, JSON_ELEMENT, JSON_OBJECT, LARGE_RESPONSE},
+};
+
+/// A number of bytes that reservations draw from.
+#[derive(Debug)]
 pub(crate) struct Budget {
     limit: usize,
     free: Arc<Semaphore>,
+    /// The free bytes of each token that holds some. Callers without a stored token count as one.
+    owners: Mutex<BTreeMap<Option<Owner>, Weak<Semaphore>>>,
+    memory: Arc<Memory>,
 }
 
 /// One request's part of a budget, which returns when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Reservation {
-    budget: Budget,
-    held: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
+    budget: Arc<Budget>,
+    owner: Option<Owner>,
+    held: Arc<Mutex<Option<Permits>>>,
+}
+
+/// The same bytes, of the token's part and of the whole budget.
+#[derive(Debug)]
+struct Permits {
+    own: OwnedSemaphorePermit,
+    shared: OwnedSemaphorePermit,
 }
 
 /// A body that keeps its reservation until it has been written.
@@ -37,9 +60,13 @@ struct Reserved {
 }
 
 impl Budget {
-    pub(crate) fn new(limit: usize) -> Self {
-        let free = Arc::new(Semaphore::new(limit));
-        Self { limit, free }
+    pub(crate) fn new(limit: usize, memory: Arc<Memory>) -> Arc<Self> {
+        Arc::new(Self {
+            limit,
+            free: Arc::new(Semaphore::new(limit)),
+            owners: Mutex::default(),
+            memory,
+        })
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -47,16 +74,74 @@ impl Budget {
     }
 
     /// Returns a reservation of no bytes.
-    pub(crate) fn reservation(&self) -> Reservation {
+    pub(crate) fn reservation(self: &Arc<Self>, owner: Option<Owner>) -> Reservation {
         Reservation {
-            budget: self.clone(),
+            budget: Arc::clone(self),
+            owner,
             held: Arc::default(),
         }
     }
 
-    /// A body above the limit gets the whole budget, because it would otherwise never be served.
+    fn owner_limit(&self) -> usize {
+        self.limit / 4 * 3
+    }
+
+    /// A body above a token's limit gets all of that, because it would otherwise never be served.
     fn permits(&self, bytes: usize) -> u32 {
-        u32::try_from(bytes.min(self.limit)).unwrap_or(u32::MAX)
+        u32::try_from(bytes.min(self.owner_limit())).unwrap_or(u32::MAX)
+    }
+
+    fn free_of(&self, owner: Option<Owner>) -> Arc<Semaphore> {
+        let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+        owners
+            .get(&owner)
+            .and_then(Weak::upgrade)
+            .unwrap_or_else(|| {
+                owners.retain(|_, free| free.strong_count() > 0);
+                let free = Arc::new(Semaphore::new(self.owner_limit()));
+                owners.insert(owner, Arc::downgrade(&free));
+                free
+            })
+    }
+
+    fn is_paused(&self) -> bool {
+        match self.memory.pressure() {
+            Pressure::Normal => false,
+            Pressure::High => self.used() >= self.limit / 4,
+            Pressure::Critical => true,
+        }
+    }
+
+    fn try_take(&self, owner: Option<Owner>, count: u32) -> Option<Permits> {
+        if self.is_paused() {
+            return None;
+        }
+        Some(Permits {
+            own: self.free_of(owner).try_acquire_many_owned(count).ok()?,
+            shared: Arc::clone(&self.free).try_acquire_many_owned(count).ok()?,
+        })
+    }
+
+    async fn take(&self, owner: Option<Owner>, count: u32) -> Option<Permits> {
+        let own = self.free_of(owner).acquire_many_owned(count).await.ok()?;
+        while self.is_paused() {
+            sleep(BUDGET_POLL).await;
+        }
+        let shared = Arc::clone(&self.free)
+            .acquire_many_owned(count)
+            .await
+            .ok()?;
+        Some(Permits { own, shared })
+    }
+}
+
+impl Permits {
+    /// Returns the rest to the budget, or everything if there are fewer than `count`.
+    fn shrink(mut self, count: u32) -> Option<Self> {
+        Some(Self {
+            own: self.own.split(count as usize)?,
+            shared: self.shared.split(count as usize)?,
+        })
     }
 }
 
@@ -70,9 +155,8 @@ impl Reservation {
     pub(crate) fn try_resize(&self, bytes: usize) -> bool {
         let wanted = self.budget.permits(bytes);
         let mut held = self.held();
-        let part = held.take().and_then(|mut all| all.split(wanted as usize));
-        let free = Arc::clone(&self.budget.free);
-        *held = part.or_else(|| free.try_acquire_many_owned(wanted).ok());
+        let part = held.take().and_then(|all| all.shrink(wanted));
+        *held = part.or_else(|| self.budget.try_take(self.owner, wanted));
         held.is_some()
     }
 
@@ -81,12 +165,70 @@ impl Reservation {
         if self.try_resize(bytes) {
             return Ok(());
         }
-        let free = Arc::clone(&self.budget.free);
-        let acquired = free.acquire_many_owned(self.budget.permits(bytes));
-        let Ok(Ok(permit)) = Box::pin(timeout(BUDGET_WAIT, acquired)).await else {
+        self.grow(bytes).await
+    }
+
+    /// Raises the reservation to at least `bytes`, and keeps what it has while it waits. Fails with
+    /// 429 after [`BUDGET_WAIT`]. Cancel-safe.
+    pub(crate) async fn grow(&self, bytes: usize) -> Result<(), ApiError> {
+        let has = self
+            .held()
+            .as_ref()
+            .map_or(0, |held| held.own.num_permits());
+        let missing = self.budget.permits(bytes).saturating_sub(has as u32);
+        if missing == 0 {
+            return Ok(());
+        }
+        let acquired = self.budget.take(self.owner, missing);
+        let Ok(Some(mut permits)) = Box::pin(timeout(BUDGET_WAIT, acquired)).await else {
             return Err(self.refusal());
         };
-        *self.held() = Some(permit);
+        let mut held = self.held();
+        if let Some(earlier) = held.take() {
+            permits.own.merge(earlier.own);
+            permits.shared.merge(earlier.shared);
+        }
+        *held = Some(permits);
+        Ok(())
+    }
+
+    /// Makes room for parsing `json`, which can take a hundred times its size. Cancel-safe.
+    pub(crate) async fn grow_to_parse(&self, json: &[u8]) -> Result<(), ApiError> {
+        let needed = parsed_size(json);
+        let most = self
+            .budget
+            .memory
+            .limit()
+            .map_or(u64::MAX, |limit| limit / 3);
+        if needed as u64 > most {
+            let message = format!(
+                "the JSON has so many elements that parsing it takes about {}, and this peer's \
+                 memory allows {}",
+                size(needed as u64),
+                size(most)
+            );
+            let hint = "send fewer elements at once, or store the document as a string";
+            return Err(ApiError::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "too_large",
+                message,
+                hint,
+            ));
+        }
+        if needed <= LARGE_RESPONSE {
+            return Ok(());
+        }
+        self.grow(needed).await?;
+        // No share covers so much, so the process itself must have the room.
+        let memory = &self.budget.memory;
+        if needed > self.budget.owner_limit()
+            && let Some((used, limit)) = memory.used().zip(memory.limit())
+            && used + needed as u64 > limit / 8 * 7
+        {
+            return Err(ApiError::busy(
+                "this peer's memory is too short to parse so much JSON",
+            ));
+        }
         Ok(())
     }
 
@@ -99,13 +241,18 @@ impl Reservation {
     }
 
     pub(crate) fn refusal(&self) -> ApiError {
-        let limit = size(self.budget.limit as u64);
+        if self.budget.is_paused() {
+            return ApiError::busy("this peer's memory is too short for more large bodies");
+        }
+        let [limit, own] =
+            [self.budget.limit, self.budget.owner_limit()].map(|bytes| size(bytes as u64));
         ApiError::busy(format_args!(
-            "this peer is at its limit of {limit} for large requests and responses"
+            "this peer is at its limit for large requests and responses: {limit}, and {own} \
+             per token"
         ))
     }
 
-    fn held(&self) -> MutexGuard<'_, Option<OwnedSemaphorePermit>> {
+    fn held(&self) -> MutexGuard<'_, Option<Permits>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -116,21 +263,55 @@ impl AsRef<[u8]> for Reserved {
     }
 }
 
+/// Estimates the memory of JSON text together with its parsed forms.
+fn parsed_size(json: &[u8]) -> usize {
+    let (mut size, mut is_string) = (2 * json.len(), false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_string = !is_string,
+            b'\\' => _ = bytes.next(),
+            _ if is_string => {}
+            b'{' => size += JSON_OBJECT,
+            b'[' => size += 2 * JSON_ELEMENT,
+            b',' | b':' => size += JSON_ELEMENT,
+            _ => {}
+        }
+    }
+    size
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn json_counts_by_its_elements_and_not_by_the_text_of_its_strings() {
+        let budget = Budget::new(16 << 20, Arc::default());
+        let (reservation, objects) = (budget.reservation(None), r#"{"a":0},"#.repeat(1_000));
+        reservation.resize(100).await.unwrap();
+        reservation
+            .grow_to_parse(format!("{objects:?}").as_bytes())
+            .await
+            .unwrap();
+        assert_eq!(budget.used(), 100);
+        reservation.grow_to_parse(objects.as_bytes()).await.unwrap();
+        assert_eq!(budget.used(), 1_000 * (16 + JSON_OBJECT + 2 * JSON_ELEMENT));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_request_waits_for_returned_bytes_and_is_then_refused() {
-        let budget = Budget::new(100);
-        let [first, second, third] = [(); 3].map(|()| budget.reservation());
+        let budget = Budget::new(128, Arc::default());
+        let [first, second, third] = [(); 3].map(|()| budget.reservation(None));
         assert!(first.try_resize(1_000));
         let (waited, ()) = tokio::join!(second.resize(60), async {
-            tokio::time::sleep(BUDGET_WAIT / 2).await;
+            sleep(BUDGET_WAIT / 2).await;
             assert!(first.try_resize(30));
         });
         waited.unwrap();
         assert_eq!(third.resize(20).await.unwrap_err().status(), 429);
+        assert!(budget.reservation(Some([1; 16])).try_resize(38));
+        assert!(!budget.reservation(Some([1; 16])).try_resize(39));
 
         let body = second.attach(Bytes::from_static(b"body"));
         drop(first);

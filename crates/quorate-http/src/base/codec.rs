@@ -1,5 +1,7 @@
 //! Conversions between JSON and a collection's stored bytes.
 
+use std::sync::Mutex;
+
 use bytes::Bytes;
 use data_encoding::BASE64;
 use quorate::{Cbor, Key};
@@ -10,7 +12,7 @@ use quorate_state::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::base::blob::Blob;
+use crate::base::{blob::Blob, limits::LARGE_BODY};
 
 /// How a collection's keys and values appear in requests and responses.
 #[derive(Clone, Copy, Debug)]
@@ -125,7 +127,8 @@ impl Codec {
                 check_integers(json)?;
                 encode_value(&value).map_err(|error| error.to_string())
             },
-            ..Field::value::<Cbor<serde_json::Value>>()
+            decode: decode_json,
+            ..Field::BYTES
         },
         ..Self::BYTES
     };
@@ -145,6 +148,13 @@ impl Codec {
         },
         ..Self::BYTES
     };
+}
+
+/// A parsed value can take a hundred times its size, so only one thread at a time has a large one.
+fn decode_json(bytes: &[u8]) -> Option<Box<RawValue>> {
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = (bytes.len() as u64 > LARGE_BODY).then(|| TURN.lock());
+    to_raw_value(&decode_value::<Cbor<serde_json::Value>>(bytes).ok()?).ok()
 }
 
 /// Parses JSON text, and refuses a field that `T` would drop.

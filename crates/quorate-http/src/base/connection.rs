@@ -15,6 +15,7 @@ use std::{
 };
 
 use axum::extract::Request;
+use bytes::BufMut as _;
 use futures::future::{BoxFuture, Shared};
 use tokio::{
     io::{AsyncRead, AsyncWrite, Interest, ReadBuf},
@@ -22,7 +23,10 @@ use tokio::{
     sync::Notify,
 };
 
-use crate::base::{limits::TAKE_TIME, platform::limit_unacknowledged};
+use crate::base::{
+    limits::{READ_BYTES, TAKE_TIME},
+    platform::limit_unacknowledged,
+};
 
 /// The connection on which a request has arrived. Every request has it as an extension.
 #[derive(Clone)]
@@ -155,11 +159,12 @@ impl AsyncRead for Socket {
             ready!(self.stream.poll_read_ready(cx))?;
             let mut read = false;
             let result = self.stream.try_io(Interest::READABLE, || {
-                let bytes = self.stream.try_read_buf(buffer)?;
+                let mut room = (&mut *buffer).limit(READ_BYTES);
+                let bytes = self.stream.try_read_buf(&mut room)?;
                 read = true;
                 // A short read has emptied the socket. `WouldBlock` clears the readiness, which
                 // saves the next request a system call that would only fail.
-                if bytes > 0 && buffer.remaining() > 0 {
+                if bytes > 0 && room.has_remaining_mut() {
                     return Err(io::ErrorKind::WouldBlock.into());
                 }
                 Ok(())

@@ -46,6 +46,10 @@ pub(crate) const TAKE_TIME: Duration = Duration::from_secs(60);
 /// Bytes of a request's head: a key of the largest size, percent-encoded, and the headers.
 pub(crate) const HEAD_BYTES: usize = 64 << 10;
 
+/// Bytes of one read from a socket. hyper doubles a connection's buffer whenever a read fills it,
+/// so this keeps the buffer of a stalled upload at 16 KiB.
+pub(crate) const READ_BYTES: usize = 15 << 10;
+
 /// HTTP connections open at a time, by default. Further ones are refused with 429. Five eighths of
 /// them, which is 10,000, may be watches.
 pub(crate) const CONNECTIONS: usize = 16_000;
@@ -81,6 +85,9 @@ pub(crate) const LEAST_BUDGET: usize = 16 << 20;
 
 /// How long a request waits for that budget: well within a client's default timeout.
 pub(crate) const BUDGET_WAIT: Duration = Duration::from_secs(1);
+
+/// The interval at which such a request checks whether the memory is still under pressure.
+pub(crate) const BUDGET_POLL: Duration = Duration::from_millis(20);
 
 /// Bytes of encrypted records that a TLS connection buffers: one record.
 pub(crate) const TLS_BUFFER: usize = 16 << 10;
@@ -129,6 +136,16 @@ pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
 /// The memory for building a page: its items, and their JSON.
 pub(crate) const PAGE_MEMORY: usize = 2 * PAGE_BYTES;
+
+/// The memory of a parsed JSON object, which is one node of a B-tree.
+pub(crate) const JSON_OBJECT: usize = 640;
+
+/// The memory of a key or a value, parsed as JSON and again as CBOR, with spare capacity.
+pub(crate) const JSON_ELEMENT: usize = 80;
+
+/// The memory for the result of a write that reads. The driver computes the results of all waiting
+/// writes at once, so their sizes are known too late.
+pub(crate) const RESULT_MEMORY: usize = COMMAND;
 
 /// Nodes of a snapshot that are weighed before the task yields: a few milliseconds.
 pub(crate) const WEIGHED_NODES: usize = 4_096;

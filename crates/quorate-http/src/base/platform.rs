@@ -1,8 +1,5 @@
 //! Everything in this crate that differs by operating system.
 
-#[cfg(target_os = "linux")]
-mod memory;
-
 use std::{fs::File, io, path::Path, time::Duration};
 
 pub(crate) use quorate::platform::warn_if_shared;
@@ -66,14 +63,6 @@ pub(crate) fn open_files() -> Option<u64> {
     #[cfg(unix)]
     return rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     #[cfg(not(unix))]
-    None
-}
-
-/// Returns the bytes of memory that this process may use. They are known only on Linux.
-pub fn memory_limit() -> Option<u64> {
-    #[cfg(target_os = "linux")]
-    return memory::available();
-    #[cfg(not(target_os = "linux"))]
     None
 }
 

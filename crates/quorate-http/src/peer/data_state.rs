@@ -3,11 +3,12 @@
 use std::{ops::Deref, sync::Arc};
 
 use quorate::{Group, Map};
+use tokio::{sync::Semaphore, task::yield_now};
 
 use crate::{
     base::{
         blob::{Blob, KV},
-        limits::{EXPORTS, LONG_POLLS},
+        limits::{EXPORTS, LARGE_RESPONSE, LONG_POLLS},
     },
     peer::{
         backlog::Backlog, event_cache::SharedEvents, idle_watches::IdleWatches,
@@ -35,6 +36,8 @@ pub(crate) struct App {
     pub(crate) idle_watches: Arc<IdleWatches>,
     /// The states of the listings and exports in progress.
     pub(crate) pages: PageSnapshots,
+    /// Lets one request at a time encode a large result.
+    result_turn: Semaphore,
     /// Limits the number of running exports.
     pub(crate) exports: Arc<Slots>,
     /// Limits the number of requests that wait for a lock or a job. Without a limit, waiters could
@@ -52,10 +55,21 @@ impl App {
             events: SharedEvents::default(),
             backlog,
             idle_watches: Arc::default(),
-            pages: PageSnapshots::new(peer.capacity.snapshot_bytes),
+            pages: PageSnapshots::new(peer.capacity.snapshot_bytes, Arc::clone(peer.memory())),
+            result_turn: Semaphore::new(1),
             exports: Slots::new(EXPORTS, "running exports"),
             long_polls: Slots::new(LONG_POLLS, "requests that wait for a lock or a job"),
             peer,
+        }
+    }
+
+    /// Waits before a write's result of `bytes` is encoded, which can take six times as much. Many
+    /// results arrive at once, and the connections that make room for one must close before the
+    /// next.
+    pub(crate) async fn pace_result(&self, bytes: usize) {
+        if bytes > LARGE_RESPONSE {
+            let _turn = self.result_turn.acquire().await;
+            yield_now().await;
         }
     }
 }

@@ -6,9 +6,10 @@ use axum::{http::StatusCode, response::Response};
 use quorate::{
     CollectionKind, Cursor, Group, GroupStatus, Network, Position, Read, ReadError, Snapshot,
     StallReason, WriteError, access::Access, backup::Backup, discovery::DiscoveryStatus,
+    unstable::Memory,
 };
 use serde::Serialize;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::{
     base::{
@@ -49,6 +50,8 @@ pub struct LocalPeer {
     pub capacity: Capacity,
     /// The collections whose types the program has exposed.
     pub(crate) exposed: Exposed,
+    /// Held while a digest is computed, because each computation pins a snapshot.
+    pub(crate) digest_turn: Semaphore,
 }
 
 pub(crate) type Exposed = BTreeMap<&'static str, (CollectionKind, Codec)>;
@@ -72,7 +75,13 @@ impl LocalPeer {
             backup_warning: None,
             capacity: Capacity::default(),
             exposed: Exposed::new(),
+            digest_turn: Semaphore::new(1),
         }
+    }
+
+    /// Returns the memory budget that the peer and the server share.
+    pub(crate) fn memory(&self) -> &Arc<Memory> {
+        quorate::unstable::memory(&self.net)
     }
 
     /// Returns this peer's applied position, or `None` if it has not joined a history yet.

@@ -8,15 +8,18 @@
 //!
 //! Each snapshot counts with the memory that it does not share with the next newer one. That weight
 //! changes only with the table, so the request that adds a snapshot enforces the limit. The newest
-//! snapshot does not count. It pins at most one copy of the state, for which the quota leaves room,
-//! and so a single export always completes.
+//! snapshot does not count. It pins at most one copy of the state, and goes only if the peer's
+//! memory is under pressure.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
-use quorate::{Position, Snapshot};
+use quorate::{
+    Position, Snapshot,
+    unstable::{Memory, Pressure},
+};
 use quorate_api::limits::LEAST_RATE;
 use quorate_env::unstable as env;
 use quorate_state::{Fork, unstable::weigh};
@@ -43,6 +46,7 @@ pub(crate) struct PageSnapshots<S = Snapshot> {
     table: Arc<Mutex<Table<S>>>,
     /// The limit on the weights of all snapshots, in bytes.
     limit: usize,
+    memory: Arc<Memory>,
     /// Keeps concurrent requests from weighing the same snapshots.
     weighing: tokio::sync::Mutex<()>,
 }
@@ -183,7 +187,7 @@ async fn unshared_bytes(older: Snapshot, newer: Snapshot) -> usize {
 }
 
 impl<S: Clone + Send + 'static> PageSnapshots<S> {
-    pub(crate) fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize, memory: Arc<Memory>) -> Self {
         let table = Table {
             entries: Vec::new(),
             is_swept: false,
@@ -191,6 +195,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
         Self {
             table: Arc::new(Mutex::new(table)),
             limit,
+            memory,
             weighing: tokio::sync::Mutex::new(()),
         }
     }
@@ -236,9 +241,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
                 return entry.id.clone();
             }
         }
-        if !std::mem::replace(&mut table.is_swept, true) {
-            tokio::spawn(sweep(Arc::downgrade(&self.table)));
-        }
+        self.start_sweep(&mut table);
         let listings = Listings {
             open_pages: 1,
             ..Listings::default()
@@ -247,9 +250,17 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
     }
 
     fn insert_export(&self, position: Position, snapshot: S, close: Arc<Notify>) -> ExportPin<S> {
+        let mut table = locked(&self.table);
+        self.start_sweep(&mut table);
         ExportPin {
             table: Arc::clone(&self.table),
-            id: locked(&self.table).insert(position, snapshot, Holder::Export(close)),
+            id: table.insert(position, snapshot, Holder::Export(close)),
+        }
+    }
+
+    fn start_sweep(&self, table: &mut Table<S>) {
+        if !std::mem::replace(&mut table.is_swept, true) {
+            tokio::spawn(sweep(Arc::downgrade(&self.table), Arc::clone(&self.memory)));
         }
     }
 
@@ -320,16 +331,24 @@ impl<S> Table<S> {
             && let Holder::Export(close) = self.entries.remove(at).holder
         {
             tracing::warn!(
-                "ended an export, because its snapshot and those of later exports exceed their \
-                 memory; run one export at a time"
+                target: "quorate::memory",
+                "ended an export, because its snapshot takes too much memory; run one export at a \
+                 time, or raise the peer's memory limit"
             );
             close.notify_one();
         }
     }
 
-    /// Drops the idle entries. Returns false if none remains.
-    fn expire(&mut self) -> bool {
+    /// Drops the idle entries, and those that `pressure` calls for. Returns false if none remains.
+    fn expire(&mut self, pressure: Pressure) -> bool {
         self.entries.retain(|entry| !entry.is_expired());
+        let may_go = |entry: &Entry<S>| match entry.holder {
+            Holder::Listings(_) => pressure >= Pressure::High,
+            Holder::Export(_) => pressure == Pressure::Critical,
+        };
+        // Neighbouring snapshots share most of their memory, so dropping one would free little.
+        let candidates = self.entries.iter().filter(|entry| may_go(entry)).count();
+        (0..candidates.div_ceil(2)).for_each(|_| self.evict());
         self.is_swept = !self.entries.is_empty();
         self.is_swept
     }
@@ -344,9 +363,12 @@ impl<S> Drop for ExportPin<S> {
 }
 
 /// Frees idle snapshots even if no further request arrives. Ends once the table is empty.
-async fn sweep<S>(table: Weak<Mutex<Table<S>>>) {
-    while table.upgrade().is_some_and(|table| locked(&table).expire()) {
-        sleep(Duration::from_secs(1)).await;
+async fn sweep<S>(table: Weak<Mutex<Table<S>>>, memory: Arc<Memory>) {
+    while table
+        .upgrade()
+        .is_some_and(|table| locked(&table).expire(memory.pressure()))
+    {
+        sleep(memory.next_check()).await;
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod health;
 pub(crate) mod leave;
 pub(crate) mod member_list;
 pub(crate) mod membership;
+mod memory;
 pub(crate) mod metrics;
 pub(crate) mod peers;
 pub(crate) mod status;

@@ -22,7 +22,6 @@ use crate::{
     base::{
         capacity::{Capacity, Wanted},
         limits::SHUTDOWN_TIME,
-        platform::memory_limit,
     },
     peer::local_peer::{Exposed, LocalPeer},
     routes::{
@@ -281,9 +280,6 @@ impl Builder {
         }
         let capacity = self.limits.capacity(None);
         let capacity = capacity.map_err(|reason| Error::Limit { reason })?;
-        // A simulation must not depend on the machine.
-        let memory = memory_limit().filter(|_| !quorate_env::unstable::is_simulated());
-        let capacity = capacity.with_memory(memory);
         let origins = self.origins.into_iter().map(|origin| {
             cors::origin(&origin).map_err(|reason| Error::InvalidOrigin { origin, reason })
         });
@@ -366,7 +362,7 @@ impl Listener {
         let (stop, stopping) = watch::channel(false);
         let mut peer = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
         (peer.backup, peer.exposed) = (self.backup, self.exposed);
-        peer.capacity = self.capacity;
+        peer.capacity = self.capacity.with_memory(peer.memory().limit());
         let peer = Arc::new(peer);
         let collections = (group as &dyn Any).downcast_ref::<Group>();
         let data = collections.filter(|_| self.has_data_routes).cloned();

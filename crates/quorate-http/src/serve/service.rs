@@ -13,9 +13,12 @@ use axum::{
 };
 use hyper::{body::Body as _, service::Service as _};
 use hyper_util::service::TowerToHyperService;
-use quorate::Group;
+use quorate::{Group, unstable::Pressure};
 use quorate_api::limits::TIMEOUT;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
 
 use crate::{
     auth::{
@@ -32,7 +35,7 @@ use crate::{
         capacity::Capacity,
         error::ApiError,
         event_source::{end_at_outage, is_event_source},
-        limits::{LARGE_BODY, RUNNABLE_CONNECTIONS},
+        limits::{LARGE_BODY, READ_BYTES, RUNNABLE_CONNECTIONS},
         response::{CURSOR, mark},
     },
     peer::{backlog::Backlog, data_state::App, local_peer::LocalPeer},
@@ -55,7 +58,7 @@ pub struct Service {
     peer: Option<Arc<LocalPeer>>,
     /// The state of the data routes, if they are served.
     app: Option<Arc<App>>,
-    bodies: Budget,
+    bodies: Arc<Budget>,
     backlog: Arc<Backlog>,
     pub(super) run_queue: RunQueue,
     /// Each open TCP connection holds a permit.
@@ -72,7 +75,7 @@ pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<S
         guard,
         attempts: Attempts::new(),
         connections: Arc::new(Semaphore::new(peer.capacity.connections)),
-        bodies: Budget::new(peer.capacity.body_bytes),
+        bodies: Budget::new(peer.capacity.body_bytes, Arc::clone(peer.memory())),
         backlog,
         peer: Some(peer),
         app,
@@ -93,7 +96,7 @@ impl Service {
             app: None,
             run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
             connections: Arc::new(Semaphore::new(capacity.connections)),
-            bodies: Budget::new(capacity.body_bytes),
+            bodies: Budget::new(capacity.body_bytes, Arc::default()),
             backlog: Backlog::new(capacity.unsent_bytes),
         })
     }
@@ -102,11 +105,30 @@ impl Service {
         (self.peer.as_ref()).map_or_else(Capacity::default, |peer| peer.capacity)
     }
 
+    /// Takes the place of a new TCP connection. Critical pressure leaves only a quarter of them.
+    pub(super) fn admit_connection(&self) -> Result<OwnedSemaphorePermit, ApiError> {
+        let limit = self.capacity().connections;
+        let permit = Arc::clone(&self.connections).try_acquire_owned();
+        let permit = permit.map_err(|_| ApiError::at_limit(limit, "open HTTP connections"))?;
+        let is_short = |peer: &Arc<LocalPeer>| peer.memory().pressure() == Pressure::Critical;
+        if self.connections.available_permits() < limit / 4 * 3
+            && self.peer.as_ref().is_some_and(is_short)
+        {
+            return Err(ApiError::busy(
+                "this peer's memory is too short for more connections",
+            ));
+        }
+        Ok(permit)
+    }
+
     /// Returns the response to a request.
     pub async fn respond(&self, request: Request) -> Response {
         let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
         let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));
         let is_event_source = is_event_source(&request);
+        let headers = request.headers().iter();
+        let header_bytes = headers.map(|(name, value)| name.as_str().len() + value.len());
+        let has_large_head = header_bytes.sum::<usize>() > READ_BYTES;
         let mut response = match preflight {
             Some(response) => response,
             None => self.admit(request).await,
@@ -116,6 +138,12 @@ impl Service {
         }
         if let Some(origin) = origin {
             cors::share(&mut response, origin);
+        }
+        if has_large_head {
+            // The connection would keep the buffer that it has grown for this request.
+            response
+                .headers_mut()
+                .insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         add_common_headers(&mut response);
         response
@@ -218,7 +246,7 @@ impl Service {
     }
 
     async fn route(&self, peer: &LocalPeer, mut request: Request) -> Response {
-        if request.uri().path() == "/metrics" {
+        if matches!(request.uri().path(), "/metrics" | "/v1/status") {
             request.extensions_mut().insert(Usage {
                 connections: peer.capacity.connections - self.connections.available_permits(),
                 watches: self.app.as_ref().map_or(0, |app| app.watchers.len()),
@@ -227,7 +255,11 @@ impl Service {
                 unsent_bytes: self.backlog.bytes(),
             });
         }
-        let memory = RequestMemory::begin(&mut request, self.bodies.reservation());
+        let caller = request.extensions().get::<Caller>();
+        let reservation = self
+            .bodies
+            .reservation(caller.and_then(|caller| caller.guard().owner()));
+        let memory = RequestMemory::begin(&mut request, reservation);
         // The router allocates several times per request, so the two busiest routes skip it.
         let key = request.uri().path().strip_prefix("/v1/kv/");
         let app = key.filter(|key| !key.is_empty()).and(self.app.as_ref());

@@ -7,7 +7,7 @@ use std::{
 
 use axum::{
     body::Body,
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderValue, Method, StatusCode, header},
     response::IntoResponse as _,
 };
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -32,6 +32,7 @@ use crate::{
         limits::{DRAIN_TIME, HEAD_BYTES, HEAD_TIME, LISTEN_BACKLOG, REFUSALS, TAKE_TIME},
         platform::reuse_address,
     },
+    routes::cluster::health::is_probe,
     serve::{
         notice::{Notice, Notify},
         service::{Service, add_common_headers},
@@ -66,7 +67,7 @@ pub async fn serve(
     let renewals = tls.clone().map(|tls| tls.follow_renewals(notify));
     let _renewals: JoinSet<()> = renewals.into_iter().collect();
     let graceful = GracefulShutdown::new();
-    let mut refusals = Refusals::new(service.capacity().connections, notify);
+    let mut refusals = Refusals::new(Arc::clone(&service), notify);
     let http = http1();
     loop {
         let accepted = tokio::select! {
@@ -79,9 +80,12 @@ pub async fn serve(
             continue;
         };
         let socket = Socket::new(stream, tls.is_some());
-        let Ok(permit) = Arc::clone(&service.connections).try_acquire_owned() else {
-            refusals.refuse(tls.clone(), socket).await;
-            continue;
+        let permit = match service.admit_connection() {
+            Ok(permit) => permit,
+            Err(error) => {
+                refusals.refuse(tls.clone(), socket, error).await;
+                continue;
+            }
         };
         let handshake = tls::accept(tls.clone(), socket.clone());
         let routes = Arc::clone(&service);
@@ -105,7 +109,7 @@ pub async fn serve(
                     });
                     serving.await;
                 }
-                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
+                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls(), None).await,
                 Accepted::Failed => {}
             }
             drop(permit);
@@ -129,15 +133,37 @@ pub(crate) fn http1() -> http1::Builder {
     http
 }
 
-/// Answers the first request with `error` and closes the connection, within [`DRAIN_TIME`].
-async fn answer_once(stream: Box<dyn Stream>, error: ApiError) {
+/// Returns true for the requests with which an operator finds and ends an overload.
+fn always_has_room(request: &Request<Body>) -> bool {
+    let path = request.uri().path();
+    is_probe(path)
+        || matches!(path, "/metrics" | "/v1/status")
+        || request.method() == Method::DELETE
+}
+
+/// Answers the first request with `error` and closes the connection, within [`DRAIN_TIME`]. With
+/// `routes`, a request that always has room is served instead.
+async fn answer_once(
+    stream: Box<dyn Stream>,
+    error: ApiError,
+    routes: Option<(Arc<Service>, Socket)>,
+) {
     let service = service_fn(move |request: Request<Incoming>| {
-        tokio::spawn(body::drain(Body::new(request.into_body())));
-        let mut response = error.clone().into_response();
-        let close = HeaderValue::from_static("close");
-        response.headers_mut().insert(header::CONNECTION, close);
-        add_common_headers(&mut response);
-        async { Ok::<_, Infallible>(response) }
+        let (mut request, error) = (request.map(Body::new), error.clone());
+        let routes = routes.clone().filter(|_| always_has_room(&request));
+        async move {
+            let mut response = if let Some((service, socket)) = routes {
+                request.extensions_mut().insert(Origin::Tcp(socket));
+                Box::pin(service.respond(request)).await
+            } else {
+                tokio::spawn(body::drain(request.into_body()));
+                error.into_response()
+            };
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(header::CONNECTION, close);
+            add_common_headers(&mut response);
+            Ok::<_, Infallible>(response)
+        }
     });
     let connection = http1::Builder::new()
         .half_close(true)
@@ -155,9 +181,9 @@ fn needs_tls() -> ApiError {
     )
 }
 
-/// Connections over the limit. Each gets a 429 for its first request and is closed.
+/// Connections over the limit. Each gets one response, usually a 429, and is closed.
 struct Refusals {
-    limit: usize,
+    service: Arc<Service>,
     notify: Notify,
     /// The oldest first.
     tasks: VecDeque<JoinHandle<()>>,
@@ -166,17 +192,19 @@ struct Refusals {
 }
 
 impl Refusals {
-    fn new(limit: usize, notify: Notify) -> Self {
+    fn new(service: Arc<Service>, notify: Notify) -> Self {
         Self {
-            limit,
+            service,
             notify,
             tasks: VecDeque::new(),
             warning: None,
         }
     }
 
-    async fn refuse(&mut self, tls: Option<Tls>, socket: Socket) {
-        self.warn();
+    async fn refuse(&mut self, tls: Option<Tls>, socket: Socket, error: ApiError) {
+        if self.service.connections.available_permits() == 0 {
+            self.warn();
+        }
         self.tasks.retain(|task| !task.is_finished());
         // Connections that send nothing must not delay the answer to one that does.
         if self.tasks.len() >= REFUSALS
@@ -185,11 +213,11 @@ impl Refusals {
             oldest.abort();
             oldest.await.unwrap_or_default();
         }
-        let error = ApiError::at_limit(self.limit, "open HTTP connections");
+        let routes = Some((Arc::clone(&self.service), socket.clone()));
         self.tasks.push_back(tokio::spawn(async move {
             match tls::accept(tls, socket).await {
-                Accepted::Ready(stream) => answer_once(stream, error).await,
-                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
+                Accepted::Ready(stream) => answer_once(stream, error, routes).await,
+                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls(), None).await,
                 Accepted::Failed => {}
             }
         }));
@@ -201,7 +229,7 @@ impl Refusals {
             !task.is_finished() || at.elapsed() < WARNING_PAUSE
         };
         if !self.warning.as_ref().is_some_and(recent) {
-            let (limit, notify) = (self.limit, self.notify);
+            let (limit, notify) = (self.service.capacity().connections, self.notify);
             self.warning = Some((
                 spawn_blocking(move || notify(&Notice::Refusing { limit })),
                 Instant::now(),

@@ -43,8 +43,6 @@ pub struct GroupBuilder<M = Collections> {
     own: bool,
     /// Whether recovery may skip a checkpoint of another kind.
     accept_older: bool,
-    /// A lower limit on the queues of all subscribers.
-    pub(crate) backlog_bytes: Option<usize>,
     /// Whether the application has left the checkpoint policy alone.
     is_default_policy: bool,
 }
@@ -131,7 +129,6 @@ impl GroupBuilder {
             runs: Arc::new(Collections),
             own: true,
             accept_older: false,
-            backlog_bytes: None,
             is_default_policy: true,
         }
     }
@@ -162,7 +159,6 @@ impl<M> GroupBuilder<M> {
             machine,
             own: false,
             accept_older: self.accept_older,
-            backlog_bytes: self.backlog_bytes,
             is_default_policy: self.is_default_policy,
         }
     }
@@ -286,7 +282,8 @@ impl<M> GroupBuilder<M> {
         self
     }
 
-    /// Limits the log of a peer with a data directory, which is also in memory, to about `bytes`.
+    /// Limits the log of a peer with a data directory, which a start reads into memory, to about
+    /// `bytes`.
     ///
     /// The checkpoint interval is at most a quarter of the limit. If checkpoints fall behind, the
     /// peer delays writes at the limit until they have caught up. That needs an automatic
@@ -327,9 +324,9 @@ impl<M> GroupBuilder<M> {
 
     /// Sets when a peer with a data directory writes checkpoints.
     ///
-    /// The default is after 32 MiB of applied entries, or after half of the bytes that the
-    /// last checkpoint has written if that is more. With `None`, the peer writes a checkpoint only
-    /// after it has installed a snapshot from other peers.
+    /// The default is after 32 MiB of applied entries, or after three quarters of the bytes that
+    /// the last checkpoint has written if that is more. With `None`, the peer writes a checkpoint
+    /// only after it has installed a snapshot from other peers.
     ///
     /// A restart loads the latest checkpoint, and the log is compacted up to the older of the two
     /// latest. Without checkpoints the whole log stays on disk and in memory, and a restart applies
@@ -355,6 +352,8 @@ impl<M> GroupBuilder<M> {
 
     /// Sets how many applied entries, and how many bytes of them, the log retains for lagging
     /// followers. A follower that needs an entry that was compacted gets a snapshot instead.
+    ///
+    /// A peer with checkpoints keeps more entries on disk, but followers get only those `bytes`.
     pub fn log_retention(mut self, entries: u64, bytes: u64) -> Self {
         self.profile.reserve_entries = entries;
         self.profile.reserve_bytes = bytes;
@@ -410,7 +409,6 @@ impl<M> GroupBuilder<M> {
             member: Box::new(member.clone()),
             machine: runs,
             checkpoints,
-            backlog_bytes: self.backlog_bytes,
             reply,
         });
         let most = quorate_core::limits::GROUPS;
@@ -504,7 +502,6 @@ impl<M> Clone for GroupBuilder<M> {
             own: self.own,
             is_default_policy: self.is_default_policy,
             accept_older: self.accept_older,
-            backlog_bytes: self.backlog_bytes,
         }
     }
 }

@@ -51,8 +51,9 @@ pub struct Committed<O> {
 pub enum WriteError<I> {
     /// Too many writes are in progress. Not applied; try again later.
     #[error(
-        "too many writes are in progress (limits: {} writes or {} MiB uncommitted per group, {} \
-         requests or {} MiB queued per peer): the write was not applied, try again later",
+        "too many writes are in progress (limits: {} writes or {} MiB uncommitted per group, less \
+         with little memory; {} requests or {} MiB queued per peer): the write was not applied, \
+         try again later",
         quorate_core::limits::WAITING,
         quorate_core::limits::UNCOMMITTED_BYTES >> 20,
         crate::limits::MAILBOX_REQUESTS,

@@ -20,13 +20,16 @@ mod worker;
 
 use std::{path::PathBuf, sync::Arc};
 
-use quorate_core::{Boot, DiskOp, GroupId, Member, Time};
-use quorate_store::{DiskCompletion, Store, StoreEffects, StoreTimer, limits::segment_bytes};
+use quorate_core::{Boot, Cursor, DiskOp, GenesisId, GroupId, Member, Time};
+use quorate_store::{
+    DiskCompletion, Store, StoreEffects, StoreTimer, limits::segment_bytes, unstable::StoredLog,
+};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    data_dir::{DirLock, RealFiles, volume::Volume},
+    data_dir::{DirLock, LOG, RealFiles, volume::Volume},
     limits::DISK_MESSAGES,
+    model::evicted_log::LogFiles,
 };
 use monitor::SpaceMonitor;
 use worker::{Requests, Results, Worker};
@@ -99,6 +102,24 @@ impl Log {
             Self::Memory => Vec::new(),
             Self::Disk(log) => std::mem::take(&mut log.effects.cold),
         }
+    }
+
+    /// Returns the files with a group's entries up to `upto`, which are durable.
+    pub(super) fn files(
+        &self,
+        group: GroupId,
+        genesis: GenesisId,
+        upto: Cursor,
+    ) -> Option<LogFiles> {
+        let Self::Disk(log) = self else {
+            return None;
+        };
+        Some(LogFiles {
+            directory: log.path.join(LOG),
+            places: StoredLog::of(&log.store, group),
+            genesis,
+            upto,
+        })
     }
 
     /// Returns true if file requests are waiting to be sent to the disk thread.

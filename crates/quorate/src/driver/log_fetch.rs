@@ -1,22 +1,25 @@
 //! Sends and answers requests for committed entries, for recovery from history.
 //!
-//! The core decides who may read and what is returned. This module only matches replies to
-//! requests. Timeouts and retries belong to the requester.
+//! The core decides who may read and what is returned. This module matches replies to requests,
+//! and reads the entries that the core has evicted. Timeouts and retries belong to the requester.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{
-    CloseCode, LinkId, PeerInput, Time,
+    CloseCode, Entries, LinkId, PeerInput, Time,
+    limits::{APPEND_BYTES, APPEND_ENTRIES},
     peer::LogFetchLimiter,
-    wire::{Capabilities, LogFetch, LogReply},
+    unstable::{note_served, readable_base},
+    wire::{Capabilities, LogFetch, LogReply, LogRequest},
 };
 use tokio::sync::{Notify, oneshot};
 
 use crate::{
-    driver::Driver,
-    limits::PENDING_LOG_FETCHES,
+    driver::{Driver, checkpoint::task::Outcome},
+    limits::{PENDING_LOG_FETCHES, SERVED_LOG_READS},
     mailbox::log_fetch::{FetchLog, Fetched},
+    model::log_segment::{ReadLimit, Segment},
 };
 
 /// The requests that wait for another peer's reply, and the limit on serving.
@@ -25,6 +28,22 @@ pub(super) struct LogFetches {
     pending: BTreeMap<(LinkId, u64), (oneshot::Sender<Fetched>, Arc<Notify>)>,
     last_id: u64,
     limiter: LogFetchLimiter,
+    /// The requests of other peers that wait for the disk.
+    reading: usize,
+}
+
+/// The reply to another peer's request for evicted entries.
+#[derive(Debug)]
+pub(super) struct Served {
+    link: LinkId,
+    id: u64,
+    request: LogRequest,
+    reply: LogReply,
+}
+
+enum Located {
+    Answered(LogReply),
+    Evicted(Segment),
 }
 
 impl LogFetches {
@@ -51,7 +70,15 @@ impl Driver {
             arriving,
         } = fetch;
         if peer == self.shared.peer {
-            return drop(reply.send(Fetched::Reply(self.peer.read_log(&request))));
+            self.hosts.activate(&[request.group]);
+            let answer = move |found| drop(reply.send(Fetched::Reply(found)));
+            match self.locate(&request, self.peer.read_log(&request)) {
+                Located::Answered(found) => answer(found),
+                Located::Evicted(log) => {
+                    tokio::spawn(async move { answer(read(log, request).await) });
+                }
+            }
+            return;
         }
         let Some(link) = self.peer.log_fetch_link(peer, request.group) else {
             let announced = self.peer.capabilities(peer);
@@ -78,21 +105,80 @@ impl Driver {
         }
     }
 
+    /// Completes the core's reply to `request`, which takes evicted entries for compacted.
+    fn locate(&self, request: &LogRequest, reply: LogReply) -> Located {
+        let group = self
+            .hosts
+            .get(&request.group)
+            .zip(self.peer.view(request.group));
+        let (LogReply::Compacted(_), Some((host, view))) = (&reply, group) else {
+            return Located::Answered(reply);
+        };
+        let base = readable_base(&view).index;
+        if request.after < base {
+            return Located::Answered(LogReply::Compacted(base));
+        }
+        Located::Evicted(host.log_after(&view, request.after))
+    }
+
+    /// Returns the core's reply to another peer, or `None` if the link may not read the group.
+    fn admit(&mut self, now: Time, link: LinkId, request: &LogRequest) -> Option<LogReply> {
+        let queued = || {
+            let mut links = self.transport.link_stats().into_iter();
+            links
+                .find(|stats| stats.link == link)
+                .map_or(0, |stats| stats.queued)
+        };
+        self.peer
+            .serve_log(now, link, request, &mut self.log_fetches.limiter, queued)
+    }
+
+    fn serve(&mut self, now: Time, link: LinkId, id: u64, request: LogRequest) {
+        let Some(reply) = self.admit(now, link, &request) else {
+            return;
+        };
+        match (self.locate(&request, reply), self.hosts.get(&request.group)) {
+            (Located::Answered(reply), _) => self.send_reply(link, id, reply),
+            (Located::Evicted(log), Some(host)) if self.log_fetches.reading < SERVED_LOG_READS => {
+                self.log_fetches.reading += 1;
+                host.report(async move {
+                    let reply = read(log, request).await;
+                    Outcome::Served(Box::new(Served {
+                        link,
+                        id,
+                        request,
+                        reply,
+                    }))
+                });
+            }
+            (Located::Evicted(_), _) => self.send_reply(link, id, LogReply::Busy),
+        }
+    }
+
+    pub(super) fn finish_serving(&mut self, served: Served) {
+        self.log_fetches.reading -= 1;
+        // The read may have failed, which the core learns from an active host.
+        self.hosts.activate(&[served.request.group]);
+        // The peer may have been revoked during the read.
+        if self
+            .admit(self.now.time, served.link, &served.request)
+            .is_some()
+        {
+            note_served(&mut self.log_fetches.limiter, APPEND_BYTES);
+            self.send_reply(served.link, served.id, served.reply);
+        }
+    }
+
+    fn send_reply(&self, link: LinkId, id: u64, reply: LogReply) {
+        let (lane, frame) = LogFetch::Reply(id, reply).encode();
+        // A link that refuses a frame is going down, which arrives as an event.
+        self.transport.send(link, lane, frame).unwrap_or_default();
+    }
+
     /// Handles a frame for which [`LogFetch::is_frame`] is true.
     pub(super) fn on_log_frame(&mut self, now: Time, link: LinkId, frame: &Bytes) {
         match LogFetch::decode(frame) {
-            Ok(LogFetch::Request(id, request)) => {
-                let queued = || {
-                    let mut links = self.transport.link_stats().into_iter();
-                    links.find(|it| it.link == link).map_or(0, |it| it.queued)
-                };
-                let limiter = &mut self.log_fetches.limiter;
-                if let Some(reply) = self.peer.serve_log(now, link, &request, limiter, queued) {
-                    let (lane, frame) = LogFetch::Reply(id, reply).encode();
-                    // A link that refuses a frame is going down, which arrives as an event.
-                    self.transport.send(link, lane, frame).unwrap_or_default();
-                }
-            }
+            Ok(LogFetch::Request(id, request)) => self.serve(now, link, id, request),
             Ok(LogFetch::Reply(id, reply)) => {
                 if let Some((requester, _)) = self.log_fetches.pending.remove(&(link, id)) {
                     drop(requester.send(Fetched::Reply(reply)));
@@ -104,5 +190,25 @@ impl Driver {
                 self.transport.close(link, code, code.reason());
             }
         }
+    }
+}
+
+/// Answers a request as the core would if it had the entries.
+async fn read(mut log: Segment, request: LogRequest) -> LogReply {
+    let wanted = request.last.since(request.after);
+    let limit = ReadLimit {
+        entries: wanted.min(APPEND_ENTRIES as u64),
+        bytes: APPEND_BYTES,
+    };
+    let Some(slice) = log.read(request.after, limit).await else {
+        return LogReply::Behind;
+    };
+    let (previous, entries) = (slice.previous, Entries::from(slice.entries));
+    if !request.hash_only {
+        LogReply::Entries { previous, entries }
+    } else if entries.len() as u64 == wanted {
+        LogReply::Hash(LogReply::hash_of(previous, &entries))
+    } else {
+        LogReply::Behind
     }
 }

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
     GroupId, Input, Now, OpenGroup, PeerInput, Reply, RequestId, Role, StateOp, Time,
+    unstable::readable_base,
 };
 use quorate_net::AnyBatch;
 use quorate_state::Machine;
@@ -48,6 +49,7 @@ impl Driver {
         self.shared.meters.driver.turns.inc();
         self.release_writes(now);
         let stop = self.take_requests(now);
+        self.report_memory(now);
         self.take_events(now);
         self.discovery.take_updates();
         while let Ok(outcome) = self.outcomes.1.try_recv() {
@@ -80,6 +82,15 @@ impl Driver {
         if let Outcome::Cost { bytes } = outcome {
             let now = self.shared.clock.now();
             return self.step(now, PeerInput::CheckpointCost { group, bytes });
+        }
+        if let Outcome::Served(served) = outcome {
+            return self.finish_serving(*served);
+        }
+        if let Outcome::Read(read) = &outcome {
+            self.step(
+                self.shared.clock.now(),
+                PeerInput::Memory(group, read.clone()),
+            );
         }
         let is_blocked = matches!(outcome, Outcome::NeedsSpace);
         if is_blocked || matches!(outcome, Outcome::Written { .. }) {
@@ -217,7 +228,9 @@ impl Driver {
                 if let Some(host) = self.hosts.get_mut(&group) {
                     if matches!(op, StateOp::Begin { .. }) {
                         let view = self.peer.view(group);
-                        host.note_pruned(view.is_some_and(|view| view.base > Cursor::ZERO));
+                        host.note_pruned(
+                            view.is_some_and(|view| readable_base(&view) > Cursor::ZERO),
+                        );
                     }
                     host.push(op);
                 }
@@ -357,11 +370,10 @@ impl Driver {
                 member,
                 machine,
                 checkpoints,
-                backlog_bytes,
                 reply,
             } => {
                 let is_new = self.hosts.get(&group).is_none();
-                let group_shared = self.open(now, group, open, machine, checkpoints, backlog_bytes);
+                let group_shared = self.open(now, group, open, machine, checkpoints);
                 if let Some(group_shared) = &group_shared {
                     group_shared.safeguards.get_or_init(|| Safeguards {
                         held_version: member.held_version,
@@ -452,6 +464,11 @@ impl Driver {
     }
 
     fn take_changes(&mut self, group: GroupId, pending: Pending) {
+        if matches!(pending, Pending::Resume(_)) {
+            // The replay may have failed to read, which changes the answer.
+            self.hosts.activate(&[group]);
+            self.report_memory(self.now);
+        }
         if let Some((host, view)) = self.hosts.get_mut(&group).zip(self.peer.view(group)) {
             host.changes(pending, &view);
         }
@@ -595,7 +612,6 @@ impl Driver {
         open: Box<OpenGroup>,
         machine: Arc<dyn Machine>,
         choices: CheckpointChoices,
-        backlog_bytes: Option<usize>,
     ) -> Option<Arc<GroupShared>> {
         if let Some(host) = self.hosts.get(&group) {
             return Some(host.group_shared());
@@ -624,6 +640,7 @@ impl Driver {
                 policy,
                 choices,
                 opaque: machine.opaque(),
+                memory: Arc::clone(&self.shared.memory),
             };
             let told = self.outcomes.0.clone();
             CheckpointTask::start(disk, group, &open.machine, options, meter, told)
@@ -634,15 +651,7 @@ impl Driver {
         };
         let known = LastKnownState::new(&self.applied.latest, group, now);
         let shared = &self.shared;
-        let host = Host::new(
-            shared,
-            jobs,
-            &open,
-            machine,
-            checkpoint_task,
-            known,
-            backlog_bytes,
-        );
+        let host = Host::new(shared, jobs, &open, machine, checkpoint_task, known);
         let group_shared = host.group_shared();
         if let (Bootstrap::Auto { locked: true }, Some(rendezvous)) =
             (open.form, self.discovery.rendezvous())
@@ -700,6 +709,7 @@ impl Driver {
                 self.discovery.peer_table.expect(other.member.peer, date);
             }
             let peers = self.discovery.peer_table.show();
+            host.follow_eviction(&view, &self.log);
             host.show(
                 &view,
                 &members,

@@ -44,8 +44,6 @@ pub(crate) enum Request {
         member: Box<MemberProfile>,
         machine: Arc<dyn Machine>,
         checkpoints: CheckpointChoices,
-        /// A lower limit on the queues of all subscribers.
-        backlog_bytes: Option<usize>,
         /// `None` if the limit on open groups is reached.
         reply: oneshot::Sender<Option<Arc<GroupShared>>>,
     },

@@ -13,13 +13,18 @@ use quorate_core::{NetworkId, PeerId, Time};
 use tokio::sync::Semaphore;
 
 use super::queue::Mailbox;
-use crate::{base::clock::Clock, limits::TOKEN_CONTACT, model::metrics::Meters};
+use crate::{
+    base::{clock::Clock, memory::Memory},
+    limits::TOKEN_CONTACT,
+    model::metrics::Meters,
+};
 
 /// The state that all handles of one network share with its driver.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) mailbox: Mailbox,
     pub(crate) clock: Clock,
+    pub(crate) memory: Arc<Memory>,
     /// This peer's metrics.
     pub(crate) meters: Arc<Meters>,
     pub(crate) peer: PeerId,

@@ -1,30 +1,51 @@
-//! The applied part of a group's log, shared with a replay.
+//! A committed part of a group's log, for a reader outside the driver.
 
-use quorate_core::{Cursor, Entries, GroupView, Index, LogEntries, wire::entry_size};
+use quorate_core::{Cursor, Entries, Entry, GroupView, Index, LogEntries, Term, wire::entry_size};
 
+use super::evicted_log::{EvictedLog, EvictedReader};
 use crate::limits::{SLICE_BYTES, SLICE_DIFFERENCES};
 
-/// The entries after `base` up to `end`. Log compaction does not affect a segment.
+/// A range of entries that is read forwards. Log compaction does not affect those in memory.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    base: Index,
+    /// Reads the entries up to `base`.
+    evicted: Option<Box<EvictedReader>>,
+    base: Cursor,
     entries: LogEntries,
     end: Cursor,
 }
 
+/// The limits of one read. The first entry may exceed the bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadLimit {
+    pub(crate) entries: u64,
+    pub(crate) bytes: usize,
+}
+
+/// The result of one read.
+#[derive(Debug)]
+pub(crate) struct Slice {
+    /// The term of the entry before the first.
+    pub(crate) previous: Term,
+    pub(crate) entries: Vec<Entry>,
+    bytes: usize,
+}
+
 impl Segment {
-    /// Shares the log without copying entries; O(number of appends in the log).
-    pub(crate) fn of(view: &GroupView<'_>) -> Self {
-        Self::until(view, view.applied)
+    /// Shares the applied entries after `after`; O(number of appends in memory).
+    pub(crate) fn of(view: &GroupView<'_>, evicted: &EvictedLog, after: Index) -> Self {
+        let reader = (after < view.base.index).then(|| evicted.reader(after));
+        Self {
+            evicted: reader.flatten().map(Box::new),
+            base: view.base,
+            entries: view.entries.clone(),
+            end: view.applied,
+        }
     }
 
-    /// As [`Self::of`], up to `end`, which must be committed.
-    pub(crate) fn until(view: &GroupView<'_>, end: Cursor) -> Self {
-        Self {
-            base: view.base.index,
-            entries: view.entries.clone(),
-            end,
-        }
+    /// Moves the end to `end`, which must be committed.
+    pub(crate) fn until(self, end: Cursor) -> Self {
+        Self { end, ..self }
     }
 
     /// Returns the last entry that may be applied.
@@ -32,22 +53,62 @@ impl Segment {
         self.end
     }
 
-    /// Returns the next slice after `applied`, if the segment has one.
-    pub(crate) fn slice_after(&self, applied: Index) -> Option<Entries> {
-        let offset = usize::try_from(applied.0.checked_sub(self.base.0)?).ok()?;
-        let left = usize::try_from(self.end.index.0.checked_sub(applied.0)?).ok()?;
-        let mut bytes = 0;
-        let entries: Entries = self
-            .entries
-            .iter_from(offset)
-            .take(left.min(SLICE_DIFFERENCES))
-            .take_while(|entry| {
-                let has_room = bytes < SLICE_BYTES;
-                bytes += entry_size(entry);
-                has_room
-            })
-            .cloned()
-            .collect();
-        (!entries.is_empty()).then_some(entries)
+    /// Returns the next entries for a replay that has applied `applied`. Cancel-safe.
+    pub(crate) async fn slice_after(&mut self, applied: Index) -> Option<Entries> {
+        let limit = ReadLimit {
+            entries: SLICE_DIFFERENCES as u64,
+            bytes: SLICE_BYTES,
+        };
+        Some(self.read(applied, limit).await?.entries.into())
+    }
+
+    /// Returns the entries after `after`, or `None` if the first cannot be read. Cancel-safe.
+    pub(crate) async fn read(&mut self, after: Index, mut limit: ReadLimit) -> Option<Slice> {
+        limit.entries = limit.entries.min(self.end.index.since(after));
+        let previous = self.term_at(after).await?;
+        let mut slice = Slice {
+            previous,
+            entries: Vec::new(),
+            bytes: 0,
+        };
+        let mut reached = after;
+        while let Some(reader) = self.evicted.as_mut().filter(|_| reached < self.base.index)
+            && let Some((_, entries)) = reader.read(reached).await
+            && slice.extend(entries, limit)
+        {
+            reached.0 += entries.len() as u64;
+        }
+        if let Some(offset) = reached.0.checked_sub(self.base.index.0) {
+            self.evicted = None;
+            slice.extend(self.entries.iter_from(usize::try_from(offset).ok()?), limit);
+        }
+        (!slice.entries.is_empty()).then_some(slice)
+    }
+
+    async fn term_at(&mut self, index: Index) -> Option<Term> {
+        match index.0.checked_sub(self.base.index.0) {
+            None => Some(self.evicted.as_mut()?.read(index).await?.0),
+            Some(0) => Some(self.base.term),
+            Some(count) => Some(self.entries.get(usize::try_from(count - 1).ok()?)?.term),
+        }
+    }
+}
+
+impl Slice {
+    /// Adds as many of `entries` as fit. Returns true if all did.
+    fn extend<'a>(
+        &mut self,
+        entries: impl IntoIterator<Item = &'a Entry>,
+        limit: ReadLimit,
+    ) -> bool {
+        for entry in entries {
+            self.bytes += entry_size(entry);
+            let count = self.entries.len() as u64;
+            if count >= limit.entries || (count > 0 && self.bytes > limit.bytes) {
+                return false;
+            }
+            self.entries.push(entry.clone());
+        }
+        true
     }
 }

@@ -236,7 +236,8 @@ impl Meter {
         gauges.commit.set(number(view.commit.0));
         gauges.applied.set(number(view.applied.index.0));
         gauges.last.set(number(view.last.index.0));
-        gauges.base.set(number(view.base.index.0));
+        let base = quorate_core::unstable::readable_base(view);
+        gauges.base.set(number(base.index.0));
         gauges.items.set(number(items));
         gauges.bytes.set(number(bytes));
         gauges.uncommitted.set(number(view.uncommitted_bytes));

@@ -152,6 +152,8 @@ pub struct GroupStatus {
     /// Whether the network is closed on this peer.
     pub closed: bool,
     last_catch_up: Option<Arc<SessionProgress>>,
+    /// The bytes of the entries in memory.
+    pub(crate) entry_bytes: u64,
     /// Whether the leader has no room for this peer.
     pub(super) is_group_full: bool,
     /// Whether the log is known to match the leader's.
@@ -270,6 +272,7 @@ impl GroupStatus {
             learners: Vec::new(),
             snapshots: Vec::new(),
             pinned_bytes: 0,
+            entry_bytes: 0,
             refused: None,
             diverged: None,
             doubt: None,
@@ -431,7 +434,8 @@ impl GroupStatus {
             role: view.role,
             term: view.ballot.term,
             leader: view.leader,
-            base: view.base,
+            base: quorate_core::unstable::readable_base(view),
+            entry_bytes: view.log_bytes() + view.staged_bytes as u64,
             last: view.last,
             commit: view.commit,
             applied: view.applied,

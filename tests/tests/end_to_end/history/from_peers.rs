@@ -476,3 +476,33 @@ async fn a_custom_machine_replays_from_a_local_checkpoint_with_its_outcomes() {
     assert_eq!(ledger.0, [refused, (transfer(5), Ok(5), vec![Some(1); 2])]);
     net.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peers_serve_the_entries_that_are_only_on_their_disks() {
+    let directory = tempfile::tempdir().unwrap();
+    let profile = GroupProfile {
+        reserve_bytes: 10_000,
+        ..steady()
+    };
+    let cluster = Cluster::builder(1)
+        .network("history")
+        .profile(profile)
+        .data_dirs(directory.path());
+    let cluster = cluster.key(GroupKey::named("docs")).start().await.unwrap();
+    let voter = &cluster.peer(0).group;
+    let mut expected = write(voter, 0..500).await;
+    // These entries fill a segment.
+    for key in 0..24 {
+        let writing = voter
+            .map::<u64, String>("large")
+            .insert(key, "x".repeat(200_000));
+        writing.timeout(PATIENCE).await.unwrap();
+    }
+    expected.extend(write(voter, 500..1_000).await);
+    let (_net, reader) = add_reader(&cluster).await;
+    assert_eq!(voter.status().base, Cursor::ZERO);
+    assert!(reader.status().base.index > Index(500));
+    for group in [voter, &reader] {
+        assert_eq!(soon(recover(docs(group))).await.unwrap(), expected);
+    }
+}

@@ -1,10 +1,16 @@
 //! A watch on a durable peer resumes from any cursor that the checkpoints and the log reproduce.
 
-use std::{collections::BTreeSet, fs, ops::Range, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::{Seek as _, SeekFrom, Write as _},
+    ops::Range,
+    path::PathBuf,
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, future::join_all};
 use quorate::{
-    Bootstrap, Change, Changes, ChangesError, Cursor, Map, Since,
+    Bootstrap, Change, Changes, ChangesError, Cursor, Map, Read, Since,
     limits::{BUFFERED_CHANGES, QUEUED_REPLAYS, RUNNING_REPLAYS, SLICE_DIFFERENCES},
     testing::Cluster,
 };
@@ -28,7 +34,10 @@ impl Single {
 
     async fn start(dirs: Directories) -> Self {
         let peer = dirs
-            .start_with(0, |group| group.bootstrap(Bootstrap::Alone))
+            .start_with(0, |group| {
+                // Replays must read most entries from the disk.
+                group.bootstrap(Bootstrap::Alone).log_retention(16, 4_000)
+            })
             .await;
         let map = peer.group.map("n");
         Self { dirs, peer, map }
@@ -296,4 +305,24 @@ async fn a_watcher_learns_that_its_peer_is_cut_off() {
     cluster.heal();
     assert_keys(&mut changes, 0..1).await;
     cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damage_to_evicted_entries_ends_a_replay_and_is_compacted_away() {
+    let one = Single::new().await;
+    let seen = one.write(0..1).await;
+    let keys = BUFFERED_CHANGES as u64 + 100;
+    one.write(1..keys).await;
+    let segment = one.dirs.directory(0).join("log/log-0000000001");
+    let mut file = fs::File::options().write(true).open(&segment).unwrap();
+    file.seek(SeekFrom::Start(10_000)).unwrap();
+    file.write_all(b"damage").unwrap();
+    drop(file);
+
+    let refused = next(&mut one.map.changes(Since::Cursor(seen))).await;
+    assert!(matches!(refused, Err(ChangesError::Forgotten { .. })));
+    one.compacted().await;
+    eventually(async || (one.peer.group.checkpoints()?.kept.len() == 2).then_some(())).await;
+    let one = one.restart().await;
+    assert_eq!(soon(one.map.len(Read::Linearizable)).await, Ok(keys));
 }

@@ -33,6 +33,9 @@ use super::background;
 /// The target of the command's own lines.
 const TARGET: &str = "quorate::up";
 
+/// The targets of the libraries' warnings for which the command has no line of its own.
+const ALWAYS_LOGGED: [&str; 3] = [AUDIT_TARGET, "quorate::memory", "quorate::disk::read"];
+
 static OPTIONS: OnceLock<LogOptions> = OnceLock::new();
 
 /// The `tracing` events that the level asks for.
@@ -129,7 +132,7 @@ pub(crate) fn subscribe() {
         let is_of_platform = event.module_path().is_some_and(is_platform_module);
         let level = Level::of(event);
         let is_exception =
-            event.target() == AUDIT_TARGET || (is_of_platform && level == Level::Warn);
+            ALWAYS_LOGGED.contains(&event.target()) || (is_of_platform && level == Level::Warn);
         TRACED.get().is_some_and(is_traced) || (is_exception && is_enabled(level))
     };
     let subscriber = tracing_subscriber::registry()

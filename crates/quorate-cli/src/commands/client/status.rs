@@ -5,7 +5,7 @@ use std::{io::IsTerminal as _, time::Duration};
 use clap::Args;
 use quorate_api::{
     escape,
-    wire::{PeerBody, SessionBody, StatusBody},
+    wire::{MemoryBody, PeerBody, SessionBody, StatusBody},
 };
 use quorate_client::unstable::{
     answer::refuses_token,
@@ -155,6 +155,7 @@ fn table(status: &StatusBody, full: bool) -> String {
         ),
     ));
     rows.push(("state", state(status)));
+    rows.extend(status.memory.iter().map(|body| ("memory", memory(body))));
     if status.version > quorate::Versions::BEGINNING {
         rows.push(("version", status.version.to_string()));
     }
@@ -213,6 +214,23 @@ fn state(status: &StatusBody) -> String {
     let mut text = format!("{items} (including internal ones), {} bytes", status.bytes);
     if let Some(limit) = status.max_state_bytes.filter(|_| status.enforces_quota) {
         text += &format!(", limit {}", words::size(limit));
+    }
+    text
+}
+
+/// Gives the use of the budget, with the kinds that take at least 1 MiB.
+fn memory(body: &MemoryBody) -> String {
+    let size = |bytes: Option<u64>| bytes.map_or("an unknown amount".to_owned(), words::size);
+    let mut text = format!("{} of {}", size(body.used_bytes), size(body.limit_bytes));
+    let large = body
+        .kinds
+        .iter()
+        .filter(|(kind, bytes)| **bytes >= 1 << 20 && *kind != "other");
+    for (kind, bytes) in large {
+        text += &format!(", {kind} {}", words::size(*bytes));
+    }
+    if body.pressure != "normal" {
+        text += &format!("; the pressure is {}", body.pressure);
     }
     text
 }

@@ -140,7 +140,6 @@ impl SafeguardArgs {
         }
         if let Some(memory) = memory {
             builder = builder.max_log_bytes(memory::log_limit(memory));
-            builder = quorate::unstable::limit_backlogs(builder, memory::backlog_limit(memory));
         }
         builder = match (self.max_state_bytes, memory.map(memory::state_limit)) {
             (Some(Optional(Some(bytes))), _) => builder.max_state_bytes(bytes),

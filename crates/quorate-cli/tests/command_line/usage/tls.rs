@@ -151,7 +151,7 @@ fn unfinished_handshakes_count_towards_the_connection_limit() {
     };
     settles("a refusal over TLS", || {
         let _stalled: Vec<TcpStream> = (0..16).map(stall).collect();
-        let ran = world.run(&["status"]);
+        let ran = world.run(&["get", "k"]);
         let refused = ran.err.contains("limit of 16 open HTTP connections");
         refused.then_some(()).ok_or(ran.err)
     });

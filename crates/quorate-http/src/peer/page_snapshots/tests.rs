@@ -17,7 +17,7 @@ async fn trimmed(table: &PageSnapshots<usize>) -> Vec<usize> {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_table_evicts_the_least_recently_used_snapshot() {
-    let table = PageSnapshots::new(usize::MAX);
+    let table = PageSnapshots::new(usize::MAX, Arc::default());
     let list = |index| table.insert_listing(at(index), index);
     let ids = Vec::from_iter((0..=PAGE_SNAPSHOTS).map(list));
     sleep(Duration::from_secs(1)).await;
@@ -27,7 +27,7 @@ async fn a_full_table_evicts_the_least_recently_used_snapshot() {
 
 #[tokio::test(start_paused = true)]
 async fn polled_first_pages_give_way_to_a_listing_that_continues() {
-    let table = PageSnapshots::new(100);
+    let table = PageSnapshots::new(100, Arc::default());
     let list = |index| table.insert_listing(at(index), index);
     let ids = [0, 60, 120].map(list);
     assert_eq!(trimmed(&table).await, [60, 120]);
@@ -40,7 +40,7 @@ async fn polled_first_pages_give_way_to_a_listing_that_continues() {
 
 #[tokio::test(start_paused = true)]
 async fn only_another_export_can_end_an_export() {
-    let table = PageSnapshots::new(100);
+    let table = PageSnapshots::new(100, Arc::default());
     let close = Arc::new(Notify::new());
     let _first = table.insert_export(at(0), 0, Arc::clone(&close));
     table.insert_listing(at(500), 500);
@@ -55,7 +55,7 @@ async fn only_another_export_can_end_an_export() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_outlasts_the_transfer_of_a_page_but_not_its_listing() {
-    let table = PageSnapshots::new(0);
+    let table = PageSnapshots::new(0, Arc::default());
     let id = table.insert_listing(at(1), ());
     table.allow_transfer(at(1), 1_000_000);
     sleep(Duration::from_secs(250)).await;
@@ -66,7 +66,7 @@ async fn a_snapshot_outlasts_the_transfer_of_a_page_but_not_its_listing() {
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_snapshot_is_freed_without_a_request() {
-    let table = PageSnapshots::new(0);
+    let table = PageSnapshots::new(0, Arc::default());
     let state = Arc::new(());
     for _ in 0..2 {
         let id = table.insert_listing(at(1), Arc::clone(&state));
@@ -78,4 +78,18 @@ async fn an_idle_snapshot_is_freed_without_a_request() {
         sleep(PAGE_SNAPSHOT_IDLE * 2).await;
         assert_eq!(Arc::strong_count(&state), 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pressure_ends_listings_before_exports() {
+    let table = PageSnapshots::new(usize::MAX, Arc::default());
+    let close = Arc::new(Notify::new());
+    let _export = table.insert_export(at(0), 0, Arc::clone(&close));
+    table.insert_listing(at(1), 1);
+    for _ in 0..2 {
+        locked(&table.table).expire(Pressure::High);
+        assert_eq!(trimmed(&table).await, [0]);
+    }
+    assert!(!locked(&table.table).expire(Pressure::Critical));
+    assert!(close.notified().now_or_never().is_some());
 }

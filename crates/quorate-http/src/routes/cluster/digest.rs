@@ -40,6 +40,7 @@ pub(crate) async fn digest(
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
     app.joined()?;
+    let _turn = app.digest_turn.acquire().await;
     let found = app.group.digest().await;
     let found = found.map_err(|error| ApiError::of_read(&error, app.why()))?;
     Caller::of(&request).check()?;

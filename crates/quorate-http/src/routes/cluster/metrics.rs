@@ -9,13 +9,14 @@ use axum::{
     response::Response,
 };
 
+use super::memory::memory_metrics;
 use crate::{
     auth::audit::Health,
     base::{capacity::Capacity, error::ApiError, params::Params},
     peer::local_peer::LocalPeer,
 };
 
-/// What the server has open. The server adds it to a request for the metrics.
+/// What the server has open. The server adds it to a request for the metrics or the status.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Usage {
     pub(crate) connections: usize,
@@ -41,7 +42,7 @@ pub(crate) async fn metrics(
     let usage = request.extensions().get().copied().unwrap_or_default();
     let text = audit_metrics(request.extensions().get())
         + &usage_metrics(usage, app.capacity)
-        + &memory_metrics(usage, app.capacity)
+        + &memory_metrics(&app, usage)
         + &app.net.metrics().openmetrics();
     let mut response = Response::new(Body::from(text));
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -66,28 +67,6 @@ fn usage_metrics(usage: Usage, capacity: Capacity) -> String {
         format!("# HELP {name} {help}.\n# TYPE {name} gauge\n{name} {value}\n")
     };
     gauges.map(gauge).concat()
-}
-
-fn memory_metrics(usage: Usage, capacity: Capacity) -> String {
-    let family = |name: &str, help: &str, values: [usize; 3]| {
-        let mut text = format!("# HELP {name} {help}.\n# TYPE {name} gauge\n");
-        for (kind, bytes) in ["bodies", "snapshots", "unsent"].into_iter().zip(values) {
-            text += &format!("{name}{{kind=\"{kind}\"}} {bytes}\n");
-        }
-        text
-    };
-    let used = [usage.body_bytes, usage.snapshot_bytes, usage.unsent_bytes];
-    let limits = [
-        capacity.body_bytes,
-        capacity.snapshot_bytes,
-        capacity.unsent_bytes,
-    ];
-    family("quorate_memory_bytes", "Memory in use for clients", used)
-        + &family(
-            "quorate_memory_limit_bytes",
-            "The limit on that memory",
-            limits,
-        )
 }
 
 /// Both metrics are 0 without an audit log. The peer's registry is closed to other crates.

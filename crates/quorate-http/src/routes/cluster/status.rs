@@ -14,7 +14,7 @@ use quorate::{
 };
 use quorate_api::wire::{CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, WaitingBody};
 
-use super::{backup::backup_body, warnings};
+use super::{backup::backup_body, memory::memory_body, warnings};
 use crate::{
     auth::audit::Health,
     base::{
@@ -98,6 +98,7 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
         lag_warning: warnings::lag_warning(&status),
         stuck_warning: warnings::stuck_warning(&status),
         audit_warning: None,
+        memory: None,
         clock_warning: warnings::clock_warning(&app.access),
         upgrade_hold: warnings::upgrade_hold(&status),
         digests_compared: status.digests_compared.map(cursor_body),
@@ -167,6 +168,10 @@ pub(crate) async fn status(
     let discovery = app.net.discovery().await;
     let body = StatusBody {
         audit_warning: request.extensions().get().and_then(Health::warning),
+        memory: request
+            .extensions()
+            .get()
+            .map(|usage| memory_body(&app, *usage)),
         ..status_body(&app, discovery.as_ref())
     };
     let mut response = json(StatusCode::OK, &body);

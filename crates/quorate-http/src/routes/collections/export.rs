@@ -247,7 +247,7 @@ pub(crate) async fn import(
     );
     precondition::refuse_any(request.headers())?;
     let caller = Caller::of(&request);
-    let body = body::read(request, IMPORT_BODY).await?;
+    let body = body::read_to_parse(request, IMPORT_BODY).await?;
     let body = quorate_api::encoding::without_bom(body.into());
     let options = options.with_bytes(&body);
     let lines = (1..).zip(body.split(|byte| *byte == b'\n'));

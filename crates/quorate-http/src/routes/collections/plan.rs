@@ -194,6 +194,7 @@ impl App {
         let done = self
             .write(self.group.submit_command(&command), options)
             .await?;
+        self.pace_result(done.outcome.len()).await;
         let key_in_use =
             || ApiError::name_in_use(&options.key.map(|it| it.to_string()).unwrap_or_default());
         let (failed, outcomes) = match Outcome::decode(&done.outcome) {

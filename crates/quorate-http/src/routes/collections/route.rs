@@ -30,8 +30,14 @@ use super::{
 use crate::{
     auth::{caller::Caller, rights::Right},
     base::{
-        body, budget::Reservation, codec::Codec, connection::Origin, error::ApiError,
-        limits::PAGE_MEMORY, params::Params, precondition,
+        body,
+        budget::Reservation,
+        codec::Codec,
+        connection::Origin,
+        error::ApiError,
+        limits::{PAGE_MEMORY, RESULT_MEMORY},
+        params::Params,
+        precondition,
     },
     peer::{data_state::App, writer::WriteOptions},
 };
@@ -120,8 +126,8 @@ pub(crate) async fn operate(
     }
     let (caller, socket) = (Caller::of(&request), request.extensions().get().cloned());
     let client = Client { caller, socket };
+    let reservation = Reservation::of(&request);
     if matches!(operation.run, Run::List) {
-        let reservation = Reservation::of(&request);
         reservation.resize(PAGE_MEMORY).await?;
     }
     let (cursor, result) = match operation.run {
@@ -136,6 +142,9 @@ pub(crate) async fn operate(
             let codec = app.fixed_codec(target.kind, &target.name)?;
             let fields = read_json(request, &mut options).await?;
             let step = target.step(codec, fields, &client.caller)?;
+            if operation.copies_value() {
+                reservation.grow(RESULT_MEMORY).await?;
+            }
             write(&app, &step, (options, &client), may_be_missing).await?
         }
     };
@@ -177,7 +186,7 @@ pub(super) async fn read_json<T: DeserializeOwned>(
     options: &mut WriteOptions,
 ) -> Result<T, ApiError> {
     precondition::refuse_any(request.headers())?;
-    let json = encoding::without_bom(body::read(request, TXN_BODY).await?.into());
+    let json = encoding::without_bom(body::read_to_parse(request, TXN_BODY).await?.into());
     let json = if json.trim_ascii().is_empty() {
         b"{}"
     } else {

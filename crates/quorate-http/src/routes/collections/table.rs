@@ -100,6 +100,20 @@ impl Operation {
         }
     }
 
+    /// Returns true if the outcome can have a copy of a value that stays stored. Many requests can
+    /// then multiply one value, unlike those that remove or replace it.
+    pub(super) fn copies_value(&self) -> bool {
+        let Signature { kinds, name, .. } = self.signature;
+        match self.returns {
+            Returns::Exchange => true,
+            Returns::Item => matches!(self.access, Access::Read),
+            _ => matches!(
+                (kinds, name),
+                ([Kind::Once], "set") | (_, "set_priority" | "insert_if_absent")
+            ),
+        }
+    }
+
     pub(super) fn method(&self) -> &'static str {
         if self.access == Access::Read {
             "GET"

@@ -24,7 +24,10 @@ use crate::{
         caller::Caller,
         rights::{Right, Usage},
     },
-    base::{codec::Codec, error::ApiError, parameter, params::Params, parse},
+    base::{
+        budget::Reservation, codec::Codec, error::ApiError, limits::RESULT_MEMORY, parameter,
+        params::Params, parse,
+    },
     peer::{data_state::App, writer::WriteOptions},
 };
 
@@ -69,8 +72,13 @@ pub(crate) async fn transact(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let mut options = WriteOptions::of(&params, &request)?;
     let caller = Caller::of(&request);
+    let reservation = Reservation::of(&request);
     let body = read_json(request, &mut options).await?;
     let transaction = Transaction::parse(&app, &caller, body)?;
+    let mut steps = transaction.then.iter().chain(&transaction.otherwise);
+    if steps.any(|step| step.operation.copies_value()) {
+        reservation.grow(RESULT_MEMORY).await?;
+    }
     let (conditions, branches) = transaction.plan();
     let applied = app.apply(conditions, branches, options, &caller).await?;
     Ok(app.respond(applied.cursor, |cursor| TransactionResult {

@@ -21,8 +21,9 @@ use crate::{
     base::{
         blob::Blob,
         body,
+        budget::Reservation,
         error::{ApiError, json},
-        limits::CAS_BODY,
+        limits::{CAS_BODY, RESULT_MEMORY},
         parameter,
         params::{self, Params},
         precondition,
@@ -50,6 +51,7 @@ pub(crate) async fn cas(
     precondition::refuse_any(request.headers())?;
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let options = WriteOptions::of(&params, &request)?;
+    let reservation = Reservation::of(&request);
     let input: CasBody = body::json(request, CAS_BODY, SHAPE).await?;
     let expect = value("expect", input.expect)?;
     let value = value("value", input.value)?;
@@ -59,6 +61,7 @@ pub(crate) async fn cas(
             Some(Blob(bytes)) => options.with_bytes(b"=").with_bytes(bytes),
             None => options.with_bytes(b""),
         });
+    reservation.grow(RESULT_MEMORY).await?;
     let write = app.kv.compare_exchange(key, expect, value);
     let done = app.write(write, options).await?;
     let current = done.outcome.current;

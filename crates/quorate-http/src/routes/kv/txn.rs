@@ -24,8 +24,8 @@ use quorate_api::{
 use crate::{
     auth::caller::Caller,
     base::{
-        blob::Blob, body, error::ApiError, metadata::metadata_body, parameter, params::Params,
-        precondition,
+        blob::Blob, body, budget::Reservation, error::ApiError, limits::RESULT_MEMORY,
+        metadata::metadata_body, parameter, params::Params, precondition,
     },
     peer::{data_state::App, writer::WriteOptions},
 };
@@ -51,10 +51,15 @@ pub(crate) async fn txn(
     precondition::refuse_any(request.headers())?;
     body::check_type(request.headers(), "application/json")?;
     let caller = Caller::of(&request);
+    let reservation = Reservation::of(&request);
     let json = body::read(request, TXN_BODY).await;
     let json = json.map_err(|error| error.with_size_hint(SPLIT))?;
+    reservation.grow_to_parse(&json).await?;
     let options = options.with_json(&json);
     let plan = input::plan(&app, &caller, json.into())?;
+    if plan.reads {
+        reservation.grow(RESULT_MEMORY).await?;
+    }
     let conditions = plan.conditions.into_iter();
     let transaction = conditions.fold(app.group.transaction(), |all, one| all.when(one));
     let write = transaction
@@ -67,6 +72,8 @@ pub(crate) async fn txn(
         Branch::Then(results) => (true, results),
         Branch::Otherwise(results) => (false, results),
     };
+    let texts = results.iter().filter_map(|result| result.value.as_ref());
+    app.pace_result(texts.map(String::len).sum()).await;
     Ok(app.respond(done.cursor, |cursor| TxnResultBody {
         succeeded,
         results,

@@ -22,6 +22,7 @@ use tokio::{sync::Semaphore, time::Instant};
 use super::{BuildError, Inner, Network, endpoint};
 use crate::{
     api::metrics::Metrics,
+    base::memory::Memory,
     base::{blocking, clock::Clock, host_port::HostPort, ticket::Ticket},
     data_dir::{
         AddressBook, CHECKPOINTS, DataDir, DataDirError, DiscoveryOptions,
@@ -52,6 +53,7 @@ pub struct NetworkBuilder {
     tickets: Vec<Ticket>,
     notes: Vec<(String, String)>,
     timeout: Duration,
+    max_memory: Option<u64>,
     tuning: Tuning,
     controller: CongestionControl,
     compresses: bool,
@@ -80,6 +82,7 @@ impl NetworkBuilder {
             tickets: Vec::new(),
             notes: Vec::new(),
             timeout: OPERATION_TIMEOUT,
+            max_memory: None,
             tuning: Tuning::lan(),
             controller: CongestionControl::default(),
             compresses: cfg!(feature = "compression"),
@@ -288,6 +291,17 @@ impl NetworkBuilder {
     #[cfg(feature = "mesh")]
     pub fn mesh_only(self) -> Self {
         self.note(PeerRecord::MESH_ONLY_NOTE, "yes")
+    }
+
+    /// Sets the bytes of memory that the process should stay within. On Linux, the default and the
+    /// maximum is the memory of the container or the machine. Elsewhere there is no default.
+    ///
+    /// Queues get shares of the limit, and so does an HTTP server of this peer. On Linux the peer
+    /// also measures the whole process, and interrupts catch-ups, replays and listings when that
+    /// nears the limit. Only [`crate::GroupBuilder::max_state_bytes`] limits the state.
+    pub fn max_memory(mut self, bytes: u64) -> Self {
+        self.max_memory = Some(bytes);
+        self
     }
 
     /// Sets the default timeout of reads, writes and admin requests. The default is 5 seconds.
@@ -538,6 +552,7 @@ impl NetworkBuilder {
         let shared = Arc::new(Shared {
             mailbox: Mailbox::default(),
             clock: Clock::start(),
+            memory: Arc::new(Memory::new(self.max_memory)),
             meters: Arc::default(),
             peer,
             network,

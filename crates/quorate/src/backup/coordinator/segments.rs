@@ -6,7 +6,10 @@ use quorate_backup::Writer;
 use quorate_core::{Entry, Index, wire::entry_size};
 
 use super::session::{Session, StepError, resume};
-use crate::{backup::boundaries::next_segment, limits::BACKUP_READ_BYTES};
+use crate::{
+    backup::boundaries::next_segment,
+    limits::{BACKUP_READ_BYTES, MEMORY_PER_UPLOAD},
+};
 
 /// Uploads the next segment if it is full or due. Returns false if there is nothing to do.
 pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, StepError> {
@@ -51,6 +54,7 @@ fn due(session: &Session, after: Index) -> Option<Index> {
 }
 
 async fn read(session: &Session, after: Index, last: Index) -> Vec<Entry> {
+    let share = session.context.shared.memory.share(MEMORY_PER_UPLOAD >> 20);
     let (mut entries, mut bytes) = (Vec::new(), 0);
     loop {
         let read = Index(after.0 + entries.len() as u64);
@@ -61,7 +65,12 @@ async fn read(session: &Session, after: Index, last: Index) -> Vec<Entry> {
         if more.is_empty() {
             return entries;
         }
-        bytes += more.iter().map(entry_size).sum::<usize>();
-        entries.extend(more);
+        for entry in more {
+            bytes += entry_size(&entry);
+            entries.push(entry);
+            if bytes >= share {
+                return entries;
+            }
+        }
     }
 }

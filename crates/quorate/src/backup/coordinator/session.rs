@@ -26,6 +26,7 @@ use crate::{
         tap,
     },
     base::clock,
+    base::memory::Pressure,
     limits::{BACKUP_BACKOFF, BACKUP_MARK_DELAY, BACKUP_POLL},
     mailbox::tap::{Forked, GroupState, Polled},
     model::stall::{Stall, StallReason},
@@ -212,6 +213,10 @@ impl Session {
                 if let Some(forked) = boundary {
                     free(state.boundary.replace((forked, now)));
                 }
+            }
+            if self.context.shared.memory.pressure() == Pressure::Critical {
+                // The log is stored without this fork, and a required snapshot takes a new one.
+                free(state.boundary.take());
             }
             // A learner keeps its leader for long after the last message.
             let is_heard = state.leader_heard.1.elapsed() <= BACKUP_MARK_DELAY;

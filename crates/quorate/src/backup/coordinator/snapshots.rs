@@ -20,7 +20,7 @@ use crate::{
     backup::{boundaries::next_snapshot, status::BackupRole, tap},
     base::stored_tree::fingerprint,
     driver::{checkpoint::background, group::jobs::written},
-    limits::BACKUP_TAIL_ENTRIES,
+    limits::{BACKUP_TAIL_ENTRIES, MEMORY_PER_UPLOAD},
     mailbox::tap::Forked,
 };
 
@@ -174,6 +174,7 @@ async fn upload(
         .sections()
         .map(|section| Part::new(section.key(), move || section.encode()))
         .collect();
+    let writer = writer.with_uploads(session.context.shared.memory.share(MEMORY_PER_UPLOAD));
     let uploaded = writer.add_snapshot(about, forked.version, parts.into_iter());
     Ok(uploaded.await?.bytes)
 }

@@ -207,6 +207,8 @@ impl World {
             election_min: Duration::from_millis(500),
             election_max: Duration::from_millis(900),
             reserve_entries: 4,
+            // The backup must read most entries from the disk.
+            reserve_bytes: 1_000,
             ..GroupProfile::lan()
         };
         let checkpoints = CheckpointPolicy {

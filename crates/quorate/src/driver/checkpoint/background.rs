@@ -7,7 +7,10 @@
 //! Priority is not enough when the log shares the disk: writeback made writers wait ten times as
 //! long. So while a group takes writes, its checkpoint runs for a seventh of the time, and only one
 //! peer's checkpoint runs at once. An idle group is not throttled. Throttling also ends once a
-//! checkpoint has taken 30 seconds, because the log grows in memory and on disk until it is done.
+//! checkpoint has taken 30 seconds, because the log grows until it is done.
+//!
+//! A slow checkpoint costs memory, because writes copy what its fork still holds. A checkpoint that
+//! has become *urgent* for that reason goes on unthrottled, on a thread with the normal priority.
 //!
 //! The thread also hashes the states of idle groups.
 //!
@@ -16,10 +19,10 @@
 
 use std::{
     future::{pending, poll_fn},
-    pin::pin,
+    pin::{Pin, pin},
     sync::{
-        OnceLock,
-        atomic::{AtomicU64, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc,
     },
     task::Poll,
@@ -30,11 +33,15 @@ use std::{
 use quorate_env::unstable as env;
 use tokio::{
     runtime::{Builder, Handle},
-    sync::Semaphore,
+    sync::{Semaphore, oneshot},
     time::{Instant, sleep},
 };
 
-use crate::platform::lower_priority;
+use crate::{
+    base::memory::{Memory, Pressure},
+    limits::IDLE_THREAD,
+    platform::lower_priority,
+};
 
 /// The length of one work slice, and of the pause after it while the group takes writes.
 const WORK: Duration = Duration::from_millis(10);
@@ -47,6 +54,37 @@ const THROTTLE_FOR: Duration = Duration::from_secs(30);
 /// Lets only one throttled checkpoint run at a time.
 static TURN: Semaphore = Semaphore::const_new(1);
 
+/// The inputs to the throttle of one group's checkpoints.
+#[derive(Debug)]
+pub(super) struct Pace {
+    /// Counts applied batches.
+    writes: AtomicU64,
+    is_urgent: AtomicBool,
+    memory: Arc<Memory>,
+}
+
+impl Pace {
+    pub(super) fn new(memory: Arc<Memory>) -> Self {
+        Self {
+            writes: AtomicU64::new(0),
+            is_urgent: AtomicBool::new(false),
+            memory,
+        }
+    }
+
+    pub(super) fn note_writes(&self) {
+        self.writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_urgent(&self, is_urgent: bool) {
+        self.is_urgent.store(is_urgent, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.is_urgent.load(Ordering::Relaxed) || self.memory.pressure() > Pressure::Normal
+    }
+}
+
 /// Returns the thread's runtime, or `None` if the thread could not be started.
 pub(crate) fn handle() -> Option<&'static Handle> {
     static THREAD: OnceLock<Option<Handle>> = OnceLock::new();
@@ -57,16 +95,35 @@ pub(crate) fn handle() -> Option<&'static Handle> {
     THREAD.get_or_init(start).as_ref()
 }
 
-/// Runs `work` in slices, and pauses after each slice during which `writes` has grown.
-pub(in crate::driver) async fn throttled<T>(
-    work: impl Future<Output = T>,
-    writes: &AtomicU64,
-) -> T {
-    let mut work = pin!(work);
+/// Runs `work` on the `background` thread until it is urgent. Returns `None` if it has panicked.
+pub(super) async fn run<T: Send + 'static>(
+    background: &Handle,
+    work: impl Future<Output = T> + Send + 'static,
+    pace: Arc<Pace>,
+) -> Option<T> {
+    let mut work = Box::pin(work);
+    let slow = background.spawn(async move { throttled(work.as_mut(), &pace).await.ok_or(work) });
+    let work = match slow.await.ok()? {
+        Ok(done) => return Some(done),
+        Err(unfinished) => unfinished,
+    };
+    // A thread cannot raise its priority again. A blocking task would wait for the vault's file
+    // operations, which need threads of the same pool.
+    let (runtime, (tell, told)) = (Handle::current(), oneshot::channel());
+    let thread = thread::Builder::new().name("quorate-checkpoint".to_owned());
+    thread
+        .spawn(move || drop(tell.send(runtime.block_on(work))))
+        .ok()?;
+    told.await.ok()
+}
+
+/// Runs `work` in slices, and pauses after each slice during which the group has taken writes.
+/// Returns `None` as soon as the work is urgent.
+async fn throttled<T>(mut work: Pin<&mut impl Future<Output = T>>, pace: &Pace) -> Option<T> {
     let first = Instant::now();
     loop {
         let turn = TURN.acquire().await;
-        let before = writes.load(Ordering::Relaxed);
+        let before = pace.writes.load(Ordering::Relaxed);
         let mut over = pin!(sleep(WORK));
         let began = Instant::now();
         let stretch = poll_fn(|context| {
@@ -80,9 +137,12 @@ pub(in crate::driver) async fn throttled<T>(
             }
         });
         if let Some(done) = stretch.await {
-            return done;
+            return Some(done);
         }
-        if writes.load(Ordering::Relaxed) != before && first.elapsed() < THROTTLE_FOR {
+        if pace.is_urgent() {
+            return None;
+        }
+        if pace.writes.load(Ordering::Relaxed) != before && first.elapsed() < THROTTLE_FOR {
             sleep(REST).await;
         }
         drop(turn);
@@ -93,7 +153,11 @@ fn start() -> Option<Handle> {
     let (tell, told) = mpsc::sync_channel(1);
     let work = move || {
         lower_priority();
-        let Ok(runtime) = Builder::new_current_thread().enable_time().build() else {
+        let Ok(runtime) = Builder::new_current_thread()
+            .enable_time()
+            .thread_keep_alive(IDLE_THREAD)
+            .build()
+        else {
             return;
         };
         // The caller is blocked on the receiver, so the send does not fail.

@@ -28,16 +28,18 @@ use std::{
     time::Duration,
 };
 
-use quorate_core::{CheckpointPolicy, Cursor, Digest, GenesisId, GroupId, Index};
+use quorate_core::{
+    CheckpointPolicy, Cursor, Digest, GenesisId, GroupId, Index, unstable::MemoryInput,
+};
 use quorate_net::with_causes;
 use quorate_state::{
     BlockingJob, Fork,
-    limits::{CHECKPOINT_RETRY, HASH_SLICE, SWEEP_SLICE},
+    limits::{CHECKPOINT_RETRY, SWEEP_SLICE},
     tree::{Assembly, DropQueue, OpaqueKind, Tree},
 };
 use quorate_vault::{
-    About, ChangeError, Checkpointer, CreateError, ListedCheckpoint, Part, Parts, Progress,
-    Unusable, VaultError, Wanted, is_out_of_space,
+    About, ChangeError, Checkpointer, CreateError, ListedCheckpoint, Parts, Progress, Unusable,
+    VaultError, Wanted, is_out_of_space,
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -46,18 +48,24 @@ use tokio::{
 };
 
 mod error;
+mod parts;
 mod prepare;
 mod space;
 mod spawn;
 
 use self::{
     error::{CheckpointTaskError, GONE, NoneUsable, is_foreign, is_transient, text},
+    parts::ForkParts,
     prepare::{Prefix, Preparation},
 };
+use super::background::Pace;
 use crate::{
-    base::{clock, stored_tree},
+    base::{clock, memory::Memory, stored_tree},
     data_dir::{STAGING, volume},
-    driver::group::{jobs::written, staging},
+    driver::{
+        group::{jobs::written, staging},
+        log_fetch::Served,
+    },
     limits::CHECKPOINT_JOBS,
     mailbox::request::CheckpointChoices,
     model::{
@@ -81,19 +89,19 @@ pub(in crate::driver) struct CheckpointTask {
     restores: AtomicU64,
     /// Incremented to cancel all earlier jobs.
     generation: Arc<AtomicU64>,
-    /// Counts applied batches.
-    writes: Arc<AtomicU64>,
+    pace: Arc<Pace>,
     task: JoinHandle<()>,
 }
 
 /// The application's settings for a checkpoint task.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::driver) struct CheckpointOptions {
     /// When checkpoints are due. The core enforces the policy; the task only shows it.
     pub(in crate::driver) policy: CheckpointPolicy,
     pub(in crate::driver) choices: CheckpointChoices,
     /// How the machine's opaque state is read, if it has one.
     pub(in crate::driver) opaque: Option<OpaqueKind>,
+    pub(in crate::driver) memory: Arc<Memory>,
 }
 
 /// A request to the task.
@@ -138,6 +146,10 @@ pub(in crate::driver) enum Outcome {
     Ran(BlockingJob),
     /// A burst of writes has ended.
     Quiet,
+    /// Evicted entries were read for the state.
+    Read(Box<MemoryInput>),
+    /// Evicted entries were read for another peer.
+    Served(Box<Served>),
 }
 
 impl CheckpointTask {
@@ -155,7 +167,7 @@ impl CheckpointTask {
         let (prefixes, to_prepare) = mpsc::channel(CHECKPOINT_JOBS);
         let (shown, status) = watch::channel(Checkpoints::of(options.policy));
         let generation = Arc::new(AtomicU64::new(0));
-        let writes = Arc::new(AtomicU64::new(0));
+        let pace = Arc::new(Pace::new(Arc::clone(&options.memory)));
         let work = CheckpointWorker {
             group,
             directory: directory.to_owned(),
@@ -165,6 +177,7 @@ impl CheckpointTask {
                 job: 0,
             },
             options,
+            pace: Arc::clone(&pace),
             vault: None,
             history: None,
             duplicated: None,
@@ -173,13 +186,13 @@ impl CheckpointTask {
             shown,
             told,
         };
-        let task = tokio::spawn(work.run(asked, to_name, to_prepare, Arc::clone(&writes)));
+        let task = tokio::spawn(work.run(asked, to_name, to_prepare));
         let checkpoint_task = Self {
             jobs,
             prefixes,
             restores: AtomicU64::new(0),
             generation,
-            writes,
+            pace,
             task,
         };
         let checkpoint_handle = CheckpointHandle {
@@ -206,7 +219,7 @@ impl CheckpointTask {
 
     /// Records that a batch was applied, which throttles background checkpoints.
     pub(in crate::driver) fn note_writes(&self) {
-        self.writes.fetch_add(1, Ordering::Relaxed);
+        self.pace.note_writes();
     }
 
     /// Cancels the running job and all queued ones.
@@ -230,6 +243,7 @@ struct CheckpointWorker {
     machine: String,
     generation: Generation,
     options: CheckpointOptions,
+    pace: Arc<Pace>,
     /// The vault of the history, once there is one.
     vault: Option<Checkpointer>,
     history: Option<GenesisId>,
@@ -247,7 +261,6 @@ impl CheckpointWorker {
         mut asked: mpsc::Receiver<(u64, Job)>,
         mut to_name: mpsc::Receiver<Naming>,
         mut to_prepare: mpsc::Receiver<Prefix>,
-        writes: Arc<AtomicU64>,
     ) {
         loop {
             let (generation, job) = tokio::select! {
@@ -287,7 +300,7 @@ impl CheckpointWorker {
                 Job::Write { state, required } => {
                     let anchor = state.fork.anchor;
                     let kept;
-                    (self, kept) = self.spawn_write(state, required, &writes).await;
+                    (self, kept) = self.spawn_write(state, required).await;
                     Outcome::Written { anchor, kept }
                 }
             };
@@ -460,14 +473,21 @@ impl CheckpointWorker {
         self.directory.join(genesis.to_string())
     }
 
-    /// Writes a checkpoint, with retries if it is `required`. Returns true if it is durable.
-    async fn write_with_retries(&mut self, state: &Counted, required: bool) -> bool {
+    /// Writes a checkpoint, and returns true if it is durable. Further attempts use `spare`.
+    async fn write_with_retries(
+        &mut self,
+        state: Counted,
+        spare: Option<&Counted>,
+        required: bool,
+    ) -> bool {
+        let anchor = state.fork.anchor;
+        let mut first = Some(state);
         let since = clock::today();
         let mut may_use_ballast = true;
         if required {
             self.preparation.end();
         }
-        loop {
+        while let Some(state) = first.take().or_else(|| spare.cloned()) {
             self.show(Activity::InProgress {
                 since: clock::today(),
                 done: 0,
@@ -486,14 +506,16 @@ impl CheckpointWorker {
                 }
                 Err(error) => {
                     let full = is_out_of_space(&*error);
-                    if full && std::mem::take(&mut may_use_ballast) && self.delete_ballast() {
+                    let has_room =
+                        full && std::mem::take(&mut may_use_ballast) && self.delete_ballast();
+                    if has_room && spare.is_some() {
                         continue;
                     }
                     if full && required {
                         // The send fails only if the driver has stopped.
                         (self.told.send((self.group, Outcome::NeedsSpace)).await).unwrap_or(());
                     }
-                    if full && !required && self.make_room(state.fork.anchor).await {
+                    if full && !required && self.make_room(anchor).await {
                         self.show(Activity::Idle);
                         return true;
                     }
@@ -509,34 +531,34 @@ impl CheckpointWorker {
                 }
             }
         }
+        false
     }
 
-    async fn write(&mut self, state: &Counted) -> Result<(), CheckpointTaskError> {
+    async fn write(&mut self, state: Counted) -> Result<(), CheckpointTaskError> {
         let began = Instant::now();
         let genesis = self.history.ok_or("the group is not bootstrapped yet")?;
-        let Fork { anchor, tree } = &state.fork;
-        let tree = &written(tree).await?;
+        let anchor = state.fork.anchor;
+        let tree = written(&state.fork.tree).await?;
+        free(state.fork.tree).await;
+        if self.generation.is_cancelled() {
+            return Err(CreateError::Abandoned.into());
+        }
         let about = About {
             identifier: None,
-            fingerprint: stored_tree::fingerprint(&self.machine, tree),
-            cursor: *anchor,
+            fingerprint: stored_tree::fingerprint(&self.machine, &tree),
+            cursor: anchor,
             commands: state.commands,
             items: tree.len(),
             state_bytes: tree.bytes(),
-            digest: digest_of(tree, &self.generation).await?.0,
+            digest: [0; 32],
             created: clock::today(),
         };
-        let own_files = space::needs_own_files(self, *anchor, tree.bytes());
-        let of = tree.sections().count() as u64 * if own_files { 2 } else { 1 };
+        let own_files = space::needs_own_files(self, anchor, tree.bytes());
+        let parts = ForkParts::new(tree, own_files, Arc::clone(&self.pace));
+        let of = parts.total();
         let (path, generation) = (self.path(genesis), self.generation.clone());
         let shown = self.shown.clone();
         let vault = self.open(&path).await?;
-        let sections = tree.sections();
-        let parts: Box<dyn Iterator<Item = Part<'_>> + Send> = if own_files {
-            Box::new(sections.flat_map(|section| space::halves(section.encode())))
-        } else {
-            Box::new(sections.map(|part| Part::new(part.key(), move || part.encode())))
-        };
         let mut written = 0;
         let report = |progress: Progress| {
             written = progress.bytes_written;
@@ -546,7 +568,9 @@ impl CheckpointWorker {
                 false => ControlFlow::Continue(()),
             }
         };
-        let checkpoint = vault.create(about, parts, report).await?;
+        let checkpoint = vault
+            .create_then_digest(about, parts, report, ForkParts::digest)
+            .await?;
         self.meter.written(written, began.elapsed());
         if self.options.choices.is_default_policy {
             let cost = (self.group, Outcome::Cost { bytes: written });
@@ -609,20 +633,6 @@ struct Generation {
 impl Generation {
     fn is_cancelled(&self) -> bool {
         self.now.load(Ordering::Acquire) > self.job
-    }
-}
-
-/// Hashes a state in slices.
-async fn digest_of(tree: &Tree, generation: &Generation) -> Result<Digest, CheckpointTaskError> {
-    let mut digesting = tree.digesting();
-    loop {
-        if generation.is_cancelled() {
-            return Err(CreateError::Abandoned.into());
-        }
-        if let Some(digest) = digesting.advance(HASH_SLICE) {
-            return Ok(digest);
-        }
-        tokio::task::yield_now().await;
     }
 }
 

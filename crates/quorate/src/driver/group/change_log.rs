@@ -14,7 +14,8 @@ use quorate_state::{Change, PackedChanges};
 
 use self::{buffer::ChangeBuffer, subscribers::Subscribers};
 use crate::{
-    base::replacement::Replacement,
+    base::{memory::Memory, replacement::Replacement},
+    limits::BUFFERED_CHANGE_BYTES,
     model::changes::{ChangesError, ChangesSubscriber, Notification, Since},
 };
 #[cfg(feature = "backup")]
@@ -39,8 +40,15 @@ pub(crate) struct ChangeLog {
 }
 
 impl ChangeLog {
+    /// Creates an empty log for a process with this much memory.
+    pub(in crate::driver) fn within(memory: &Memory) -> Self {
+        // One watcher that resumes may get the whole buffer of changes, which then counts twice,
+        // and queues are emptied at three quarters of the limit.
+        Self::new(Some(memory.share(16).max(3 * BUFFERED_CHANGE_BYTES)))
+    }
+
     /// Creates an empty log. `backlog_bytes` lowers the limit on the queues of all subscribers.
-    pub(in crate::driver) fn new(backlog_bytes: Option<usize>) -> Self {
+    fn new(backlog_bytes: Option<usize>) -> Self {
         Self {
             subscribers: Subscribers::new(backlog_bytes),
             ..Self::default()
@@ -190,10 +198,7 @@ mod tests {
     use super::*;
     use crate::{
         base::{broadcast::Taken, position::Position},
-        limits::{
-            ALL_SUBSCRIBERS_BYTES, BUFFERED_CHANGE_BYTES, BUFFERED_CHANGES, SLICE_DIFFERENCES,
-            SUBSCRIBER_CHANGES,
-        },
+        limits::{ALL_SUBSCRIBERS_BYTES, BUFFERED_CHANGES, SLICE_DIFFERENCES, SUBSCRIBER_CHANGES},
         model::changes::{Changes, Feed, Subscription},
     };
 
@@ -535,8 +540,8 @@ mod tests {
     }
 
     #[test]
-    fn the_least_limit_of_the_command_holds_one_subscriber_of_the_whole_buffer() {
-        let mut history = ChangeLog::new(Some(3 * BUFFERED_CHANGE_BYTES));
+    fn the_least_limit_holds_one_subscriber_of_the_whole_buffer() {
+        let mut history = ChangeLog::within(&Memory::new(Some(1)));
         let small = |index| Change {
             value: Some(Bytes::from(vec![7; 950])),
             ..change(index, "a1")

@@ -6,6 +6,7 @@
 
 mod access;
 mod confirmation;
+mod evicted;
 pub(in crate::driver) mod last_known;
 mod readiness;
 mod staleness;
@@ -33,7 +34,7 @@ use tokio::{
     time::Instant,
 };
 
-use self::{last_known::LastKnownState, readiness::Readiness};
+use self::{evicted::EvictedReads, last_known::LastKnownState, readiness::Readiness};
 use super::{
     change_log::{ChangeLog, Pending, RecoveryStage, Replays},
     idle_hashing::IdleHashing,
@@ -103,6 +104,7 @@ pub(in crate::driver) struct Host {
     change_log: ChangeLog,
     /// Reproduces older changes than `change_log` has, if there is a disk.
     replays: Option<Replays>,
+    evicted: EvictedReads,
     readiness: Readiness,
     last_known: LastKnownState,
     /// Local reads that wait in the core because the state was not ready; the core bounds them.
@@ -143,14 +145,15 @@ impl Host {
         machine: Arc<dyn Machine>,
         checkpoint_task: Option<(CheckpointTask, CheckpointHandle)>,
         last_known: LastKnownState,
-        backlog_bytes: Option<usize>,
     ) -> Self {
         let (checkpoint_task, checkpoints) = checkpoint_task.unzip();
         let (label, group) = (open.key.label(), jobs.group);
         let (sender, status) = watch::channel(first_status(shared, group, open.form));
         let shown = checkpoints.as_ref().map(|it| it.shown.clone());
+        let evicted = EvictedReads::default();
         let replays = shared.disk.clone().zip(shown).map(|(vaults, shown)| {
-            Replays::new(shared, group, Arc::clone(&machine), vaults, shown)
+            let log = evicted.log.clone();
+            Replays::new(shared, group, Arc::clone(&machine), vaults, shown, log)
         });
         let access = watch::Sender::default();
         let group_shared = GroupShared {
@@ -188,8 +191,9 @@ impl Host {
             checkpoint_task,
             staging: shared.data_dir().map(|dir| Staging::new(dir.join(STAGING))),
             feed: Broadcast::new(FEED_LIMIT),
-            change_log: ChangeLog::new(backlog_bytes),
+            change_log: ChangeLog::within(&shared.memory),
             replays,
+            evicted,
             readiness: Readiness::default(),
             last_known,
             deferred: BTreeSet::new(),
@@ -304,7 +308,11 @@ impl Host {
             }
             Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
             Outcome::Ran(job) => self.finish_job(job),
-            Outcome::Cost { .. } => None,
+            Outcome::Cost { .. } | Outcome::Served(_) => None,
+            Outcome::Read(_) => {
+                self.evicted.is_rebuilding = false;
+                None
+            }
             Outcome::NeedsSpace => {
                 self.staging.iter_mut().for_each(Staging::clear);
                 None

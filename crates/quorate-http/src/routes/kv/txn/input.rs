@@ -30,6 +30,8 @@ use crate::{
 
 /// A transaction that is ready to be sent.
 pub(super) struct Plan {
+    /// Whether an operation returns a value.
+    pub(super) reads: bool,
     pub(super) conditions: Vec<Condition>,
     pub(super) then: Vec<Write<(), ResultBody>>,
     pub(super) otherwise: Vec<Write<(), ResultBody>>,
@@ -73,7 +75,9 @@ pub(super) fn plan(app: &App, caller: &Caller, json: Vec<u8>) -> Result<Plan, Ap
     if operations + body.conditions.len() == 0 {
         return Err(invalid("it has no conditions and no operations"));
     }
+    let mut all = body.then.iter().chain(&body.otherwise);
     Ok(Plan {
+        reads: all.any(|operation| operation.op == Operation::Get),
         conditions: each("if", body.conditions, |it| condition(it, app, caller))?,
         then: each("then", body.then, |it| operation(it, app, caller))?,
         otherwise: each("else", body.otherwise, |it| operation(it, app, caller))?,

@@ -36,6 +36,12 @@ pub(super) fn halves(mut section: Bytes) -> [Part<'static>; 2] {
 }
 
 impl CheckpointWorker {
+    /// Returns true if the checkpoint of a state with this size may need the ballast's space.
+    pub(super) fn may_lack_space(&self, state_bytes: u64) -> bool {
+        let space = self.directory.parent().and_then(volume::space);
+        space.is_some_and(|space| space.free < 2 * state_bytes + SEPARATE_BYTES)
+    }
+
     /// Deletes the ballast of the data directory. Returns true if there was one.
     pub(super) fn delete_ballast(&self) -> bool {
         self.directory.parent().is_some_and(volume::delete_ballast)

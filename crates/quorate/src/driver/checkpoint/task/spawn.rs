@@ -3,7 +3,7 @@
 //! A write that is not required runs on the `background` thread. A panic fails only that write. If
 //! it ended the checkpoint task, a group that waits for a checkpoint would wait forever.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::sync::Arc;
 
 use quorate_state::limits::CHECKPOINT_RETRY;
 use tokio::time::sleep;
@@ -13,25 +13,19 @@ use crate::driver::checkpoint::background;
 
 impl CheckpointWorker {
     /// Writes a checkpoint and frees the state. Returns true if the checkpoint is durable.
-    pub(super) async fn spawn_write(
-        mut self,
-        state: Counted,
-        required: bool,
-        writes: &Arc<AtomicU64>,
-    ) -> (Self, bool) {
+    pub(super) async fn spawn_write(mut self, state: Counted, required: bool) -> (Self, bool) {
         let again = required.then(|| state.clone());
         let mut next = Some(state);
         while let Some(state) = next {
             let spare = self.without_vault();
+            let pace = Arc::clone(&self.pace);
+            pace.set_urgent(required);
             let writing = self.write_and_free(state, required);
-            let task = match background::handle().filter(|_| !required) {
-                Some(background) => {
-                    let writes = Arc::clone(writes);
-                    background.spawn(async move { background::throttled(writing, &writes).await })
-                }
-                None => tokio::spawn(writing),
+            let done = match background::handle().filter(|_| !required) {
+                Some(background) => background::run(background, writing, pace).await,
+                None => tokio::spawn(writing).await.ok(),
             };
-            if let Ok(done) = task.await {
+            if let Some(done) = done {
                 if let Some(again) = again {
                     free(again.fork.tree).await;
                 }
@@ -46,9 +40,16 @@ impl CheckpointWorker {
     }
 
     async fn write_and_free(mut self, state: Counted, required: bool) -> (Self, bool) {
-        let kept = self.write_with_retries(&state, required).await;
-        // The fork may be the last owner of many nodes, and the driver must not pay to free them.
-        free(state.fork.tree).await;
+        // A write frees the fork as it goes, unless the fork is kept for another attempt.
+        let may_retry = required || self.may_lack_space(state.fork.tree.bytes());
+        let spare = may_retry.then(|| state.clone());
+        let kept = self
+            .write_with_retries(state, spare.as_ref(), required)
+            .await;
+        if let Some(spare) = spare {
+            // The fork may be the last owner of many nodes, and the driver must not pay for them.
+            free(spare.fork.tree).await;
+        }
         (self, kept)
     }
 
@@ -60,7 +61,8 @@ impl CheckpointWorker {
             directory: self.directory.clone(),
             machine: self.machine.clone(),
             generation: self.generation.clone(),
-            options: self.options,
+            options: self.options.clone(),
+            pace: Arc::clone(&self.pace),
             vault: None,
             history: self.history,
             duplicated: self.duplicated,

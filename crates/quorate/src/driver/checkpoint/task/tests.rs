@@ -39,6 +39,7 @@ async fn start(
             is_default_policy,
         },
         opaque: None,
+        memory: Arc::default(),
     };
     let meter = CheckpointMeter::new(&Meters::default(), "test");
     let group = GroupId([1; 16]);

@@ -31,21 +31,22 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_core::{Cursor, Digest, GenesisId, GroupId, Index};
+use quorate_core::{Cursor, Digest, Entries, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
 use quorate_state::{Fork, Machine};
 use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     task::{JoinSet, spawn_blocking},
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use super::{routing::route, subscribers::batches};
 use crate::{
+    base::memory::Pressure,
     base::position::Position,
     base::stored_tree,
-    limits::{REPLAY_SHORT_STALL, REPLAY_STALL, RETAINED_SLICES, RUNNING_REPLAYS},
+    limits::{REPLAY_BACKOFF, REPLAY_SHORT_STALL, REPLAY_STALL, RETAINED_SLICES, RUNNING_REPLAYS},
     mailbox::{
         replay::{Resume, Resumed, Start},
         request::Request,
@@ -93,6 +94,8 @@ struct ChangeReplay {
     unusable: Option<CheckpointId>,
     /// How long the replay waits while no stalled reader returns.
     patience: Duration,
+    /// The pause after the next shortage of memory.
+    backoff: Duration,
 }
 
 struct Work {
@@ -126,6 +129,7 @@ impl ReplayContext {
             work: None,
             unusable: None,
             patience: REPLAY_STALL,
+            backoff: REPLAY_BACKOFF.start,
         };
         tokio::spawn(async move {
             replay.run().await;
@@ -155,6 +159,10 @@ impl ReplayContext {
             }
             (context.retained()).retain(|it| Arc::as_ptr(it) != own.as_ptr());
         });
+    }
+
+    fn lacks_memory(&self) -> bool {
+        self.shared.memory.pressure() == Pressure::Critical
     }
 
     fn slots_per_replay(&self) -> u32 {
@@ -288,16 +296,22 @@ impl ChangeReplay {
             (Start::Empty, _) => None,
             (Start::Checkpoint(checkpoint), _) => Some(checkpoint),
         };
-        if let Some(old) = self.work.take() {
-            // One slot pays for one state. A failure means that the runtime is shutting down.
-            drop(spawn_blocking(move || drop(old)).await);
-        }
+        // One slot pays for one state.
+        self.free_state().await;
         let machine = Arc::clone(&self.context.machine);
         let replayer = match &checkpoint {
             None => Replayer::new(machine, genesis, None),
             Some(checkpoint) => {
                 let vault = self.context.vaults.join(genesis.to_string());
-                let loaded = load(machine, &vault, genesis, checkpoint).await;
+                let loaded = tokio::select! {
+                    biased;
+                    () = self.context.shared.memory.until(Pressure::Critical) => None,
+                    loaded = load(machine, &vault, genesis, checkpoint) => Some(loaded),
+                };
+                let Some(loaded) = loaded else {
+                    drop(log);
+                    return self.back_off().await;
+                };
                 let warn = |error: Box<dyn std::error::Error + Send + Sync>| {
                     tracing::warn!(
                         target: "quorate::disk", %checkpoint, error = with_causes(&*error),
@@ -323,7 +337,14 @@ impl ChangeReplay {
         // The readers take one slice while the next is computed.
         while let Some(mut work) = self.work.take_if(|work| !work.is_done()) {
             let prefixes = Arc::clone(&prefixes);
-            let applying = spawn_blocking(move || (work.apply_slice(&prefixes, after.index), work));
+            let Some(entries) = work.log.slice_after(work.replayer.applied().index).await else {
+                // The driver learns of the failure, and says from where a watch can still resume.
+                self.work = Some(work);
+                self.free_state().await;
+                break;
+            };
+            let applying =
+                spawn_blocking(move || (work.apply_slice(entries, &prefixes, after.index), work));
             let (changes, work) = applying.await.ok()?;
             let (applied, first) = (work.replayer.applied(), work.log.end());
             self.work = Some(work);
@@ -339,6 +360,9 @@ impl ChangeReplay {
                 return Some(());
             };
             offered = self.offer(changes, applied);
+            if self.context.lacks_memory() {
+                self.back_off().await;
+            }
         }
         self.wait_for_readers(offered).await;
         Some(())
@@ -370,7 +394,7 @@ impl ChangeReplay {
             if collect(&mut offered.readers, &mut self.readers, self.patience).await {
                 return;
             }
-            if !self.readers.is_empty() || !self.renew_slot() {
+            if !self.readers.is_empty() || self.context.lacks_memory() || !self.renew_slot() {
                 break;
             }
         }
@@ -401,6 +425,20 @@ impl ChangeReplay {
         self.slot.is_some()
     }
 
+    /// Gives up the state for lack of memory, and pauses. The slot keeps other replays waiting too.
+    async fn back_off(&mut self) {
+        self.free_state().await;
+        sleep(self.backoff).await;
+        self.backoff = (self.backoff * 2).min(REPLAY_BACKOFF.end);
+    }
+
+    async fn free_state(&mut self) {
+        if let Some(work) = self.work.take() {
+            // A failure means that the runtime is shutting down.
+            drop(spawn_blocking(move || drop(work)).await);
+        }
+    }
+
     /// Frees the state on a blocking thread, because that is O(state size), and then the slot.
     fn release(&mut self) {
         let slot = self.slot.take();
@@ -416,13 +454,13 @@ impl Work {
     }
 
     /// Applies one slice and returns its changes after `after`, by prefix. Returns `None` if the
-    /// log lacks the next entry or the machine cannot apply it.
+    /// machine cannot apply it.
     fn apply_slice(
         &mut self,
+        entries: Entries,
         prefixes: &BTreeMap<Bytes, ()>,
         after: Index,
     ) -> Option<ChangesByPrefix> {
-        let entries = self.log.slice_after(self.replayer.applied().index)?;
         self.replayer.apply(entries, false).ok()?;
         let mut changes = self.replayer.replica.take_changes();
         changes.retain(|change| change.cursor.index > after);

@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_core::{Cursor, GroupId, GroupView};
+use quorate_core::{Cursor, GroupId, GroupView, unstable::readable_base};
 use quorate_state::Machine;
 use quorate_vault::CheckpointId;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -35,6 +35,7 @@ use crate::{
     model::{
         changes::{ChangesError, Since, Subscribed, Subscription},
         checkpoints::Checkpoints,
+        evicted_log::EvictedLog,
         log_segment::Segment,
     },
 };
@@ -81,6 +82,7 @@ pub(crate) struct Replays {
     /// One permit for each subscriber that is in a replay or waits for one.
     admitted: Arc<Semaphore>,
     waiting: Vec<Pending>,
+    evicted: EvictedLog,
 }
 
 impl Replays {
@@ -91,6 +93,7 @@ impl Replays {
         machine: Arc<dyn Machine>,
         vaults: PathBuf,
         checkpoints: watch::Receiver<Checkpoints>,
+        evicted: EvictedLog,
     ) -> Self {
         Self {
             fingerprints: stored_tree::fingerprints(machine.name()),
@@ -108,6 +111,7 @@ impl Replays {
             unusable: BTreeSet::new(),
             admitted: Arc::new(Semaphore::new(QUEUED_REPLAYS)),
             waiting: Vec::new(),
+            evicted,
         }
     }
 
@@ -171,7 +175,17 @@ impl Replays {
                     Route::Memory => {
                         (history.subscribe_all(&resume.prefixes, since)).map(Resumed::Live)
                     }
-                    Route::Replay(_, start) => Ok(Resumed::Log(start, Segment::of(view))),
+                    Route::Replay(after, start) => {
+                        let from = match &start {
+                            Start::Held => after.cursor,
+                            Start::Empty => Cursor::ZERO,
+                            Start::Checkpoint(checkpoint) => checkpoint.about.cursor,
+                        };
+                        Ok(Resumed::Log(
+                            start,
+                            Segment::of(view, &self.evicted, from.index),
+                        ))
+                    }
                     Route::Refuse(error) => Err(error),
                     // `admitted` bounds the number of these requests.
                     Route::Wait => return self.waiting.push(Pending::Resume(resume)),
@@ -206,10 +220,11 @@ impl Replays {
                     return Route::Wait;
                 }
                 let after = Position::new(genesis, asked);
-                if has_state && view.base.index <= asked.index {
+                let base = readable_base(view);
+                if has_state && base.index <= asked.index {
                     return Route::Replay(after, Start::Held);
                 }
-                match self.start(asked, view.base) {
+                match self.start(asked, base) {
                     Ok(start) => Route::Replay(after, start),
                     Err(oldest) => {
                         let first = oldest.map_or(first, |oldest| oldest.min(first));

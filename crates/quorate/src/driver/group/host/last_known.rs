@@ -14,6 +14,7 @@ use std::{future::ready, sync::Arc};
 use futures::FutureExt as _;
 use quorate_core::{
     Cursor, GenesisId, GroupId, GroupView, Member, MemberView, Now, Reply, Time, limits,
+    unstable::readable_base,
 };
 use quorate_state::{Fork, Machine};
 use tokio::{sync::watch, task::spawn_blocking};
@@ -175,7 +176,7 @@ impl Host {
         let (anchor, tree) = (replica.applied(), replica.tree().clone());
         let is_reachable = |it: &Cursor| {
             let is_in_log = view.term_at(it.index) == Some(it.term);
-            it.index <= anchor.index || (is_in_log && view.base.index <= anchor.index)
+            it.index <= anchor.index || (is_in_log && readable_base(view).index <= anchor.index)
         };
         let target = [record.applied, record.durable]
             .into_iter()
@@ -187,7 +188,8 @@ impl Host {
             }
             Some((cursor, rebuilt)) if *cursor == target => rebuilt.clone(),
             _ => {
-                let (machine, log) = (Arc::clone(replica.machine()), Segment::until(view, target));
+                let machine = Arc::clone(replica.machine());
+                let log = self.log_after(view, anchor.index).until(target);
                 let rebuilt = rebuild(machine, record.genesis, Fork { anchor, tree }, log);
                 self.last_known.free();
                 let rebuilt = (target, rebuilt.boxed().shared());
@@ -220,12 +222,12 @@ async fn rebuild(
     machine: Arc<dyn Machine>,
     genesis: GenesisId,
     start: Fork,
-    log: Segment,
+    mut log: Segment,
 ) -> Result<Snapshot, ReadError> {
     let newest = *machine.versions().end();
     let start = Some(start).filter(|it| it.anchor != Cursor::ZERO);
     let mut replayer = Replayer::new(machine, genesis, start).ok_or(ReadError::NotCaughtUp)?;
-    while let Some(entries) = log.slice_after(replayer.applied().index) {
+    while let Some(entries) = log.slice_after(replayer.applied().index).await {
         let applying = spawn_blocking(move || (replayer.apply(entries, false), replayer));
         replayer = match applying.await.map_err(|_| ReadError::Closed)? {
             (Ok(_), replayer) => replayer,

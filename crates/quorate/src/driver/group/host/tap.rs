@@ -3,19 +3,20 @@
 //! Batches of entries end anywhere, so the host splits a batch that crosses a multiple of the
 //! snapshot interval, and forks the state between the two halves. The core sees one reply.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use quorate_core::{
     Body, Cursor, Entry, GenesisId, GroupView, HistoryStatus, Index, Role, StateDone, StateOp,
-    wire::entry_size,
+    unstable::readable_base, wire::entry_size,
 };
 use quorate_state::{Fork, HostStep, Replica, replica::salt, space};
-use tokio::task::spawn_blocking;
+use tokio::{sync::oneshot, task::spawn_blocking};
 
 use super::Host;
 use crate::{
     limits::{BACKUP_READ_BYTES, BACKUP_READ_ENTRIES},
     mailbox::tap::{Forked, GroupState, Hold, LogRange, Polled, Scanned, TapRequest},
+    model::log_segment::ReadLimit,
 };
 
 /// The host's state for a running backup.
@@ -88,10 +89,12 @@ impl Host {
                 drop(reply.send(Arc::clone(self.state.replica().machine())));
             }
             (TapRequest::Log { after, upto, reply }, Some(genesis)) => {
-                drop(reply.send(read_log(genesis, view, after, upto)));
+                self.read_log(view, after..upto, move |entries| {
+                    drop(reply.send(LogRange { genesis, entries }));
+                });
             }
             (TapRequest::Scan { after, reply }, Some(genesis)) => {
-                drop(reply.send(scan(genesis, view, after, self.state.replica_mut())));
+                self.scan(genesis, view, after, reply);
             }
             (TapRequest::Fork(reply), Some(genesis)) => {
                 drop(reply.send(of_history(genesis, fork(self.state.replica_mut())?)?));
@@ -99,6 +102,55 @@ impl Host {
             (_, None) => {}
         }
         None
+    }
+
+    /// Passes the first applied entries after the range's start, up to its end, to `answer`. There
+    /// are none if the log no longer has the first. Evicted entries are read in a task.
+    fn read_log(
+        &self,
+        view: &GroupView<'_>,
+        Range {
+            start: after,
+            end: upto,
+        }: Range<Index>,
+        answer: impl FnOnce(Vec<Entry>) + Send + 'static,
+    ) {
+        if !(readable_base(view).index..view.base.index).contains(&after) {
+            return answer(copy_applied(view, after, upto));
+        }
+        let mut log = self.log_after(view, after);
+        let limit = ReadLimit {
+            entries: upto.since(after),
+            bytes: BACKUP_READ_BYTES,
+        };
+        tokio::spawn(async move {
+            let slice = log.read(after, limit).await;
+            answer(slice.map_or_else(Vec::new, |slice| slice.entries));
+        });
+    }
+
+    fn scan(
+        &mut self,
+        genesis: GenesisId,
+        view: &GroupView<'_>,
+        after: Index,
+        reply: oneshot::Sender<Scanned>,
+    ) {
+        if let Some(entries) = applied(view, after, view.applied.index) {
+            drop(reply.send(scanned(genesis, after, entries)));
+        } else if after >= readable_base(view).index {
+            self.read_log(view, after..view.applied.index, move |entries| {
+                drop(reply.send(scanned(genesis, after, &entries)));
+            });
+        } else {
+            let replica = self.state.replica_mut();
+            let mut current = scanned(genesis, after, []);
+            if let Some(configuration) = space::configuration(replica.tree()) {
+                current.upto = replica.applied().index;
+                current.current = Some((configuration, replica.version()));
+            }
+            drop(reply.send(current));
+        }
     }
 
     /// Runs the next operation, and forks the state if it passes a multiple of the interval.
@@ -195,8 +247,8 @@ fn group_state(genesis: GenesisId, view: &GroupView<'_>, replica: &Replica) -> G
     GroupState {
         genesis,
         epoch: replica.view().epoch(),
-        base: view.base.index,
-        base_term: view.base.term,
+        base: readable_base(view).index,
+        base_term: readable_base(view).term,
         applied: view.applied.index,
         has_writes: view.history_status() == HistoryStatus::Used,
         term: view.ballot.term,
@@ -205,7 +257,7 @@ fn group_state(genesis: GenesisId, view: &GroupView<'_>, replica: &Replica) -> G
     }
 }
 
-/// Returns the applied entries in `(after, upto]`, or `None` if the log starts later.
+/// Returns the applied entries in `(after, upto]`, or `None` if the first is not in memory.
 fn applied<'a>(
     view: &GroupView<'a>,
     after: Index,
@@ -217,7 +269,7 @@ fn applied<'a>(
     Some(view.entries.iter_from(offset).take(count))
 }
 
-fn read_log(genesis: GenesisId, view: &GroupView<'_>, after: Index, upto: Index) -> LogRange {
+fn copy_applied(view: &GroupView<'_>, after: Index, upto: Index) -> Vec<Entry> {
     let mut bytes = 0;
     let entries = applied(view, after, upto).into_iter().flatten();
     let entries = entries.take_while(|entry| {
@@ -225,25 +277,19 @@ fn read_log(genesis: GenesisId, view: &GroupView<'_>, after: Index, upto: Index)
         bytes += entry_size(entry);
         has_room
     });
-    LogRange {
-        genesis,
-        entries: entries.cloned().collect(),
-    }
+    entries.cloned().collect()
 }
 
-fn scan(genesis: GenesisId, view: &GroupView<'_>, after: Index, replica: &mut Replica) -> Scanned {
+fn scanned<'a>(
+    genesis: GenesisId,
+    after: Index,
+    entries: impl IntoIterator<Item = &'a Entry>,
+) -> Scanned {
     let mut scanned = Scanned {
         genesis,
         upto: after,
         changes: Vec::new(),
         current: None,
-    };
-    let Some(entries) = applied(view, after, view.applied.index) else {
-        if let Some(configuration) = space::configuration(replica.tree()) {
-            scanned.upto = replica.applied().index;
-            scanned.current = Some((configuration, replica.version()));
-        }
-        return scanned;
     };
     for entry in entries {
         scanned.upto = scanned.upto.next();

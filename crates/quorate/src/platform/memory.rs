@@ -4,7 +4,14 @@ use std::{fs, path::Path};
 
 use rustix::process::{Resource, getrlimit};
 
-pub(super) fn available() -> Option<u64> {
+/// Returns the resident bytes of this process that the kernel cannot evict, unlike its code.
+pub(crate) fn resident_memory() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    kibibytes(&status, "RssAnon:")
+}
+
+/// Returns the bytes of memory that this process may use.
+pub fn memory_limit() -> Option<u64> {
     let read = |path: &Path| fs::read_to_string(path).ok();
     let limits = [Resource::As, Resource::Data].map(|it| getrlimit(it).current);
     let all = limits.into_iter().chain([physical(read), cgroup(read)]);
@@ -12,8 +19,12 @@ pub(super) fn available() -> Option<u64> {
 }
 
 fn physical(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let text = read(Path::new("/proc/meminfo"))?;
-    let line = text.lines().find_map(|it| it.strip_prefix("MemTotal:"))?;
+    kibibytes(&read(Path::new("/proc/meminfo"))?, "MemTotal:")
+}
+
+/// Returns the bytes of a field that is given in KiB.
+fn kibibytes(text: &str, field: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(field))?;
     let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
     kibibytes.checked_mul(1024)
 }
