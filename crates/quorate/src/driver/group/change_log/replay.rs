@@ -520,7 +520,7 @@ mod tests {
     /// Returns the readers that are collected, each named by its delay, and the time in all.
     async fn collected(millis: &[u64], patience: Duration) -> (Vec<u64>, u128) {
         let reader = |&millis: &u64| async move {
-            tokio::time::sleep(Duration::from_millis(millis)).await;
+            sleep(Duration::from_millis(millis)).await;
             Some(millis)
         };
         let (mut stalled, mut ready) = (millis.iter().map(reader).collect(), Vec::new());
