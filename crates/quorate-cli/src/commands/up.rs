@@ -196,8 +196,6 @@ fn prepare(
 }
 
 fn open_audit_log(path: &Path) -> Result<Audit, Failure> {
-    // The audit log reports its failures through `tracing`.
-    output::log::subscribe();
     Audit::open(path).map_err(|error| {
         Failure::new(
             Code::Failed,

@@ -222,3 +222,22 @@ fn small_requests_with_large_results_or_many_elements_stay_within_the_memory() {
     }
     assert!(peak_rss(&peer) < 128);
 }
+
+#[test]
+fn damage_to_entries_that_have_left_the_memory_is_logged() {
+    let world = World::new();
+    let directory = world.path("data");
+    let peer = world.up(&[
+        "--bootstrap=alone",
+        "--data-dir",
+        directory.to_str().unwrap(),
+    ]);
+    peer.wait_ready();
+    let first = Request::put("/v1/kv/first", "1").send(peer.http).unwrap();
+    for _ in 0..24 {
+        succeed(&Request::put("/v1/kv/large", "A".repeat(LARGE)), &peer);
+    }
+    fs::write(directory.join("log/log-0000000001"), "damage").unwrap();
+    let _watch = Request::get(format!("/v1/watch?from={}", first.cursor())).open(peer.http);
+    peer.wait_line(|line| line.contains("cannot read old log entries"));
+}

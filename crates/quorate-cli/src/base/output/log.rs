@@ -117,7 +117,7 @@ pub(crate) fn configure(options: LogOptions) {
     let (ours, others) = match options.log_level {
         Level::Debug => (tracing::Level::DEBUG, tracing::Level::WARN),
         Level::Trace => (tracing::Level::TRACE, tracing::Level::DEBUG),
-        _ => return,
+        _ => return subscribe(),
     };
     let targets = Targets::new().with_targets([("quorate", ours), ("iroh", ours)]);
     TRACED.get_or_init(|| targets.with_default(others));
