@@ -40,6 +40,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::Poll,
+    time::Duration,
 };
 
 use quorate_core::{
@@ -223,6 +224,7 @@ impl Driver {
     pub(crate) async fn run(mut self) {
         let mut timer = Timer::new();
         discovery::watch_endpoint(&self.transport, &self.shared);
+        let mut delay = Duration::ZERO;
         let stopped = loop {
             let began = Instant::now();
             if let Some(bytes) = self.log.take_free_space() {
@@ -231,7 +233,7 @@ impl Driver {
                 self.peer
                     .handle(now, PeerInput::FreeSpace { bytes }, &mut self.output);
             }
-            if let Some(done) = self.turn() {
+            if let Some(done) = self.turn(std::mem::take(&mut delay)) {
                 break Some(done);
             }
             if self.over {
@@ -245,7 +247,11 @@ impl Driver {
                 until.await.unwrap_or_default();
             }
             // Other tasks of this thread have waited as long as the turn took.
-            if !self.is_idle() || began.elapsed() >= LONG_TURN {
+            if !self.is_idle() {
+                let yielded = Instant::now();
+                tokio::task::yield_now().await;
+                delay = yielded.elapsed();
+            } else if began.elapsed() >= LONG_TURN {
                 tokio::task::yield_now().await;
             }
             if self.is_idle() && !self.log.has_new_free_space() {

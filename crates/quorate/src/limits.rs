@@ -107,6 +107,9 @@ pub const TURN_ROUNDS: usize = 16;
 /// relative to a task switch.
 pub const TURN_STATE: Duration = Duration::from_millis(2);
 
+/// The most time that a turn gains because other tasks have delayed it.
+pub(crate) const TURN_EXTENSION: Duration = Duration::from_millis(25);
+
 /// The duration of a turn after which the driver yields: long relative to a task switch, and short
 /// relative to a network round trip.
 pub const LONG_TURN: Duration = Duration::from_micros(200);
@@ -316,9 +319,9 @@ pub const CHECKPOINT_RESULTS: usize = 64;
 /// restart replays, and half of the log's size on disk.
 pub const CHECKPOINT_BYTES: u64 = 32 << 20;
 
-/// The use of the memory above which the pressure is high, and critical. The rest is for the code,
-/// the kernel's buffers, and what is allocated until forks are freed.
-pub(crate) const PRESSURE_PERCENT: [u64; 2] = [70, 80];
+/// The use of the memory above which the pressure is high, critical and extreme. The rest is for
+/// the code, the kernel's buffers, and what is allocated until forks are freed.
+pub(crate) const PRESSURE_PERCENT: [u64; 3] = [70, 80, 87];
 
 /// The time after which all memory that can be given up is free.
 pub(crate) const LASTING_PRESSURE: Duration = Duration::from_secs(10);

@@ -108,7 +108,7 @@ impl Budget {
         match self.memory.pressure() {
             Pressure::Normal => false,
             Pressure::High => self.used() >= self.limit / 4,
-            Pressure::Critical => true,
+            Pressure::Critical | Pressure::Extreme => true,
         }
     }
 

@@ -344,7 +344,7 @@ impl<S> Table<S> {
         self.entries.retain(|entry| !entry.is_expired());
         let may_go = |entry: &Entry<S>| match entry.holder {
             Holder::Listings(_) => pressure >= Pressure::High,
-            Holder::Export(_) => pressure == Pressure::Critical,
+            Holder::Export(_) => pressure >= Pressure::Critical,
         };
         // Neighbouring snapshots share most of their memory, so dropping one would free little.
         let candidates = self.entries.iter().filter(|entry| may_go(entry)).count();

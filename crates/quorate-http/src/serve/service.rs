@@ -110,7 +110,7 @@ impl Service {
         let limit = self.capacity().connections;
         let permit = Arc::clone(&self.connections).try_acquire_owned();
         let permit = permit.map_err(|_| ApiError::at_limit(limit, "open HTTP connections"))?;
-        let is_short = |peer: &Arc<LocalPeer>| peer.memory().pressure() == Pressure::Critical;
+        let is_short = |peer: &Arc<LocalPeer>| peer.memory().pressure() >= Pressure::Critical;
         if self.connections.available_permits() < limit / 4 * 3
             && self.peer.as_ref().is_some_and(is_short)
         {

@@ -42,8 +42,10 @@ pub enum Pressure {
     Normal,
     /// Work that is cheap to repeat gives up its memory.
     High,
-    /// All work that can be repeated gives up its memory.
+    /// All work for clients that can be repeated gives up its memory, and large writes wait.
     Critical,
+    /// The snapshots for other peers go too. They go last, so that clients cannot starve a joiner.
+    Extreme,
 }
 
 #[derive(Debug, Default)]
@@ -52,8 +54,8 @@ struct Gauge {
     reported: Pressure,
     /// The time until which `pressure` is taken to hold.
     expires: Option<Instant>,
-    /// The thresholds of high and of critical pressure.
-    thresholds: [Threshold; 2],
+    /// The thresholds of high, critical and extreme pressure.
+    thresholds: [Threshold; 3],
     warned: Option<Instant>,
 }
 
@@ -92,7 +94,8 @@ impl Memory {
         (!env::is_simulated()).then(resident_memory).flatten()
     }
 
-    /// Returns the pressure for the operator, which ignores that the thresholds may have moved.
+    /// Returns the pressure for the operator, which ignores that the thresholds may have moved,
+    /// and is at most critical.
     pub fn reported_pressure(&self) -> Pressure {
         self.gauge(Instant::now()).reported
     }
@@ -135,9 +138,10 @@ impl Gauge {
         let raised = used + (limit.saturating_sub(used) / 3).max(limit / 32);
         self.pressure = Pressure::Normal;
         self.reported = Pressure::Normal;
-        for (level, pressure) in [Pressure::High, Pressure::Critical].into_iter().enumerate() {
+        let levels = [Pressure::High, Pressure::Critical, Pressure::Extreme];
+        for (level, pressure) in levels.into_iter().enumerate() {
             if used > least[level] {
-                self.reported = pressure;
+                self.reported = pressure.min(Pressure::Critical);
             }
             let threshold = &mut self.thresholds[level];
             let has_lasted = |since| now - since >= LASTING_PRESSURE;
@@ -200,7 +204,7 @@ mod tests {
     #[test]
     fn memory_that_cannot_be_freed_causes_no_lasting_pressure() {
         let found = pressures([(0, 850), (10, 850), (11, 910), (12, 400), (13, 710)]);
-        assert_eq!(found, [Critical, Normal, Critical, Normal, High]);
-        assert_eq!(pressures([(0, 2_000), (10, 2_000)]), [Critical, Normal]);
+        assert_eq!(found, [Critical, Normal, Extreme, Normal, High]);
+        assert_eq!(pressures([(0, 2_000), (10, 2_000)]), [Extreme, Normal]);
     }
 }

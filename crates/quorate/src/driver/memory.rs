@@ -18,7 +18,7 @@ impl Driver {
         });
         if now.time >= self.next_memory_check {
             self.next_memory_check = now.time.after(self.shared.memory.next_check());
-            if self.shared.memory.pressure() == Pressure::Critical {
+            if self.shared.memory.pressure() == Pressure::Extreme {
                 let providers = self.hosts.keys().filter(|group| {
                     self.peer
                         .view(**group)

@@ -1,6 +1,9 @@
 //! One turn of the driver: it passes inputs to the core and executes the effects, in rounds.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use chrono::{DateTime, Utc};
 use quorate_core::{
@@ -28,7 +31,7 @@ use super::{
 };
 use crate::{
     base::clock::Clock,
-    limits::{TURN_ROUNDS, TURN_STATE},
+    limits::{LONG_TURN, TURN_EXTENSION, TURN_ROUNDS, TURN_STATE},
     mailbox::{
         call::CallError,
         group_shared::{GroupShared, Safeguards},
@@ -41,7 +44,9 @@ use crate::{
 
 impl Driver {
     /// Runs one turn. Returns the reply channel of a request to stop, if one has arrived.
-    pub(super) fn turn(&mut self) -> Option<oneshot::Sender<()>> {
+    ///
+    /// `delay` is the time for which the last turn's unfinished work has waited for other tasks.
+    pub(super) fn turn(&mut self, delay: Duration) -> Option<oneshot::Sender<()>> {
         let now = self.shared.clock.now();
         self.now = now;
         self.note_turn();
@@ -66,6 +71,9 @@ impl Driver {
                 break;
             }
         }
+        if delay > TURN_STATE {
+            self.extend_turn(delay.min(TURN_EXTENSION));
+        }
         if self.propose_ticks() {
             self.settle(self.now);
         }
@@ -75,6 +83,24 @@ impl Driver {
         self.show();
         self.answer_member_requests();
         stop
+    }
+
+    /// Runs further slices of long work for up to `time`.
+    ///
+    /// Requests that saturate the thread leave few turns. With one slice in each, a joiner would
+    /// wait many seconds for a digest, and a dropped snapshot would keep its memory as long.
+    fn extend_turn(&mut self, time: Duration) {
+        let until = Instant::now() + time;
+        // The clock of a simulated host stands still during a turn, so the slices are counted too.
+        for _ in 0..time.as_micros() / LONG_TURN.as_micros() {
+            self.hosts.retain_active(|_, host| {
+                host.begin_turn();
+                true
+            });
+            if !self.round(until) || Instant::now() >= until {
+                break;
+            }
+        }
     }
 
     /// Takes the result of background work.

@@ -22,7 +22,7 @@ pub(super) fn memory_body(peer: &LocalPeer, usage: Usage) -> MemoryBody {
     let pressure = match memory.reported_pressure() {
         Pressure::Normal => "normal",
         Pressure::High => "high",
-        Pressure::Critical => "critical",
+        Pressure::Critical | Pressure::Extreme => "critical",
     };
     MemoryBody {
         limit_bytes: memory.limit(),

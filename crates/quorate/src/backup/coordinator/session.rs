@@ -214,7 +214,7 @@ impl Session {
                     free(state.boundary.replace((forked, now)));
                 }
             }
-            if self.context.shared.memory.pressure() == Pressure::Critical {
+            if self.context.shared.memory.pressure() >= Pressure::Critical {
                 // The log is stored without this fork, and a required snapshot takes a new one.
                 free(state.boundary.take());
             }

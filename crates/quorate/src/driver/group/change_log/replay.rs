@@ -162,7 +162,7 @@ impl ReplayContext {
     }
 
     fn lacks_memory(&self) -> bool {
-        self.shared.memory.pressure() == Pressure::Critical
+        self.shared.memory.pressure() >= Pressure::Critical
     }
 
     fn slots_per_replay(&self) -> u32 {
