@@ -68,6 +68,9 @@ pub(crate) const LISTEN_BACKLOG: u32 = 16_384;
 /// fsync, and few enough that the driver waits for milliseconds.
 pub(crate) const RUNNABLE_CONNECTIONS: usize = 128;
 
+/// The time that the connections in that queue may need together. Small requests stay below it.
+pub(crate) const RUN_QUEUE_TIME: Duration = Duration::from_millis(8);
+
 /// TLS handshakes in that queue. With an RSA key, each takes a millisecond or more.
 pub(crate) const RUNNABLE_HANDSHAKES: usize = 4;
 

@@ -4,6 +4,9 @@
 //! the death of a peer as many new connections. The group's driver and its links would wait for all
 //! of them, which takes longer than an election timeout. A connection's wake-up therefore needs one
 //! of a few places per worker thread, and waits here while all are taken.
+//!
+//! Large requests take milliseconds each. There are fewer places then, because a joiner's transfer
+//! gets only one step for each pass through the run queue.
 
 use std::{
     collections::VecDeque,
@@ -15,9 +18,15 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll, Wake, Waker},
+    time::Duration,
 };
 
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::Instant};
+
+use crate::base::limits::RUN_QUEUE_TIME;
+
+/// The number of recent polls that make up the mean time.
+const SAMPLES: u32 = 256;
 
 /// The places of one server. Each worker thread adds a shard, so that no lock is shared by all.
 #[derive(Debug)]
@@ -28,9 +37,16 @@ pub(crate) struct RunQueue {
 
 #[derive(Debug)]
 struct Shard {
-    /// The places that are not taken.
-    free: usize,
+    places: usize,
+    taken: usize,
+    mean_poll_time: Duration,
     waiting: VecDeque<Arc<Task>>,
+}
+
+impl Shard {
+    fn has_room(&self) -> bool {
+        self.taken < self.places && self.mean_poll_time * (self.taken as u32) < RUN_QUEUE_TIME
+    }
 }
 
 #[derive(Debug)]
@@ -53,8 +69,12 @@ impl RunQueue {
     pub(crate) fn new(places: usize) -> Self {
         let workers = Handle::try_current().map_or(1, |it| it.metrics().num_workers());
         let shard = |_| {
-            let (free, waiting) = (places, VecDeque::new());
-            Arc::new(Mutex::new(Shard { free, waiting }))
+            Arc::new(Mutex::new(Shard {
+                places,
+                taken: 0,
+                mean_poll_time: Duration::ZERO,
+                waiting: VecDeque::new(),
+            }))
         };
         Self {
             shards: (0..workers).map(shard).collect(),
@@ -88,7 +108,13 @@ impl RunQueue {
                 }
                 task.is_woken.swap(false, Ordering::AcqRel);
                 pass_on(task.shard());
-                future.as_mut().poll(&mut Context::from_waker(&waker))
+                let began = Instant::now();
+                let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+                let mut shard = task.shard();
+                shard.mean_poll_time =
+                    (shard.mean_poll_time * (SAMPLES - 1) + began.elapsed()) / SAMPLES;
+                admit_next(shard);
+                polled
             })
             .await
         }
@@ -101,7 +127,8 @@ impl Task {
     }
 
     /// Gives the task a place. The lock keeps the task from ending meanwhile.
-    fn schedule(&self, shard: MutexGuard<'_, Shard>) {
+    fn schedule(&self, mut shard: MutexGuard<'_, Shard>) {
+        shard.taken += 1;
         self.has_place.store(true, Ordering::Release);
         drop(shard);
         self.waker.wake_by_ref();
@@ -121,10 +148,9 @@ impl Wake for Task {
         if self.has_ended.load(Ordering::Relaxed) {
             return;
         }
-        if shard.free == 0 {
+        if !shard.has_room() {
             return shard.waiting.push_back(Arc::clone(self));
         }
-        shard.free -= 1;
         self.schedule(shard);
     }
 }
@@ -140,14 +166,21 @@ impl Drop for Running {
     }
 }
 
-/// Gives a place to the task that has waited longest, or frees it.
+/// Frees a place.
 fn pass_on(mut shard: MutexGuard<'_, Shard>) {
-    while let Some(next) = shard.waiting.pop_front() {
+    shard.taken -= 1;
+    admit_next(shard);
+}
+
+/// Gives a place to the task that has waited longest, if there is room.
+fn admit_next(mut shard: MutexGuard<'_, Shard>) {
+    while shard.has_room()
+        && let Some(next) = shard.waiting.pop_front()
+    {
         if !next.has_ended.load(Ordering::Relaxed) {
             return next.schedule(shard);
         }
     }
-    shard.free += 1;
 }
 
 #[cfg(test)]
@@ -161,8 +194,16 @@ mod tests {
 
     const PLACES: usize = 128;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn another_task_runs_long_before_all_woken_connections_have() {
+        assert_eq!(
+            connections_before_another_task(Duration::ZERO).await,
+            PLACES
+        );
+        assert_eq!(connections_before_another_task(RUN_QUEUE_TIME / 4).await, 4);
+    }
+
+    async fn connections_before_another_task(mean_poll_time: Duration) -> usize {
         let (queue, start) = (RunQueue::new(PLACES), watch::Sender::new(false));
         let (parked, done) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
         let mut connections = JoinSet::new();
@@ -175,10 +216,11 @@ mod tests {
             }));
         }
         drop(parked.acquire_many(10_000).await);
+        queue.shards[0].lock().unwrap().mean_poll_time = mean_poll_time;
         start.send_replace(true);
         let driver = tokio::spawn(async move { done.load(Ordering::Relaxed) });
-        assert_eq!(driver.await.unwrap(), PLACES);
         assert_eq!(connections.join_all().await.len(), 10_000);
+        driver.await.unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -199,7 +241,7 @@ mod tests {
         while connections.join_next().await.is_some() {}
         for shard in &queue.shards {
             let shard = shard.lock().unwrap();
-            assert_eq!((shard.free, shard.waiting.len()), (PLACES, 0));
+            assert_eq!((shard.taken, shard.waiting.len()), (0, 0));
         }
     }
 }
