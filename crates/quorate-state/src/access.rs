@@ -90,6 +90,12 @@ pub enum Grant {
     Admin,
     /// Reading a peer's metrics. Any token may read its status.
     Monitor,
+    /// Calling the procedures whose names start with a prefix. A procedure itself may read and
+    /// write everything.
+    Call {
+        /// The prefix.
+        prefix: String,
+    },
 }
 
 /// A stored token, without its text.

@@ -15,6 +15,7 @@
 //! | The number was applied, and its outcome is stored. | repeated: the first cursor and outcome |
 //! | The number was applied, but its outcome is not stored. | dropped |
 //! | The number is too far above the lowest open one, or the table is full. | full |
+//! | The command is a procedure's call whose reads have changed. | a conflict; nothing is stored |
 //! | Otherwise | applied; the number and the outcome are stored |
 //!
 //! *Open numbers.* Each command carries the lowest number that its client may still retry. That
@@ -137,6 +138,15 @@ pub(crate) struct Admitted {
     closed: u64,
 }
 
+impl Admitted {
+    /// Records that `client` was active, and keeps the command's number free for another command.
+    pub(crate) fn leave_unused(self, table: &mut WriteBehind, client: Index) {
+        owners::count_numbers(table.machines_mut(), client, 0, self.closed);
+        table.set_record(client, self.record);
+        table.set_totals(self.totals);
+    }
+}
+
 impl ClientLimits {
     /// Registers the client of the entry at `cursor`.
     pub(crate) fn register(
@@ -225,16 +235,15 @@ impl ClientLimits {
                 (far || !room).then_some(Applied::Full)
             }
         };
+        let admitted = Admitted {
+            totals,
+            record,
+            closed,
+        };
         match refused {
-            None => Admission::Apply(Admitted {
-                totals,
-                record,
-                closed,
-            }),
+            None => Admission::Apply(admitted),
             Some(refused) => {
-                owners::count_numbers(table.machines_mut(), name.client, 0, closed);
-                table.set_record(name.client, record);
-                table.set_totals(totals);
+                admitted.leave_unused(table, name.client);
                 Admission::Refused(refused)
             }
         }

@@ -13,7 +13,10 @@
 //! a map key in one item instead of two (see `map.rs`), delays jobs, records which collections
 //! hold JSON, and applies the writes of outboxes. Version 4 checks a command's guard (see
 //! `unstable/guard.rs`), records the tokens that own clients and leases, and retires devices.
+//! Version 5 commits the calls of procedures (see `call.rs`).
 
+#[doc(hidden)]
+pub mod call;
 mod cell;
 mod command;
 mod condition;
@@ -47,8 +50,8 @@ pub use cell::{CellView, CounterView, OnceView};
 pub use command::{Command, Outcome, OutcomeError, Raw, Refusal};
 pub use condition::{Compare, Condition, Test};
 pub use event::{Cause, Event, collection_of, concerns, event, is_note};
-pub(crate) use key::encode_lookup_after;
 pub use key::{Key, KeyReader, KeyWriter, Lookup, decode_key, encode_key, encode_lookup};
+pub(crate) use key::{encode_first_after, encode_lookup_after};
 pub use list::ListView;
 pub use map::MapView;
 pub use op::{
@@ -138,7 +141,7 @@ impl Machine for Collections {
     }
 
     fn versions(&self) -> RangeInclusive<u32> {
-        1..=crate::guard::VERSION
+        1..=call::VERSION
     }
 
     fn is_exempt_from_quota(&self, command: &[u8]) -> bool {

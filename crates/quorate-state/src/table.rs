@@ -11,6 +11,8 @@
 //! A row does not decode if the table's types changed after it was written. The `try_` methods
 //! return an error for such a row and leave it in place, on every peer alike.
 
+mod scan;
+
 use std::{cell::OnceCell, fmt, marker::PhantomData};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -48,6 +50,36 @@ pub struct Table<K, V> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
+/// Declares a machine's [`Table`]s, and fails to compile if two of them have one number.
+///
+/// ```
+/// # use quorate_state::{Table, tables};
+/// tables! {
+///     const BALANCES: Table<String, i64> = 1;
+///     pub const BY_BALANCE: Table<(i64, String), ()> = 2;
+/// }
+/// ```
+///
+/// ```compile_fail,E0081
+/// # use quorate_state::{Table, tables};
+/// tables! {
+///     const BALANCES: Table<String, i64> = 1;
+///     const LIMITS: Table<String, i64> = 1;
+/// }
+/// ```
+#[macro_export]
+macro_rules! tables {
+    ($($(#[$attribute:meta])* $visibility:vis const $name:ident: $table:ty = $number:expr;)+) => {
+        $($(#[$attribute])* $visibility const $name: $table = $crate::Table::new($number);)+
+        // The compiler's error for equal discriminants points at both tables.
+        const _: () = {
+            #[allow(dead_code, non_camel_case_types, clippy::upper_case_acronyms)]
+            #[repr(u8)]
+            enum TableNumbers { $($name = $number),+ }
+        };
+    };
+}
+
 /// An item cannot be stored or read. Every peer gets the same error, and nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
@@ -75,6 +107,7 @@ pub enum ItemError {
 
 impl<K, V> Table<K, V> {
     /// Declares the table with this number, which must be unique within the machine.
+    /// [`tables!`](crate::tables) checks that.
     pub const fn new(number: u8) -> Self {
         Self {
             number,

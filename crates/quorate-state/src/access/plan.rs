@@ -389,7 +389,7 @@ fn validate(token: &Token) -> Result<(), &'static str> {
         Grant::Read { collection, prefix } | Grant::Write { collection, prefix } => {
             !collection.is_empty() && collection.len() + prefix.len() <= limits::GRANT_BYTES
         }
-        Grant::Lock { prefix } => prefix.len() <= limits::GRANT_BYTES,
+        Grant::Lock { prefix } | Grant::Call { prefix } => prefix.len() <= limits::GRANT_BYTES,
         Grant::Admin | Grant::Monitor => true,
     };
     if !name.starts_with(|it: char| it.is_ascii_alphanumeric())

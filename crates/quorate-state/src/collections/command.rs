@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{Condition, Kind, Op, OpOutcome, lease::LeaseRefusal, outbox};
+use super::{Condition, Kind, Op, OpOutcome, call, lease::LeaseRefusal, outbox};
 use crate::{
     guard::{Guard, split_echo},
     limits,
@@ -46,6 +46,9 @@ pub enum Command<'a> {
     /// later. The outcome is their count. The variant has no stable API.
     #[doc(hidden)]
     RetireDevices(Raw<'a>, u64),
+    /// An attempt of a procedure's call. The variant has no stable API.
+    #[doc(hidden)]
+    Call(call::Commit<'a>),
 }
 
 /// The result of a command.
@@ -69,6 +72,12 @@ pub enum Outcome<'a> {
     /// The outcome of a write of a device's outbox. The variant has no stable API.
     #[doc(hidden)]
     Outbox(outbox::Reply<'a>),
+    /// The final outcome of a call. The variant has no stable API.
+    #[doc(hidden)]
+    Call(#[serde(borrow)] call::CallResult<'a>),
+    /// The read of a call at this position has changed. The variant has no stable API.
+    #[doc(hidden)]
+    Conflict(u32),
 }
 
 /// Why a command changed nothing.
@@ -203,6 +212,7 @@ impl<'a> Command<'a> {
         }
         let conditions = match &command {
             Self::Transaction { conditions, .. } => conditions.len(),
+            Self::Call(commit) => commit.conditions.len(),
             _ => 0,
         };
         if command.ops().count().max(conditions) > limits::TRANSACTION {
@@ -222,6 +232,7 @@ impl<'a> Command<'a> {
             Self::Transaction {
                 then, otherwise, ..
             } => (then, otherwise),
+            Self::Call(commit) => (&commit.ops, &[]),
             Self::Outbox(_) | Self::RetireDevices(..) => (&[], &[]),
         };
         first.iter().chain(second)
@@ -241,6 +252,8 @@ impl<'a> Command<'a> {
         let least = match self {
             Self::One(_) | Self::All(_) => 1,
             Self::Transaction { .. } => 2,
+            Self::Outbox(step) if step.is_call() => call::VERSION,
+            Self::Call(_) => call::VERSION,
             Self::Outbox(_) => 3,
             Self::RetireDevices(..) => devices::VERSION,
         };

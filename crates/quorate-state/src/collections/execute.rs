@@ -51,11 +51,22 @@ pub(super) fn command(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Resul
         }
         Command::Outbox(step) => super::outbox::apply(cx, step),
         Command::RetireDevices(hashes, before) => devices::retire(cx, hashes.0, *before),
+        Command::Call(commit) => super::call::apply(cx, commit),
     }
 }
 
+/// Runs `ops` atomically, and discards their outcomes.
+pub(super) fn without_outcomes(cx: &mut ApplyContext<'_>, ops: &[Op<'_>]) -> Result<(), Refusal> {
+    let mut out = Outcomes {
+        encoded: None,
+        room: Some(limits::OUTCOME),
+        mismatch: false,
+    };
+    cx.atomic(|cx| ops.iter().try_for_each(|op| apply(cx, op, &mut out)))
+}
+
 /// Returns the position of the first condition that does not hold.
-fn first_failed(
+pub(super) fn first_failed(
     cx: &ApplyContext<'_>,
     mut conditions: &[Condition<'_>],
 ) -> Result<Option<u32>, Refusal> {

@@ -10,6 +10,7 @@
 //! floats, whose equal values can have different bytes. For values, see [`crate::value`].
 
 use bytes::Bytes;
+use quorate_core::PeerId;
 
 /// A type whose values can be keys.
 ///
@@ -87,6 +88,17 @@ pub(crate) fn encode_lookup_after<K>(before: Vec<u8>, key: &(impl Lookup<K> + ?S
         open: false,
     };
     key.write(&mut out);
+    out.bytes
+}
+
+/// Returns `before` and the start of the encodings of all keys whose first field is `first`.
+pub(crate) fn encode_first_after<K>(before: Vec<u8>, first: &(impl Lookup<K> + ?Sized)) -> Vec<u8> {
+    let mut out = KeyWriter {
+        bytes: before,
+        open: false,
+    };
+    first.write(&mut out);
+    out.close();
     out.bytes
 }
 
@@ -232,6 +244,16 @@ impl<const N: usize> Key for [u8; N] {
 
     fn decode(from: &mut KeyReader<'_>) -> Option<Self> {
         from.take_fixed()
+    }
+}
+
+impl Key for PeerId {
+    fn encode(&self, out: &mut KeyWriter) {
+        self.0.encode(out);
+    }
+
+    fn decode(from: &mut KeyReader<'_>) -> Option<Self> {
+        Key::decode(from).map(Self)
     }
 }
 

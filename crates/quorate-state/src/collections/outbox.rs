@@ -30,7 +30,7 @@ use quorate_core::Cursor;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, MapOp, MapOutcome, OnceOp, Op, OpOutcome, Outcome, Raw, Refusal,
+    Command, MapOp, MapOutcome, OnceOp, Op, OpOutcome, Outcome, Raw, Refusal, call,
     command::{append, to_vec},
     execute, quota,
 };
@@ -87,6 +87,8 @@ pub enum Action<'a> {
     Run(#[serde(borrow)] Raw<'a>),
     /// Records a refusal with this reason, and changes nothing else.
     Skip(Raw<'a>),
+    /// Runs this encoded [`Command::Call`]. A conflict leaves the write's number unused.
+    Call(Raw<'a>),
 }
 
 /// The result of a [`Step`].
@@ -145,14 +147,22 @@ impl<'a> Step<'a> {
     pub(super) fn command(&self) -> Option<Command<'a>> {
         match self.write {
             Some((_, Action::Run(bytes))) => decode(bytes.0).ok(),
+            Some((_, Action::Call(bytes))) => decode_call(bytes.0).ok(),
             _ => None,
         }
+    }
+
+    pub(super) fn is_call(&self) -> bool {
+        matches!(self.write, Some((_, Action::Call(_))))
     }
 
     /// A record stays, and any token can cause a skip with a long reason, so neither is exempt. A
     /// withdrawal is, because the removals that make room may wait after that write.
     pub(super) fn is_exempt_from_quota(&self) -> bool {
-        let removes = |it: Command<'_>| it.ops().all(quota::is_exempt);
+        let removes = |command: Command<'_>| {
+            let stores_only_a_result = self.is_call() && command.ops().next().is_none();
+            !stores_only_a_result && command.ops().all(quota::is_exempt)
+        };
         self.write.is_none_or(|(_, action)| {
             self.after.sequence > 0 && (action == WITHDRAWN || self.command().is_some_and(removes))
         })
@@ -167,6 +177,13 @@ pub fn decode(bytes: &[u8]) -> Result<Command<'_>, Refusal> {
     match has_lease || matches!(command, Command::Outbox(_)) {
         true => Err(Refusal::Unsupported),
         false => Ok(command),
+    }
+}
+
+fn decode_call(bytes: &[u8]) -> Result<Command<'_>, Refusal> {
+    match Command::decode_as(bytes, call::VERSION)? {
+        command @ Command::Call(_) => Ok(command),
+        _ => Err(Refusal::Malformed),
     }
 }
 
@@ -258,6 +275,15 @@ pub(super) fn apply(cx: &mut ApplyContext<'_>, step: &Step<'_>) -> Result<Bytes,
     let (verdict, detail) = match action {
         Action::Run(command) => run(cx, command.0),
         Action::Skip(reason) => (Verdict::Skipped, Bytes::copy_from_slice(reason.0)),
+        Action::Call(command) => {
+            let result = decode_call(command.0).and_then(|call| execute::command(cx, &call));
+            let outcome = result.unwrap_or_else(|refusal| Outcome::Refused(refusal).encode());
+            match Outcome::decode(&outcome) {
+                Ok(Outcome::Conflict(_)) => return Ok(outcome),
+                Ok(Outcome::Call(Ok(_))) => (Verdict::Applied, outcome),
+                _ => (Verdict::Refused, outcome),
+            }
+        }
     };
     let receipt = Receipt {
         chain,

@@ -9,7 +9,7 @@ use super::Replica;
 use crate::{
     access,
     clients::{self, Admission},
-    collections::{Outcome, Refusal},
+    collections::{Outcome, Refusal, call},
     guard::{self, Caller, ClientCommand, Guard},
     machine::ApplyContext,
 };
@@ -53,6 +53,10 @@ impl Replica {
                 let (guard, command) = self.split(&named.bytes);
                 // Every peer stores this outcome, so every peer must compute it.
                 let mut outcome = self.run(cursor, (guard, command), true);
+                if !self.is_custom && call::conflict(&outcome).is_some() {
+                    admitted.leave_unused(&mut self.state, name.client);
+                    return Applied::Outcome(outcome);
+                }
                 if !self.planted.has_bug(Bug::FingerprintNotEchoed) {
                     outcome = guard.echo(outcome);
                 }

@@ -26,11 +26,11 @@ const FIXTURE: (&str, &str) = (
     "c7270c1db32954127278e5968b92659c7fef808ee07b0d5e570220d97d91740d",
 );
 
-struct Group(Replica);
+pub(crate) struct Group(pub(crate) Replica);
 
 impl Group {
     /// Starts a group at `version`, with the tokens 1 and 2 and room for 16 clients and numbers.
-    fn new(version: u32) -> Self {
+    pub(crate) fn new(version: u32) -> Self {
         let limits = ClientLimits {
             clients: 16,
             numbers: 16,
@@ -47,7 +47,7 @@ impl Group {
         group
     }
 
-    fn apply(&mut self, body: Body) -> Applied {
+    pub(crate) fn apply(&mut self, body: Body) -> Applied {
         let term = Term(1);
         let done = self.0.execute(StateOp::Apply {
             first: Cursor::new(term, self.0.applied().index.next()),
@@ -60,7 +60,7 @@ impl Group {
         outcomes.remove(0)
     }
 
-    fn send(&mut self, Command { client, bytes }: Command) -> Applied {
+    pub(crate) fn send(&mut self, Command { client, bytes }: Command) -> Applied {
         let at = Wall(0);
         self.apply(Body::Named(Box::new(SessionCommand { client, at, bytes })))
     }
@@ -72,7 +72,7 @@ impl Group {
         self.send(edit.unwrap().unwrap());
     }
 
-    fn register(&mut self, token: u8) -> Option<Index> {
+    pub(crate) fn register(&mut self, token: u8) -> Option<Index> {
         let applied = self.send(ClientCommand::Register([token; 16]).encode());
         (applied == Applied::Registered).then_some(self.0.applied().index)
     }
