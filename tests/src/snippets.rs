@@ -59,3 +59,8 @@ pub struct Streams;
 #[doc = include_str!("../../book/src/functions.md")]
 #[derive(Debug)]
 pub struct Functions;
+
+/// Procedures.
+#[doc = include_str!("../../book/src/procedures.md")]
+#[derive(Debug)]
+pub struct Procedures;

@@ -1,5 +1,6 @@
 // The client and its options.
 
+import { segment } from "./bytes.js";
 import {
   CellHandle,
   CounterHandle,
@@ -11,9 +12,9 @@ import {
   SetHandle,
 } from "./collections.js";
 import { invalid } from "./error.js";
-import { parseAddress } from "./http.js";
+import { json, parseAddress } from "./http.js";
 import { type Fields, listAll } from "./items.js";
-import type { Integer, Json } from "./json.js";
+import { type Integer, type Json, stringify } from "./json.js";
 import { Kv } from "./kv.js";
 import { KeepAlive, Lease } from "./lease.js";
 import { ADDRESSES, CALL_TIME, TTL } from "./limits.js";
@@ -114,6 +115,22 @@ export class Client {
   async transaction(steps: Transaction, options: CallOptions = {}): Promise<TransactionResult> {
     check(options, "signal");
     return commit(this.#session, steps, options.signal);
+  }
+
+  /**
+   * Calls a procedure of the group's program at most once, and returns its result. If the procedure
+   * refuses the call, the error's `code` is `refused`.
+   */
+  async callProcedure<R = Json>(
+    name: string,
+    args: unknown = null,
+    options: CallOptions = {},
+  ): Promise<R> {
+    check(options, "signal");
+    const path = `/v1/procedures/${segment(name, "the procedure's name")}`;
+    const body = `{"arguments":${stringify(args, "arguments")}}`;
+    const call = { method: "POST", path, body, signal: options.signal } as const;
+    return this.#session.write(call, (reply) => json<{ result: R }>(reply, "result").result);
   }
 
   /** Creates a lease that renews itself until it is released. */

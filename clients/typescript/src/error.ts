@@ -80,3 +80,6 @@ function kindOf(status: number, code?: string): ErrorKind {
   const isTemporary = [408, 429, 502, 503, 504].includes(status) || code === "superseded";
   return isTemporary ? "unavailable" : "other";
 }
+
+/** The failures that the group stores under a call's key, so no earlier attempt can apply. */
+export const DECIDED = ["refused", "invalid_arguments", "procedure_failed", "procedure_timed_out"];

@@ -1,6 +1,6 @@
 // Requests that are repeated on the best available peer, and the idempotency keys of writes.
 
-import { hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
+import { DECIDED, hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
 import {
   exchange,
   type Failure,
@@ -128,6 +128,7 @@ export class Session {
           return convert(await this.send(call, deadline, write));
         } catch (error) {
           call.signal?.throwIfAborted();
+          if (DECIDED.some((code) => hasCode(error, code))) throw error;
           const isUnusable = UNUSABLE.some((code) => hasCode(error, code));
           if (isUnusable && this.#registration === client) this.#registration = undefined;
           // Under a new key, a write that may have been applied could be applied twice.
@@ -217,6 +218,10 @@ export class Session {
     if (failure.timedOut) this.onTimeout.forEach((listener) => listener(peer, sent));
     // A peer that does not know the client may have restarted in another history.
     if (error.code === "client_expired" || is(error, "unavailable", "split_brain")) this.fail(peer);
+    // A survey prefers fast peers, and might never reach the one with the procedure.
+    if (error.code === "no_such_procedure") {
+      this.#peer = this.peers[Math.floor(Math.random() * this.peers.length)];
+    }
     throw error;
   }
 

@@ -12,6 +12,7 @@ mod locks;
 mod members;
 mod metadata;
 mod outbox;
+mod procedures;
 mod status;
 mod txn;
 mod watch;
@@ -35,8 +36,10 @@ pub use members::{
 };
 pub use metadata::MetadataBody;
 pub use outbox::{
-    DeviceBody, DevicesBody, OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite, RetiredBody,
+    DeviceBody, DevicesBody, OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite, QueuedCall,
+    RetiredBody,
 };
+pub use procedures::{CallBody, CallResult};
 pub use status::{
     CreatedBody, CursorBody, MemoryBody, PeerBody, SessionBody, SourceBody, StatusBody,
     StatusSummary, WaitingBody,

@@ -73,6 +73,8 @@ enum Command {
     Counter(client::CounterArgs),
     /// Push jobs to a work queue, or run them.
     Queue(client::QueueArgs),
+    /// Call a procedure that the group's program offers, and print its result.
+    Procedure(client::ProcedureArgs),
     /// List or retire the devices that write through an outbox.
     Device(client::DeviceArgs),
     /// Grant, renew, revoke and list leases.
@@ -176,6 +178,7 @@ fn run() -> ExitCode {
         Command::Import(args) => client::import(args),
         Command::Watch(args) => client::watch(args),
         Command::Collections(args) => client::collections(args),
+        Command::Procedure(args) => client::procedure(args),
         Command::Counter(args) => client::counter(args),
         Command::Queue(args) => client::queue(args),
         Command::Device(args) => client::device(args),

@@ -17,6 +17,7 @@ mod stored_exports;
 mod stored_guards;
 mod stored_members;
 mod stored_offline;
+mod stored_procedures;
 mod stored_progress;
 mod stored_zones;
 mod upgrade;

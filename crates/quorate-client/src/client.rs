@@ -20,6 +20,7 @@ use crate::unstable::by_key::ByKey;
 use crate::{
     error::{Error, ErrorKind},
     limits::{CALL_TIME, CALL_TIME_LEAST, ENDPOINTS},
+    procedure::DECIDED,
     unstable::{
         answer::Answer,
         call::ApiRequest,
@@ -328,10 +329,11 @@ impl Client {
         };
         let answer = self.call_with_progress(&progress, silence, send).await;
         answer.and_then(|answer| parse(&answer)).map_err(|error| {
-            match may_be_applied || error.code() == Some("answer_dropped") {
-                true => error.reported_as(ErrorKind::OutcomeUnknown, OUTCOME_UNKNOWN),
-                false => error,
+            let code = error.code().unwrap_or_default();
+            if (may_be_applied && !DECIDED.contains(&code)) || code == "answer_dropped" {
+                return error.reported_as(ErrorKind::OutcomeUnknown, OUTCOME_UNKNOWN);
             }
+            error
         })
     }
 

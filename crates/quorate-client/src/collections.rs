@@ -42,7 +42,7 @@ use crate::{
 
 mod cell;
 mod counter;
-mod finite;
+pub(crate) mod finite;
 pub(crate) mod item;
 mod list;
 mod map;

@@ -48,6 +48,7 @@ mod limits;
 mod listing;
 mod lock;
 mod platform;
+mod procedure;
 mod transaction;
 mod watch;
 

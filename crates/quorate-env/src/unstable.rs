@@ -11,7 +11,8 @@ use std::{
 #[cfg(feature = "sim")]
 pub use host::set_host;
 pub use host::{
-    Accepted, Channel, Delivery, Host, Listener, Priority, Process, Status, Stream, Traffic, host,
+    Accepted, Channel, Delivery, Host, Listener, Priority, Process, StateDigest, Status, Stream,
+    Traffic, host,
 };
 
 /// Returns true on a thread of a simulated host.

@@ -1,6 +1,7 @@
 //! The handlers by subject, and above them the [`table`], the router and the OpenAPI description.
 //!
 //! Among the subjects, `collections` imports `kv` and `watch`, and `access` imports `cluster`.
+//! `procedures` imports `collections`.
 //!
 //! Every response has its position in the log in `Quorate-Cursor`, and every error is a JSON object
 //! with a next step. The status code of a write says whether anything was changed.
@@ -13,6 +14,7 @@ pub(crate) mod coordination;
 pub(crate) mod dashboard;
 pub(crate) mod kv;
 pub(crate) mod openapi;
+mod procedures;
 pub(crate) mod route;
 pub(crate) mod router;
 pub(crate) mod table;

@@ -28,6 +28,8 @@ pub enum FaultKind {
     Delay,
     /// See [`Fault::thin_link`]. A drawn link carries 128 kbit/s to 8 Mbit/s.
     ThinLink,
+    /// See [`Fault::stop`]. No client is drawn for it.
+    Stop,
 }
 
 impl FaultKind {
@@ -42,6 +44,7 @@ impl FaultKind {
         Self::Cut,
         Self::Delay,
         Self::ThinLink,
+        Self::Stop,
     ];
 }
 
@@ -68,6 +71,13 @@ impl Fault {
     /// ends, and finds its directory as it was.
     pub fn crash(host: &str) -> Self {
         Self::new(FaultKind::Crash, &[host], 0)
+    }
+
+    /// Asks a host to stop in order, as `SIGTERM` does. The program starts again when the fault
+    /// ends, and is killed first if it has not returned by then. A program that has never waited
+    /// for [`Host::stop_requested`](crate::Host::stop_requested) is killed at once.
+    pub fn stop(host: &str) -> Self {
+        Self::new(FaultKind::Stop, &[host], 0)
     }
 
     /// Stops a host's tasks while its clocks go on, as `SIGSTOP` or a long garbage collection does.
@@ -118,6 +128,7 @@ impl fmt::Display for Fault {
         let (hosts, amount) = (self.hosts.join(", "), self.amount);
         match self.kind {
             FaultKind::Crash => write!(f, "crash of {hosts}"),
+            FaultKind::Stop => write!(f, "stop of {hosts}"),
             FaultKind::Pause => write!(f, "pause of {hosts}"),
             FaultKind::Suspend => write!(f, "suspend of {hosts}"),
             FaultKind::ClockJump => write!(f, "clock jump of {hosts} by {amount:+} s"),
@@ -135,6 +146,33 @@ impl fmt::Display for Fault {
 pub(crate) struct Planned {
     pub(crate) time: Range<Duration>,
     pub(crate) fault: Fault,
+}
+
+impl Planned {
+    /// Returns the statement that scripts this fault, given a function `ms`.
+    pub(crate) fn statement(&self) -> String {
+        let Fault {
+            kind,
+            hosts,
+            amount,
+        } = &self.fault;
+        let hosts = Vec::from_iter(hosts.iter().map(|host| format!("{host:?}"))).join(", ");
+        let fault = match kind {
+            FaultKind::Crash => format!("crash({hosts})"),
+            FaultKind::Stop => format!("stop({hosts})"),
+            FaultKind::Pause => format!("pause({hosts})"),
+            FaultKind::Suspend => format!("suspend({hosts})"),
+            FaultKind::ClockJump => format!("clock_jump({hosts}, {amount})"),
+            FaultKind::FullDisk => format!("full_disk({hosts})"),
+            FaultKind::Partition => format!("partition(&[{hosts}])"),
+            FaultKind::Cut => format!("cut({hosts})"),
+            FaultKind::Delay => format!("delay({hosts}, ms({amount}))"),
+            FaultKind::ThinLink => format!("thin_link({hosts}, {amount})"),
+        };
+        let [start, end] =
+            [self.time.start, self.time.end].map(|time| time.as_nanos().div_ceil(1_000_000));
+        format!("sim.script(ms({start})..ms({end}), Fault::{fault});")
+    }
 }
 
 impl fmt::Display for Planned {
@@ -160,12 +198,21 @@ pub(crate) fn draw(
     during: Duration,
     hosts: &[(&str, bool)],
 ) -> Vec<Planned> {
+    let mut plan = Vec::new();
+    let mut pauses = rng(seed, "long pauses of an application", number);
+    if kinds.contains(&FaultKind::Pause) && pauses.below(2) == 0 {
+        plan = long_pauses(&mut pauses, during, hosts);
+        // Further faults often cost the quorum, without which no lock changes hands.
+        if !plan.is_empty() && pauses.below(2) == 0 {
+            return plan;
+        }
+    }
     let mut rng = rng(seed, "faults of an application", number);
     // A run with few kinds repeats each of them often, and so finds what a mix would hide.
     let mut kinds = kinds.to_vec();
     rng.shuffle(&mut kinds);
     kinds.truncate(1 + rng.index(kinds.len()));
-    let (mut plan, mut at) = (Vec::new(), Duration::ZERO);
+    let mut at = Duration::ZERO;
     let longest_gap = rng.between(1_000, 6_000);
     loop {
         at += Duration::from_millis(rng.between(1, longest_gap));
@@ -177,8 +224,33 @@ pub(crate) fn draw(
     }
 }
 
+/// Pauses one host after another, for longer than a lock's TTL. The others then still have a
+/// quorum, with which they can take the paused host's lock.
+fn long_pauses(rng: &mut Rng, during: Duration, hosts: &[(&str, bool)]) -> Vec<Planned> {
+    let mut servers = Vec::from_iter(hosts.iter().filter(|(_, is_client)| !is_client));
+    rng.shuffle(&mut servers);
+    let mut plan = Vec::new();
+    let longest = (during.as_millis() as u64 / 4).clamp(4_000, 20_000);
+    let mut end = Duration::ZERO;
+    for (host, _) in servers.into_iter().cycle() {
+        let start = end + Duration::from_millis(rng.between(500, 1_500));
+        if start >= during {
+            break;
+        }
+        end = during.min(start + Duration::from_millis(rng.between(4_000, longest)));
+        plan.push(Planned {
+            time: start..end,
+            fault: Fault::pause(host),
+        });
+    }
+    plan
+}
+
 fn draw_one(rng: &mut Rng, kind: FaultKind, hosts: &[(&str, bool)]) -> Option<Fault> {
-    let spares_clients = matches!(kind, FaultKind::Crash | FaultKind::FullDisk);
+    let spares_clients = matches!(
+        kind,
+        FaultKind::Crash | FaultKind::Stop | FaultKind::FullDisk
+    );
     let hosts = hosts.iter().filter(|it| !(it.1 && spares_clients));
     let mut hosts = Vec::from_iter(hosts.map(|it| it.0));
     rng.shuffle(&mut hosts);

@@ -118,6 +118,19 @@ impl Host {
         state.injected.push(Planned { time, fault });
     }
 
+    /// Waits until a [`Fault::stop`] asks this host to stop, in place of a signal handler. The
+    /// program should then shut down and return. Cancel-safe.
+    pub async fn stop_requested(&self) {
+        let handler = {
+            let machine = &mut self.boot.world.state().hosts[self.boot.process.host];
+            if machine.faults.is_stopping {
+                return;
+            }
+            Arc::clone(machine.stop_handler.get_or_insert_default())
+        };
+        handler.notified().await;
+    }
+
     /// Returns true if all planned and injected faults have ended. The group may still need an
     /// election or a catch-up.
     pub fn is_healed(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Runs an unchanged Quorate application on simulated hosts, in simulated time, with faults from a
+//! Runs a Quorate application on simulated hosts, in simulated time, with faults from a
 //! seed.
 //!
 //! Each host has its own tokio runtime, clocks and directory. A `quorate::Network`, a
@@ -32,13 +32,18 @@
 #![forbid(unsafe_code)]
 
 mod check;
+mod digests;
+mod explain;
 mod fault;
 mod host;
 mod limits;
+mod logs;
+pub mod net;
 mod network;
 mod page;
 mod process;
 mod run;
+mod seeds;
 mod sim;
 mod tcp;
 mod trace;

@@ -48,7 +48,7 @@ pub(crate) const PAGE_MESSAGES: usize = 30_000;
 /// The log lines in the message of a failure: one screen.
 pub(crate) const LAST_LINES: usize = 25;
 
-/// The real time after which the search for a shorter list of faults stops.
+/// The default real time after which the search for a shorter list of faults stops.
 pub(crate) const SHRINK_TIME: Duration = Duration::from_secs(30);
 
 /// The stack of a simulation's thread. Futures of a debug build are large.
@@ -56,3 +56,21 @@ pub(crate) const STACK_BYTES: usize = 32 << 20;
 
 /// The silence after which the dialing side probes a TCP connection, as the Rust client does.
 pub(crate) const TCP_KEEPALIVE: Duration = Duration::from_secs(10);
+
+/// The latest cursors of a group whose digests are kept, in a few MB.
+pub(crate) const DIGESTS: usize = 50_000;
+
+/// The time without any event but heartbeats after which the steps grow.
+pub(crate) const IDLE_TIME: Duration = Duration::from_secs(2);
+
+/// The further idle time that makes a step 1 ms longer, in milliseconds.
+pub(crate) const IDLE_MILLIS_PER_STEP: u64 = 100;
+
+/// The longest step. A message can wait this long, so it is small beside an election timeout.
+pub(crate) const LONGEST_STEP: Duration = Duration::from_millis(50);
+
+/// The real time between two lines about the progress of the seeds.
+pub(crate) const PROGRESS_TIME: Duration = Duration::from_secs(3);
+
+/// The repetitions of a failing seed, each of which a nondeterministic program may fail by chance.
+pub(crate) const REPETITIONS: usize = 3;

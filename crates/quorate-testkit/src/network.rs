@@ -134,6 +134,11 @@ impl Network {
         }
     }
 
+    /// Returns true if a message is on its way.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.sending.is_empty() || !self.packets.is_empty()
+    }
+
     /// Sends one packet. Returns false if the side must wait, and `None` if it has nothing to send.
     fn transmit(&mut self, now: Duration, hosts: &[Machine], (id, at): SideId) -> Option<bool> {
         let sides = &mut self.connections.get_mut(&id)?.sides;
@@ -172,9 +177,13 @@ impl Network {
 
     fn receive(&mut self, now: Duration, hosts: &[Machine], packet: Packet, trace: &mut Trace) {
         let (id, at) = packet.from;
-        let Some(Connection { sides, .. }) = self.connections.get_mut(&id) else {
+        let Some(Connection { sides, idle }) = self.connections.get_mut(&id) else {
             return self.dropped.extend(packet.message.map(|it| it.delivery));
         };
+        // TCP carries no heartbeats.
+        if idle.is_none() {
+            trace.last_activity = now;
+        }
         let to = sides[1 - at].process;
         sides[at].is_unanswered = !hosts[to.host].runs(to);
         if sides[at].is_unanswered || sides[1 - at].is_closed {

@@ -76,13 +76,16 @@ fn timeline(outcome: &Outcome) -> Value {
                 messages.push(json!([micros(it.sent), at, it.from, host, what]));
             }
             Kind::Fault(planned) => faults.push(fault(outcome, planned)),
-            Kind::Log(_) => {}
+            Kind::Log(_) | Kind::LibraryLog(_) => {}
         }
     }
     let log = outcome.trace.log(names.len()).into_iter();
-    let steps = log.filter(|it| !matches!(it.kind, Kind::Fault(_)));
-    let steps =
-        Vec::from_iter(steps.map(|it| json!([micros(it.at), it.host, text(it.text(names))])));
+    let log = log.filter(|event| !matches!(event.kind, Kind::Fault(_)));
+    let named = outcome.world.namer();
+    let mut step =
+        |event: &Event| json!([micros(event.at), event.host, text(named(event.text(names)))]);
+    let steps = Vec::from_iter(log.clone().map(&mut step));
+    let application = Vec::from_iter(log.filter(|event| event.concerns_application()).map(step));
     messages.sort_by_key(|it| it[0].as_u64());
     let dropped = messages.len().saturating_sub(PAGE_MESSAGES);
     let mut texts = Vec::from_iter(texts);
@@ -95,6 +98,7 @@ fn timeline(outcome: &Outcome) -> Value {
         "messages": {"dropped": dropped, "rows": messages[dropped..]},
         "operations": rows(&[]),
         "steps": steps,
+        "application": application,
         "texts": Vec::from_iter(texts.into_iter().map(|it| it.0)),
     })
 }
@@ -103,6 +107,7 @@ fn fault(outcome: &Outcome, Planned { time, fault }: &Planned) -> Value {
     // The viewer knows these kinds from the simulator of the protocol.
     let kind = match fault.kind {
         FaultKind::Pause | FaultKind::Suspend => "pause".to_owned(),
+        FaultKind::Stop => "crash".to_owned(),
         FaultKind::Cut => "link-partition".to_owned(),
         other => format!("{other:?}").to_lowercase(),
     };

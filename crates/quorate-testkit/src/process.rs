@@ -4,10 +4,15 @@
 //! That thread waits at its start until no task can run, and the runtime then waits for its end.
 //! So blocking jobs run in order, take no simulated time, and never run beside a task. This holds
 //! for the jobs of any library.
+//!
+//! tokio does not tell when its next timer is due, but it moves a paused clock there. A long step
+//! therefore ends as soon as the clock has moved, before any task runs, and the host rests until
+//! the simulation has reached that time. A clock cannot go back, so a message must wait as long.
 
 use std::{
+    future::poll_fn,
     io,
-    pin::Pin,
+    pin::{Pin, pin},
     rc::Rc,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, Waker},
@@ -18,14 +23,14 @@ use quorate_env::unstable::Delivery;
 use tokio::{
     runtime::{Builder, Runtime},
     task::{JoinHandle, LocalSet},
-    time::{advance, sleep},
+    time::{Instant, advance, sleep},
 };
 
 use crate::{
     Host, Result,
     limits::{STACK_BYTES, STEP},
+    logs,
     sim::Program,
-    trace,
     world::{self, Boot},
 };
 
@@ -35,6 +40,9 @@ pub(crate) struct Process {
     main: LocalSet,
     task: JoinHandle<Result>,
     blocking: Arc<Blocking>,
+    clock_watch: Arc<ClockWatch>,
+    /// The simulated time up to which the program has run.
+    pub(crate) until: Duration,
     /// The length of the current pause, which the runtime's clock has not followed yet.
     pub(crate) paused: Duration,
 }
@@ -42,7 +50,8 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn start(host: Host, program: &Program) -> io::Result<Self> {
         let (boot, blocking) = (Arc::clone(&host.boot), Arc::<Blocking>::default());
-        let runtime = runtime(&boot, &blocking)?;
+        let clock_watch = Arc::default();
+        let runtime = runtime(&boot, &blocking, &clock_watch)?;
         let (main, program) = (LocalSet::new(), Rc::clone(program));
         let task = main.spawn_local(async move { program(host).await });
         let paused = Duration::ZERO;
@@ -52,23 +61,35 @@ impl Process {
             main,
             task,
             blocking,
+            clock_watch,
+            until: Duration::ZERO,
             paused,
         })
     }
 
-    /// Delivers what has arrived, and runs the tasks for one step. Returns the program's result
-    /// once it has one.
-    pub(crate) fn step(&mut self, inbox: Vec<Delivery>) -> Option<Result> {
+    /// Delivers what has arrived, and runs the tasks for one step, which ends at their next timer
+    /// or after `longest`. Returns the program's result once it has one.
+    pub(crate) fn step(
+        &mut self,
+        inbox: Vec<Delivery>,
+        now: Duration,
+        longest: Duration,
+    ) -> Option<Result> {
         let paused = std::mem::take(&mut self.paused);
         world::enter(Some(&self.boot));
-        self.runtime.block_on(self.main.run_until(async {
+        let took = self.runtime.block_on(self.main.run_until(async {
             if !paused.is_zero() {
                 advance(paused).await;
             }
             inbox.into_iter().for_each(|deliver| deliver());
             // The paused clock moves on only when no task can run.
-            sleep(STEP).await;
+            if longest == STEP {
+                sleep(STEP).await;
+                return STEP;
+            }
+            self.clock_watch.next_move(longest).await
         }));
+        self.until = now + took;
         world::enter(None);
         let cx = &mut Context::from_waker(Waker::noop());
         match self
@@ -102,7 +123,11 @@ impl Process {
     }
 }
 
-fn runtime(boot: &Arc<Boot>, blocking: &Arc<Blocking>) -> io::Result<Runtime> {
+fn runtime(
+    boot: &Arc<Boot>,
+    blocking: &Arc<Blocking>,
+    clock_watch: &Arc<ClockWatch>,
+) -> io::Result<Runtime> {
     let mut builder = Builder::new_current_thread();
     builder.enable_time().start_paused(true);
     #[cfg(tokio_unstable)]
@@ -122,7 +147,7 @@ fn runtime(boot: &Arc<Boot>, blocking: &Arc<Blocking>) -> io::Result<Runtime> {
     let boot = Arc::clone(boot);
     builder.on_thread_start(move || {
         world::enter(Some(&boot));
-        trace::capture_logs();
+        logs::capture();
         started.wait_while(Thread::Waiting);
     });
     builder.on_thread_stop(move || stopped.set(Thread::Absent));
@@ -132,7 +157,40 @@ fn runtime(boot: &Arc<Boot>, blocking: &Arc<Blocking>) -> io::Result<Runtime> {
             idle.wait_while(Thread::Running);
         }
     });
+    let clock_watch = Arc::clone(clock_watch);
+    builder.on_thread_unpark(move || clock_watch.wake_if_moved());
     builder.build()
+}
+
+/// The start and the waker of a long step.
+#[derive(Default)]
+struct ClockWatch(Mutex<Option<(Instant, Waker)>>);
+
+impl ClockWatch {
+    /// Waits until the runtime's clock moves, by at most `longest`, and returns by how much.
+    async fn next_move(&self, longest: Duration) -> Duration {
+        let began = Instant::now();
+        let mut limit = pin!(sleep(longest));
+        poll_fn(|cx| {
+            if !began.elapsed().is_zero() {
+                return Poll::Ready(());
+            }
+            *self.lock() = Some((began, cx.waker().clone()));
+            limit.as_mut().poll(cx)
+        })
+        .await;
+        began.elapsed().clamp(STEP, longest)
+    }
+
+    fn wake_if_moved(&self) {
+        if let Some((_, waker)) = self.lock().take_if(|(began, _)| !began.elapsed().is_zero()) {
+            waker.wake();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Waker)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The state of a runtime's blocking thread.

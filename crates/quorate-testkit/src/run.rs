@@ -6,7 +6,7 @@ use std::{
     panic,
     sync::{Arc, mpsc},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use quorate_sim::{Rng, unstable::rng};
@@ -15,7 +15,11 @@ use tempfile::TempDir;
 use crate::{
     Host, Result, Sim,
     fault::Planned,
-    limits::{ERROR_WATCH, RECOVERY_TIME, RESTART_DELAY, STACK_BYTES, STEP},
+    limits::{
+        ERROR_WATCH, IDLE_MILLIS_PER_STEP, IDLE_TIME, LONGEST_STEP, LOSS_CHECK, RECOVERY_TIME,
+        RESTART_DELAY, STACK_BYTES, STEP,
+    },
+    logs,
     network::Network,
     process::Process,
     trace::{self, DIRECTORY, Kind, RANDOM_CHARACTERS, Trace, without_directory},
@@ -25,15 +29,54 @@ use crate::{
 pub(crate) type Setup = Arc<dyn Fn(&mut Sim) + Send + Sync>;
 
 /// The kind of failure of a run whose thread still runs.
-pub(crate) const STANDS_STILL: &str = "simulated time that stands still";
+const STANDS_STILL: &str = "simulated time that stands still";
+
+/// The kind of failure of a run that has not reached its faults.
+pub(crate) const EARLY_END: &str = "an early end";
 
 /// What a run leaves.
 pub(crate) struct Outcome {
     pub(crate) world: Arc<World>,
     pub(crate) plan: Vec<Planned>,
+    pub(crate) settings: Settings,
     pub(crate) end: Duration,
     pub(crate) trace: Trace,
     pub(crate) failure: Option<Failure>,
+}
+
+impl Outcome {
+    pub(crate) fn failure_kind(&self) -> Option<&str> {
+        Some(&self.failure.as_ref()?.kind)
+    }
+
+    /// Returns false if the run hung, because each repetition would hang too.
+    pub(crate) fn can_repeat(&self) -> bool {
+        self.failure_kind() != Some(STANDS_STILL)
+    }
+
+    pub(crate) fn describe_failure(&self) -> Option<String> {
+        let Self { failure, world, .. } = self;
+        let Failure {
+            at,
+            host,
+            kind,
+            message,
+        } = failure.as_ref()?;
+        let host = host.map_or(String::new(), |host| format!(" on {}", world.names[host]));
+        Some(format!(
+            "{kind},{host} at {:.3} s: {message}",
+            at.as_secs_f64()
+        ))
+    }
+}
+
+/// The choices of a setup that matter outside its thread.
+#[derive(Clone, Copy)]
+pub(crate) struct Settings {
+    step_time: Duration,
+    pub(crate) shrink_time: Duration,
+    /// The time by which the planned faults have ended.
+    pub(crate) healed_at: Duration,
 }
 
 /// Runs a seed on a new thread. `faults` replaces the planned ones.
@@ -41,33 +84,44 @@ pub(crate) fn run(seed: u64, setup: &Setup, faults: Option<Vec<Planned>>) -> Out
     trace::capture_panics();
     let (setup, (tell, told)) = (Arc::clone(setup), mpsc::sync_channel(1));
     let work = move || {
-        trace::capture_logs();
+        logs::capture();
         let mut sim = Sim::new(seed);
         setup(&mut sim);
         let mut run = Run::new(sim, faults);
         let plan = Vec::from(run.planned.clone());
-        drop(tell.send((Arc::clone(&run.world), plan, run.sim.step_time)));
+        let settings = Settings {
+            step_time: run.sim.step_time,
+            shrink_time: run.sim.shrink_time,
+            healed_at: run.world.state().healed_at,
+        };
+        drop(tell.send((Arc::clone(&run.world), plan, settings)));
         while run.step() {}
         run.finish();
     };
-    let name = thread::current().name().unwrap_or("simulation").to_owned();
+    // The message of a stack overflow has only the thread's name.
+    let name = format!("seed {seed}");
     let builder = thread::Builder::new().name(name).stack_size(STACK_BYTES);
     let thread = builder.spawn(work).expect("the system starts a thread");
     let join = |thread: thread::JoinHandle<()>| {
         thread.join().unwrap_or_else(|it| panic::resume_unwind(it))
     };
-    let Ok((world, plan, step_time)) = told.recv() else {
+    let Ok((world, plan, settings)) = told.recv() else {
         join(thread);
         unreachable!("only a panic ends the thread early");
     };
-    let mut before = None;
+    let step_time = settings.step_time;
+    let mut before = Duration::ZERO;
+    let mut moved = Instant::now();
     loop {
-        if let Err(mpsc::RecvTimeoutError::Disconnected) = told.recv_timeout(step_time) {
+        if let Err(mpsc::RecvTimeoutError::Disconnected) = told.recv_timeout(step_time / 10) {
             join(thread);
             break;
         }
         let mut state = world.state();
-        if before.replace(state.now) == Some(state.now) {
+        if before != state.now {
+            before = state.now;
+            moved = Instant::now();
+        } else if moved.elapsed() >= step_time {
             let message = format!(
                 "one step has taken over {step_time:?} of real time. A task blocks or never \
                  waits, or a blocking job waits for a task or for another job."
@@ -85,6 +139,7 @@ pub(crate) fn run(seed: u64, setup: &Setup, faults: Option<Vec<Planned>>) -> Out
     Outcome {
         world,
         plan,
+        settings,
         end,
         trace,
         failure,
@@ -115,6 +170,8 @@ struct Slot {
     /// Whether the program has returned in the last step. Its last messages leave in this step.
     has_returned: bool,
     is_done: bool,
+    /// Whether the running program has been asked to stop.
+    is_stopping: bool,
 }
 
 impl Run {
@@ -156,9 +213,10 @@ impl Run {
             std::mem::take(&mut state.network.dropped)
         };
         drop(dropped);
+        let longest = self.longest_step(now);
         self.order.1.shuffle(&mut self.order.0);
         for at in 0..self.slots.len() {
-            self.step_host(self.order.0[at], now);
+            self.step_host(self.order.0[at], now, longest);
         }
         let hosts = self.sim.hosts.iter().zip(&self.slots);
         let waiting = hosts
@@ -173,19 +231,57 @@ impl Run {
                     "the clients have returned before the fault at {missed}. Let one wait for \
                      `Host::healed`."
                 );
-                state.fail(None, "an early end".to_owned(), message);
+                state.fail(None, EARLY_END.to_owned(), message);
             }
             return false;
         }
         if let Some((host, _)) = waiting.filter(|_| now >= state.healed_at.saturating_add(limit)) {
             let message = format!(
                 "it has not returned in {limit:?} without a fault. If it needs more time, call \
-                 `Sim::finish_within`."
+                 `Sim::finish_within`. Simulated time does not wait for a real thread or socket."
             );
             state.fail(Some(host), "a stuck client".to_owned(), message);
         }
-        state.now += STEP;
+        let is_idle = longest > STEP && !state.network.is_busy() && state.injected.is_empty();
+        state.now = if is_idle {
+            self.next_due(now).min(now + longest)
+        } else {
+            now + STEP
+        };
         state.failure.is_none()
+    }
+
+    /// Returns the time that a host may skip now if it has no timer.
+    ///
+    /// A message to such a host waits for the end of that time. So the limit grows only while the
+    /// group exchanges nothing but heartbeats, and stays below a hundredth of that idle time.
+    fn longest_step(&self, now: Duration) -> Duration {
+        let state = self.world.state();
+        let active_at = state
+            .trace
+            .last_activity
+            .max(self.last_fault.unwrap_or_default());
+        let idle = now.saturating_sub(active_at + IDLE_TIME).as_millis() as u64;
+        let deadline = state.healed_at.saturating_add(self.sim.finish_time);
+        let next_fault = self
+            .planned
+            .front()
+            .map_or(deadline, |planned| planned.time.start);
+        let room = next_fault.saturating_sub(now).min(LONGEST_STEP).as_millis() as u64;
+        Duration::from_millis((idle / IDLE_MILLIS_PER_STEP).min(room)).max(STEP)
+    }
+
+    /// Returns the next time at which a host or the network has something to do.
+    fn next_due(&self, now: Duration) -> Duration {
+        let since_check = Duration::from_millis((now.as_millis() % LOSS_CHECK.as_millis()) as u64);
+        let hosts = self.slots.iter().filter_map(|slot| match &slot.process {
+            Some(_) if slot.has_returned => Some(now),
+            Some(process) => Some(process.until),
+            None => slot.starts_at,
+        });
+        hosts
+            .fold(now - since_check + LOSS_CHECK, Duration::min)
+            .max(now + STEP)
     }
 
     /// Begins and ends the faults that are due, and returns the time.
@@ -211,16 +307,30 @@ impl Run {
         now
     }
 
-    fn step_host(&mut self, host: usize, now: Duration) {
+    fn step_host(&mut self, host: usize, now: Duration, longest: Duration) {
         let mut state = self.world.state();
         state.current = Some(host);
         let (machine, slot) = (&mut state.hosts[host], &mut self.slots[host]);
-        if machine.faults.is_down || slot.has_returned {
-            if machine.faults.is_down && !slot.is_done {
+        // As after SIGTERM, a program without a handler dies at once, and a slow one at a deadline.
+        let is_killed = if machine.faults.is_stopping {
+            machine.stop_handler.is_none()
+        } else {
+            slot.is_stopping
+        };
+        let is_down = machine.faults.is_down || is_killed;
+        if is_down || slot.has_returned {
+            if (is_down || machine.faults.is_stopping) && !slot.is_done {
                 slot.starts_at = Some(now);
             }
             drop(state);
             return self.stop(host);
+        }
+        if slot
+            .process
+            .as_ref()
+            .is_some_and(|process| process.until > now)
+        {
+            return;
         }
         if machine.is_frozen() {
             match (machine.faults.is_suspended, &mut slot.process) {
@@ -230,13 +340,19 @@ impl Run {
             }
             return;
         }
-        let inbox = std::mem::take(&mut state.network.inboxes[host]);
+        let is_new_request = machine.faults.is_stopping && !slot.is_stopping;
+        slot.is_stopping = machine.faults.is_stopping;
+        let handler = machine.stop_handler.clone().filter(|_| is_new_request);
+        let mut inbox = std::mem::take(&mut state.network.inboxes[host]);
+        if let Some(handler) = handler {
+            inbox.push(Box::new(move || handler.notify_waiters()));
+        }
         drop(state);
         if slot.starts_at.take_if(|at| *at <= now).is_some() {
             self.start(host);
         }
         let process = self.slots[host].process.as_mut();
-        if let Some(result) = process.and_then(|it| it.step(inbox)) {
+        if let Some(result) = process.and_then(|process| process.step(inbox, now, longest)) {
             self.on_return(host, now, result);
         }
     }
@@ -253,12 +369,14 @@ impl Run {
 
     fn stop(&mut self, host: usize) {
         self.slots[host].has_returned = false;
+        self.slots[host].is_stopping = false;
         let Some(process) = self.slots[host].process.take() else {
             return;
         };
         process.kill();
         let mut state = self.world.state();
         state.hosts[host].status = None;
+        state.hosts[host].stop_handler = None;
         state.record(host, Kind::Stopped);
         let inbox = std::mem::take(&mut state.network.inboxes[host]);
         state.network.dropped.extend(inbox);

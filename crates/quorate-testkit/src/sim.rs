@@ -5,7 +5,7 @@ use std::{fmt, ops::Range, pin::Pin, rc::Rc, time::Duration};
 use crate::{
     Fault, FaultKind, Host, Result,
     fault::{self, Planned},
-    limits::{FINISH_TIME, HOSTS, STEP_TIME},
+    limits::{FINISH_TIME, HOSTS, SHRINK_TIME, STEP_TIME},
 };
 
 pub(crate) type Program = Rc<dyn Fn(Host) -> Pin<Box<dyn Future<Output = Result>>>>;
@@ -22,6 +22,7 @@ pub struct Sim {
     random: Vec<(Vec<FaultKind>, Duration)>,
     pub(crate) finish_time: Duration,
     pub(crate) step_time: Duration,
+    pub(crate) shrink_time: Duration,
 }
 
 /// One host with its program.
@@ -42,6 +43,7 @@ impl Sim {
             random: Vec::new(),
             finish_time: FINISH_TIME,
             step_time: STEP_TIME,
+            shrink_time: SHRINK_TIME,
         }
     }
 
@@ -90,7 +92,8 @@ impl Sim {
     }
 
     /// Lets the seed draw faults of some of these kinds, which all end within `during`. One begins
-    /// every 0.5 to 3 s on average, and lasts for 0.1 to 20 s.
+    /// every 0.5 to 3 s on average, and lasts for 0.1 to 20 s. If the kinds include pauses, half of
+    /// the seeds also pause the hosts in turn, for 4 s up to a quarter of `during`, at most 20 s.
     ///
     /// # Panics
     /// If `during` exceeds a week.
@@ -121,6 +124,12 @@ impl Sim {
     /// is 1 minute. The thread of such a run cannot be stopped.
     pub fn stuck_after(&mut self, time: Duration) {
         self.step_time = time;
+    }
+
+    /// Sets the real time after which the search for fewer faults starts no further run. The
+    /// default is 30 s.
+    pub fn shrink_within(&mut self, time: Duration) {
+        self.shrink_time = time;
     }
 
     /// Returns all faults by their start, and the time by which they have ended.

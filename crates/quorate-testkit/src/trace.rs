@@ -1,22 +1,14 @@
 //! The record of a run: messages, the states of a group, faults, log lines and panics.
 
 use std::{
-    cell::OnceCell,
     collections::VecDeque,
-    fmt::{self, Write as _},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     panic,
-    sync::{LazyLock, Once},
+    sync::Once,
     time::Duration,
 };
 
 use quorate_env::unstable::{Host as _, Priority, Status};
-use tracing::{
-    Level, Metadata, Subscriber,
-    field::Field,
-    span,
-    subscriber::{DefaultGuard, Interest},
-};
 
 use crate::{fault::Planned, limits::EVENTS, world};
 
@@ -24,11 +16,16 @@ use crate::{fault::Planned, limits::EVENTS, world};
 pub(crate) const DIRECTORY: &str = "quorate-testkit-run-";
 pub(crate) const RANDOM_CHARACTERS: usize = 8;
 
+const NO_IO: &str = "\nA simulated host has no real sockets and no signals. Use `Host::listen`, \
+    `Host::connect` or `Host::stop_requested`, and give a Quorate client its `addresses`.";
+
 #[derive(Default)]
 pub(crate) struct Trace {
     pub(crate) events: VecDeque<Event>,
     /// The number of all events, including those that were dropped.
     pub(crate) count: u64,
+    /// The time of the last event that an idle group does not have.
+    pub(crate) last_activity: Duration,
     hasher: DefaultHasher,
 }
 
@@ -44,7 +41,10 @@ pub(crate) enum Kind {
     /// A message has arrived.
     Message(Summary),
     Status(Box<Status>),
+    /// A log line of the application.
     Log(String),
+    /// A log line of Quorate.
+    LibraryLog(String),
     Started,
     Stopped,
     /// A fault has begun.
@@ -63,6 +63,15 @@ pub(crate) struct Summary {
 
 impl Trace {
     pub(crate) fn record(&mut self, at: Duration, host: usize, kind: Kind) {
+        if !matches!(
+            kind,
+            Kind::Message(Summary {
+                priority: Priority::Control,
+                ..
+            })
+        ) {
+            self.last_activity = at;
+        }
         let event = Event { at, host, kind };
         event.hash(&mut self.hasher);
         self.count += 1;
@@ -91,6 +100,15 @@ impl Trace {
 }
 
 impl Event {
+    /// Returns true for the application's log lines, and for the faults, starts and stops that
+    /// explain them.
+    pub(crate) fn concerns_application(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::Log(_) | Kind::Started | Kind::Stopped | Kind::Fault(_)
+        )
+    }
+
     pub(crate) fn text(&self, names: &[String]) -> String {
         match &self.kind {
             Kind::Message(it) => {
@@ -100,7 +118,7 @@ impl Event {
             Kind::Status(it) => {
                 format!("is {} in term {}, at index {}", it.role, it.term, it.last)
             }
-            Kind::Log(line) => line.clone(),
+            Kind::Log(line) | Kind::LibraryLog(line) => line.clone(),
             Kind::Started => "starts".to_owned(),
             Kind::Stopped => "stops".to_owned(),
             Kind::Fault(it) => format!("FAULT {it}"),
@@ -123,16 +141,6 @@ pub(crate) fn without_directory(text: &str) -> String {
     })
 }
 
-/// Sends this thread's `tracing` events to the trace, until the thread ends.
-pub(crate) fn capture_logs() {
-    thread_local! {
-        static GUARD: OnceCell<DefaultGuard> = const { OnceCell::new() };
-    }
-    // The guard's destructor needs tracing's own thread-local, which must therefore be older.
-    let guard = tracing::subscriber::set_default(Logs);
-    GUARD.with(|it| drop(it.set(guard)));
-}
-
 /// Makes a panic on a host fail its run. tokio would catch the panic of a task, and so hide it.
 pub(crate) fn capture_panics() {
     static INSTALL: Once = Once::new();
@@ -145,8 +153,8 @@ pub(crate) fn capture_panics() {
             let place = panic.location().map(ToString::to_string);
             let kind = format!("a panic at {}", place.unwrap_or_default());
             let mut message = without_directory(panic.payload_as_str().unwrap_or_default());
-            if message.contains("IO is disabled") {
-                message += "\nA simulated host has no real sockets, so a client needs `addresses`.";
+            if message.contains("IO is disabled") || message.contains("no signal driver") {
+                message += NO_IO;
             }
             if boot.is_running() {
                 let host = Some(boot.process.host);
@@ -154,56 +162,4 @@ pub(crate) fn capture_panics() {
             }
         }));
     });
-}
-
-/// A subscriber that ignores spans.
-struct Logs;
-
-impl Subscriber for Logs {
-    fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
-        Interest::sometimes()
-    }
-
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        static LEVEL: LazyLock<Level> = LazyLock::new(|| {
-            let level = std::env::var("QUORATE_LOG").ok();
-            level.and_then(|it| it.parse().ok()).unwrap_or(Level::INFO)
-        });
-        metadata.is_event() && *metadata.level() <= *LEVEL
-    }
-
-    fn event(&self, event: &tracing::Event<'_>) {
-        let Some(boot) = world::current().filter(|it| it.is_running()) else {
-            return;
-        };
-        let mut line = format!(
-            "{} {}:",
-            event.metadata().level(),
-            event.metadata().target()
-        );
-        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
-            let written = match field.name() {
-                "message" => write!(line, " {value:?}"),
-                name => write!(line, " {name}={value:?}"),
-            };
-            written.unwrap_or_default();
-        });
-        // A program's text must not move the terminal's cursor, or pass for another line.
-        let line = without_directory(&line).replace(char::is_control, " ");
-        boot.world
-            .state()
-            .record(boot.process.host, Kind::Log(line));
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
 }

@@ -6,7 +6,7 @@
 use std::{
     any::Any,
     cell::RefCell,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     net::{Ipv4Addr, SocketAddr},
     pin::Pin,
@@ -14,11 +14,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use quorate_env::unstable::{self as env, Channel, Listener, Process, Status, Stream};
+use quorate_core::PeerId;
+use quorate_env::unstable::{self as env, Channel, Listener, Process, StateDigest, Status, Stream};
 use quorate_sim::{Rng, unstable::rng};
+use tokio::sync::Notify;
 
 use crate::{
     Fault, FaultKind,
+    digests::Digests,
     fault::Planned,
     network::{self, Network},
     tcp::{self, Ports},
@@ -49,6 +52,9 @@ pub(crate) struct State {
     pub(crate) current: Option<usize>,
     /// The group whose states are recorded.
     group: Option<u64>,
+    /// The host of each peer.
+    peers: BTreeMap<PeerId, usize>,
+    digests: Digests,
 }
 
 /// The state of one host.
@@ -59,12 +65,15 @@ pub(crate) struct Machine {
     pub(crate) suspended: Duration,
     pub(crate) faults: Faults,
     pub(crate) status: Option<Status>,
+    /// Wakes the program's tasks that wait for a request to stop, if it has ever had one.
+    pub(crate) stop_handler: Option<Arc<Notify>>,
 }
 
 /// The effect of the current faults on one host.
 #[derive(Default)]
 pub(crate) struct Faults {
     pub(crate) is_down: bool,
+    pub(crate) is_stopping: bool,
     pub(crate) is_paused: bool,
     pub(crate) is_suspended: bool,
     is_disk_full: bool,
@@ -103,6 +112,8 @@ impl World {
             failure: None,
             current: None,
             group: None,
+            peers: BTreeMap::new(),
+            digests: Digests::default(),
         });
         Arc::new(Self { seed, names, state })
     }
@@ -129,6 +140,19 @@ impl World {
         fault.hosts.iter().filter_map(number).collect()
     }
 
+    /// Returns a function that replaces the ids of peers by the names of their hosts.
+    pub(crate) fn namer(&self) -> impl Fn(String) -> String {
+        let mut ids = Vec::new();
+        for (peer, host) in &self.state().peers {
+            ids.extend([peer.to_string(), peer.short()].map(|id| (id, *host)));
+        }
+        move |text| {
+            ids.iter().fold(text, |text, (id, host)| {
+                text.replace(id, &self.names[*host])
+            })
+        }
+    }
+
     /// Makes `active` the current faults.
     pub(crate) fn apply(&self, active: &[Planned]) {
         let hosts = &mut self.state().hosts;
@@ -141,6 +165,7 @@ impl World {
             let (faults, amount) = (&mut hosts[*first].faults, fault.amount);
             match fault.kind {
                 FaultKind::Crash => faults.is_down = true,
+                FaultKind::Stop => faults.is_stopping = true,
                 FaultKind::Pause => faults.is_paused = true,
                 FaultKind::Suspend => faults.is_suspended = true,
                 FaultKind::FullDisk => faults.is_disk_full = true,
@@ -299,8 +324,24 @@ impl env::Host for Boot {
         Box::pin(tcp::dial(world, self.process, host.to_owned(), port))
     }
 
+    fn compare(&self, digest: StateDigest<'_>) {
+        let mut state = self.world.state();
+        let host = self.process.host;
+        state.trace.last_activity = state.now;
+        if let Some(other) = state.digests.contradiction(host, digest) {
+            let message = format!(
+                "{} had another state of the group {:?} at index {}. A machine's `apply` must \
+                 depend only on the state and the command: look for a setting, a clock, randomness \
+                 or the order of a HashMap.",
+                self.world.names[other], digest.label, digest.cursor[0]
+            );
+            state.fail(Some(host), "states that differ".to_owned(), message);
+        }
+    }
+
     fn report(&self, status: Status) {
         let (mut state, host) = (self.world.state(), self.process.host);
+        state.peers.insert(PeerId(status.peer), host);
         if state.hosts[host].runs(self.process)
             && *state.group.get_or_insert(status.group) == status.group
             && state.hosts[host].status.replace(status) != Some(status)

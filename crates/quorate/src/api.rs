@@ -27,6 +27,7 @@ pub(crate) mod open;
 pub(crate) mod outbox;
 pub(crate) mod outbox_batch;
 pub(crate) mod priority_queue;
+pub(crate) mod procedure;
 pub(crate) mod queue;
 pub(crate) mod read;
 pub(crate) mod set;

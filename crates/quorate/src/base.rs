@@ -5,6 +5,7 @@ pub(crate) mod blocking;
 pub(crate) mod broadcast;
 pub(crate) mod clock;
 pub(crate) mod host_port;
+pub mod json;
 pub(crate) mod memory;
 pub(crate) mod name;
 pub(crate) mod position;

@@ -136,7 +136,7 @@ pub enum DataDirError {
         wanted: PeerId,
     },
     /// The path is not a data directory. A new peer needs a missing or empty directory.
-    #[error("{} is not a Quorate data directory", path.display())]
+    #[error("{} is not a Quorate data directory{}", path.display(), foreign_file(path))]
     Foreign {
         /// The directory.
         path: PathBuf,
@@ -201,6 +201,20 @@ pub enum DataDirError {
 
 fn by(holder: Option<u32>) -> String {
     holder.map_or_else(String::new, |pid| format!(" by process {pid}"))
+}
+
+/// Names a file that keeps `path` from becoming a data directory. The released error has no field
+/// for that name.
+fn foreign_file(path: &Path) -> String {
+    let names = fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.file_name());
+    names.min().map_or_else(String::new, |name| {
+        let name = name.to_string_lossy();
+        format!(": it holds {name:?}, so a new peer needs a subdirectory of its own")
+    })
 }
 
 impl DataDirError {

@@ -10,8 +10,7 @@
 //!
 //! # async fn shop() -> Result<(), Box<dyn std::error::Error>> {
 //! let net = Network::builder("shop").build().await?;
-//! let group = net.group(GroupKey::named("orders")).open().await?;
-//! group.when().leader_elected().await?;
+//! let group = net.group(GroupKey::named("orders")).ready().await?;
 //! let stock = group.map::<String, u64>("stock");
 //! let done = stock.insert("apple".to_owned(), 7).await?;
 //! assert_eq!(stock.get("apple", Read::AtLeast(done.cursor)).await?, Some(7));
@@ -76,6 +75,11 @@
 //!
 //! A key can have a TTL, or be attached to a [`Lease`] that ends when its holder dies. [`Lock`],
 //! [`Election`] and the work [`Queue`] are built on leases.
+//!
+//! # Procedures
+//!
+//! A [`procedure`] is a named transaction with the application's own rules, which the program and
+//! its clients call. Timers and schedules run such transactions exactly once.
 //!
 //! # Custom state machines
 //!
@@ -150,6 +154,7 @@
 //! | `quorate::sync` | Snapshots and catch-up |
 //! | `quorate::disk` | Data directories |
 //! | `quorate::memory` | Work that is interrupted for lack of memory |
+//! | `quorate::procedure` | Failures of procedures, timers and schedules |
 //! | `quorate::history` | Recovery from history |
 //! | `quorate` | The rest of this crate |
 //! | `quorate_mesh` | The catalog, streams and functions |
@@ -185,6 +190,7 @@ pub mod catch_up;
 mod compat;
 pub mod data_dir;
 mod driver;
+mod error;
 pub mod health;
 #[cfg(feature = "backup")]
 pub mod history;
@@ -199,6 +205,7 @@ pub mod outbox;
 #[doc(hidden)]
 pub mod platform;
 pub mod prelude;
+pub mod procedure;
 pub mod rendezvous;
 pub mod testing;
 #[doc(hidden)]
@@ -243,6 +250,7 @@ pub use api::write::{Committed, Write, WriteError};
 pub use base::name::{ClientId, IdempotencyKey, NameError};
 pub use base::position::{Position, PositionError};
 pub use base::ticket::{Ticket, TicketError};
+pub use error::Error;
 pub use model::changes::{Change, Changes, ChangesError, Since};
 pub use model::checkpoints;
 pub use model::checkpoints::{CheckpointError, Checkpoints};
@@ -279,7 +287,7 @@ pub use quorate_state::collections::{
 pub use quorate_state::collections::{Key, KeyReader, KeyWriter, Lookup, Refusal as WriteRefusal};
 pub use quorate_state::{
     ApplyContext, Collections, ItemError, ItemId, OpaqueMachine, Sequence, SequenceError,
-    StateMachine, Table, View,
+    StateMachine, Table, View, tables,
 };
 
 #[allow(deprecated)]

@@ -57,7 +57,6 @@ pub(crate) const OUTBOX_OPEN_RETRY: Duration = Duration::from_millis(20);
 pub(crate) const OUTBOX_MIN_RATE: u32 = 4_000;
 
 /// The most bytes that a device's id and position add to the command of a queued write.
-#[cfg(feature = "outbox")]
 pub(crate) const OUTBOX_OVERHEAD: usize = 128;
 
 /// The default time between two comparisons of digests.
@@ -433,3 +432,37 @@ pub const BACKUP_BACKOFF: Duration = Duration::from_secs(10);
 
 /// How long the start of a backup waits for the store, to detect a wrong key or a foreign store.
 pub const BACKUP_CHECK: Duration = Duration::from_secs(3);
+
+/// The bytes of the name of a procedure or a schedule.
+pub(crate) const PROCEDURE_NAME: usize = 64;
+
+/// The closures of one procedure that run at once, so that one procedure which blocks does not take
+/// all of tokio's 512 blocking threads.
+pub(crate) const PROCEDURE_THREADS: usize = 16;
+
+/// The characters of a call's failure that are stored.
+pub(crate) const FAILURE_CHARACTERS: usize = 1_000;
+
+/// The least and the most calls that one peer commits to a contended key before it lets the others.
+pub(crate) const CONTENDED_COMMITS: Range<u32> = 2..32;
+
+/// The TTL of a timer's claim, and so the delay of its job if the peer dies.
+pub(crate) const JOB_TTL: Duration = Duration::from_secs(5);
+
+/// The delivery from which a failure is a job's last. The delays before it add up to half an hour,
+/// which outlasts a rolling change of code.
+pub(crate) const LAST_DELIVERY: u32 = 12;
+
+/// The first and the longest delay after the failure of a job or a schedule.
+pub(crate) const FAILURE_BACKOFF: Range<Duration> =
+    Duration::from_secs(1)..Duration::from_secs(1_024);
+
+/// The shortest period of a schedule: several commits.
+pub(crate) const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
+
+/// The longest sleep of a schedule, after which it notices a suspend or a jump of the clock.
+pub(crate) const SCHEDULE_CHECK: Duration = Duration::from_secs(5);
+
+/// The time before the first log line about a group that does not serve yet, and the longest time
+/// between two such lines.
+pub(crate) const WAIT_NOTICES: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(60);

@@ -1,5 +1,7 @@
 //! The types that most applications need: `use quorate::prelude::*`.
 
+#[cfg(feature = "cbor")]
+pub use crate::Cbor;
 pub use crate::{
     ApplyContext, Bootstrap, Change, Changes, ChangesError, Client, ClientError, ClientId,
     Committed, Cursor, Event, Group, GroupEvent, GroupKey, GroupProfile, IdempotencyKey, ItemError,
@@ -9,6 +11,7 @@ pub use crate::{
 pub use crate::{
     Branch, Cell, Counter, List, MapEvent, Named, Once, PriorityQueue, Queue, Set, TransactError,
 };
+pub use crate::{FencingToken, Lease, LockGuard, OpenError};
 
 #[allow(deprecated)]
 pub use crate::compat::prelude::*;

@@ -21,7 +21,9 @@ use crate::api::{
 };
 
 pub use crate::api::client::{register_client, release_client};
+pub use crate::api::procedure::unstable as procedure;
 pub use crate::api::queue::turn::Turn;
+pub use crate::base::json;
 pub use crate::base::memory::{Memory, Pressure};
 
 /// Sets the checks of `write` that are decided in the log. Has no effect after the first poll.
@@ -58,13 +60,15 @@ pub fn changed_keys(batch: &GroupBatch) -> Vec<bytes::Bytes> {
 /// As [`Group::submit_outbox`], with a guard around each write.
 pub async fn submit_outbox(
     group: &Group,
-    device: (Device, Guard),
+    device: Device,
+    sender: procedure::Sender<'_>,
     history: Option<GenesisId>,
     acknowledged: Position,
     writes: &[([u8; 16], Action<'_>)],
 ) -> Result<(GenesisId, Vec<Decision>), BatchError> {
-    let device = (device.0, device.1, group.shared.timeout);
-    (group.submit_guarded_outbox(device, history, acknowledged, writes)).await
+    group
+        .submit_guarded_outbox(device, sender, history, acknowledged, writes)
+        .await
 }
 
 /// Retires those of `hashes` that have no write at the index `before` or later, and counts them.

@@ -11,6 +11,8 @@
 mod admission;
 #[path = "../../../examples/bank/src/main.rs"]
 mod bank;
+#[path = "../../../examples/booking/src/main.rs"]
+mod booking;
 #[path = "../../../examples/chat/src/main.rs"]
 mod chat;
 #[path = "../../../examples/checkout/src/main.rs"]
@@ -43,6 +45,7 @@ fn main() -> ExitCode {
     match path.rsplit('/').next().unwrap_or_default() {
         "admission" => admission::main().report(),
         "bank" => bank::main().report(),
+        "booking" => booking::main().report(),
         "chat" => chat::main().report(),
         "checkout" => checkout::main().report(),
         "counter-mounted" => counter_mounted::main().report(),

@@ -14,8 +14,21 @@ const LAYERS: [(&str, &[&str]); 5] = [
     (
         "quorate",
         &[
-            "base", "data_dir", "model", "mailbox", "driver", "api", "access", "offline", "outbox",
-            "mesh", "backup", "history", "testing",
+            "base",
+            "data_dir",
+            "model",
+            "mailbox",
+            "driver",
+            "api",
+            "access",
+            "offline",
+            "outbox",
+            "procedure",
+            "mesh",
+            "backup",
+            "history",
+            "testing",
+            "error",
         ],
     ),
     (

@@ -6,6 +6,7 @@ import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import {
   type Fault,
   type Message,
+  nameLength,
   type Operation,
   peerName,
   peers,
@@ -25,7 +26,8 @@ export interface Span {
 /** The most messages that are drawn. More would hide each other. */
 export const MESSAGES = 600;
 
-const [LEFT, RIGHT, AXIS, FAULT_ROW, MOST_FAULT_ROWS, LANE, BAR] = [52, 14, 22, 17, 8, 50, 20];
+const LEFT = 22 + Math.ceil(7.5 * nameLength);
+const [RIGHT, AXIS, FAULT_ROW, MOST_FAULT_ROWS, LANE, BAR] = [14, 22, 17, 8, 50, 20];
 
 /** Maps a time to a column, and clamps it to just outside the view. */
 type Scale = (time: number) => number;

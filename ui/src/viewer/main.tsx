@@ -7,7 +7,7 @@ import { count, visible } from "../common/format";
 import { Banner, Card, Header, RoleTag } from "../common/layout";
 import { Lanes, MESSAGES, messagesIn, type Span } from "./lanes";
 import { ClusterAt, Steps } from "./moment";
-import { type Message, peerName, run, seconds, timeline, within } from "./record";
+import { failureTitle, type Message, peerName, run, seconds, timeline, within } from "./record";
 
 /** A little room after the end, so that the violation is not drawn on the edge. */
 const END = Math.max(run.duration, 1_000) * 1.01;
@@ -47,7 +47,7 @@ function Verdict({ onShow }: { onShow(time: number): void }): JSX.Element {
   return (
     <Banner
       kind="error"
-      title={`Violation of ${violation.invariant}${place}, after ${seconds(violation.at)}`}
+      title={`${failureTitle(violation.invariant)}${place}, after ${seconds(violation.at)}`}
     >
       <p>{visible(violation.detail)}</p>
       <div class="row">
@@ -71,7 +71,11 @@ function Legend({ span }: { span: Span }): JSX.Element {
       {["leader", "follower", "candidate", "learner", "down"].map((role) => (
         <RoleTag key={role} name={role} />
       ))}
-      <span>Under a lane, lines are successful client operations and crosses are failed ones.</span>
+      {!run.names && (
+        <span>
+          Under a lane, lines are successful client operations and crosses are failed ones.
+        </span>
+      )}
       <span>{messages}</span>
       <span>Drag to pan; Ctrl and the wheel zoom.</span>
     </p>

@@ -7,8 +7,10 @@ import { Card, RoleTag, Table } from "../common/layout";
 import { type Link, type Node, Topology } from "../common/topology";
 import { describeOperation } from "./lanes";
 import {
+  failureTitle,
   faultsAt,
   linksAt,
+  nameLength,
   peerName,
   peers,
   roleChanges,
@@ -87,7 +89,13 @@ interface Event {
   kind: string;
 }
 
-const KINDS = { key: "Faults and elections", operations: "Client operations", all: "Every step" };
+const KINDS = {
+  key: "Faults and elections",
+  ...(timeline.application
+    ? { application: "The application" }
+    : { operations: "Client operations" }),
+  all: "Every step",
+};
 
 function events(kind: string, time: number): Event[] {
   const faults = timeline.faults.rows.map((it): Event => ({ ...it, peers: [], kind: "fault" }));
@@ -107,9 +115,10 @@ function events(kind: string, time: number): Event[] {
     return [...faults, ...roles];
   }
   // Only the end of a run has every step. Before that, the record has the messages.
-  const first = timeline.steps[0]?.[0] ?? run.duration;
+  const rows = (kind === "application" && timeline.application) || timeline.steps;
+  const first = rows[0]?.[0] ?? run.duration;
   if (time >= first) {
-    const steps = within(timeline.steps, 0, time).map(([at, peer, it]) => ({
+    const steps = within(rows, 0, time).map(([at, peer, it]) => ({
       at,
       peers: [peer],
       text: text(it),
@@ -127,8 +136,9 @@ function events(kind: string, time: number): Event[] {
 }
 
 export function Steps({ time, onTime }: { time: number; onTime(time: number): void }): JSX.Element {
-  const [kind, setKind] = useState(run.violation ? "all" : "key");
-  const [only, setOnly] = useState(run.violation?.peer ?? -1);
+  const protocolKind = run.violation ? "all" : "key";
+  const [kind, setKind] = useState(timeline.application ? "application" : protocolKind);
+  const [only, setOnly] = useState(timeline.application ? -1 : (run.violation?.peer ?? -1));
   const list = useRef<HTMLOListElement>(null);
   const shown = events(kind, time)
     .filter((it) => it.at <= time && (only < 0 || it.peers.length === 0 || it.peers.includes(only)))
@@ -169,7 +179,7 @@ export function Steps({ time, onTime }: { time: number; onTime(time: number): vo
       aside={filters}
       class="steps"
     >
-      <ol ref={list}>
+      <ol ref={list} style={{ "--name": `${nameLength + 3}ch` }}>
         {shown.map((it, index) => (
           <li key={index} class={it.kind} data-testid="step">
             {it.at === shown[index - 1]?.at ? (
@@ -187,7 +197,7 @@ export function Steps({ time, onTime }: { time: number; onTime(time: number): vo
           <li class="violated" data-testid="violation-step">
             <span>{seconds(violation.at)}</span>
             <b>{violation.peer === null ? "" : peerName(violation.peer)}</b>
-            <span>{visible(`Violation of ${violation.invariant}: ${violation.detail}`)}</span>
+            <span>{visible(`${failureTitle(violation.invariant)}: ${violation.detail}`)}</span>
           </li>
         )}
       </ol>

@@ -54,6 +54,8 @@ interface RunRecord {
     faults: Rows<Fault>;
     messages: Rows<Message>;
     operations: Rows<Operation>;
+    /** The log lines of a simulated application, with its starts and stops. */
+    application?: [at: number, peer: number, text: number][];
     steps: Step[];
     texts: string[];
   };
@@ -66,6 +68,14 @@ export const { timeline } = run;
 export const peers: number[] = Array.from({ length: run.peers + 1 }, (_, peer) => peer).filter(
   (peer) => peer < run.peers || timeline.states.rows.some((state) => state.peer === peer),
 );
+
+/** The characters that a column of peers' names needs. */
+export const nameLength = Math.max(4, ...(run.names ?? []).map((name) => name.length));
+
+/** Names the invariant that the protocol has violated, or the way in which an application failed. */
+export function failureTitle(invariant: string): string {
+  return run.names ? `Failed with ${invariant}` : `Violation of ${invariant}`;
+}
 
 export function peerName(peer: number): string {
   return run.names?.[peer] ?? (peer < run.peers ? `p${peer}` : "copy");

@@ -7,6 +7,7 @@ from typing import Any, ClassVar
 
 from ._calls import Async, Condition, M, Resource, Step, Sync, method
 from ._collections import Cell, Counter, List, Map, Once, PriorityQueue, Queue, Set
+from ._encoding import dump, name_segment
 from ._errors import InvalidInputError, is_interruption
 from ._keeper import Keeper
 from ._kv import Kv
@@ -133,6 +134,18 @@ class _Group(Resource[M]):
         ran = zip(branches[not outcome["succeeded"]], outcome["results"], strict=True)
         results = [step._convert(result) for step, result in ran]
         return TransactionResult(succeeded=outcome["succeeded"], results=results)
+
+    @method
+    def call_procedure(self, name: str, arguments: object = None) -> Work[Any]:
+        """Calls a procedure of the group's program at most once, and returns its result.
+
+        If the procedure refuses the call, the error's `code` is `refused`.
+        """
+        path = f"/v1/procedures/{name_segment(name)}"
+        return self._result(Request("POST", path, content=dump({"arguments": arguments})))
+
+    async def _result(self, request: Request) -> Any:
+        return (await self._session.call(request)).json()["result"]
 
     @method
     async def lease(self, ttl: float) -> Lease[M]:

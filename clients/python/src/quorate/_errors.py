@@ -2,6 +2,9 @@
 
 import json
 
+# The failures that the group stores under a call's key, so that no earlier attempt can apply.
+DECIDED = ("refused", "invalid_arguments", "procedure_failed", "procedure_timed_out")
+
 
 class QuorateError(Exception):
     """A call has failed. A write has changed nothing, unless this is `OutcomeUnknownError`.

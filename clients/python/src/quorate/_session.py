@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import math
 import os
+import secrets
 import ssl
 import threading
 from collections.abc import Callable, Iterable
@@ -17,6 +18,7 @@ import httpx
 from ._clock import Stopwatch
 from ._encoding import duration, load, query, seconds
 from ._errors import (
+    DECIDED,
     InvalidInputError,
     OutcomeUnknownError,
     QuorateError,
@@ -203,10 +205,11 @@ class Session:
             reply.json()
             return reply
         except QuorateError as error:
-            if isinstance(error, UnavailableError) and deadline < until:
+            is_outage = isinstance(error, UnavailableError) and error.code != "no_such_procedure"
+            if is_outage and deadline < until:
                 self._outage = (monotonic(), str(error))
             is_in_doubt = request.may_be_applied or error.code == "answer_dropped"
-            if request.method != "GET" and is_in_doubt:
+            if request.method != "GET" and is_in_doubt and error.code not in DECIDED:
                 message = f"the write may or may not have been applied: {error}"
                 raise OutcomeUnknownError(message, error.code) from None
             raise
@@ -298,6 +301,9 @@ class Session:
             return await self._attempt(peer, request, deadline)
         except (UnavailableError, SplitBrainError) as error:
             self.avoid(peer, error)
+            # A survey prefers fast peers, and might never reach the one with the procedure.
+            if error.code == "no_such_procedure":
+                self._peer = secrets.choice(self.peers)
             raise
         except QuorateError:
             raise

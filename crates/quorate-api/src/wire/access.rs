@@ -41,6 +41,9 @@ pub struct TokenBody {
     /// True if the token may read metrics. Earlier releases would fail on a new kind of grant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub monitor: bool,
+    /// The prefixes of the names of the procedures that the token may call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub call: Vec<String>,
     pub created: String,
     /// Null if the token never expires.
     pub expires: Option<String>,
@@ -64,6 +67,9 @@ pub struct CreateTokenBody {
     /// Allows reading metrics.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub monitor: bool,
+    /// The prefixes of the names of the procedures that the token may call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub call: Vec<String>,
     /// A duration such as `30d`. Without it, the token never expires.
     #[serde(default)]
     pub ttl: Option<String>,

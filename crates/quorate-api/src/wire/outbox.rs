@@ -28,9 +28,25 @@ pub struct OutboxBody {
 pub struct OutboxWrite {
     /// 32 hexadecimal digits that are unique to this write, and the same in every attempt.
     pub chain: String,
-    /// The body of a transaction across collections, or null for a write that is withdrawn.
+    /// The body of a transaction across collections, or null for a call or a withdrawn write.
     #[cfg_attr(feature = "schema", schema(value_type = Option<Object>, required))]
     pub transaction: Box<RawValue>,
+    /// The call of a procedure, in place of a transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub call: Option<QueuedCall>,
+}
+
+/// A call, which runs when it arrives. Its receipt has one result.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct QueuedCall {
+    /// The procedure's name.
+    pub procedure: String,
+    /// The arguments. The default is null.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schema(value_type = Value))]
+    pub arguments: Box<RawValue>,
 }
 
 /// The response to a batch.

@@ -52,8 +52,9 @@ fn the_pages_print_these_programs_and_add_what_they_need() {
         let adds = |name: &str, feature: &str| {
             added.iter().any(|(_, command)| {
                 let words: Vec<&str> = command.split([' ', ',']).collect();
-                let is_crate =
-                    |word: &&str| *word == name || word.ends_with(&format!("crates/{name}"));
+                let is_crate = |word: &&str| {
+                    word.replace('-', "_") == name || word.ends_with(&format!("crates/{name}"))
+                };
                 words.iter().any(is_crate) && (feature.is_empty() || words.contains(&feature))
             })
         };

@@ -1,22 +1,15 @@
 //! The program of the quick start, as printed there.
-#![allow(clippy::print_stdout, clippy::print_stderr)] // It talks to its user.
-
-use std::time::Duration;
+#![allow(clippy::print_stdout)] // It talks to its user.
 
 use quorate::prelude::*;
-use tokio::time::timeout;
+use tracing_subscriber::filter::LevelFilter;
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), quorate::Error> {
+    let log = tracing_subscriber::fmt().with_max_level(LevelFilter::WARN);
+    log.init(); // shows why a peer waits
     let net = Network::builder("shop").build().await?;
-    let group = net.group(GroupKey::named("orders")).open().await?;
-    // Wait until this peer has joined and has the state.
-    let patience = Duration::from_secs(3);
-    while timeout(patience, group.when().caught_up()).await.is_err() {
-        if let Some(why) = group.status().stall() {
-            eprintln!("waiting: {why}");
-        }
-    }
+    let group = net.group(GroupKey::named("orders")).ready().await?;
     let stock = group.map::<String, u64>("stock");
     let before = stock.insert("apple".to_owned(), 7).await?.outcome;
     println!("the stock was {before:?} and is now 7; press Enter to exit");

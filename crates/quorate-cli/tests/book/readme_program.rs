@@ -1,21 +1,15 @@
 //! The program of the README, as printed there.
-#![allow(clippy::print_stdout, clippy::print_stderr)] // It talks to its user.
-
-use std::time::Duration;
+#![allow(clippy::print_stdout)] // It talks to its user.
 
 use quorate::prelude::*;
-use tokio::time::timeout;
+use tracing_subscriber::filter::LevelFilter;
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), quorate::Error> {
+    let log = tracing_subscriber::fmt().with_max_level(LevelFilter::WARN);
+    log.init(); // shows why a peer waits
     let net = Network::builder("shop").data_dir("shop").build().await?;
-    let group = net.group(GroupKey::named("orders")).open().await?; // bootstraps or joins
-    let patience = Duration::from_secs(3);
-    while timeout(patience, group.when().caught_up()).await.is_err() {
-        if let Some(why) = group.status().stall() {
-            eprintln!("waiting: {why}");
-        }
-    }
+    let group = net.group(GroupKey::named("orders")).ready().await?; // bootstraps or joins
     let copies = group.map::<String, u32>("copies");
     let (me, pid) = (net.peer().to_string(), std::process::id());
     copies.insert(me, pid).await?; // returns once a quorum has the write on disk

@@ -1,6 +1,9 @@
 //! `quorate-http` in this process, as the command and `quorate-client` see it.
 
-use quorate::{ApplyContext, Bootstrap, GroupKey, Network, Read, StateMachine, View};
+use quorate::{
+    ApplyContext, Bootstrap, GroupKey, Network, Read, StateMachine, TransactError, View,
+    procedure::Procedure,
+};
 use quorate_client::Client;
 use quorate_http::{Error, Listener, Server};
 use quorate_tests::{Request, World};
@@ -119,7 +122,7 @@ async fn a_program_shares_the_map_kv_over_tls_unless_it_leaves_the_data_routes_o
     let api = get("/v1/openapi.json").json();
     for (path, methods) in api["paths"].as_object().unwrap() {
         let operation = methods.as_object().unwrap().values().next().unwrap();
-        let is_data = ["keys", "leases", "locks", "elections"]
+        let is_data = ["keys", "leases", "locks", "elections", "procedures"]
             .map(Some)
             .contains(&operation["tags"][0].as_str())
             || path.starts_with("/v1/collections")
@@ -149,4 +152,40 @@ async fn unsafe_or_unusable_options_are_refused() {
     let first = Server::builder().bind().await.unwrap();
     let taken = Server::builder().listen(first.local_addr()).bind().await;
     assert!(matches!(taken, Err(Error::Bind { .. })));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_calls_a_procedure_with_a_token_for_nothing_else() {
+    let world = World::new();
+    let http = Server::builder().bind().await.unwrap();
+    let net = network(&world, &http).await;
+    let group = net.group(GroupKey::named("kv")).bootstrap(Bootstrap::Alone);
+    let group = group.ready().await.unwrap();
+    group
+        .procedures()
+        .add(Procedure::new("greet"), |_, call, times: i8| {
+            let times = usize::try_from(times).map_err(|_| TransactError::abort("too few"))?;
+            Ok(format!(
+                "{}\u{9b}",
+                call.caller().unwrap_or_default().repeat(times)
+            ))
+        });
+    let _server = http.serve(&net, &group);
+    world
+        .run(&["token", "create", "ada", "--call", "*"])
+        .fails(2, "no procedure", "wildcard");
+    let token = world
+        .run(&["token", "create", "ada", "--call", "gr"])
+        .code(0)
+        .out;
+    let file = world.secret("ada", token.trim());
+    let run = |words: &[&str]| world.run(&[words, &["--http-token-file", &file]].concat());
+    assert_eq!(
+        run(&["procedure", "greet", "2"]).code(0).json(),
+        "adaada\u{9b}"
+    );
+    run(&["procedure", "greet", "-1"]).fails(1, "too few", "nothing was changed");
+    run(&["procedure", "greet", "two"]).fails(2, "not JSON", "quote");
+    run(&["procedure", "greet"]).fails(2, "expected i8", "argument type");
+    run(&["put", "key", "value"]).fails(1, "lacks the right write", "token");
 }

@@ -59,15 +59,29 @@ pub(crate) fn unpack(archive: &Path, into: &Path) {
 pub(crate) fn record(writer: &Program, name: &str, directory: &Path, expected: &Value) {
     fs::write(directory.join(EXPECTED), expected.to_string()).unwrap();
     if let Some(archive) = requested(writer, &format!("{name}.tar.gz")) {
-        let options = [
-            "--owner=0",
-            "--group=0",
-            "--numeric-owner",
-            "--mtime=@0",
-            "-czf",
-        ];
-        tar(&options, &archive, directory, &["."]);
+        pack(directory, &archive);
     }
+}
+
+/// Archives `directory` as the fixture of a format that no release has yet, if that was requested
+/// and there is none. Returns the fixture's path.
+pub(crate) fn unreleased(file: &str, directory: &Path) -> PathBuf {
+    let archive = fixtures().join(file);
+    if env::var_os(WRITE).is_some() && !archive.exists() {
+        pack(directory, &archive);
+    }
+    archive
+}
+
+fn pack(directory: &Path, archive: &Path) {
+    let options = [
+        "--owner=0",
+        "--group=0",
+        "--numeric-owner",
+        "--mtime=@0",
+        "-czf",
+    ];
+    tar(&options, archive, directory, &["."]);
 }
 
 /// Returns the path for a new file of the writer's release, if fixtures were requested.

@@ -266,7 +266,7 @@ impl App {
 
     /// Leaves two more delayed jobs, in a queue that holds JSON.
     async fn write_version_3(&self, round: u64) {
-        let jobs = self.group.queue::<quorate::Cbor<u64>>("delayed");
+        let jobs = self.group.queue::<Cbor<u64>>("delayed");
         jobs.mark_json().await.unwrap();
         jobs.push_after(round.into(), TTL).await.unwrap();
         let id = jobs.push(round.into()).await.unwrap().outcome;

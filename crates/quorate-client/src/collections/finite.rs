@@ -4,7 +4,7 @@ use serde::ser::{self, Error as _, Serialize, Serializer};
 use serde_json::Error;
 
 /// Refuses a value that contains a NaN or an infinity. Returns the value if it is a byte string.
-pub(super) struct Finite;
+pub(crate) struct Finite;
 
 type Checked = Result<Option<Vec<u8>>, Error>;
 

@@ -10,8 +10,9 @@ use std::{
 
 use data_encoding::HEXLOWER;
 use hyper::Method;
-use quorate_api::wire::{OutboxBody, OutboxResult, OutboxWrite};
+use quorate_api::wire::{OutboxBody, OutboxResult, OutboxWrite, QueuedCall};
 use quorate_outbox::{Answer, Batch, Failure, Queue, Receipt, limits::BATCH_WRITES};
+use serde::Serialize;
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -21,6 +22,7 @@ use crate::{
     collections::Fields,
     error::Error,
     limits::{REFUSED_RATE, TRANSFER_SILENCE},
+    procedure,
     transaction::Transaction,
 };
 
@@ -51,6 +53,30 @@ impl Outbox {
             return Err(invalid("a lock, a lease or a claim needs a connection"));
         }
         let payload = serde_json::to_vec(&lists).map_err(|it| invalid(&it.to_string()))?;
+        self.queue().push(label.to_owned(), payload.into()).await
+    }
+
+    /// Queues the call of a procedure as [`Self::push`] queues a transaction. The procedure runs
+    /// when the call arrives, and [`Self::results`] then has its one result. A mirror shows its
+    /// writes only after that.
+    ///
+    /// The call and all later writes wait for as long as no peer offers the procedure.
+    ///
+    /// # Errors
+    /// [`OutboxError::Invalid`] if the arguments have no JSON, [`OutboxError::Full`], and the
+    /// errors of the disk.
+    pub async fn push_call(
+        &self,
+        label: &str,
+        name: &str,
+        arguments: impl Serialize,
+    ) -> Result<u64, OutboxError> {
+        let arguments = procedure::encode(arguments);
+        let call = QueuedCall {
+            procedure: name.to_owned(),
+            arguments: arguments.map_err(|error| OutboxError::Invalid(error.to_string()))?,
+        };
+        let payload = serde_json::to_vec(&call).expect("a text and JSON always serialize");
         self.queue().push(label.to_owned(), payload.into()).await
     }
 
@@ -194,9 +220,14 @@ pub(super) async fn send(client: Client, queue: Queue) {
 
 pub(super) async fn exchange(client: &Client, batch: Batch) -> Result<Answer, Error> {
     let writes = batch.writes.iter().map(|(chain, payload)| {
+        let call = payload
+            .as_ref()
+            .and_then(|payload| serde_json::from_slice(payload).ok());
+        let transaction = payload.as_deref().filter(|_| call.is_none());
         Ok(OutboxWrite {
             chain: HEXLOWER.encode(chain),
-            transaction: serde_json::from_slice(payload.as_deref().unwrap_or(b"null"))?,
+            transaction: serde_json::from_slice(transaction.unwrap_or(b"null"))?,
+            call,
         })
     });
     let writes: serde_json::Result<_> = writes.collect();

@@ -18,8 +18,9 @@ use hyper::{
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use quorate_api::{failure::Failure, text};
+use quorate_env::unstable as env;
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::limits::{ANSWER_TIME, LARGE_BODY};
 
@@ -192,6 +193,30 @@ impl Peer {
     /// Returns the current endpoint and its history, if the peer was chosen among several.
     pub fn origin(&self) -> Option<(Endpoint, &str)> {
         Some((self.current().clone(), &self.failover.as_ref()?.genesis))
+    }
+
+    /// Moves to a random other peer, if that one is available. The usual choice prefers fast peers,
+    /// and might never reach the only one that offers a procedure.
+    pub(super) async fn move_at_random(&self) {
+        let Some(failover) = &self.failover else {
+            return;
+        };
+        let mut others = failover.endpoints.clone();
+        others.retain(|other| *other != *self.current());
+        let Some(at) = (env::random() as usize).checked_rem(others.len()) else {
+            return;
+        };
+        let survey = timeout(
+            ANSWER_TIME,
+            Survey::take(&others[at..=at], failover.timeout),
+        )
+        .await;
+        if let Some(next) = survey
+            .ok()
+            .and_then(|survey| survey.replacement(&failover.genesis, true))
+        {
+            self.current().clone_from(next);
+        }
     }
 
     /// Runs `attempt` on one peer after another, and on each at most once.

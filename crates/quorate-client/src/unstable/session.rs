@@ -27,7 +27,7 @@ use tokio::{
 use crate::limits::{ANSWER_TIME, PROBE_TIME, TRANSFER_PAUSE_MOST, TRANSFER_SILENCE};
 
 use super::{
-    answer::Answer,
+    answer::{Answer, is_error},
     call::{ApiRequest, Peer},
     clock::BootInstant,
     endpoint::CallError,
@@ -183,7 +183,11 @@ impl Session {
                 return Err(other_history.unwrap_or(failure));
             };
             sleep_until(next).await;
-            other_history = self.replace(&attempt.peer).await;
+            if is_error(&failure, "no_such_procedure") && attempt.peer.origin().is_some() {
+                Box::pin(attempt.peer.move_at_random()).await;
+            } else {
+                other_history = self.replace(&attempt.peer).await;
+            }
             attempt.finish();
         }
     }

@@ -66,6 +66,8 @@ pub trait Host: Debug + Send + Sync {
     fn dial(&self, host: &str, port: u16) -> BoxFuture<io::Result<(Box<dyn Stream>, SocketAddr)>>;
     /// Records the state of a group on this host.
     fn report(&self, status: Status);
+    /// Compares the digest of a group's state with those of other hosts.
+    fn compare(&self, state: StateDigest<'_>);
 }
 
 /// Identifies one run of a program.
@@ -159,4 +161,18 @@ pub struct Status {
     pub last: u64,
     /// The commit index.
     pub commit: u64,
+}
+
+/// The digest of a group's state on one peer.
+#[derive(Clone, Copy, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "unstable")]
+pub struct StateDigest<'a> {
+    /// The group's name in log lines.
+    pub label: &'a str,
+    /// The ids of the group and of its history.
+    pub history: [[u8; 16]; 2],
+    /// The index and the term of the last applied entry.
+    pub cursor: [u64; 2],
+    /// The digest.
+    pub digest: [u8; 32],
 }

@@ -72,6 +72,14 @@ impl Caller {
         }
     }
 
+    /// Returns the name of the caller's stored token.
+    pub(crate) fn token_name(&self) -> Option<&str> {
+        match self.identity() {
+            Identity::Stored { token, .. } => Some(&token.name),
+            _ => None,
+        }
+    }
+
     pub(crate) fn has(&self, right: Right<'_>) -> bool {
         right.missing_from(self.grants()).is_none()
     }
@@ -81,7 +89,7 @@ impl Caller {
         match right {
             Right::Keys(_, collection, key) => self.note(Some(collection), Some(key)),
             Right::AnyKey(_, collection) => self.note(Some(collection), None),
-            Right::Lock(name) => self.note(None, Some(name)),
+            Right::Lock(name) | Right::Call(name) => self.note(None, Some(name)),
             Right::Admin | Right::Leases => {}
         }
         match right.missing_from(self.grants()) {

@@ -25,6 +25,8 @@ pub(crate) enum Right<'a> {
     AnyKey(Usage, &'a str),
     /// All locks and elections whose names start with the bytes.
     Lock(&'a [u8]),
+    /// The procedure with this name.
+    Call(&'a [u8]),
     /// Leases of the caller's own, which are useful only for writes and locks.
     Leases,
 }
@@ -58,6 +60,9 @@ impl Right<'_> {
                     _ => matches!(self, Self::Leases),
                 };
             }
+            Grant::Call { prefix } => {
+                return matches!(self, Self::Call(name) if name.starts_with(prefix.as_bytes()));
+            }
             _ => return false,
         };
         match self {
@@ -66,7 +71,7 @@ impl Right<'_> {
             }
             Self::AnyKey(usage, name) => usage == given && name == collection,
             Self::Leases => given == Usage::Write,
-            Self::Admin | Self::Lock(_) => false,
+            Self::Admin | Self::Lock(_) | Self::Call(_) => false,
         }
     }
 
@@ -86,6 +91,7 @@ impl Right<'_> {
             Self::AnyKey(usage, name) => format!("{} on {name:?}", verb(usage)),
             Self::Lock(b"") => "lock on all names".to_owned(),
             Self::Lock(name) => format!("lock on {}", escape::quoted(name)),
+            Self::Call(name) => format!("call on {}", escape::quoted(name)),
             Self::Leases => "write or lock, which a lease needs".to_owned(),
         };
         missing_right(name, &right)

@@ -4,12 +4,15 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use data_encoding::BASE64;
-use quorate::{Cbor, Key};
+use quorate::{
+    Cbor, Key,
+    unstable::json::{check_integers, parse},
+};
 use quorate_state::{
     collections::{End, decode_key, decode_value, encode_key, encode_value},
     value::encode_checked,
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::base::{blob::Blob, limits::LARGE_BODY};
@@ -157,50 +160,10 @@ fn decode_json(bytes: &[u8]) -> Option<Box<RawValue>> {
     to_raw_value(&decode_value::<Cbor<serde_json::Value>>(bytes).ok()?).ok()
 }
 
-/// Parses JSON text, and refuses a field that `T` would drop.
-fn parse<T: DeserializeOwned>(json: &str) -> Result<T, String> {
-    // `serde_json` takes this key to mark nested JSON, and parses that without a depth limit.
-    const RESERVED: &str = "$serde_json::private::RawValue";
-    let is_reserved = |it: &str| serde_json::from_str::<String>(it).is_ok_and(|it| it == RESERVED);
-    if json.contains(['$', '\\']) && scalars(json).any(is_reserved) {
-        return Err(format!("the string {RESERVED:?} is reserved"));
-    }
-    let (mut parser, mut unknown) = (serde_json::Deserializer::from_str(json), None);
-    let mut note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string());
-    let parsed =
-        serde_path_to_error::deserialize(serde_ignored::Deserializer::new(&mut parser, &mut note));
-    let value = parsed.map_err(|error| error.to_string())?;
-    parser.end().map_err(|error| error.to_string())?;
-    unknown.map_or(Ok(value), |path| Err(format!("{path}: unknown field")))
-}
-
-/// Refuses an integer beyond 64 bits, because the parser would round it.
-fn check_integers(json: &str) -> Result<(), String> {
-    let is_rounded = |it: &&str| {
-        !it.contains(['"', '.', 'e', 'E'])
-            && it.parse::<i64>().is_err()
-            && it.parse::<u64>().is_err()
-    };
-    scalars(json).find(is_rounded).map_or(Ok(()), |it| {
-        Err(format!(
-            "the integer {it:.40} has more than 64 bits: send it as a string"
-        ))
-    })
-}
-
-/// Iterates over the text of each string and number, up to the first invalid one.
-fn scalars(mut json: &str) -> impl Iterator<Item = &str> {
-    std::iter::from_fn(move || {
-        let rest = &json[json.find(|c: char| matches!(c, '"' | '-' | '0'..='9'))?..];
-        let scalar =
-            <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?;
-        json = &rest[scalar.get().len()..];
-        Some(scalar.get())
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize;
+
     use super::*;
 
     #[test]

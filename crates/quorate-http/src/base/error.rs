@@ -179,6 +179,23 @@ impl ApiError {
         )
     }
 
+    pub(crate) fn invalid_procedure() -> Self {
+        Self::malformed(
+            "the procedure's name is invalid",
+            quorate::unstable::procedure::NAME_RULE,
+        )
+    }
+
+    /// During a rolling change of code, another peer may offer the procedure.
+    pub(crate) fn no_such_procedure(name: &str) -> Self {
+        Self::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no_such_procedure",
+            format!("this peer does not offer the procedure {name:?}"),
+            "check the name, or ask another peer; /v1/openapi.json lists this peer's procedures",
+        )
+    }
+
     /// This peer is stopping.
     pub fn stopping() -> Self {
         Self::new(

@@ -6,7 +6,7 @@ use axum::{http::StatusCode, response::Response};
 use quorate::{
     CollectionKind, Cursor, Group, GroupStatus, Network, Position, Read, ReadError, Snapshot,
     StallReason, WriteError, access::Access, backup::Backup, discovery::DiscoveryStatus,
-    unstable::Memory,
+    procedure::Procedures, unstable::Memory,
 };
 use serde::Serialize;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -50,6 +50,8 @@ pub struct LocalPeer {
     pub capacity: Capacity,
     /// The collections whose types the program has exposed.
     pub(crate) exposed: Exposed,
+    /// The program's procedures, if the server offers them.
+    pub(crate) procedures: Option<Procedures>,
     /// Held while a digest is computed, because each computation pins a snapshot.
     pub(crate) digest_turn: Semaphore,
 }
@@ -75,6 +77,7 @@ impl LocalPeer {
             backup_warning: None,
             capacity: Capacity::default(),
             exposed: Exposed::new(),
+            procedures: None,
             digest_turn: Semaphore::new(1),
         }
     }

@@ -105,6 +105,7 @@ pub(crate) async fn create_token(
     membership::note_name(&caller, &input.name);
     let grants = input.grants.into_iter().map(grant::parse);
     let grants = grants.chain(input.monitor.then_some(Ok(Grant::Monitor)));
+    let grants = grants.chain(input.call.into_iter().map(grant::parse_call));
     let (grants, ttl) = (grants.collect::<Result<_, _>>()?, ttl(input.ttl)?);
     let create =
         |access: Access| async move { access.create_token(&input.name, grants, ttl).await };
@@ -346,6 +347,7 @@ fn token_body(token: Token) -> TokenBody {
     TokenBody {
         grants: grants_json(&token.grants),
         monitor: token.grants.contains(&Grant::Monitor),
+        call: grant::call_prefixes(&token.grants),
         created: time(token.created),
         expires: token.expires.map(time),
         name: token.name,

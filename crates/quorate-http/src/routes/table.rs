@@ -6,10 +6,11 @@
 use std::sync::{Arc, LazyLock};
 
 use axum::{
-    extract::Request,
+    extract::{Request, State},
     http::header,
     response::{IntoResponse as _, Response},
 };
+use quorate::unstable::procedure;
 
 use crate::{
     auth::{
@@ -22,7 +23,8 @@ use crate::{
         access, cluster, collections,
         coordination::{lease, lock::handlers as lock},
         kv,
-        openapi::document,
+        openapi::{document, with_procedures},
+        procedures,
         route::{Route, routes},
         watch,
     },
@@ -58,6 +60,7 @@ pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
         collections::devices::retire => Action::new("retire_devices", Admin),
         collections::export::export => Action::new("export_collections", Admin),
         collections::export::import => Action::new("import_collections", PerElement),
+        procedures::call => Action::new("call_procedure", Custom(procedures::authorize)),
         lease::list => Action::new("list_leases", Admin),
         lease::revoke_orphaned => Action::new("revoke_orphaned_leases", Admin),
         lease::grant => Action::new("grant_lease", Leases),
@@ -115,12 +118,21 @@ pub(super) fn peer_routes() -> Vec<Route<Arc<LocalPeer>>> {
     get, path = "/v1/openapi.json", tag = "status",
     responses((status = 200, description = "An OpenAPI 3.1 document.", body = Object)),
 )]
-async fn get_openapi(request: Request) -> Result<Response, ApiError> {
+async fn get_openapi(
+    State(peer): State<Arc<LocalPeer>>,
+    request: Request,
+) -> Result<Response, ApiError> {
     static JSON: LazyLock<String> = LazyLock::new(|| {
         let data = data_routes().into_iter().map(|it| it.description);
         let peer = peer_routes().into_iter().map(|it| it.description);
         document(data.chain(peer))
     });
     Params::of(request.uri(), &[])?;
-    Ok(([(header::CONTENT_TYPE, "application/json")], JSON.as_str()).into_response())
+    let names = peer
+        .procedures
+        .as_ref()
+        .map(procedure::names)
+        .unwrap_or_default();
+    let json = with_procedures(&JSON, &names);
+    Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }

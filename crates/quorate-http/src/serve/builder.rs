@@ -143,6 +143,12 @@ pub enum Error {
     },
 }
 
+impl From<Error> for quorate::Error {
+    fn from(error: Error) -> Self {
+        Self::other(error)
+    }
+}
+
 enum Socket {
     Tcp(TcpListener),
     Simulated(env::Listener),
@@ -205,7 +211,7 @@ impl Builder {
     /// Leaves out the [data routes](crate), which then answer 404 with the error `not_served`.
     ///
     /// Use this if the program has a collection named `kv` with other types, or if HTTP callers
-    /// must not touch the program's leases and locks.
+    /// must not touch the program's leases, locks and procedures.
     pub fn without_data_routes(mut self) -> Self {
         self.has_data_routes = false;
         self
@@ -363,9 +369,10 @@ impl Listener {
         let mut peer = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
         (peer.backup, peer.exposed) = (self.backup, self.exposed);
         peer.capacity = self.capacity.with_memory(peer.memory().limit());
-        let peer = Arc::new(peer);
         let collections = (group as &dyn Any).downcast_ref::<Group>();
         let data = collections.filter(|_| self.has_data_routes).cloned();
+        peer.procedures = data.as_ref().map(Group::procedures);
+        let peer = Arc::new(peer);
         let service = service::service(Arc::clone(&peer), data, self.guard);
         let scheme = self.tls.as_ref().map_or("http", |_| "https");
         let (socket, tls) = (self.socket, self.tls);

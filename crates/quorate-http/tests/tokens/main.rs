@@ -10,4 +10,5 @@ mod lifetime;
 mod outbox;
 mod ownership;
 mod peer;
+mod procedures;
 mod routes;

@@ -53,6 +53,7 @@ import_collections | WRITE | LINE | "kind":"queue","name":"queue","op":"skip_to"
 export_collections | admin | GET /v1/collections/export
 list_collections | | GET /v1/collections
 send_outbox | | POST /v1/outbox | {"device":"ZEROS","acknowledged":0,"chain":"ZEROS"}
+call_procedure | call | POST /v1/procedures/a?no=1
 list_devices | admin | GET /v1/devices
 retire_devices | admin | DELETE /v1/devices?before=0
 register_client | | POST /v1/clients
@@ -102,6 +103,9 @@ impl Holder {
             "read" => each(read),
             "write" => each(write),
             "lock" => vec![lock(prefix)],
+            "call" => vec![Grant::Call {
+                prefix: "a".to_owned(),
+            }],
             "admin" => vec![Grant::Admin],
             _ => vec![read("other", ""), write("other", "")],
         });
@@ -120,7 +124,7 @@ impl Holder {
     fn has(&self, right: &str) -> bool {
         let covers = self.prefix.is_empty() || (self.prefix == "a/" && right > "Z");
         self.rights == "admin"
-            || (right == "lease" && self.rights != "read")
+            || (right == "lease" && !matches!(self.rights, "read" | "call"))
             || (covers && self.rights.contains(&right.to_lowercase()))
     }
 
@@ -226,7 +230,12 @@ async fn every_route_needs_exactly_its_rights() {
     requests.extend(rows);
     let scoped = ["read", "write", "read write", "lock"].into_iter();
     let scoped = scoped.flat_map(|rights| ["", "a/"].map(|prefix| (rights, prefix)));
-    let others = [("read write lock", "b/"), ("other", ""), ("admin", "")];
+    let others = [
+        ("read write lock", "b/"),
+        ("other", ""),
+        ("call", ""),
+        ("admin", ""),
+    ];
     for (rights, prefix) in scoped.chain(others) {
         let holder = Holder::create(&peer, rights, prefix).await;
         for [rights, line, body] in &requests {

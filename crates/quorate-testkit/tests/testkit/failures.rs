@@ -45,6 +45,8 @@ fn a_failure_has_its_seed_its_command_the_one_fault_that_matters_and_a_page() {
         "on server at 21.000 s: the index is missing\n\n1 of its ",
         " faults suffice:\n  20.000 s to 21.000 s: crash of server\n\n",
         "  21.000 s  server  INFO testkit::failures: opens </script> [2J dir=",
+        "  sim.random_faults(&[], ms(30000));\n",
+        "  sim.script(ms(20000)..ms(21000), Fault::crash(\"server\"));\n",
         "QUORATE_SEEDS=7 cargo test -- --exact failures::a_failure_has_its_seed",
     ] {
         assert!(message.contains(part), "{part}\n{message}");
@@ -212,4 +214,33 @@ fn mistakes_in_the_setup_are_named() {
         });
         assert!(message.contains(expected), "{message}");
     }
+}
+
+#[test]
+fn without_time_to_shrink_only_the_later_faults_go_and_the_lowest_seed_is_reported() {
+    let message = message_of(|| {
+        check(0..50, |sim| {
+            let seed = sim.seed();
+            sim.shrink_within(secs(0));
+            sim.random_faults(&[], secs(30));
+            for start in [1, 2, 20] {
+                sim.script(secs(start)..secs(start + 1), Fault::clock_jump("user", 1));
+            }
+            sim.host("server", move |_| async move {
+                sleep(secs(10)).await;
+                assert!(seed < 5);
+                Ok(())
+            });
+            wait_for_the_end(sim);
+        });
+    });
+    assert!(message.starts_with("seed 5 failed"), "{message}");
+    assert!(message.contains("stopped early, at 2 of 3"), "{message}");
+    fs::remove_file(
+        message
+            .lines()
+            .find_map(|line| line.strip_prefix("page: "))
+            .unwrap(),
+    )
+    .unwrap();
 }

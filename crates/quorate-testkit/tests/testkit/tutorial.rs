@@ -20,7 +20,7 @@ mod after {
 #[test]
 fn the_kit_finds_a_write_without_its_fence() {
     let run = |seed| quorate_testkit::run(seed, before::simulation::office).failure();
-    let failure = (0..100).find_map(run).unwrap();
+    let failure = (0..20).find_map(run).unwrap();
     assert!(
         failure.contains("two invoices have one number"),
         "{failure}"

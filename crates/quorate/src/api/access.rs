@@ -15,7 +15,7 @@ use quorate_core::{
     ClientOp, PeerId, Reply,
     access::{Admission, Policy, Secret},
 };
-use quorate_state::access::{APPLIED, Change, Context, Grant, Records, Refusal, plan};
+use quorate_state::access::{APPLIED, Change, Context, Records, Refusal, plan};
 use tokio::{sync::watch, time::timeout};
 
 use self::{caller::Caller, error::AccessError};
@@ -160,13 +160,7 @@ impl Access {
                 };
                 let is_first_edit = records.revision() == 0;
                 drop((state, records));
-                if let Change::CreateToken(_, token) = change
-                    && token.grants.contains(&Grant::Monitor)
-                {
-                    self.check_monitor().await?;
-                } else if is_first_edit {
-                    self.check_first_edit().await?;
-                }
+                self.check_support(change, is_first_edit).await?;
                 if let Some(secret) = secret.take() {
                     let admission = Admission::new(None, Policy::default(), vec![secret]);
                     let request = AccessRequest::Merge(self.group.group, admission);

@@ -93,7 +93,7 @@ struct Numbers {
 
 /// An open sequence number. Dropping it closes the number.
 #[derive(Debug)]
-struct Number {
+pub(crate) struct Number {
     numbers: Arc<Mutex<Numbers>>,
     sequence: u64,
 }
@@ -210,7 +210,7 @@ impl Client {
     }
 
     /// Takes the next number.
-    fn number(&self) -> Number {
+    pub(crate) fn number(&self) -> Number {
         let mut numbers = lock(&self.numbers);
         // 2^64 writes take longer than any client lives.
         numbers.last = numbers.last.saturating_add(1);
@@ -225,7 +225,7 @@ impl Client {
 
 impl Number {
     /// Returns the write's idempotency key, with the lowest number that is still open.
-    fn name(&self, client: ClientId) -> IdempotencyKey {
+    pub(crate) fn name(&self, client: ClientId) -> IdempotencyKey {
         let numbers = lock(&self.numbers);
         IdempotencyKey {
             client,

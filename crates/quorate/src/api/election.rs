@@ -114,6 +114,29 @@ impl<V: Serialize + DeserializeOwned> Election<V> {
         }
     }
 
+    /// Runs `task` while this peer leads with `value`, and campaigns again after each loss; see
+    /// [`crate::Lock::while_held`].
+    ///
+    /// # Errors
+    /// Those of [`Self::campaign`].
+    pub async fn while_leader<T>(
+        &self,
+        value: V,
+        mut task: impl AsyncFnMut(&Leadership<V>) -> T,
+    ) -> Result<T, WriteError<()>>
+    where
+        V: Clone,
+    {
+        loop {
+            let leadership = self.campaign(value.clone()).await?;
+            tokio::select! {
+                biased;
+                () = leadership.lost() => {}
+                result = task(&leadership) => return Ok(result),
+            }
+        }
+    }
+
     /// Returns the leader, if there is one, with the consistency of `read`. Cancel-safe.
     ///
     /// # Errors

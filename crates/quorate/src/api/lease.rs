@@ -42,7 +42,7 @@ impl Group {
     /// let lease = group.lease(std::time::Duration::from_secs(10)).await?;
     /// let servers = group.map::<String, u16>("servers");
     /// servers.insert_with_lease("web-1".to_owned(), 8080, &lease).await?;
-    /// lease.expired().await;
+    /// lease.lost().await;
     /// # Ok(())
     /// # }
     /// ```
@@ -278,8 +278,21 @@ impl Lease {
         self.0.status.borrow().period().is_some()
     }
 
+    /// Completes once [`Self::is_valid`] is false, or has been since this call. Cancel-safe.
+    ///
+    /// A peer that is cut off learns of the loss before the group ends the lease. The next
+    /// keep-alive reports a revocation by somebody else. Both take less than the TTL.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let validity = Validity::current(self.0.status.subscribe());
+        async move {
+            if let Some(validity) = validity {
+                validity.over().await;
+            }
+        }
+    }
+
     /// Completes when a keep-alive finds that the lease has expired or was revoked, or that the
-    /// network is closed. Cancel-safe.
+    /// network is closed. That needs a quorum, so use [`Self::lost`] to stop work. Cancel-safe.
     pub fn expired(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut status = self.0.status.subscribe();
         async move { drop(status.wait_for(|status| *status == Status::Ended).await) }

@@ -88,6 +88,28 @@ impl Lock {
         Place::acquire(self.queue.clone(), self.lease.clone(), &[])
     }
 
+    /// Runs `task` while this peer holds the lock. At a loss, drops the task, waits for the lock
+    /// again and starts the task anew. Returns the task's result, and unlocks in the background.
+    ///
+    /// A paused process notices a loss too late, so the task must still fence its writes with the
+    /// guard. Cancel-safe if the task is.
+    ///
+    /// # Errors
+    /// Those of [`Self::lock`].
+    pub async fn while_held<T>(
+        &self,
+        mut task: impl AsyncFnMut(&LockGuard) -> T,
+    ) -> Result<T, WriteError<()>> {
+        loop {
+            let guard = self.lock().await?;
+            tokio::select! {
+                biased;
+                () = guard.lost() => {}
+                result = task(&guard) => return Ok(result),
+            }
+        }
+    }
+
     /// Takes the lock if it is free, and returns `None` otherwise. Costs one write. Cancel-safe.
     ///
     /// # Errors

@@ -131,7 +131,7 @@ impl<M: StateMachine> Group<M> {
         let state = View::new(snapshot.tree()).reporting_to(&rows);
         let answer = self.machine.query(state, query);
         if rows.count() > 0 {
-            RowAlarm::new(&self.shared.meters, self.label()).raise(&rows);
+            RowAlarm::new(&self.shared.meters, &self.group_shared.log_label).raise(&rows);
         }
         answer
     }

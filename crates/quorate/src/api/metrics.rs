@@ -13,6 +13,9 @@ use crate::{
 
 /// The metrics of one peer. Clones refer to the same metrics.
 ///
+/// The label `group` is that of the group's key. A further group with that label is called
+/// `LABEL/MACHINE`, here and in log lines, so open such groups in a fixed order.
+///
 /// | Metric | Labels | Meaning |
 /// |---|---|---|
 /// | `quorate_group_role` | group, role | 1 for this peer's Raft role, else 0 |
@@ -43,6 +46,8 @@ use crate::{
 /// | `quorate_checkpoint_failures_total` | group | Failed checkpoint writes and reads |
 /// | `quorate_checkpoint_written_bytes_total` | group | Bytes written, after deduplication |
 /// | `quorate_checkpoint_seconds` | group | Time until a checkpoint is durable |
+/// | `quorate_procedure_calls_total` | group, kind, name, outcome | Calls, jobs and schedules |
+/// | `quorate_procedure_conflicts_total`, `_seconds` | group, kind, name | Conflicts, and latency |
 /// | `quorate_link_up` | | Established links |
 /// | `quorate_link_round_trip_microseconds` | peer | QUIC's round-trip estimate |
 /// | `quorate_link_queue_bytes` | peer | Bytes in the send queues |
@@ -82,6 +87,7 @@ impl Metrics {
         ours.register(meters.sync.clone());
         ours.register(meters.checkpoint.clone());
         ours.register(meters.checkpoints.clone());
+        ours.register(meters.procedure.clone());
         ours.register(meters.link.clone());
         ours.register(meters.driver.clone());
         #[cfg(feature = "backup")]

@@ -11,6 +11,7 @@ use quorate_core::{
     MemberProfile, OpenGroup, Versions, membership::zone_name,
 };
 use quorate_state::{Collections, Machine, StateMachine, Typed};
+use tokio::time::timeout;
 
 use super::{
     group::{Group, request},
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::{
     base::stored_tree::tree_2_version,
-    limits::{CHECKPOINT_BYTES, DIGEST_INTERVAL, MIN_DIGEST_INTERVAL},
+    limits::{CHECKPOINT_BYTES, DIGEST_INTERVAL, MIN_DIGEST_INTERVAL, WAIT_NOTICES},
     mailbox::{
         members::MemberOp,
         request::{CheckpointChoices, Request},
@@ -301,10 +302,9 @@ impl<M> GroupBuilder<M> {
     /// feature and no storage format that the previous program lacks. A hold cannot undo an
     /// upgrade, and the peer still runs a later version that is already in effect.
     ///
-    /// The collections have version 1 in release 0.1.0, version 2 in 0.1.1, version 3 in 0.1.2 and
-    /// version 4 since 0.1.3. A hold of their version 3 leaves access control and the comparison of
-    /// digests available, and a hold of version 4 also the swapping of voters. Any other hold rules
-    /// all three out.
+    /// The collections have version 1 in release 0.1.0, and one more in each release up to version
+    /// 5 in 0.1.4. A hold of their version 3 leaves access control and the comparison of digests
+    /// available, and a later hold also the swapping of voters. Any other hold rules all three out.
     pub fn hold_upgrade(mut self, version: u32) -> Self {
         self.member.held_version = Some(version);
         self
@@ -371,7 +371,7 @@ impl<M> GroupBuilder<M> {
         self.key.group_id(self.runs.name())
     }
 
-    /// Opens the group and returns its handle. Does not wait for peers; see [`Group::when`].
+    /// Opens the group and returns its handle. Does not wait for peers; see [`Self::ready`].
     ///
     /// If the group is already open, it keeps the settings of the first call, unless this call
     /// sets a name, a zone, a priority, a size limit or a hold, which replaces all of those.
@@ -428,6 +428,28 @@ impl<M> GroupBuilder<M> {
             self.machine,
             self.runs,
         ))
+    }
+
+    /// Opens the group, and waits until this peer has [caught up](crate::When::caught_up).
+    ///
+    /// The wait has no timeout. After 3 s, and then less and less often, a `tracing` warning gives
+    /// its reason. Cancel-safe as [`Self::open`] is.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub async fn ready(self) -> Result<Group<M>, OpenError> {
+        let group = self.open().await?;
+        let mut patience = WAIT_NOTICES.start;
+        loop {
+            if let Ok(caught_up) = timeout(patience, group.when().caught_up()).await {
+                return caught_up.map(|_| group).map_err(|_| OpenError::Closed);
+            }
+            let why = group.status().stall().map(|stall| stall.to_string());
+            let why = why.as_deref().unwrap_or("this peer is catching up");
+            let label = &group.group_shared.log_label;
+            tracing::warn!(target: "quorate::group", group = label, "waiting: {why}");
+            patience = WAIT_NOTICES.end.min(patience * 2);
+        }
     }
 
     fn member_profile(&self) -> Result<MemberProfile, OpenError> {

@@ -1,5 +1,6 @@
 //! [`Outbox`], a member's handle to its durable queue of writes, and the task that sends them.
 
+mod call;
 mod content;
 pub(crate) mod view;
 
@@ -24,6 +25,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     group::Group,
     outbox_batch::{BatchError, Decision},
+    procedure::unstable::Sender,
     read::Read,
     write::{Rejected, Undecoded, Write, WriteError},
 };
@@ -289,8 +291,15 @@ impl Outbox {
             .sum();
         let transfer = Duration::from_secs(2 * bytes as u64 / u64::from(OUTBOX_MIN_RATE));
         let timeout = self.group.shared.timeout.saturating_add(transfer);
-        let (began, device) = (Instant::now(), (device, Guard::default(), timeout));
-        let sent = (self.group).submit_guarded_outbox(device, history, acknowledged, &writes);
+        let began = Instant::now();
+        let sender = Sender {
+            name: None,
+            guard: Guard::default(),
+            timeout,
+        };
+        let sent = self
+            .group
+            .submit_guarded_outbox(device, sender, history, acknowledged, &writes);
         let sent = tokio::select! {
             biased;
             () = self.path_changed(), if !transfer.is_zero() => Err(WriteError::Unknown.into()),

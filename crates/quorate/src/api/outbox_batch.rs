@@ -2,9 +2,8 @@
 //! stable API.
 //!
 //! The commands are pipelined, so a batch costs one round trip. The state machine applies a write
-//! only right after its predecessor, so a command that is lost or overtaken does no harm.
-
-use std::time::Duration;
+//! only right after its predecessor, so a command that is lost or overtaken does no harm. The call
+//! of a procedure must see the earlier writes, so it costs a round trip of its own.
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesOrdered};
@@ -14,10 +13,16 @@ use quorate_state::collections::{
     outbox::{Action, Device, Position, Reply, Step, Verdict, has_lost},
 };
 use quorate_state::unstable::guard::Guard;
+use tokio::time::Instant;
 
 use super::{
     collection::handle::Handle,
     group::Group,
+    procedure::{
+        error::CallError,
+        target::{Key, Target},
+        unstable::{Sender, decode_queued},
+    },
     upgrade,
     write::{Write, WriteError},
 };
@@ -60,6 +65,9 @@ pub enum BatchError {
     /// The batch may be sent again.
     #[error(transparent)]
     Write(#[from] WriteError<()>),
+    /// This peer does not offer the procedure of the first write. Another peer may.
+    #[error("this peer does not offer the procedure {0:?}: add it, or withdraw the call")]
+    NotOffered(String),
 }
 
 impl Decision {
@@ -71,6 +79,9 @@ impl Decision {
             (Verdict::Skipped, _) if detail.is_empty() => "the write was withdrawn".to_owned(),
             (Verdict::Skipped, _) => String::from_utf8_lossy(detail).into_owned(),
             (_, Ok(Outcome::Refused(refusal))) => refusal.to_string(),
+            (_, Ok(Outcome::Call(Err((failure, message))))) => {
+                CallError::stored(failure, message).to_string()
+            }
             (Verdict::ConditionFailed, _) => "a condition did not hold".to_owned(),
             _ => "the write was refused".to_owned(),
         })
@@ -91,14 +102,20 @@ impl Group {
         acknowledged: Position,
         writes: &[([u8; 16], Action<'_>)],
     ) -> Result<(GenesisId, Vec<Decision>), BatchError> {
-        let device = (device, Guard::default(), self.shared.timeout);
-        (self.submit_guarded_outbox(device, history, acknowledged, writes)).await
+        let sender = Sender {
+            name: None,
+            guard: Guard::default(),
+            timeout: self.shared.timeout,
+        };
+        self.submit_guarded_outbox(device, sender, history, acknowledged, writes)
+            .await
     }
 
-    /// As [`Self::submit_outbox`]. A write that `guard` refuses does not use up its number.
+    /// As [`Self::submit_outbox`]. A write that the guard refuses does not use up its number.
     pub(crate) async fn submit_guarded_outbox(
         &self,
-        (device, guard, timeout): (Device, Guard, Duration),
+        device: Device,
+        sender: Sender<'_>,
         history: Option<GenesisId>,
         acknowledged: Position,
         writes: &[([u8; 16], Action<'_>)],
@@ -109,33 +126,15 @@ impl Group {
         if history.is_some_and(|it| it != here) {
             return Err(BatchError::OtherHistory);
         }
-        let mut step = Step {
+        let step = Step {
             device,
             acknowledged: acknowledged.sequence,
             after: acknowledged,
             write: None,
         };
-        let mut sent = FuturesOrdered::new();
-        if writes.is_empty() {
-            sent.push_back(self.propose(step).timeout(timeout).guarded(guard));
-        }
-        for &(chain, action) in writes {
-            step.write = Some((chain, action));
-            sent.push_back(self.propose(step).timeout(timeout).guarded(guard));
-            let sequence = step.after.sequence.saturating_add(1);
-            step.after = Position { sequence, chain };
-        }
-        let mut decisions: Vec<Decision> = Vec::with_capacity(writes.len());
-        let mut failure = None;
-        while let Some(done) = sent.next().await {
-            match done.map_err(Into::into).and_then(|it| decide(&it.outcome)) {
-                Ok(decision) => decisions.extend(decision),
-                Err(error) => {
-                    failure = Some(error).filter(|_| decisions.is_empty());
-                    break;
-                }
-            }
-        }
+        let mut decisions = Vec::with_capacity(writes.len());
+        let sent = self.send_writes(step, sender, writes, &mut decisions).await;
+        let failure = sent.err().filter(|_| decisions.is_empty());
         for (decision, (_, action)) in decisions.iter_mut().zip(writes) {
             // Machine version 3 stores that a conditional write has been applied even if it lost.
             if let (Verdict::Applied, Action::Run(command)) = (decision.verdict, action)
@@ -149,6 +148,52 @@ impl Group {
             return Err(WriteError::Unknown.into());
         }
         failure.map_or(Ok((here, decisions)), Err)
+    }
+
+    /// Adds the results of `writes`, which follow `step`, to `decisions`. Stops at the first error.
+    async fn send_writes(
+        &self,
+        mut step: Step<'static>,
+        sender: Sender<'_>,
+        writes: &[([u8; 16], Action<'_>)],
+        decisions: &mut Vec<Decision>,
+    ) -> Result<(), BatchError> {
+        let began = Instant::now();
+        // The sender must get the results so far before it stops waiting.
+        let remaining = || (sender.timeout - sender.timeout / 16).saturating_sub(began.elapsed());
+        let propose = |step: Step<'_>| {
+            self.propose(step)
+                .timeout(remaining())
+                .guarded(sender.guard)
+        };
+        let mut sent = FuturesOrdered::new();
+        if writes.is_empty() {
+            sent.push_back(propose(step));
+        }
+        for &(chain, action) in writes {
+            if let Action::Run(payload) = action
+                && let Some((name, arguments)) = decode_queued(payload.0)
+            {
+                collect(&mut sent, decisions).await?;
+                if !decisions.is_empty() && began.elapsed() > sender.timeout / 2 {
+                    return Ok(());
+                }
+                let procedures = self.procedures();
+                let invocation = procedures.invocation(name, arguments.to_owned(), sender.name);
+                let invocation = invocation.map_err(|_| BatchError::NotOffered(name.to_owned()))?;
+                let target = Target::new(Key::Outbox(step, chain), sender.guard);
+                let done = procedures.run(invocation, target, remaining()).await?;
+                decisions.extend(decide(&done.outcome)?);
+            } else {
+                sent.push_back(propose(Step {
+                    write: Some((chain, action)),
+                    ..step
+                }));
+            }
+            let sequence = step.after.sequence.saturating_add(1);
+            step.after = Position { sequence, chain };
+        }
+        collect(&mut sent, decisions).await
     }
 
     fn propose(&self, step: Step<'_>) -> Write<(), Bytes> {
@@ -168,6 +213,16 @@ impl Group {
             |it| Ok(it.clone()),
         )
     }
+}
+
+async fn collect(
+    sent: &mut FuturesOrdered<Write<(), Bytes>>,
+    decisions: &mut Vec<Decision>,
+) -> Result<(), BatchError> {
+    while let Some(done) = sent.next().await {
+        decisions.extend(decide(&done?.outcome)?);
+    }
+    Ok(())
 }
 
 /// Returns the result of a write, or `None` for a check that has passed.

@@ -209,6 +209,39 @@ fn upgrade_hint(held: &[PeerId], too_old: &[PeerId], unreachable: &[PeerId]) -> 
 }
 
 impl<I> WriteError<I> {
+    /// Drops the write's input, so that the errors of all writes have one type.
+    pub fn without_input(self) -> WriteError<()> {
+        let value = ();
+        match self {
+            Self::Busy { .. } => WriteError::Busy { value },
+            Self::Unavailable { .. } => WriteError::Unavailable { value },
+            Self::Superseded { .. } => WriteError::Superseded { value },
+            Self::Expired { .. } => WriteError::Expired { value },
+            Self::Dropped { .. } => WriteError::Dropped { value },
+            Self::Closed { .. } => WriteError::Closed { value },
+            Self::KeyReused { .. } => WriteError::KeyReused { value },
+            Self::QuotaExceeded { limit, .. } => WriteError::QuotaExceeded { limit, value },
+            Self::Unknown => WriteError::Unknown,
+            Self::TooLarge => WriteError::TooLarge,
+            Self::Refused(refusal) => WriteError::Refused(refusal),
+            Self::Decoding { cursor, reason } => WriteError::Decoding { cursor, reason },
+            Self::Encoding { reason } => WriteError::Encoding { reason },
+            Self::Incomparable { reason } => WriteError::Incomparable { reason },
+            Self::InvalidTransaction { reason } => WriteError::InvalidTransaction { reason },
+            Self::UpgradeRequired {
+                needed,
+                too_old,
+                unreachable,
+                held,
+            } => WriteError::UpgradeRequired {
+                needed,
+                too_old,
+                unreachable,
+                held,
+            },
+        }
+    }
+
     /// Returns true if the write has certainly changed nothing and never will.
     pub fn is_surely_not_applied(&self) -> bool {
         !matches!(

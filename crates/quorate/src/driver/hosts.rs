@@ -8,7 +8,7 @@ use std::{
     ops::Bound,
 };
 
-use quorate_core::GroupId;
+use quorate_core::{GroupId, OpenGroup};
 
 use super::group::host::Host;
 
@@ -40,6 +40,20 @@ impl Hosts {
             self.active.insert(*group);
         }
         Some(host)
+    }
+
+    /// Returns a new group's name in metrics and log lines. Cost: O(groups).
+    pub(super) fn unused_label(&self, group: GroupId, open: &OpenGroup) -> String {
+        let label = open.key.label();
+        let is_unused = |label: &String| {
+            self.all
+                .values()
+                .all(|(host, _)| host.group_shared().log_label != *label)
+        };
+        [label.to_owned(), format!("{label}/{}", open.machine)]
+            .into_iter()
+            .find(is_unused)
+            .unwrap_or_else(|| format!("{label}/{group}"))
     }
 
     pub(super) fn insert(&mut self, group: GroupId, host: Host) {

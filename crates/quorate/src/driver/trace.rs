@@ -92,7 +92,8 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
             error!(target: GROUP, group = label, after = %at, text, "{what}");
         }
         GroupEvent::Upgraded { version } => {
-            info!(target: GROUP, group = label, version, "state machine upgraded");
+            // A restart replays an old upgrade, so the line does not announce a change.
+            info!(target: GROUP, group = label, version, "state machine version in effect");
         }
         GroupEvent::CannotRun { version, runs } => {
             let what = "this peer's state machine does not support the active version";

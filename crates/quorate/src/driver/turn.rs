@@ -660,8 +660,9 @@ impl Driver {
         // An installed snapshot always needs a checkpoint, because the log starts after it.
         let never = CheckpointPolicy::ONLY_RESTORED;
         open.profile.checkpoints = disk.map(|_| open.profile.checkpoints.unwrap_or(never));
+        let label = self.hosts.unused_label(group, &open);
         let checkpoint_task = disk.zip(open.profile.checkpoints).map(|(disk, policy)| {
-            let meter = CheckpointMeter::new(&self.shared.meters, open.key.label());
+            let meter = CheckpointMeter::new(&self.shared.meters, &label);
             let options = CheckpointOptions {
                 policy,
                 choices,
@@ -677,7 +678,7 @@ impl Driver {
         };
         let known = LastKnownState::new(&self.applied.latest, group, now);
         let shared = &self.shared;
-        let host = Host::new(shared, jobs, &open, machine, checkpoint_task, known);
+        let host = Host::new(shared, jobs, &open, &label, machine, checkpoint_task, known);
         let group_shared = host.group_shared();
         if let (Bootstrap::Auto { locked: true }, Some(rendezvous)) =
             (open.form, self.discovery.rendezvous())

@@ -6,8 +6,9 @@ use crate::model::{
 };
 use quorate_core::{Cursor, GroupId};
 use std::{
+    any::Any,
     panic::AssertUnwindSafe,
-    sync::{Arc, OnceLock, atomic::AtomicBool},
+    sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
 };
 use tokio::sync::{Mutex, Semaphore, watch};
 
@@ -16,6 +17,10 @@ use tokio::sync::{Mutex, Semaphore, watch};
 pub(crate) struct GroupShared {
     pub(crate) group: GroupId,
     pub(crate) label: String,
+    /// The group's name in metrics and log lines, which no other group of this peer has.
+    pub(crate) log_label: String,
+    /// The group's `Procedures`, whose type belongs to a higher layer.
+    pub(crate) procedures: std::sync::Mutex<Option<Weak<dyn Any + Send + Sync>>>,
     pub(crate) status: watch::Receiver<GroupStatus>,
     pub(crate) access: watch::Receiver<AccessView>,
     /// Held during an edit of the access records. The released handles are unwind-safe, and a

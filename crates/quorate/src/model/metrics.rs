@@ -20,6 +20,7 @@ pub(crate) struct Meters {
     pub(crate) checkpoints: Arc<CheckpointsMetrics>,
     pub(crate) driver: Arc<DriverMetrics>,
     pub(crate) link: Arc<LinkMetrics>,
+    pub(crate) procedure: Arc<ProcedureMetrics>,
     #[cfg(feature = "backup")]
     pub(crate) backup: Arc<super::backup_metrics::BackupMetrics>,
 }
@@ -62,6 +63,36 @@ pub(crate) struct OfProvider {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfLink {
     pub(crate) peer: String,
+}
+
+/// The labels of a metric per procedure, timer or schedule.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfProcedure {
+    pub(crate) group: String,
+    pub(crate) kind: &'static str,
+    pub(crate) name: &'static str,
+}
+
+/// The labels of [`OfProcedure`], and the outcome of a call.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfOutcome {
+    pub(crate) group: String,
+    pub(crate) kind: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) outcome: &'static str,
+}
+
+/// The metrics of procedures, timers and schedules.
+#[derive(Debug, MetricsGroup)]
+#[metrics(default, name = "procedure")]
+pub(crate) struct ProcedureMetrics {
+    /// Calls that have ended on this peer, including retries
+    pub(crate) calls: Family<OfOutcome, Counter>,
+    /// Attempts whose reads another writer had changed
+    pub(crate) conflicts: Family<OfProcedure, Counter>,
+    /// Time of a call with all its attempts
+    #[default(Family::with_constructor(histogram))]
+    pub(crate) seconds: Family<OfProcedure, Histogram>,
 }
 
 /// The metrics of this peer's groups.

@@ -3,6 +3,7 @@
 
 mod admission;
 mod bank;
+mod booking;
 mod chat;
 mod checkout;
 mod counter_mounted;

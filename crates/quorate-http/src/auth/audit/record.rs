@@ -98,11 +98,11 @@ impl Trail {
     }
 
     /// Moves the subjects so far to the next write of a batch.
-    pub(crate) fn end_write(&self) {
+    pub(crate) fn end_write(&self, operation: &'static str) {
         let asked = &mut *self.lock();
         let write = Asked {
             action: asked.action,
-            operation: Some("write"),
+            operation: Some(operation),
             subjects: std::mem::take(&mut asked.subjects),
             omitted: std::mem::take(&mut asked.omitted),
             ..Asked::default()

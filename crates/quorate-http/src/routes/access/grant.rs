@@ -1,15 +1,36 @@
 //! Conversions between a grant and its JSON.
 
 use data_encoding::BASE64;
-use quorate::access::Grant;
+use quorate::{access::Grant, unstable::procedure};
 use quorate_api::wire::{self, Right};
 
 use crate::base::error::ApiError;
 
-/// Returns the JSON form of all grants but [`Grant::Monitor`], which has a field of its own.
+/// Returns the JSON form of all grants but `Monitor` and `Call`, which have fields of their own.
 pub(super) fn grants_json(grants: &[Grant]) -> Vec<wire::Grant> {
-    let grants = grants.iter().filter(|it| **it != Grant::Monitor);
+    let grants = grants
+        .iter()
+        .filter(|grant| !matches!(grant, Grant::Monitor | Grant::Call { .. }));
     grants.map(grant_json).collect()
+}
+
+pub(super) fn call_prefixes(grants: &[Grant]) -> Vec<String> {
+    let prefix = |grant: &Grant| match grant {
+        Grant::Call { prefix } => Some(prefix.clone()),
+        _ => None,
+    };
+    grants.iter().filter_map(prefix).collect()
+}
+
+/// Refuses a prefix that would allow nothing, such as `chat.*`.
+pub(super) fn parse_call(prefix: String) -> Result<Grant, ApiError> {
+    if prefix.is_empty() || procedure::is_name(&prefix) {
+        return Ok(Grant::Call { prefix });
+    }
+    Err(ApiError::malformed(
+        format!("invalid grant: no procedure's name can start with {prefix:?}"),
+        "give the start of the names without a wildcard; an empty prefix allows all",
+    ))
 }
 
 fn grant_json(grant: &Grant) -> wire::Grant {

@@ -12,7 +12,9 @@ pub(super) fn of(app: &LocalPeer, error: AccessError, unknown: &str) -> ApiError
         AccessError::Member(error) => return membership::refusal(app, error),
         AccessError::TooOld { .. } => "member_too_old",
         AccessError::Unreachable { .. } => "member_unreachable",
-        AccessError::Held { .. } | AccessError::UnsupportedGrant { .. } => "upgrade_required",
+        AccessError::Held { .. }
+        | AccessError::UnsupportedGrant { .. }
+        | AccessError::UpgradeRequired { .. } => "upgrade_required",
         AccessError::Unauthorized => {
             return ApiError::new(
                 StatusCode::UNAUTHORIZED,

@@ -23,6 +23,9 @@ struct SelfBody<'a> {
     grants: Vec<quorate_api::wire::Grant>,
     /// Whether the caller may read metrics.
     monitor: bool,
+    /// The prefixes of the names of the procedures that the token may call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    call: Vec<String>,
     /// Null if the token never expires.
     expires: Option<String>,
 }
@@ -44,6 +47,7 @@ pub(crate) async fn describe(request: Request) -> Result<Response, ApiError> {
         admin: caller.has(Right::Admin),
         grants: grants_json(caller.grants()),
         monitor: caller.has(Right::Admin) || caller.grants().contains(&Grant::Monitor),
+        call: super::grant::call_prefixes(caller.grants()),
         expires,
     };
     Ok(json(StatusCode::OK, &body))

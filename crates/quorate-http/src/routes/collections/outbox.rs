@@ -16,8 +16,9 @@ use quorate::{
     GenesisId, Read, WriteError,
     access::Grant,
     offline::{BatchError, Decision},
+    unstable::procedure::{self, Sender},
 };
-use quorate_api::wire::{OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite};
+use quorate_api::wire::{OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite, QueuedCall};
 use quorate_state::collections::{
     Command, Outcome, Raw,
     outbox::{self, Action, Position, Verdict},
@@ -29,7 +30,7 @@ use super::{
     transaction::{Transaction, invalid},
 };
 use crate::{
-    auth::caller::Caller,
+    auth::{caller::Caller, rights::Right},
     base::{
         error::{ApiError, json},
         limits::{OUTBOX_REASON, OUTBOX_RESULTS, OUTBOX_WRITES},
@@ -43,10 +44,15 @@ use crate::{
 /// A write after this peer's checks.
 struct CheckedWrite {
     chain: [u8; 16],
-    /// The transaction, or the status with which this peer refuses it.
-    transaction: Result<Transaction, StatusCode>,
-    /// The command, or the reason of the refusal.
+    /// The content, or the status with which this peer refuses it.
+    content: Result<Content, StatusCode>,
+    /// The command, the queued call, or the reason of the refusal.
     bytes: Bytes,
+}
+
+enum Content {
+    Transaction(Transaction),
+    Call,
 }
 
 /// Applies the queued writes of a device, in order and exactly once.
@@ -73,26 +79,36 @@ pub(crate) async fn send(
     }
     let (device, history, acknowledged) = head(&body)?;
     // A receipt takes one of the group's device records, even if it is a refusal.
-    let may_write = |it: &Grant| matches!(it, Grant::Admin | Grant::Write { .. });
+    let may_write = |grant: &Grant| {
+        matches!(
+            grant,
+            Grant::Admin | Grant::Write { .. } | Grant::Call { .. }
+        )
+    };
     if !body.writes.is_empty() && !caller.grants().iter().any(may_write) {
         let name = caller.identity().principal().unwrap_or_default();
         return Err(ApiError::new(
             StatusCode::FORBIDDEN,
             "missing_right",
             format!("the token {name:?} lacks the right write, which an outbox needs"),
-            "keep the writes, and send them with a token that has a write grant",
+            "keep the writes, and send them with a token that may write or call",
         ));
     }
     let writes = body.writes.iter().map(|it| check(&app, &caller, it));
     let writes = writes.collect::<Result<Vec<_>, _>>()?;
-    let actions = Vec::from_iter(writes.iter().map(|it| match it.transaction {
+    let actions = Vec::from_iter(writes.iter().map(|it| match it.content {
         Ok(_) => (it.chain, Action::Run(Raw(&it.bytes))),
         Err(_) => (it.chain, Action::Skip(Raw(&it.bytes))),
     }));
     let group = &app.group;
     let submitted = quorate::unstable::submit_outbox(
         group,
-        (device, options.guard),
+        device,
+        Sender {
+            name: caller.token_name(),
+            guard: options.guard,
+            timeout: options.timeout,
+        },
         history,
         acknowledged,
         &actions,
@@ -138,6 +154,12 @@ pub(super) fn hex(name: &str, text: &str) -> Result<[u8; 16], ApiError> {
 /// types, and never on this peer's load or its copy of the state.
 fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<CheckedWrite, ApiError> {
     let chain = hex("the chain of a write", &write.chain)?;
+    if let Some(call) = &write.call {
+        if write.transaction.get() != "null" {
+            return Err(invalid("a write has both a transaction and a call"));
+        }
+        return Ok(check_call(caller, chain, call));
+    }
     let transaction = serde_json::from_str(write.transaction.get())
         .map_err(|error| invalid(format!("invalid transaction: {error}")))
         .and_then(|body| Transaction::parse(app, caller, body))
@@ -146,18 +168,47 @@ fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<CheckedWrite
             false => Ok(it),
         });
     if let Some(trail) = caller.trail() {
-        trail.end_write();
+        trail.end_write("write");
     }
     let bytes = match &transaction {
         Ok(transaction) => command(transaction).encode(),
         Err(_) if write.transaction.get() == "null" => Bytes::new(),
-        Err(error) => String::from_iter(error.message().chars().take(OUTBOX_REASON)).into(),
+        Err(error) => reason(error),
     };
     Ok(CheckedWrite {
         chain,
-        transaction: transaction.map_err(|error| error.status()),
+        content: transaction
+            .map(Content::Transaction)
+            .map_err(|error| error.status()),
         bytes,
     })
+}
+
+fn check_call(caller: &Caller, chain: [u8; 16], call: &QueuedCall) -> CheckedWrite {
+    let allowed = if procedure::is_name(&call.procedure) {
+        caller.require(Right::Call(call.procedure.as_bytes()))
+    } else {
+        Err(ApiError::invalid_procedure())
+    };
+    if let Some(trail) = caller.trail() {
+        trail.end_write("call");
+    }
+    let bytes = match &allowed {
+        Ok(()) => procedure::encode_queued(&call.procedure, call.arguments.get()),
+        Err(error) => reason(error),
+    };
+    let content = allowed
+        .map(|()| Content::Call)
+        .map_err(|error| error.status());
+    CheckedWrite {
+        chain,
+        content,
+        bytes,
+    }
+}
+
+fn reason(error: &ApiError) -> Bytes {
+    String::from_iter(error.message().chars().take(OUTBOX_REASON)).into()
 }
 
 fn command(transaction: &Transaction) -> Command<'_> {
@@ -188,7 +239,7 @@ async fn respond(
     for (at, (write, decision)) in writes.iter().zip(decisions).enumerate() {
         let (cursor, reason) = (place(decision).to_string(), decision.refusal());
         if let Some(trail) = caller.trail() {
-            let status = match (decision.verdict, &write.transaction) {
+            let status = match (decision.verdict, &write.content) {
                 (Verdict::Applied, _) => StatusCode::OK,
                 (Verdict::Skipped, Err(status)) => *status,
                 _ => StatusCode::CONFLICT,
@@ -222,8 +273,15 @@ async fn results(
 ) -> Option<Vec<Box<RawValue>>> {
     let detail = decision.detail.as_ref();
     let detail = detail.filter(|_| decision.verdict != Verdict::Skipped)?;
-    let (_, [then, otherwise]) = write.transaction.as_ref().ok()?.plan();
-    match Outcome::decode(detail).ok()? {
+    let outcome = Outcome::decode(detail).ok()?;
+    let (_, [then, otherwise]) = match (write.content.as_ref().ok()?, &outcome) {
+        (Content::Transaction(transaction), _) => transaction.plan(),
+        (Content::Call, Outcome::Call(Ok(json))) => {
+            return Some(vec![serde_json::from_str(json).ok()?]);
+        }
+        (Content::Call, _) => return None,
+    };
+    match outcome {
         Outcome::All(outcomes) => then.results(app, &outcomes, caller).await,
         Outcome::Transaction { failed, outcomes } => {
             let branch = failed.map_or(then, |_| otherwise);
@@ -246,6 +304,7 @@ fn failure(app: &App, error: &BatchError) -> ApiError {
             "send the same batch again",
         ),
         BatchError::Write(error) => app.write_error(error),
+        BatchError::NotOffered(name) => ApiError::no_such_procedure(name),
         _ => ApiError::busy(error),
     }
 }

@@ -181,7 +181,7 @@ impl Target {
 
 /// Reads a JSON body. An empty body is an empty object. The media type is not checked, because
 /// `curl -d` sends another one, and the guard already refuses the forms of foreign pages.
-pub(super) async fn read_json<T: DeserializeOwned>(
+pub(crate) async fn read_json<T: DeserializeOwned>(
     request: Request,
     options: &mut WriteOptions,
 ) -> Result<T, ApiError> {

@@ -19,7 +19,7 @@ pub(crate) fn office(sim: &mut Sim) {
             assert_eq!(next, issued, "two invoices have one number");
         }
     });
-    sim.random_faults(&[FaultKind::Pause], Duration::from_secs(20));
+    sim.random_faults(FaultKind::ALL, Duration::from_secs(20));
     sim.client("timer", |host| async move {
         host.healed().await;
         tokio::time::sleep(Duration::from_secs(2)).await;

@@ -65,6 +65,13 @@ pub enum AccessError {
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]
     Closed,
+    /// The group's machine version lacks [`Grant::Call`](crate::access::Grant::Call).
+    #[error("the grant call is not available: {reason}")]
+    #[non_exhaustive]
+    UpgradeRequired {
+        /// The members that prevent the upgrade, and the next step.
+        reason: String,
+    },
 }
 
 fn list(peers: &[PeerId]) -> String {

@@ -1,11 +1,21 @@
 //! The checks that every member's release understands an edit of the records.
 
+use std::sync::Arc;
+
 use quorate_core::{PeerId, wire::Capabilities};
-use quorate_state::{Collections, Machine as _};
+use quorate_state::{
+    Collections, Machine as _,
+    access::{Change, Grant, Refusal},
+    collections::call,
+};
 
 use super::{Access, error::AccessError};
 use crate::{
-    api::{group::request, upgrade::may_precede_0_1_2},
+    api::{
+        collection::handle::{Handle, Limits},
+        group::request,
+        upgrade::{self, may_precede_0_1_2},
+    },
     mailbox::{access::AccessRequest, request::Request},
 };
 
@@ -20,8 +30,50 @@ enum Obstacle {
 }
 
 impl Access {
+    /// Fails if a member might not understand `change`.
+    pub(super) async fn check_support(
+        &self,
+        change: &Change,
+        is_first_edit: bool,
+    ) -> Result<(), AccessError> {
+        let grants = match change {
+            Change::CreateToken(_, token) => &token.grants[..],
+            _ => &[],
+        };
+        if grants
+            .iter()
+            .any(|grant| matches!(grant, Grant::Call { .. }))
+        {
+            self.check_call().await
+        } else if grants.contains(&Grant::Monitor) {
+            self.check_monitor().await
+        } else if is_first_edit {
+            self.check_first_edit().await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Waits for the machine version that came with the grant `Call`.
+    async fn check_call(&self) -> Result<(), AccessError> {
+        if *self.machine != *Collections.name() {
+            let rule = "leave out the grant call, because a custom machine has no procedures";
+            return Err(AccessError::Refused(Refusal::InvalidToken(rule)));
+        }
+        let handle = Handle {
+            shared: Arc::clone(&self.shared),
+            group_shared: Arc::clone(&self.group),
+            name: Arc::default(),
+            limits: Limits::NONE,
+        };
+        let upgraded = upgrade::require(&handle, call::VERSION, self.shared.timeout / 4).await;
+        upgraded.map_err(|error| AccessError::UpgradeRequired {
+            reason: error.to_string(),
+        })
+    }
+
     /// Fails if a member might not apply the first edit.
-    pub(super) async fn check_first_edit(&self) -> Result<(), AccessError> {
+    async fn check_first_edit(&self) -> Result<(), AccessError> {
         let blocks = |version| may_precede_0_1_2(&self.machine, version);
         match self.obstacle(Capabilities::ACCESS, blocks).await? {
             Some((Obstacle::TooOld, peers)) => Err(AccessError::TooOld { peers }),
@@ -33,7 +85,7 @@ impl Access {
 
     /// Fails if a member might not decode a token with the grant `Monitor`. Only the versions of
     /// the collections identify a release, so with another machine every member must be connected.
-    pub(super) async fn check_monitor(&self) -> Result<(), AccessError> {
+    async fn check_monitor(&self) -> Result<(), AccessError> {
         let may_lack = |version| *self.machine != *Collections.name() || version < MONITOR_VERSION;
         if !may_lack(self.group.status.borrow().version) {
             return Ok(());

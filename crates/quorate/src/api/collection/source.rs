@@ -36,7 +36,10 @@ pub(crate) enum Part {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ReadSet(Arc<Mutex<Reads>>);
 
-pub(crate) type Reads = BTreeSet<(Arc<str>, Part)>;
+pub(crate) type Reads = BTreeSet<NamedPart>;
+
+/// A collection's name, and a part of that collection.
+pub(crate) type NamedPart = (Arc<str>, Part);
 
 impl Source {
     /// Returns the view of the collection called `name`, whose reads are recorded in `reads`.

@@ -87,6 +87,12 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
+    /// Returns the current period, if the lease is valid.
+    pub(super) fn current(status: watch::Receiver<Status>) -> Option<Self> {
+        let since = status.borrow().period()?.since;
+        Some(Self { status, since })
+    }
+
     /// Waits for the current or the next period. Returns `None` if the lease has ended.
     pub(super) async fn next(mut status: watch::Receiver<Status>) -> Option<Self> {
         loop {

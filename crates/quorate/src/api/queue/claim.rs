@@ -3,7 +3,7 @@
 //! A claim is not idempotent, and its reply can be lost. Each attempt therefore has its own lease:
 //! revoking that lease gives back whatever the attempt has claimed.
 
-use std::{fmt, future::Future, time::Duration};
+use std::{fmt, future::Future, marker::PhantomData, time::Duration};
 
 use bytes::Bytes;
 use quorate_state::collections::{
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::{Job, Queue, claimed_job, turn::Turn};
 use crate::{
     api::{
+        collection::handle::Handle,
         lease::{Lease, Leases, Validity, is_transient},
         write::{Committed, Undecoded, Write, WriteError},
     },
@@ -35,6 +36,45 @@ pub struct Claim<T> {
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Claim<T> {
     pub(super) async fn next(queue: Queue<T>, ttl: Duration) -> Result<Self, WriteError<()>> {
+        Self::next_with(queue, ttl, |outcome| claimed_job(claimed(outcome)?)).await
+    }
+}
+
+impl Claim<Bytes> {
+    /// Claims a job without decoding its value.
+    pub(crate) async fn next_encoded(
+        handle: Handle,
+        ttl: Duration,
+    ) -> Result<Self, WriteError<()>> {
+        let decode = |outcome: &Bytes| match claimed(outcome)? {
+            OpOutcome::Job(job) => Ok(job.map(|job| Job {
+                id: job.id,
+                value: outcome.slice_ref(job.value.0),
+                deliveries: job.deliveries,
+                lease: job.lease,
+            })),
+            _ => Err(Undecoded::unexpected()),
+        };
+        Self::next_with(
+            Queue {
+                handle,
+                types: PhantomData,
+            },
+            ttl,
+            decode,
+        )
+        .await
+    }
+}
+
+type Decode<T> = fn(&Bytes) -> Result<Option<Job<T>>, Undecoded>;
+
+impl<T: Send + 'static> Claim<T> {
+    async fn next_with(
+        queue: Queue<T>,
+        ttl: Duration,
+        decode: Decode<T>,
+    ) -> Result<Self, WriteError<()>> {
         // Bad arguments fail now, and not when the first job arrives.
         if ttl.is_zero() || ttl > MAX_TTL {
             return Err(WriteError::Refused(LeaseRefusal::Ttl.into()));
@@ -46,7 +86,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Claim<T> {
         let mut turn = Turn::of(&queue.handle).await.map_err(closed)?;
         loop {
             let began = Instant::now();
-            match Self::attempt(&queue, ttl).await {
+            match Self::attempt(&queue, ttl, decode).await {
                 Ok(Some(claim)) => {
                     turn.keep();
                     return Ok(claim);
@@ -63,13 +103,17 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Claim<T> {
     }
 
     /// Grants a lease and claims a job in one write. Returns `None` if other workers were faster.
-    async fn attempt(queue: &Queue<T>, ttl: Duration) -> Result<Option<Self>, WriteError<()>> {
+    async fn attempt(
+        queue: &Queue<T>,
+        ttl: Duration,
+        decode: Decode<T>,
+    ) -> Result<Option<Self>, WriteError<()>> {
         let lease = Lease::new(Leases(queue.handle.clone()), ttl);
         let (id, ttl) = (lease.id(), lease.ttl());
         let grant = Op::Lease(LeaseOp::Grant { lease: id, ttl });
         let command = Command::All(vec![grant, queue.op(QueueOp::Claim(id))]).encode();
         let sent = Instant::now();
-        let Some(job) = queue.handle.write(Ok(command), (), claimed).await?.outcome else {
+        let Some(job) = queue.handle.write(Ok(command), (), decode).await?.outcome else {
             return Ok(None);
         };
         lease.granted(sent);
@@ -83,9 +127,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Claim<T> {
 }
 
 /// Decodes the outcome of a grant and a claim.
-fn claimed<T: DeserializeOwned>(outcome: &Bytes) -> Result<Option<Job<T>>, Undecoded> {
+fn claimed(outcome: &Bytes) -> Result<OpOutcome<'_>, Undecoded> {
     match Outcome::decode(outcome).map_err(Undecoded::foreign)? {
-        Outcome::All(mut outcomes) => claimed_job(outcomes.pop().unwrap_or(OpOutcome::Done)),
+        Outcome::All(mut outcomes) => Ok(outcomes.pop().unwrap_or(OpOutcome::Done)),
         Outcome::Refused(refusal) => Err(Undecoded::Refused(refusal)),
         _ => Err(Undecoded::unexpected()),
     }

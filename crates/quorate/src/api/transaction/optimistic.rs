@@ -8,10 +8,14 @@
 
 use std::{fmt, sync::Arc};
 
+use bytes::Bytes;
 use quorate_core::{Cursor, Index};
 use quorate_state::{
     ApplyContext, Collections, Machine,
-    collections::{self, Compare, Kind, MapOp, Op, Raw, RawRange, Revision, SetOp, SetView, Test},
+    collections::{
+        self, Command, Compare, Kind, MapOp, Op, Raw, RawRange, Revision, SetOp, SetView, Test,
+        call::{CallResult, Commit, Failure},
+    },
 };
 
 use super::{
@@ -23,17 +27,18 @@ use super::{
 use crate::{
     api::{
         collection::{
-            Collection,
+            Collection, Named,
             handle::Handle,
-            source::{Part, ReadSet, Source},
+            source::{NamedPart, Part, ReadSet, Source},
         },
         group::Group,
-        write::{Rejected, Undecoded, Write},
+        write::{Rejected, Undecoded, Write, WriteError},
     },
+    limits::{COMMAND, OUTBOX_OVERHEAD},
     model::{query::ReadError, snapshot::Snapshot},
 };
 
-/// One run of the closure of [`Group::transact`].
+/// One run of the closure of [`Group::transact`], or of a [procedure](crate::procedure).
 pub struct Attempt {
     handle: Handle,
     /// The state that the attempt started from.
@@ -44,6 +49,33 @@ pub struct Attempt {
     writes: Commands,
     deferred: Commands,
     required: Vec<Condition>,
+    /// The reads that `writes` change.
+    written: Vec<NamedPart>,
+}
+
+/// An attempt of a procedure's call, ready to be proposed.
+pub(crate) struct CallCommit {
+    pub(crate) command: Bytes,
+    /// The reads, in the order of their conditions.
+    pub(crate) reads: Vec<NamedPart>,
+    pub(crate) written: Vec<NamedPart>,
+}
+
+impl CallCommit {
+    /// Returns the commit of a failure that depends on no read.
+    pub(crate) fn failed(failure: Failure, message: &str) -> Self {
+        let commit = Commit {
+            conditions: Vec::new(),
+            reads: 0,
+            ops: Vec::new(),
+            result: Err((failure, message)),
+        };
+        Self {
+            command: Command::Call(commit).encode(),
+            reads: Vec::new(),
+            written: Vec::new(),
+        }
+    }
 }
 
 impl Group {
@@ -78,17 +110,9 @@ impl Group {
         &self,
         mut body: impl FnMut(&mut Attempt) -> Result<T, TransactError> + Send + 'a,
     ) -> Transact<'a, T> {
-        let (handle, group) = (Handle::new(self, ""), self.id());
+        let handle = Handle::new(self, "");
         let transact = Transact::new(handle.clone(), move |base: Snapshot| {
-            let mut attempt = Attempt {
-                handle: handle.clone(),
-                current: base.clone(),
-                base,
-                reads: ReadSet::default(),
-                writes: Commands::new(group),
-                deferred: Commands::new(group),
-                required: Vec::new(),
-            };
+            let mut attempt = Attempt::new(handle.clone(), base);
             Ok((body(&mut attempt)?, attempt.into_write()))
         });
         transact.needing_revisions()
@@ -96,6 +120,29 @@ impl Group {
 }
 
 impl Attempt {
+    pub(crate) fn new(handle: Handle, base: Snapshot) -> Self {
+        let group = handle.group_shared.group;
+        Self {
+            handle,
+            current: base.clone(),
+            base,
+            reads: ReadSet::default(),
+            writes: Commands::new(group),
+            deferred: Commands::new(group),
+            required: Vec::new(),
+            written: Vec::new(),
+        }
+    }
+
+    /// Returns a handle as [`Group::collection`] does, so that a closure need not capture one.
+    pub fn collection<C: Collection>(&self, named: Named<C>) -> C {
+        C::from_handle(Handle {
+            name: named.name().into(),
+            limits: named.limits,
+            ..self.handle.clone()
+        })
+    }
+
     /// Returns `collection` with the attempt's writes so far, and records what is read from it.
     ///
     /// A map conflicts by key or range, and a set's `contains` by key. A length conflicts only if
@@ -128,7 +175,8 @@ impl Attempt {
             let (name, parts) = parts_of(&op).ok_or(Rejected::Invalid(reason))?;
             let name = Arc::from(name);
             for part in parts {
-                self.reads.record(&name, part);
+                self.reads.record(&name, part.clone());
+                self.written.push((Arc::clone(&name), part));
             }
         }
         let (command, version) = encode(&[], &commands, &Commands::new(commands.group))?;
@@ -157,6 +205,41 @@ impl Attempt {
     /// not hold, the transaction fails with [`TransactError::ConditionFailed`] and is not retried.
     pub fn require(&mut self, condition: Condition) {
         self.required.push(condition);
+    }
+
+    /// Returns the commit of a procedure's call. A failure keeps only the reads that justify it.
+    pub(crate) fn into_call(
+        mut self,
+        result: CallResult<'_>,
+    ) -> Result<CallCommit, WriteError<()>> {
+        let group = self.writes.group;
+        self.writes.append(self.deferred);
+        if result.is_err() {
+            self.writes = Commands::new(group);
+            self.written.clear();
+            self.required.clear();
+        }
+        let reads = Vec::from_iter(self.reads.take());
+        let conditions = reads
+            .iter()
+            .map(|(name, part)| unchanged(&self.handle, &self.base, name, part));
+        let conditions = Vec::from_iter(conditions.chain(self.required));
+        let conditions = conditions.iter().map(|condition| condition.decode(group));
+        let commit = Commit {
+            conditions: conditions.collect::<Result<_, _>>()?,
+            reads: reads.len() as u32,
+            ops: self.writes.ops()?,
+            result,
+        };
+        let command = Command::Call(commit).encode();
+        if command.len() > COMMAND - OUTBOX_OVERHEAD {
+            return Err(WriteError::TooLarge);
+        }
+        Ok(CallCommit {
+            command,
+            reads,
+            written: self.written,
+        })
     }
 
     /// Returns the commit, or `None` if the snapshot alone justifies the attempt's result.

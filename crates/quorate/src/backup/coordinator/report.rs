@@ -32,7 +32,7 @@ impl Context {
             let successor = successor.map(|it| it.info.id);
             if let Some(history) = successor.filter(|_| status.superseded_by != successor) {
                 tracing::warn!(
-                    target: "quorate::backup", group = self.group.label.as_str(), %history,
+                    target: "quorate::backup", group = self.group.log_label.as_str(), %history,
                     "a newer history has replaced this one, and is the default source of a restore"
                 );
             }
@@ -99,7 +99,7 @@ impl Context {
         failures.get_or_create(&self.label()).inc();
         self.status.send_modify(|status| status.failures += 1);
         let status = self.status.borrow().clone();
-        let (group, error) = (self.group.label.as_str(), failure.text.as_str());
+        let (group, error) = (self.group.log_label.as_str(), failure.text.as_str());
         if is_new || status.failures.is_multiple_of(60) {
             tracing::warn!(
                 target: "quorate::backup", group, error, lag_entries = status.lag_entries,
@@ -112,12 +112,12 @@ impl Context {
     }
 
     pub(super) fn show_recovery(&self) {
-        let group = self.group.label.as_str();
+        let group = self.group.log_label.as_str();
         tracing::info!(target: "quorate::backup", group, "the backup has no failure any more");
     }
 
     pub(super) fn show_role(&self, role: &BackupRole) {
-        let (group, store) = (self.group.label.as_str(), self.options.store.location());
+        let (group, store) = (self.group.log_label.as_str(), self.options.store.location());
         match role {
             BackupRole::Writer => {
                 tracing::info!(target: "quorate::backup", group, store, "writing the backup");
@@ -146,7 +146,7 @@ impl Context {
     }
 
     fn label(&self) -> OfGroup {
-        let group = self.group.label.clone();
+        let group = self.group.log_label.clone();
         OfGroup { group }
     }
 }

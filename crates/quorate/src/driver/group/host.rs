@@ -9,6 +9,7 @@ mod confirmation;
 mod evicted;
 pub(in crate::driver) mod last_known;
 mod readiness;
+mod simulated;
 mod staleness;
 #[cfg(feature = "backup")]
 mod tap;
@@ -142,12 +143,13 @@ impl Host {
         shared: &Arc<Shared>,
         jobs: BlockingJobs,
         open: &OpenGroup,
+        label: &str,
         machine: Arc<dyn Machine>,
         checkpoint_task: Option<(CheckpointTask, CheckpointHandle)>,
         last_known: LastKnownState,
     ) -> Self {
         let (checkpoint_task, checkpoints) = checkpoint_task.unzip();
-        let (label, group) = (open.key.label(), jobs.group);
+        let group = jobs.group;
         let (sender, status) = watch::channel(first_status(shared, group, open.form));
         let shown = checkpoints.as_ref().map(|it| it.shown.clone());
         let evicted = EvictedReads::default();
@@ -161,7 +163,9 @@ impl Host {
             access_turn: Default::default(),
             leader_clock: Default::default(),
             group,
-            label: label.to_owned(),
+            label: open.key.label().to_owned(),
+            log_label: label.to_owned(),
+            procedures: Default::default(),
             status,
             published: Published::default(),
             checkpoints,
@@ -284,9 +288,12 @@ impl Host {
             self.meter.applied(began.elapsed());
         }
         if forks {
-            warn_of_slow_fork(&self.group_shared.label, began.elapsed());
+            warn_of_slow_fork(&self.group_shared.log_label, began.elapsed());
         }
         self.record(step.result(), before, Some(commands));
+        if applies {
+            self.compare_simulated_state();
+        }
         let failure = self.run_effects();
         Some(step.into_reply().or(failure))
     }
@@ -548,7 +555,7 @@ impl Host {
         if let Event::Group { event, .. } = event {
             self.sessions.on_event(event, now.time, Clock::date(now));
             self.meter.on_event(event);
-            trace::group(&self.group_shared.label, event);
+            trace::group(&self.group_shared.log_label, event);
             self.state.on_event(event);
             if let Some(staging) = &mut self.staging {
                 staging.on_event(event);

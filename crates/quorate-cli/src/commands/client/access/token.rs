@@ -86,6 +86,9 @@ struct CreateArgs {
     /// Allow using the locks and elections whose names start with the prefix.
     #[arg(long, value_name = "PREFIX", group = "grant")]
     lock: Vec<String>,
+    /// Allow calling the procedures whose names start with the prefix. '' means all.
+    #[arg(long, value_name = "PREFIX", group = "grant")]
+    call: Vec<String>,
     /// Allow reading metrics and status. With no other grant, the token also works while the peer
     /// has no leader.
     #[arg(long, group = "grant")]
@@ -167,6 +170,7 @@ async fn create(args: &CreateArgs) -> Result<(), Failure> {
         name: args.name.clone(),
         grants: args.grants(),
         monitor: args.monitor,
+        call: args.call.clone(),
         ttl: args.ttl.map(|it| format!("{}ms", it.as_millis())),
     });
     let name = escape::word(args.name.as_bytes());
@@ -180,10 +184,16 @@ async fn create(args: &CreateArgs) -> Result<(), Failure> {
     };
     warn_of_undecided_kinds(args, &peer).await;
     let answer = ask_once(&peer, call, &check).await.map_err(|failure| {
-        if !failure.message.contains("unknown field `monitor`") {
+        let is_unknown = |field| {
+            failure
+                .message
+                .contains(&format!("unknown field `{field}`"))
+        };
+        let later = [("monitor", "0.1.3"), ("call", "0.1.4")];
+        let Some((flag, release)) = later.into_iter().find(|(flag, _)| is_unknown(*flag)) else {
             return failure;
-        }
-        let message = format!("--monitor needs release 0.1.3 or later, and {peer} is older");
+        };
+        let message = format!("--{flag} needs release {release} or later, and {peer} is older");
         Failure::new(Code::Failed, message, "upgrade every member first")
     });
     let new: NewTokenBody = answer?.json()?;
@@ -306,5 +316,17 @@ fn describe(token: &TokenBody) -> String {
         }
     };
     let monitor = token.monitor.then(|| "monitor".to_owned());
-    joined(token.grants.iter().map(describe).chain(monitor)).unwrap_or_default()
+    let calls = token.call.iter().map(|prefix| match prefix.as_bytes() {
+        b"" => "call *".to_owned(),
+        prefix => format!("call {}*", escape::quoted(prefix)),
+    });
+    joined(
+        token
+            .grants
+            .iter()
+            .map(describe)
+            .chain(calls)
+            .chain(monitor),
+    )
+    .unwrap_or_default()
 }

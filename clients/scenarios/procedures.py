@@ -1,0 +1,74 @@
+"""Calls the procedures of the booking example from Python and TypeScript.
+
+Usage: procedures.py QUORATE BOOKING NODE_DIRECTORY. The npm package must be installed in the
+directory. The clients' first two peers have no procedures.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+
+from quorate import AsyncClient, Client, QuorateError
+
+NODE = """
+import assert from "node:assert/strict";
+import { Client } from "quorate";
+const group = new Client(process.argv.slice(1), { timeoutMs: 60000 });
+assert.equal(await group.callProcedure("reserve", 3), null);
+await assert.rejects(group.callProcedure("reserve", 3), { code: "refused" });
+await assert.rejects(group.callProcedure("reserve", "3"), { kind: "invalid_input" });
+assert.deepEqual(await group.callProcedure("mine"), [1, 2, 3]);
+await group.close();
+"""
+
+
+@contextlib.contextmanager
+def peer(command: list[str], home: str) -> Iterator[str]:
+    """Runs a peer, and yields the first URL that it prints."""
+    variables = os.environ | {"HOME": home, "XDG_RUNTIME_DIR": home}
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    with subprocess.Popen(command, env=variables, text=True, **pipes) as process:
+        try:
+            urls = (re.search(r"http://[\d.]+:\d+", line) for line in process.stdout)
+            yield next(filter(None, urls))[0]
+        finally:
+            process.kill()
+
+
+def refusal(group: Client, name: str, arguments: object) -> str | None:
+    try:
+        group.call_procedure(name, arguments)
+    except QuorateError as error:
+        return error.code
+    return None
+
+
+async def reserve(urls: list[str], seat: int) -> None:
+    async with AsyncClient(urls, timeout=60) as group:
+        await group.call_procedure("reserve", seat)
+
+
+binary, booking, directory = sys.argv[1:]
+plain = [binary, "up", "--network=booking", "--memory", "--reader", "--bootstrap=join"]
+with (
+    tempfile.TemporaryDirectory() as home,
+    peer([booking, f"{home}/one"], home) as service,
+    peer(plain, home) as first,
+    peer(plain, home) as second,
+    Client(urls := [first, second, service], timeout=60) as group,
+):
+    for url in urls:
+        with Client(url, timeout=60) as member:
+            member.collections()
+    assert group.call_procedure("reserve", 1) is None
+    assert refusal(group, "reserve", 1) == "refused"
+    assert refusal(group, "reserve", {"seat": 1}) == "invalid_arguments"
+    asyncio.run(reserve(urls, 2))
+    assert group.call_procedure("mine") == [1, 2]
+    subprocess.run(["node", "--input-type=module", "-e", NODE, *urls], cwd=directory, check=True)
+print("ok: the procedures of both clients")

@@ -1,0 +1,121 @@
+//! The loss of leases and locks, and two groups with one key.
+
+use std::future::pending;
+
+use quorate::{GroupBuilder, prelude::*};
+use quorate_testkit::{Fault, Sim, check, run};
+use tokio::{sync::oneshot, time::timeout};
+
+use crate::common::{Peer, secs};
+
+fn peers(sim: &mut Sim) {
+    sim.hosts("peer", 3, |host| async move {
+        Peer::start(&host).await?.serve().await
+    });
+}
+
+#[test]
+fn a_holder_learns_of_a_cut_and_of_a_revocation_within_the_ttl() {
+    check(0..2, |sim| {
+        peers(sim);
+        sim.client("holder", |host| async move {
+            let peer = Peer::with(&host, GroupBuilder::reader).await?;
+            peer.group.when().caught_up().await?;
+            let revoked = peer.group.lease(secs(3)).await?;
+            let kept = peer.group.lease(secs(3)).await?;
+            peer.group.leases().revoke(revoked.id()).await?;
+            timeout(secs(3), revoked.lost()).await?;
+            assert!(timeout(secs(5), kept.lost()).await.is_err());
+            host.inject(Fault::partition(&["holder"]), secs(20));
+            Ok(timeout(secs(3), kept.lost()).await?)
+        });
+    });
+}
+
+#[test]
+fn a_task_ends_with_its_lock_or_leadership_and_starts_again() {
+    check(0..2, |sim| {
+        peers(sim);
+        let is_election = sim.seed() == 1;
+        sim.client("holder", move |host| async move {
+            let peer = Peer::with(&host, GroupBuilder::reader).await?;
+            let lock = peer.group.lock("work").with_ttl(secs(2));
+            let election = peer.group.election("work").with_ttl(secs(2));
+            let (running, ended) = oneshot::channel::<()>();
+            let (first, first_token) = oneshot::channel();
+            let mut first_run = Some((first, running));
+            let mut task = async move |token: FencingToken| {
+                if let Some((first, _running)) = first_run.take() {
+                    first.send(token).unwrap();
+                    pending::<()>().await;
+                }
+                token
+            };
+            let second_token = tokio::spawn(async move {
+                if is_election {
+                    election
+                        .while_leader(7, async move |leader| task(leader.token()).await)
+                        .await
+                } else {
+                    lock.while_held(async move |guard| task(guard.token()).await)
+                        .await
+                }
+            });
+            let first_token = first_token.await?;
+            host.inject(Fault::partition(&["holder"]), secs(10));
+            assert!(timeout(secs(2), ended).await?.is_err());
+            assert!(second_token.await?? > first_token);
+            Ok(())
+        });
+    });
+}
+
+/// Stores its own setting, which makes peers differ unless they have the same one.
+struct Setting(usize);
+
+impl StateMachine for Setting {
+    type Command = ();
+    type Outcome = ();
+    type Query = ();
+    type Answer = ();
+
+    fn name(&self) -> &str {
+        "setting"
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>, (): ()) {
+        Table::<u8, usize>::new(1)
+            .try_insert(cx, &1, &self.0)
+            .unwrap();
+    }
+
+    fn query(&self, _: View<'_>, (): ()) {}
+}
+
+#[test]
+fn a_second_group_has_its_own_label_and_its_states_are_compared() {
+    let report = run(0, |sim| {
+        sim.hosts("peer", 3, |host| async move {
+            let peer = Peer::start(&host).await?;
+            let second = peer
+                .net
+                .group(GroupKey::named("test"))
+                .machine(Setting(host.index()));
+            let second = second.bootstrap(host.bootstrap()).ready().await?;
+            assert_eq!(second.label(), "test");
+            for label in ["test", "test/setting"] {
+                let series = format!("quorate_group_term{{group=\"{label}\"}}");
+                assert!(peer.net.metrics().openmetrics().contains(&series));
+            }
+            second.execute(()).await?;
+            peer.serve().await
+        });
+        sim.client("user", |_| pending());
+    });
+    let failure = report.failure().unwrap();
+    assert!(
+        failure.starts_with("states that differ, on peer-"),
+        "{failure}"
+    );
+    assert!(failure.contains("\"test/setting\""), "{failure}");
+}

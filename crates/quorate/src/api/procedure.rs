@@ -1,0 +1,301 @@
+//! [`Procedures`], the registry of the transactions that this peer offers.
+
+mod contention;
+pub(crate) mod error;
+mod jobs;
+pub(crate) mod run;
+mod schedule;
+pub(crate) mod target;
+pub mod unstable;
+
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    fmt,
+    marker::PhantomData,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::SystemTime,
+};
+
+use quorate_state::collections::call::{Failure, RESULT_BYTES};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::sync::Semaphore;
+
+use self::{
+    contention::Contention,
+    error::{CallError, Failed},
+    run::Invocation,
+    target::Target,
+};
+use super::{
+    client::Client,
+    group::Group,
+    transaction::{optimistic::Attempt, retry::TransactError},
+    write::{Committed, Rejected, WriteError},
+};
+use crate::{
+    base::json,
+    limits::{PROCEDURE_NAME, PROCEDURE_THREADS},
+};
+
+/// The `tracing` target.
+const LOG: &str = "quorate::procedure";
+
+/// The name of a procedure, with the types of its arguments and its result. Both travel as JSON.
+pub struct Procedure<A, R = ()> {
+    name: &'static str,
+    types: PhantomData<fn(A) -> R>,
+}
+
+/// The circumstances of one run of a closure.
+#[derive(Clone, Debug)]
+pub struct Call {
+    caller: Option<Arc<str>>,
+    time: SystemTime,
+}
+
+/// The procedures, timers and schedules of this peer in one group. Created by
+/// [`Group::procedures`]. They stay until the network closes, even without a handle.
+///
+/// Each closure is an optimistic transaction as in [`Group::transact`]: it runs again if another
+/// writer has changed what it read, and must have no effects outside its [`Attempt`]. It runs on a
+/// blocking thread, and a panic fails only its call. The group needs machine version 5.
+#[derive(Clone)]
+pub struct Procedures(Arc<Inner>);
+
+struct Inner {
+    group: Group,
+    offered: Mutex<BTreeMap<&'static str, Offered>>,
+    contention: Contention,
+    /// Supplies idempotency keys for the calls that have none.
+    client: tokio::sync::Mutex<Option<Client>>,
+}
+
+#[derive(Clone)]
+struct Offered {
+    body: Arc<JsonBody>,
+    threads: Arc<Semaphore>,
+}
+
+/// A closure with JSON as its arguments and its result.
+type JsonBody = dyn Fn(&mut Attempt, &Call, &str) -> Result<String, Failed> + Send + Sync;
+
+impl<A, R> Procedure<A, R> {
+    /// Declares the procedure called `name`.
+    ///
+    /// # Panics
+    /// Unless the name has 1 to 64 ASCII letters, digits and `._-`, and starts with a letter or a
+    /// digit. In a constant, that is a compile error.
+    pub const fn new(name: &'static str) -> Self {
+        check_name(name);
+        Self {
+            name,
+            types: PhantomData,
+        }
+    }
+
+    /// Returns the procedure's name.
+    pub const fn name(&self) -> &'static str {
+        self.name
+    }
+}
+
+#[track_caller]
+const fn check_name(name: &str) {
+    assert!(unstable::is_name(name), "{}", unstable::NAME_RULE);
+}
+
+const _: () = assert!(PROCEDURE_NAME == 64, "the docs and `NAME_RULE` state it");
+
+impl Call {
+    /// Returns the name of the caller's stored token, or `None` for the program itself, for a
+    /// server's own administrator token, and in a group without tokens.
+    ///
+    /// The name of a token that has ended can be given to a new one.
+    pub fn caller(&self) -> Option<&str> {
+        self.caller.as_deref()
+    }
+
+    /// Returns this peer's wall time at the start of the run, which the testkit simulates.
+    pub fn time(&self) -> SystemTime {
+        self.time
+    }
+}
+
+impl Group {
+    /// Returns this peer's procedures for the group. Does no I/O. A `quorate_http::Server` of the
+    /// group offers them to clients.
+    ///
+    /// # Panics
+    /// If the first call is outside a tokio runtime.
+    pub fn procedures(&self) -> Procedures {
+        let mut slot = locked(&self.group_shared.procedures);
+        let existing = slot
+            .as_ref()
+            .and_then(|weak| weak.upgrade()?.downcast().ok());
+        if let Some(inner) = existing {
+            return Procedures(inner);
+        }
+        let procedures = Procedures(Arc::new(Inner {
+            group: self.clone(),
+            offered: Mutex::default(),
+            contention: Contention::default(),
+            client: tokio::sync::Mutex::default(),
+        }));
+        let owner: Arc<dyn Any + Send + Sync> = procedures.0.clone();
+        *slot = Some(Arc::downgrade(&owner));
+        // The closures hold handles of the group, so the group could never free them itself.
+        procedures.spawn(async move {
+            let _owner = owner;
+            std::future::pending().await
+        });
+        procedures
+    }
+}
+
+impl Procedures {
+    /// Offers `procedure` on this peer. `body` refuses a call with [`TransactError::abort`].
+    ///
+    /// Arguments with a field that `A` lacks are refused. The JSON of a result has at most 16,000
+    /// bytes.
+    ///
+    /// # Panics
+    /// If this peer already offers a procedure with that name.
+    #[track_caller]
+    pub fn add<A: DeserializeOwned, R: Serialize + DeserializeOwned>(
+        &self,
+        procedure: Procedure<A, R>,
+        body: impl Fn(&mut Attempt, &Call, A) -> Result<R, TransactError> + Send + Sync + 'static,
+    ) -> &Self {
+        let offered = Offered {
+            body: Arc::new(move |attempt, call, arguments| {
+                let arguments =
+                    json::parse(arguments).map_err(|why| Failed::new(Failure::Arguments, why))?;
+                encode_result(&body(attempt, call, arguments)?)
+            }),
+            threads: threads(),
+        };
+        let name = procedure.name;
+        let mut all = locked(&self.0.offered);
+        assert!(
+            !all.contains_key(name),
+            "two procedures have the name {name}: rename one"
+        );
+        all.insert(name, offered);
+        self
+    }
+
+    /// Runs `procedure` on this peer, and applies it once through any change of the leader.
+    ///
+    /// Costs one write for each attempt, also if the procedure only reads or refuses. Takes at most
+    /// [`crate::NetworkBuilder::timeout`]. If the future is dropped, the call is applied once or
+    /// not at all.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub fn call<A: Serialize, R: DeserializeOwned>(
+        &self,
+        procedure: Procedure<A, R>,
+        arguments: A,
+    ) -> impl Future<Output = Result<Committed<R>, CallError>> + Send + use<A, R> {
+        let procedures = self.clone();
+        let arguments = serde_json::to_string(&arguments).map_err(Rejected::encoding);
+        async move {
+            let arguments = arguments.map_err(WriteError::from)?;
+            let invocation = procedures.invocation(procedure.name, arguments, None)?;
+            let Committed { cursor, outcome } = procedures.run_own(invocation).await?;
+            let outcome = serde_json::from_str(&outcome).map_err(|error| {
+                let reason = error.to_string();
+                WriteError::Decoding { cursor, reason }
+            })?;
+            Ok(Committed { cursor, outcome })
+        }
+    }
+
+    pub(crate) fn invocation(
+        &self,
+        name: &str,
+        arguments: String,
+        caller: Option<&str>,
+    ) -> Result<Invocation, CallError> {
+        let offered = locked(&self.0.offered);
+        let Some((name, Offered { body, threads })) = offered.get_key_value(name) else {
+            if self.0.group.group_shared.status.borrow().closed {
+                return Err(WriteError::Closed { value: () }.into());
+            }
+            return Err(CallError::NotOffered(name.to_owned()));
+        };
+        let body = Arc::clone(body);
+        Ok(Invocation {
+            kind: "call",
+            name,
+            body: Arc::new(move |attempt, call| body(attempt, call, &arguments)),
+            threads: Arc::clone(threads),
+            caller: caller.map(Arc::from),
+        })
+    }
+
+    /// Runs a call of this program.
+    async fn run_own(&self, invocation: Invocation) -> Result<Committed<String>, CallError> {
+        let timeout = self.0.group.shared.timeout;
+        error::result_of(&self.run(invocation, Target::default(), timeout).await?)
+    }
+
+    /// Runs `task` until the network closes.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // The status changes with every write, and this channel rarely does.
+        let mut access = self.0.group.group_shared.access.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = async { while access.changed().await.is_ok() {} } => {}
+                () = task => {}
+            }
+        });
+    }
+}
+
+fn encode_result<R: Serialize + DeserializeOwned>(result: &R) -> Result<String, Failed> {
+    let failed = |why| Failed::new(Failure::Failed, format!("the result has no JSON: {why}"));
+    let json = serde_json::to_string(result).map_err(failed)?;
+    if json.len() > RESULT_BYTES {
+        let why = format!(
+            "the result has {} bytes of JSON, and the limit is {RESULT_BYTES}: return less",
+            json.len()
+        );
+        return Err(Failed::new(Failure::Failed, why));
+    }
+    // A NaN would silently become null.
+    serde_json::from_str::<R>(&json).map_err(failed)?;
+    Ok(json)
+}
+
+fn threads() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(PROCEDURE_THREADS))
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<A, R> Clone for Procedure<A, R> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<A, R> Copy for Procedure<A, R> {}
+
+impl<A, R> fmt::Debug for Procedure<A, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Procedure").field(&self.name).finish()
+    }
+}
+
+impl fmt::Debug for Procedures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Procedures")
+            .field(&unstable::names(self))
+            .finish()
+    }
+}
