@@ -32,6 +32,7 @@ mod offline;
 mod openraft_nodes;
 mod order;
 mod paced;
+mod procedures;
 mod process;
 mod programs;
 mod providers;
@@ -99,6 +100,12 @@ struct Arguments {
     /// Run the client that mirrors a map of the server at this address.
     #[arg(long = offline::ARGUMENT, hide = true)]
     mirror_from: Option<std::net::SocketAddr>,
+    /// Run a peer that offers the measured procedure at this address.
+    #[arg(long = procedures::ARGUMENT, hide = true)]
+    offer_at: Option<std::net::SocketAddr>,
+    /// That peer's data directory.
+    #[arg(long, hide = true)]
+    data_dir: Option<PathBuf>,
     /// How many bytes a second it takes.
     #[arg(long, hide = true)]
     rate: Option<u64>,
@@ -106,6 +113,9 @@ struct Arguments {
 
 fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
+    if let Some((address, directory)) = arguments.offer_at.zip(arguments.data_dir.as_deref()) {
+        return procedures::offer_here(address, directory);
+    }
     // As the command sets it up.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .event_interval(7)

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use crate::{
     backup, by_key, catch_up, delta, disk, disturbance, durable, history, http, idle, in_process,
-    join, keys, mosaik, offline, order,
+    join, keys, mosaik, offline, order, procedures,
     programs::{MOSAIK, Program, QUORATE},
     providers, raw, relay, restart, restore_memory, server_memory, snapshot, start, tokens, watch,
     write,
@@ -72,6 +72,12 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     ] => http::per_s(10_000).await?)
     .needs(QUORATE)
     .minutes(10),
+    benchmark!([
+        row("procedure.transfer_per_s", "1/s").at_least(1.5).times(&["etcd_grpc.transfer_per_s"]),
+        row("procedure.hot_key_per_s", "1/s").at_least(2.0).times(&["etcd_grpc.hot_key_per_s"]),
+        row("etcd_grpc.transfer_per_s", "1/s").of("etcd"),
+        row("etcd_grpc.hot_key_per_s", "1/s").of("etcd"),
+    ] => procedures::per_s().await?),
     benchmark!([row("http.two_workers_ratio", "x").at_least(0.95)]
         => [http::two_workers_ratio(10_000).await?])
     .needs(QUORATE),

@@ -167,6 +167,11 @@ impl Servers {
         Ok(began)
     }
 
+    /// Returns each server's address for clients.
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.servers.iter().map(|server| server.address).collect()
+    }
+
     /// Returns each server's directory in `/proc`.
     pub(crate) fn proc_directories(&self) -> Vec<PathBuf> {
         let directory = |it: &Server| format!("/proc/{}", it.process.id()).into();

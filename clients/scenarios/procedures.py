@@ -1,7 +1,7 @@
 """Calls the procedures of the booking example from Python and TypeScript.
 
-Usage: procedures.py QUORATE BOOKING NODE_DIRECTORY. The npm package must be installed in the
-directory. The clients' first two peers have no procedures.
+Usage: procedures.py BOOKING NODE_DIRECTORY. The npm package must be installed in the directory.
+The clients' first two peers are mocks without procedures.
 """
 
 import asyncio
@@ -11,8 +11,11 @@ import re
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import httpx
 from quorate import AsyncClient, Client, QuorateError
 
 NODE = """
@@ -40,6 +43,31 @@ def peer(command: list[str], home: str) -> Iterator[str]:
             process.kill()
 
 
+@contextlib.contextmanager
+def without_procedures(service: str) -> Iterator[str]:
+    """Serves a copy of the service's status, and so wins a client's survey."""
+    status = httpx.get(f"{service}/v1/status", trust_env=False, timeout=60).content
+
+    class Handler(BaseHTTPRequestHandler):
+        def respond(self, code: int, body: bytes) -> None:
+            self.rfile.read(int(self.headers.get("content-length", 0)))
+            self.send_response_only(code)
+            self.send_header("content-length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def do_GET(self) -> None:
+            self.respond(200, status)
+
+        def do_POST(self) -> None:
+            self.respond(503, b'{"error":"no_such_procedure","message":"no","hint":"none"}')
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
 def refusal(group: Client, name: str, arguments: object) -> str | None:
     try:
         group.call_procedure(name, arguments)
@@ -53,18 +81,14 @@ async def reserve(urls: list[str], seat: int) -> None:
         await group.call_procedure("reserve", seat)
 
 
-binary, booking, directory = sys.argv[1:]
-plain = [binary, "up", "--network=booking", "--memory", "--reader", "--bootstrap=join"]
+booking, directory = sys.argv[1:]
 with (
     tempfile.TemporaryDirectory() as home,
     peer([booking, f"{home}/one"], home) as service,
-    peer(plain, home) as first,
-    peer(plain, home) as second,
+    without_procedures(service) as first,
+    without_procedures(service) as second,
     Client(urls := [first, second, service], timeout=60) as group,
 ):
-    for url in urls:
-        with Client(url, timeout=60) as member:
-            member.collections()
     assert group.call_procedure("reserve", 1) is None
     assert refusal(group, "reserve", 1) == "refused"
     assert refusal(group, "reserve", {"seat": 1}) == "invalid_arguments"

@@ -32,7 +32,7 @@ pub use crate::{
     serve::{
         by_key::serve as serve_by_key,
         notice::{Notice, Notify, trace},
-        rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, note_http},
+        rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, LOCAL_TOKEN_NOTE, note_http},
         service::{Service, service},
         tcp::{bind, serve},
         tls::{PemFile, Tls},

@@ -13,15 +13,13 @@
 //! a map key in one item instead of two (see `map.rs`), delays jobs, records which collections
 //! hold JSON, and applies the writes of outboxes. Version 4 checks a command's guard (see
 //! `unstable/guard.rs`), records the tokens that own clients and leases, and retires devices.
-//! Version 5 commits the calls of procedures (see `call.rs`).
+//! Version 5 commits the calls of procedures (see `unstable/call.rs`).
 
-#[doc(hidden)]
-pub mod call;
 mod cell;
-mod command;
+pub(crate) mod command;
 mod condition;
 mod event;
-mod execute;
+pub(crate) mod execute;
 mod key;
 mod layout;
 pub mod lease;
@@ -141,7 +139,7 @@ impl Machine for Collections {
     }
 
     fn versions(&self) -> RangeInclusive<u32> {
-        1..=call::VERSION
+        1..=crate::unstable::call::VERSION
     }
 
     fn is_exempt_from_quota(&self, command: &[u8]) -> bool {

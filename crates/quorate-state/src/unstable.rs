@@ -1,5 +1,6 @@
 //! Items that only Quorate's other crates use. This module has no stable API.
 
+pub mod call;
 pub mod devices;
 pub mod guard;
 

@@ -466,3 +466,6 @@ pub(crate) const SCHEDULE_CHECK: Duration = Duration::from_secs(5);
 /// The time before the first log line about a group that does not serve yet, and the longest time
 /// between two such lines.
 pub(crate) const WAIT_NOTICES: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(60);
+
+/// The timeout of a job or of a schedule's run. No caller waits for it, so the closure may be slow.
+pub(crate) const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(80);

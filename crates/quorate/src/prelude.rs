@@ -11,7 +11,7 @@ pub use crate::{
 pub use crate::{
     Branch, Cell, Counter, List, MapEvent, Named, Once, PriorityQueue, Queue, Set, TransactError,
 };
-pub use crate::{FencingToken, Lease, LockGuard, OpenError};
+pub use crate::{FencingToken, Leadership, Lease, LockGuard, OpenError};
 
 #[allow(deprecated)]
 pub use crate::compat::prelude::*;

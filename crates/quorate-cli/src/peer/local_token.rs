@@ -10,7 +10,7 @@ use std::{
 };
 
 use data_encoding::HEXLOWER;
-use quorate::{Network, NetworkBuilder, rendezvous::PeerRecord};
+use quorate::{Network, NetworkBuilder, rendezvous::PeerRecord, unstable::DATA_DIR_NOTE};
 use quorate_http::unstable::{self as http, HTTP_NOTE};
 
 use crate::base::{
@@ -83,6 +83,9 @@ pub(crate) fn serves(record: &PeerRecord, address: SocketAddr) -> bool {
 
 /// Returns the file with the local token of the record's peer, if it has one.
 pub(crate) fn file_of(record: &PeerRecord) -> Option<PathBuf> {
+    if record.notes.contains_key(http::LOCAL_TOKEN_NOTE) {
+        return Some(Path::new(record.notes.get(DATA_DIR_NOTE)?).join(FILE));
+    }
     record.notes.get(FILE_NOTE).map(PathBuf::from)
 }
 

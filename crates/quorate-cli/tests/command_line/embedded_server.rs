@@ -31,6 +31,7 @@ impl StateMachine for Echo {
 /// Starts a peer that the commands of `world` find as the group `kv`, their default.
 async fn network(world: &World, http: &Listener) -> Network {
     let builder = Network::builder("default").rendezvous(world.runtime().join("quorate"));
+    let builder = builder.data_dir(world.path("program"));
     http.announce(builder, "kv").build().await.unwrap()
 }
 
@@ -178,6 +179,13 @@ async fn the_command_calls_a_procedure_with_a_token_for_nothing_else() {
         .run(&["token", "create", "ada", "--call", "gr"])
         .code(0)
         .out;
+    assert!(
+        world
+            .run(&["token", "list"])
+            .code(0)
+            .out
+            .contains(r#"call "gr"*"#)
+    );
     let file = world.secret("ada", token.trim());
     let run = |words: &[&str]| world.run(&[words, &["--http-token-file", &file]].concat());
     assert_eq!(

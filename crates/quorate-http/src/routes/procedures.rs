@@ -50,7 +50,8 @@ pub(crate) async fn call(
     let mut options = WriteOptions::of(&Params::of(request.uri(), &["timeout_ms"])?, &request)?;
     let name = name(request.uri())?;
     let caller = Caller::of(&request);
-    let body: CallBody = read_json(request, &mut options).await?;
+    let body = read_json::<CallBody>(request, &mut options).await;
+    let body = body.map_err(|error| error.with_size_hint("split it into several calls"))?;
     let sender = Sender {
         name: caller.token_name(),
         guard: options.guard,
@@ -90,12 +91,17 @@ fn failure(app: &App, error: &CallError, options: WriteOptions) -> ApiError {
         (CallError::TimedOut(_), _) => new(
             StatusCode::CONFLICT,
             "procedure_timed_out",
-            "make a new call, or raise the timeout",
+            "make a new call with a new idempotency key, and if necessary with a longer timeout",
         ),
         (CallError::NotOffered(name), _) => ApiError::no_such_procedure(name),
         (CallError::Write(WriteError::KeyReused { .. }), Some(key)) => {
             ApiError::name_in_use(&key.to_string())
         }
+        (CallError::Write(WriteError::Unknown), Some(_)) => ApiError::not_done(
+            app.why(),
+            &error.to_string(),
+            "repeat the call with the same key",
+        ),
         (CallError::Write(error), _) => app.write_error(error),
         _ => new(
             StatusCode::UNPROCESSABLE_ENTITY,

@@ -333,7 +333,10 @@ impl Listener {
     /// `quorate status --network NETWORK --group GROUP` and the other commands find it.
     ///
     /// A peer announces one server. Commands reach any other server with `--http ADDRESS`.
-    pub fn announce(&self, network: NetworkBuilder, group: &str) -> NetworkBuilder {
+    pub fn announce(&self, mut network: NetworkBuilder, group: &str) -> NetworkBuilder {
+        if self.guard.token.is_none() {
+            network = network.note(rendezvous::LOCAL_TOKEN_NOTE, "yes");
+        }
         rendezvous::note_http(
             network.note(GROUP_NOTE, group),
             self.address,

@@ -13,6 +13,9 @@ pub const HTTP_NOTE: &str = "http";
 /// The note that holds the name of the served group.
 pub const GROUP_NOTE: &str = "group";
 
+/// The note that the administrator's token is in the peer's data directory, if it has one.
+pub const LOCAL_TOKEN_NOTE: &str = "admin-token-in-directory";
+
 /// The note that holds the fingerprint of the server's TLS certificate.
 pub const CERTIFICATE_NOTE: &str = "http-certificate";
 

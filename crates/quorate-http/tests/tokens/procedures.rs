@@ -7,6 +7,7 @@ use quorate::{
 };
 use quorate_http::Server;
 use serde_json::json;
+use tokio::sync::{RwLock, Semaphore};
 
 use crate::{
     audit,
@@ -174,4 +175,43 @@ async fn a_closure_that_blocks_costs_only_its_call() {
     timed_out.refused(409, "procedure_timed_out");
     assert_eq!(other.status, 200);
     assert_eq!(group.status().term, term);
+}
+
+#[tokio::test]
+async fn a_peer_whose_closures_hang_sends_callers_away_and_names_the_call_of_an_outbox() {
+    const HANG: Procedure<()> = Procedure::new("hang");
+    let (_cluster, peer) = alone().await;
+    let procedures = peer.handles.group.procedures();
+    let gate = Arc::new(RwLock::new(()));
+    let _closed = Arc::clone(&gate).write_owned().await;
+    let hanging = Arc::new(Semaphore::new(0));
+    let started = Arc::clone(&hanging);
+    procedures.add(HANG, move |_, _, ()| {
+        started.add_permits(1);
+        drop(gate.blocking_read());
+        Ok(())
+    });
+    let when = peer.handles.group.when();
+    when.holds(|status| status.version >= 5 && status.is_caught_up())
+        .await
+        .unwrap();
+    for _ in 0..16 {
+        tokio::spawn(procedures.call(HANG, ()));
+    }
+    drop(hanging.acquire_many(16).await);
+    let admin = peer.client(Some(ADMIN));
+    admin
+        .ask("POST /v1/procedures/hang", "")
+        .await
+        .refused(429, "busy");
+    let zeros = "0".repeat(32);
+    let mut batch = json!({"device": zeros, "acknowledged": 0, "chain": zeros});
+    batch["history"] = admin.ok("POST /v1/outbox", &batch.to_string()).await["history"].take();
+    batch["writes"] = json!([{"chain": zeros, "transaction": null, "call": {"procedure": "hang"}}]);
+    let reply = admin.ask("POST /v1/outbox", &batch.to_string()).await;
+    assert!(
+        reply
+            .refused(504, "unknown")
+            .contains("the call of \"hang\"")
+    );
 }

@@ -6,12 +6,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{Condition, Kind, Op, OpOutcome, call, lease::LeaseRefusal, outbox};
+use super::{Condition, Kind, Op, OpOutcome, lease::LeaseRefusal, outbox};
 use crate::{
     guard::{Guard, split_echo},
     limits,
     tree::InsertError,
-    unstable::devices,
+    unstable::{call, devices},
 };
 
 /// The version of these encodings.
@@ -325,7 +325,7 @@ pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Refus
 }
 
 /// Decodes a list, and keeps at most one element more than any list of a command may have.
-pub(super) fn bounded<'de, T, D>(deserializer: D) -> Result<Vec<T>, D::Error>
+pub(crate) fn bounded<'de, T, D>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     T: Deserialize<'de>,
     D: Deserializer<'de>,

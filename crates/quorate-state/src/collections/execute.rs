@@ -13,7 +13,12 @@ use super::{
     lease::{self, LeaseRefusal},
     list, map, priority_queue, queue, registry, set,
 };
-use crate::{limits, machine::ApplyContext, tree::ValueRef, unstable::devices};
+use crate::{
+    limits,
+    machine::ApplyContext,
+    tree::ValueRef,
+    unstable::{call, devices},
+};
 
 pub(super) fn command(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Result<Bytes, Refusal> {
     let needs_own_entry = |op: &Op<'_>| matches!(op, Op::Lease(op) if op.needs_own_entry());
@@ -51,12 +56,12 @@ pub(super) fn command(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Resul
         }
         Command::Outbox(step) => super::outbox::apply(cx, step),
         Command::RetireDevices(hashes, before) => devices::retire(cx, hashes.0, *before),
-        Command::Call(commit) => super::call::apply(cx, commit),
+        Command::Call(commit) => call::apply(cx, commit),
     }
 }
 
 /// Runs `ops` atomically, and discards their outcomes.
-pub(super) fn without_outcomes(cx: &mut ApplyContext<'_>, ops: &[Op<'_>]) -> Result<(), Refusal> {
+pub(crate) fn without_outcomes(cx: &mut ApplyContext<'_>, ops: &[Op<'_>]) -> Result<(), Refusal> {
     let mut out = Outcomes {
         encoded: None,
         room: Some(limits::OUTCOME),
@@ -66,7 +71,7 @@ pub(super) fn without_outcomes(cx: &mut ApplyContext<'_>, ops: &[Op<'_>]) -> Res
 }
 
 /// Returns the position of the first condition that does not hold.
-pub(super) fn first_failed(
+pub(crate) fn first_failed(
     cx: &ApplyContext<'_>,
     mut conditions: &[Condition<'_>],
 ) -> Result<Option<u32>, Refusal> {

@@ -30,7 +30,7 @@ use quorate_core::Cursor;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, MapOp, MapOutcome, OnceOp, Op, OpOutcome, Outcome, Raw, Refusal, call,
+    Command, MapOp, MapOutcome, OnceOp, Op, OpOutcome, Outcome, Raw, Refusal,
     command::{append, to_vec},
     execute, quota,
 };
@@ -38,7 +38,10 @@ use crate::{
     limits,
     machine::{ApplyContext, View},
     space::INDEX,
-    unstable::devices::{self, WITHDRAWN},
+    unstable::{
+        call,
+        devices::{self, WITHDRAWN},
+    },
 };
 
 pub(crate) const POSITION: [u8; 2] = [INDEX, 7];

@@ -9,9 +9,10 @@ use super::Replica;
 use crate::{
     access,
     clients::{self, Admission},
-    collections::{Outcome, Refusal, call},
+    collections::{Outcome, Refusal},
     guard::{self, Caller, ClientCommand, Guard},
     machine::ApplyContext,
+    unstable::call,
 };
 
 impl Replica {

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use quorate_core::{Applied, Body, ClientSequence, Index};
 use quorate_state::collections::{
     Command, Compare, CounterOp, Op, Outcome, Raw, Refusal, Test,
-    call::{Commit, Failure},
     outbox::{Action, Position, Reply, Step},
 };
+use quorate_state::unstable::call::{Commit, Failure};
 
 use crate::guards::Group;
 

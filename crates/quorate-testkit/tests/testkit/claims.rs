@@ -258,3 +258,17 @@ fn two_voters_that_cannot_reach_each_other_are_named() {
         });
     });
 }
+
+#[test]
+fn a_learner_names_the_voter_that_no_longer_hears_it() {
+    check(0..1, |sim| {
+        Shape::new(1, 0, 1).add_hosts(sim, false);
+        sim.client("operator", |host| async move {
+            let peers = formed(&host, 1).await;
+            host.inject(Fault::cut("peer-1", "peer-0"), FOR_GOOD);
+            let why = until(async || peers[1].availability().await.err()).await;
+            assert!(why.contains(&peers[0].id[..10]), "{why}");
+            Ok(())
+        });
+    });
+}

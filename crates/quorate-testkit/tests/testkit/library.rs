@@ -1,6 +1,6 @@
 //! The loss of leases and locks, and two groups with one key.
 
-use std::future::pending;
+use std::{future::pending, sync::Mutex};
 
 use quorate::{GroupBuilder, prelude::*};
 use quorate_testkit::{Fault, Sim, check, run};
@@ -43,21 +43,22 @@ fn a_task_ends_with_its_lock_or_leadership_and_starts_again() {
             let election = peer.group.election("work").with_ttl(secs(2));
             let (running, ended) = oneshot::channel::<()>();
             let (first, first_token) = oneshot::channel();
-            let mut first_run = Some((first, running));
-            let mut task = async move |token: FencingToken| {
-                if let Some((first, _running)) = first_run.take() {
-                    first.send(token).unwrap();
-                    pending::<()>().await;
-                }
-                token
-            };
+            let first_run = Mutex::new(Some((first, running)));
             let second_token = tokio::spawn(async move {
+                let task = async |token: FencingToken| {
+                    let first_run = first_run.lock().unwrap().take();
+                    if let Some((first, _running)) = first_run {
+                        first.send(token).unwrap();
+                        pending::<()>().await;
+                    }
+                    token
+                };
                 if is_election {
                     election
-                        .while_leader(7, async move |leader| task(leader.token()).await)
+                        .while_leader(7, async |leader| task(leader.token()).await)
                         .await
                 } else {
-                    lock.while_held(async move |guard| task(guard.token()).await)
+                    lock.while_held(async |guard| task(guard.token()).await)
                         .await
                 }
             });

@@ -1,6 +1,6 @@
 //! [`Election`], the handle to a leader election among an application's processes.
 
-use std::{fmt, future::Future, marker::PhantomData, time::Duration};
+use std::{fmt, future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
 use futures::{Stream, stream};
 use quorate_state::{
@@ -119,20 +119,20 @@ impl<V: Serialize + DeserializeOwned> Election<V> {
     ///
     /// # Errors
     /// Those of [`Self::campaign`].
-    pub async fn while_leader<T>(
+    pub async fn while_leader<F: Future>(
         &self,
         value: V,
-        mut task: impl AsyncFnMut(&Leadership<V>) -> T,
-    ) -> Result<T, WriteError<()>>
+        mut task: impl FnMut(Arc<Leadership<V>>) -> F,
+    ) -> Result<F::Output, WriteError<()>>
     where
         V: Clone,
     {
         loop {
-            let leadership = self.campaign(value.clone()).await?;
+            let leadership = Arc::new(self.campaign(value.clone()).await?);
             tokio::select! {
                 biased;
                 () = leadership.lost() => {}
-                result = task(&leadership) => return Ok(result),
+                result = task(Arc::clone(&leadership)) => return Ok(result),
             }
         }
     }

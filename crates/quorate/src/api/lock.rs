@@ -6,7 +6,7 @@
 pub(crate) mod guard;
 pub(crate) mod queue;
 
-use std::{future::Future, time::Duration};
+use std::{future::Future, sync::Arc, time::Duration};
 
 use quorate_state::collections::lock::{FencingToken, LockKind};
 
@@ -92,20 +92,21 @@ impl Lock {
     /// again and starts the task anew. Returns the task's result, and unlocks in the background.
     ///
     /// A paused process notices a loss too late, so the task must still fence its writes with the
-    /// guard. Cancel-safe if the task is.
+    /// guard. A clone of the guard that outlives the task keeps the lock. Cancel-safe if the task
+    /// is.
     ///
     /// # Errors
     /// Those of [`Self::lock`].
-    pub async fn while_held<T>(
+    pub async fn while_held<F: Future>(
         &self,
-        mut task: impl AsyncFnMut(&LockGuard) -> T,
-    ) -> Result<T, WriteError<()>> {
+        mut task: impl FnMut(Arc<LockGuard>) -> F,
+    ) -> Result<F::Output, WriteError<()>> {
         loop {
-            let guard = self.lock().await?;
+            let guard = Arc::new(self.lock().await?);
             tokio::select! {
                 biased;
                 () = guard.lost() => {}
-                result = task(&guard) => return Ok(result),
+                result = task(Arc::clone(&guard)) => return Ok(result),
             }
         }
     }

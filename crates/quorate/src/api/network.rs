@@ -81,6 +81,9 @@ impl Inner {
     }
 }
 
+/// The note of a rendezvous record that has the path of the peer's data directory.
+pub const DATA_DIR_NOTE: &str = "quorate-data-dir";
+
 impl Drop for Inner {
     fn drop(&mut self) {
         self.transport.crash();

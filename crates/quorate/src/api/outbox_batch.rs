@@ -68,6 +68,12 @@ pub enum BatchError {
     /// This peer does not offer the procedure of the first write. Another peer may.
     #[error("this peer does not offer the procedure {0:?}: add it, or withdraw the call")]
     NotOffered(String),
+    /// The first write calls this procedure, and has timed out. The batch may be sent again.
+    #[error(
+        "the call of {0:?} has not completed in time: if the peer's log says that it is too slow, \
+         raise the timeout, or withdraw the call"
+    )]
+    SlowCall(String),
 }
 
 impl Decision {
@@ -182,7 +188,11 @@ impl Group {
                 let invocation = procedures.invocation(name, arguments.to_owned(), sender.name);
                 let invocation = invocation.map_err(|_| BatchError::NotOffered(name.to_owned()))?;
                 let target = Target::new(Key::Outbox(step, chain), sender.guard);
-                let done = procedures.run(invocation, target, remaining()).await?;
+                let done = procedures.run(invocation, target, remaining()).await;
+                let done = done.map_err(|error| match error {
+                    WriteError::Unknown => BatchError::SlowCall(name.to_owned()),
+                    error => error.into(),
+                })?;
                 decisions.extend(decide(&done.outcome)?);
             } else {
                 sent.push_back(propose(Step {

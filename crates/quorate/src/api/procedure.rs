@@ -14,10 +14,10 @@ use std::{
     fmt,
     marker::PhantomData,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
-use quorate_state::collections::call::{Failure, RESULT_BYTES};
+use quorate_state::unstable::call::{Failure, RESULT_BYTES};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::Semaphore;
 
@@ -199,11 +199,12 @@ impl Procedures {
         arguments: A,
     ) -> impl Future<Output = Result<Committed<R>, CallError>> + Send + use<A, R> {
         let procedures = self.clone();
+        let timeout = self.0.group.shared.timeout;
         let arguments = serde_json::to_string(&arguments).map_err(Rejected::encoding);
         async move {
             let arguments = arguments.map_err(WriteError::from)?;
             let invocation = procedures.invocation(procedure.name, arguments, None)?;
-            let Committed { cursor, outcome } = procedures.run_own(invocation).await?;
+            let Committed { cursor, outcome } = procedures.run_own(invocation, timeout).await?;
             let outcome = serde_json::from_str(&outcome).map_err(|error| {
                 let reason = error.to_string();
                 WriteError::Decoding { cursor, reason }
@@ -236,8 +237,11 @@ impl Procedures {
     }
 
     /// Runs a call of this program.
-    async fn run_own(&self, invocation: Invocation) -> Result<Committed<String>, CallError> {
-        let timeout = self.0.group.shared.timeout;
+    async fn run_own(
+        &self,
+        invocation: Invocation,
+        timeout: Duration,
+    ) -> Result<Committed<String>, CallError> {
         error::result_of(&self.run(invocation, Target::default(), timeout).await?)
     }
 

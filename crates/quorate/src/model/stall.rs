@@ -40,6 +40,8 @@ pub struct Stall {
     /// The voters that are stuck.
     stuck: Vec<(PeerId, StuckReason)>,
     is_learner: bool,
+    /// The voters that this peer reaches, if it is a learner without a leader.
+    silent: Vec<PeerId>,
     /// The addresses of those of `missing` that have one.
     addresses: Vec<(PeerId, Address)>,
     /// The discovery problem that explains the stall.
@@ -387,6 +389,9 @@ impl Stall {
                 && status.leader.is_some_and(|leader| leader.peer != *peer)
         };
         let lagging = stuck.iter().filter(lags).count();
+        let awaits_leader = cause == StallReason::NoLeader && status.is_learner();
+        let mut silent = Vec::from_iter(voters.iter().map(|voter| voter.peer));
+        silent.retain(|voter| awaits_leader && status.reaches(*voter));
         let guard = status.elsewhere.as_ref();
         let holder = guard.and_then(|guard| status.peer(guard.peer));
         Self {
@@ -396,6 +401,7 @@ impl Stall {
             refused,
             absent: status.absent.clone(),
             stuck,
+            silent,
             is_learner: status.is_learner(),
             addresses: Vec::new(),
             problem: None,
@@ -504,6 +510,16 @@ impl Stall {
         }
     }
 
+    /// Names the voters that keep this peer from having a leader. A link can look alive although it
+    /// carries nothing in one direction.
+    fn awaited_voters(&self) -> String {
+        if self.silent.is_empty() || !self.stuck.is_empty() {
+            return self.stuck_voters();
+        }
+        let silent = Vec::from_iter(self.silent.iter().map(PeerId::short));
+        format!(", and no heartbeat from {}", silent.join(", "))
+    }
+
     fn election_help(&self) -> &'static str {
         if !self.stuck.is_empty() {
             "free space on that disk, or start any missing voter"
@@ -558,7 +574,7 @@ impl Stall {
                 )
             }
             StallReason::GroupFull => write!(f, "the group has its limit of {LEARNERS} learners"),
-            StallReason::NoLeader => write!(f, "no leader for {ago}{}", self.stuck_voters()),
+            StallReason::NoLeader => write!(f, "no leader for {ago}{}", self.awaited_voters()),
             StallReason::LogCutShort => {
                 write!(
                     f,

@@ -304,6 +304,9 @@ fn failure(app: &App, error: &BatchError) -> ApiError {
             "send the same batch again",
         ),
         BatchError::Write(error) => app.write_error(error),
+        BatchError::SlowCall(_) => {
+            ApiError::not_done(app.why(), &error.to_string(), "send the same batch again")
+        }
         BatchError::NotOffered(name) => ApiError::no_such_procedure(name),
         _ => ApiError::busy(error),
     }

@@ -6,7 +6,7 @@ use quorate_core::{PeerId, wire::Capabilities};
 use quorate_state::{
     Collections, Machine as _,
     access::{Change, Grant, Refusal},
-    collections::call,
+    unstable::call,
 };
 
 use super::{Access, error::AccessError};

@@ -19,7 +19,7 @@ use quorate_net::{
 use quorate_store::{MemoryStore, Opened, StoreOptions};
 use tokio::{sync::Semaphore, time::Instant};
 
-use super::{BuildError, Inner, Network, endpoint};
+use super::{BuildError, DATA_DIR_NOTE, Inner, Network, endpoint};
 use crate::{
     api::metrics::Metrics,
     base::memory::Memory,
@@ -506,10 +506,13 @@ impl NetworkBuilder {
         };
         let rendezvous = Rendezvous::open(root, network)?;
         let me = transport.peer();
-        let record = self.notes.iter().fold(
+        let mut record = self.notes.iter().fold(
             PeerRecord::here(transport.addresses()),
             |record, (name, text)| record.note(name, text),
         );
+        if let Some(directory) = &self.data_dir {
+            record = record.note(DATA_DIR_NOTE, &directory.to_string_lossy());
+        }
         let until = Instant::now() + IDENTITY_TIME;
         let registration = loop {
             match rendezvous.register(me, &record) {

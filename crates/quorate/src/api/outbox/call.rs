@@ -1,7 +1,7 @@
 //! The calls of procedures in a member's outbox.
 
 use quorate_outbox::OutboxError;
-use quorate_state::collections::{Outcome, call};
+use quorate_state::{collections::Outcome, unstable::call};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Outbox, invalid};

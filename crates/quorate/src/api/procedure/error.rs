@@ -1,7 +1,10 @@
 //! The failures of calls, before and after they pass through the log.
 
 use bytes::Bytes;
-use quorate_state::collections::{Outcome, Refusal, call::Failure, outbox::Reply};
+use quorate_state::{
+    collections::{Outcome, Refusal, outbox::Reply},
+    unstable::call::Failure,
+};
 
 use crate::{
     api::{

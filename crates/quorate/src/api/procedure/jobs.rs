@@ -5,11 +5,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use quorate_state::collections::{
-    Op, QueueOp, Raw,
-    call::{self, Failure},
-    decode_value,
-};
+use quorate_state::collections::{Op, QueueOp, Raw, decode_value};
+use quorate_state::unstable::call::{self, Failure};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{task::JoinSet, time::sleep};
 
@@ -27,7 +24,9 @@ use crate::{
         upgrade,
         write::WriteError,
     },
-    limits::{FAILURE_BACKOFF, JOB_TTL, LAST_DELIVERY, NAME_BYTES, PROCEDURE_THREADS},
+    limits::{
+        BACKGROUND_TIMEOUT, FAILURE_BACKOFF, JOB_TTL, LAST_DELIVERY, NAME_BYTES, PROCEDURE_THREADS,
+    },
 };
 
 /// The end of the name of the queue that gets the jobs which keep failing.
@@ -39,7 +38,8 @@ impl Procedures {
     ///
     /// Up to 16 jobs run at once, in no fixed order, and each costs three writes. After an error or
     /// a panic, a job is delivered again with a delay that doubles from 1 s. A job that fails in
-    /// its 12th delivery moves to the queue `NAME.failed`. Each failure is logged.
+    /// its 12th delivery moves to the queue `NAME.failed`. Each failure is logged, and a job fails
+    /// if it takes over a minute.
     ///
     /// # Panics
     /// Outside a tokio runtime, or if `NAME.failed` is too long for a collection's name.
@@ -87,7 +87,7 @@ impl Procedures {
             };
             let procedures = self.clone();
             running.spawn(async move {
-                if let Err(error) = procedures.run_own(invocation).await {
+                if let Err(error) = procedures.run_own(invocation, BACKGROUND_TIMEOUT).await {
                     procedures.give_back(name, claim, error).await;
                 }
             });

@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use quorate_core::Cursor;
 use quorate_env::unstable as env;
-use quorate_state::collections::call::{self, Failure};
+use quorate_state::unstable::call::{self, Failure};
 use tokio::{
     sync::Semaphore,
     task::spawn_blocking,
@@ -66,6 +66,8 @@ struct Run<'a> {
     /// The read for which the next attempt must queue.
     contended: Option<NamedPart>,
     turn: Option<Turn>,
+    /// Whether the closure has had a thread.
+    has_run: bool,
 }
 
 impl Procedures {
@@ -86,6 +88,7 @@ impl Procedures {
             after: None,
             contended: None,
             turn: None,
+            has_run: false,
         };
         let done = Box::pin(run.complete(timeout.min(FAR))).await;
         run.count(done.as_ref().ok(), began.elapsed());
@@ -105,9 +108,7 @@ impl Run<'_> {
         loop {
             let commit = match timeout_at(last_attempt, self.prepare(state.take())).await {
                 Ok(commit) if self.conflicts == 0 || Instant::now() < last_attempt => commit?,
-                // A device sends its call again, so the call need not fail.
-                _ if self.target.is_outbox() => return Err(WriteError::Unknown),
-                _ => self.give_up(),
+                _ => self.give_up(timeout - timeout / 4)?,
             };
             let sent = Instant::now();
             let done = self
@@ -154,7 +155,7 @@ impl Run<'_> {
     }
 
     /// Runs the closure on a blocking thread, where it cannot delay heartbeats.
-    async fn attempt(&self, mut state: Snapshot) -> Result<CallCommit, WriteError<()>> {
+    async fn attempt(&mut self, mut state: Snapshot) -> Result<CallCommit, WriteError<()>> {
         let Invocation {
             name,
             body,
@@ -173,6 +174,7 @@ impl Run<'_> {
                 .await
                 .map_err(unreadable)?;
         }
+        self.has_run = true;
         let attempt = Attempt::new(self.handle.clone(), state);
         let call = Call {
             caller: caller.clone(),
@@ -193,13 +195,25 @@ impl Run<'_> {
             .map_err(|_| WriteError::Closed { value: () })
     }
 
-    fn give_up(&mut self) -> CallCommit {
+    /// Returns the record of a timeout, or an error if the call is better sent again.
+    fn give_up(&mut self, limit: Duration) -> Result<CallCommit, WriteError<()>> {
         self.turn = None;
-        let message = match &self.contended {
-            Some((collection, _)) => format!("other writers keep changing {collection:?}"),
-            None => "the procedure is too slow, or has too many calls".to_owned(),
+        let why = match &self.contended {
+            Some((collection, _)) => {
+                format!("other writers kept changing {collection:?} for {limit:.1?}")
+            }
+            None if self.has_run => format!("the closure did not return within {limit:.1?}"),
+            None => format!("other calls held all threads of the closure for {limit:.1?}"),
         };
-        CallCommit::failed(Failure::TimedOut, &message)
+        tracing::warn!(target: LOG, name = self.invocation.name, "a call timed out: {why}");
+        if self.target.is_outbox() {
+            return Err(WriteError::Unknown);
+        }
+        if !self.has_run {
+            // Another peer may have a free thread.
+            return Err(WriteError::Busy { value: () });
+        }
+        Ok(CallCommit::failed(Failure::TimedOut, &why))
     }
 
     fn count(&self, done: Option<&Committed<Bytes>>, took: Duration) {

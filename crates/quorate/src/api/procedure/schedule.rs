@@ -26,7 +26,7 @@ use crate::{
         read::Read,
         transaction::{optimistic::Attempt, retry::TransactError},
     },
-    limits::{MAX_TTL, SCHEDULE_CHECK, SHORTEST_PERIOD},
+    limits::{BACKGROUND_TIMEOUT, MAX_TTL, SCHEDULE_CHECK, SHORTEST_PERIOD},
 };
 
 /// The time of each schedule's last run, in milliseconds since the Unix epoch.
@@ -52,6 +52,7 @@ impl Procedures {
     /// Periods count from the Unix epoch by the wall clock, so a period of a day begins at midnight
     /// UTC. A new schedule runs at once, and all missed periods together run once. An error or a
     /// panic is logged, and the run is repeated with a delay that doubles from 1 s up to `period`.
+    /// So is a run that takes over a minute.
     ///
     /// # Panics
     /// Outside a tokio runtime, if `name` could not name a [`super::Procedure`], or unless `period`
@@ -104,7 +105,11 @@ impl Schedule {
                 sleep(wait.min(SCHEDULE_CHECK)).await;
                 continue;
             }
-            match self.procedures.run_own(self.invocation()).await {
+            match self
+                .procedures
+                .run_own(self.invocation(), BACKGROUND_TIMEOUT)
+                .await
+            {
                 Ok(done) => drop(group.snapshot(Read::AtLeast(done.cursor)).await),
                 Err(error) => {
                     failures += 1;

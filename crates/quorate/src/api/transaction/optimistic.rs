@@ -10,11 +10,11 @@ use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{Cursor, Index};
+use quorate_state::unstable::call::{CallResult, Commit, Failure};
 use quorate_state::{
     ApplyContext, Collections, Machine,
     collections::{
         self, Command, Compare, Kind, MapOp, Op, Raw, RawRange, Revision, SetOp, SetView, Test,
-        call::{CallResult, Commit, Failure},
     },
 };
 

@@ -8,8 +8,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, Op, Outcome, Refusal, command::bounded, execute};
-use crate::{limits, machine::ApplyContext};
+use crate::{
+    collections::{Condition, Op, Outcome, Refusal, command::bounded, execute},
+    limits,
+    machine::ApplyContext,
+};
 
 /// The first machine version with calls.
 pub const VERSION: u32 = 5;
@@ -62,7 +65,7 @@ pub fn conflict(outcome: &[u8]) -> Option<u32> {
     }
 }
 
-pub(super) fn apply(cx: &mut ApplyContext<'_>, commit: &Commit<'_>) -> Result<Bytes, Refusal> {
+pub(crate) fn apply(cx: &mut ApplyContext<'_>, commit: &Commit<'_>) -> Result<Bytes, Refusal> {
     let outcome = match execute::first_failed(cx, &commit.conditions)? {
         Some(read) if read < commit.reads => Outcome::Conflict(read),
         Some(_) => Outcome::Call(Err((
