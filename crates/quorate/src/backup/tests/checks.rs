@@ -175,9 +175,11 @@ impl World {
         for old in before.histories() {
             let new = after.history(Some(old.info.id)).unwrap();
             let (model, old_ranges, ranges) = (self.model(old.info.id), old.ranges(), new.ranges());
-            let count = policy.keep_last.unwrap_or(1).min(old.snapshots.len());
-            assert!(new.snapshots.len() >= count, "rule 3: too few snapshots");
-            let oldest = new.snapshots.iter().rev().take(count).next_back();
+            let count = policy.keep_last.unwrap_or(1);
+            let fewest = count.min(old.snapshots.len());
+            assert!(new.snapshots.len() >= fewest, "rule 3: too few snapshots");
+            // The prune also counts the snapshots that the writer has added since `before`.
+            let oldest = new.snapshots.iter().rev().nth(count - 1);
             let keeps_all = policy.keep_last.is_none() && policy.keep_for.is_none();
             let cutoff = policy
                 .keep_for

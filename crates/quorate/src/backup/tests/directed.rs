@@ -1,6 +1,8 @@
 //! Situations that need long stretches of simulated time, on the world of the random test.
 
-use quorate_backup::{object_store::ObjectStoreExt as _, testing::Faults};
+use std::time::Duration;
+
+use quorate_backup::{Retention, object_store::ObjectStoreExt as _, testing::Faults};
 use quorate_core::Bootstrap;
 
 use super::{simulated_time::elapse, world::World};
@@ -100,7 +102,7 @@ async fn lost_objects_are_reported_and_a_new_snapshot_repairs_the_newest_point()
     let text = status(&world, 0).failure.unwrap().text;
     assert!(text.contains("some points cannot be restored"), "{text}");
 
-    let mut retention = quorate_backup::Retention::default();
+    let mut retention = Retention::default();
     retention.keep_last = Some(1);
     let reader = world.reader().await.unwrap();
     reader.prune(&retention, false).await.unwrap();
@@ -135,4 +137,35 @@ async fn a_busy_group_makes_the_documented_requests() {
         let is_within = per_day.iter().zip(limits).all(|(made, most)| *made <= most);
         assert!(is_within, "{per_day:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prune_counts_a_first_snapshot_that_arrives_after_the_store_was_opened() {
+    let mut world = World::new(1);
+    world.held_bytes = 1 << 20;
+    world.bootstrap(1).await;
+    world.machines[0].connection.set(Faults {
+        latency: Duration::from_millis(100),
+        ..Faults::default()
+    });
+    for _ in 0..10 {
+        world.write().await.unwrap();
+    }
+    let log_is_stored = async {
+        while world.stored_ranges(0).await.is_none() {
+            elapse(10).await;
+        }
+    };
+    let limit = Duration::from_secs(60);
+    tokio::time::timeout(limit, log_is_stored).await.unwrap();
+    let reader = world.reader().await.unwrap();
+    let before = reader.catalog();
+    assert_eq!(before.history(None).unwrap().snapshots, []);
+
+    elapse(10_000).await;
+    let mut retention = Retention::default();
+    retention.keep_last = Some(1);
+    let pruned = Box::pin(reader.prune(&retention, false)).await.unwrap();
+    assert!(pruned.segments > 0);
+    world.check_retention(&before, &reader.catalog(), &retention);
 }
