@@ -15,7 +15,8 @@ use crate::{
 #[cfg(feature = "backup")]
 use crate::{backup, history};
 
-/// Any error of Quorate, for a function that does several kinds of things.
+/// Any error of this crate, for a function that does several kinds of things. [`Error::other`]
+/// wraps the errors of other crates, such as `quorate-client`.
 ///
 /// `Debug` prints the message with its causes, so `main` can return this type.
 ///
