@@ -47,6 +47,20 @@ export interface CollectionInfo {
   format: string;
 }
 
+const sessions = new WeakMap<Client, Session>();
+
+/** @internal */
+export function sessionOf(client: Client): Session {
+  const session = sessions.get(client);
+  if (!session) throw invalid("the client must be a result of `new Client`");
+  return session;
+}
+
+function checkToken(token: unknown): void {
+  if (typeof token === "string" && /^[!-~]+$/.test(token)) return;
+  throw invalid("the token must be one or more visible ASCII characters, without white space");
+}
+
 /**
  * A client of one group. Reads are linearizable, and each write is applied at most once. Calls
  * reject with a `QuorateError`. The type parameters of handles are not checked at run time.
@@ -64,11 +78,25 @@ export class Client {
     if (peers.length < 1 || peers.length > ADDRESSES) {
       throw invalid(`the client has ${peers.length} addresses, but needs 1 to ${ADDRESSES}`);
     }
-    if (token !== undefined && !(typeof token === "string" && /^[!-~]+$/.test(token))) {
-      throw invalid("the token must be one or more visible ASCII characters, without white space");
-    }
+    if (token !== undefined) checkToken(token);
     this.#session = new Session(peers, milliseconds("timeoutMs", timeoutMs, 300, 600_000), token);
     this.kv = new Kv(this.#session);
+    sessions.set(this, this.#session);
+  }
+
+  /** The peer in use. It is `undefined` before the first call, and during a failover. */
+  get peer(): string | undefined {
+    return this.#session.peer;
+  }
+
+  /**
+   * Replaces the token for later requests. A write that may have reached a peer keeps the previous
+   * token, and so does an open watch until it reconnects. Leases, locks and claims belong to the
+   * token that created them, so release them first.
+   */
+  setToken(token: string): void {
+    checkToken(token);
+    this.#session.setToken(token);
   }
 
   map<V = Json, K = string>(name: string): MapHandle<V, K> {

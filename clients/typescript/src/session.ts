@@ -32,10 +32,18 @@ export interface Call extends Request {
   isCleanup?: boolean;
   /** Runs whenever the transfer of an attempt makes progress. */
   onProgress?: () => void;
+  /** The credentials of every attempt. By default, each attempt takes the current ones. */
+  credentials?: Credentials;
+}
+
+interface Credentials {
+  readonly token?: string;
 }
 
 interface Registration {
   id: string;
+  /** A registration belongs to the token that created it. */
+  credentials: Credentials;
   last: number;
   /** The sequence numbers of the writes in progress, in ascending order. */
   open: Set<number>;
@@ -66,7 +74,8 @@ export class Session {
   readonly #closed = new AbortController();
   #closing?: Promise<void>;
   readonly #isBrowser: boolean;
-  readonly #token?: string;
+  #credentials: Credentials;
+  readonly #tokenListeners = new Set<() => void>();
   readonly #hasSixConnections: boolean;
   readonly #queued = new Set<() => void>();
   #freeCalls: number;
@@ -83,7 +92,7 @@ export class Session {
     readonly timeoutMs: number,
     token?: string,
   ) {
-    this.#token = token;
+    this.#credentials = { token };
     this.#isBrowser = globalThis.navigator?.userAgent?.startsWith("Mozilla") ?? false;
     // An HTTPS address may be a proxy with HTTP/2, which has no such limit.
     this.#hasSixConnections = this.#isBrowser && peers.some((peer) => peer.startsWith("http:"));
@@ -93,6 +102,23 @@ export class Session {
   /** Aborted when the client begins to close. */
   get closed(): AbortSignal {
     return this.#closed.signal;
+  }
+
+  /** The peer in use. */
+  get peer(): string | undefined {
+    return this.#peer;
+  }
+
+  /** Replaces the token. The next write registers anew, and the previous registration expires. */
+  setToken(token: string): void {
+    if (token !== this.#credentials.token) this.#credentials = { token };
+    for (const listener of [...this.#tokenListeners]) listener();
+  }
+
+  /** Calls `listener` after each `setToken`. Returns a function that unsubscribes. */
+  onToken(listener: () => void): () => void {
+    this.#tokenListeners.add(listener);
+    return () => void this.#tokenListeners.delete(listener);
   }
 
   /** Counts a watch or a long poll until the returned function is called. */
@@ -120,16 +146,18 @@ export class Session {
       if (!this.#isBrowser) write.nonce = await nonce();
       for (;;) {
         const client = await this.#registered(deadline, call.signal);
+        const { credentials } = client;
         const sequence = ++client.last;
         client.open.add(sequence);
         // The group forgets the results below the lowest number that may still be retried.
         write.key = () => `${client.id}/${sequence}/${client.open.values().next().value}`;
         try {
-          return convert(await this.send(call, deadline, write));
+          return convert(await this.send({ ...call, credentials }, deadline, write));
         } catch (error) {
           call.signal?.throwIfAborted();
           if (DECIDED.some((code) => hasCode(error, code))) throw error;
-          const isUnusable = UNUSABLE.some((code) => hasCode(error, code));
+          const isUnusable =
+            UNUSABLE.some((code) => hasCode(error, code)) || this.#isOutdated(credentials, error);
           if (isUnusable && this.#registration === client) this.#registration = undefined;
           // Under a new key, a write that may have been applied could be applied twice.
           if (write.mayBeApplied || is(error, "outcome_unknown")) {
@@ -156,6 +184,7 @@ export class Session {
     for (;;) {
       call.signal?.throwIfAborted();
       const began = performance.now();
+      const credentials = this.#credentials;
       let hasProgressed = false;
       const onProgress = () => void (hasProgressed = true);
       try {
@@ -164,6 +193,7 @@ export class Session {
         return await this.sendTo(peer, { ...call, onProgress }, deadline, write);
       } catch (error) {
         call.signal?.throwIfAborted();
+        if (!call.credentials && this.#isOutdated(credentials, error)) continue;
         // The peers of the client's own history may come back.
         const mayPass = is(error, "unavailable") || (is(error, "split_brain") && !!this.#genesis);
         if (!mayPass) throw error;
@@ -238,7 +268,7 @@ export class Session {
     if (!client || !peer) return;
     // One attempt is enough, because a registration that is not released expires.
     const call = { method: "DELETE", path: `/v1/clients/${encodeURI(client.id)}` } as const;
-    await this.sendTo(peer, call, 0).catch(() => {});
+    await this.sendTo(peer, { ...call, credentials: client.credentials }, 0).catch(() => {});
   }
 
   /** Makes the next request choose a peer anew, unless another request has replaced `peer`. */
@@ -246,9 +276,15 @@ export class Session {
     if (this.#peer === peer) [this.#peer, this.#failed] = [undefined, peer];
   }
 
-  #headers(call: Partial<Request>): Record<string, string> {
+  /** Returns true if `error` is the refusal of a token that has been replaced since. */
+  #isOutdated(credentials: Credentials, error: unknown): boolean {
+    return credentials !== this.#credentials && is(error, "unauthorized");
+  }
+
+  #headers(call: Partial<Call>): Record<string, string> {
     const headers = { ...call.headers };
-    if (this.#token) headers.authorization = `Bearer ${this.#token}`;
+    const { token } = call.credentials ?? this.#credentials;
+    if (token) headers.authorization = `Bearer ${token}`;
     if (typeof call.body === "string") headers["content-type"] = "application/json";
     return headers;
   }
@@ -266,9 +302,17 @@ export class Session {
       return (this.#peer = peer);
     };
     const last = this.#failed ? { peer: this.#failed, genesis: this.#genesis } : undefined;
-    return (this.#survey ??= survey(this.peers, ask, last)
-      .then(take)
-      .finally(() => (this.#survey = undefined)));
+    const run = async (): Promise<string> => {
+      const credentials = this.#credentials;
+      try {
+        return take(await survey(this.peers, ask, last));
+      } catch (error) {
+        // A request with the new token may have joined this survey.
+        if (this.#isOutdated(credentials, error)) return run();
+        throw error;
+      }
+    };
+    return (this.#survey ??= run().finally(() => (this.#survey = undefined)));
   }
 
   /** Records the first history that the client meets, and returns an error for any other. */
@@ -283,7 +327,7 @@ export class Session {
 
   /** Returns the registration. Concurrent writes share one request for it. */
   async #registered(deadline: number, signal?: AbortSignal): Promise<Registration> {
-    while (!this.#registration) {
+    while (this.#registration?.credentials !== this.#credentials) {
       signal?.throwIfAborted();
       this.#registering ??= this.#register(deadline, signal).finally(() => {
         this.#registering = undefined;
@@ -299,13 +343,15 @@ export class Session {
 
   /** A registration whose response is lost is never used, and expires. */
   async #register(deadline: number, signal?: AbortSignal): Promise<void> {
+    const credentials = this.#credentials;
     try {
-      const reply = await this.send({ method: "POST", path: "/v1/clients", signal }, deadline);
+      const call = { method: "POST", path: "/v1/clients", signal, credentials } as const;
+      const reply = await this.send(call, deadline);
       const id = json<{ client: string }>(reply, "client").client;
-      this.#registration = { id, last: 0, open: new Set() };
+      this.#registration = { id, credentials, last: 0, open: new Set() };
     } catch (error) {
       // After an abort, another write that waits for the registration requests it again.
-      if (!signal?.aborted) throw error;
+      if (!signal?.aborted && !this.#isOutdated(credentials, error)) throw error;
     }
   }
 
