@@ -23,6 +23,7 @@ import { type CallOptions, check, milliseconds } from "./options.js";
 import { Session } from "./session.js";
 import { Target } from "./target.js";
 import { commit, type Transaction, type TransactionResult } from "./transaction.js";
+import type { Transport } from "./transport.js";
 
 export interface ClientOptions {
   /** The bearer token. */
@@ -56,6 +57,17 @@ export function sessionOf(client: Client): Session {
   return session;
 }
 
+function isTransport(value: unknown): value is Transport {
+  return typeof (value as Partial<Transport> | undefined)?.fetch === "function";
+}
+
+function parseAddresses(addresses: string | readonly string[]): string[] {
+  if (addresses instanceof Promise) throw invalid("the addresses are a promise: await it first");
+  const peers = [...new Set([addresses].flat().map(parseAddress))];
+  if (peers.length >= 1 && peers.length <= ADDRESSES) return peers;
+  throw invalid(`the client has ${peers.length} addresses, but needs 1 to ${ADDRESSES}`);
+}
+
 function checkToken(token: unknown): void {
   if (typeof token === "string" && /^[!-~]+$/.test(token)) return;
   throw invalid("the token must be one or more visible ASCII characters, without white space");
@@ -70,14 +82,14 @@ export class Client {
   readonly kv: Kv;
   readonly #session: Session;
 
-  /** Takes 1 to 64 addresses of peers, and fails over among them. The first call connects. */
-  constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
+  /**
+   * Takes 1 to 64 addresses of peers, or a transport, and fails over among the peers. The first
+   * call connects.
+   */
+  constructor(addresses: string | readonly string[] | Transport, options: ClientOptions = {}) {
     check(options, "token", "timeoutMs");
-    const { token, timeoutMs = CALL_TIME } = options;
-    const peers = [...new Set([addresses].flat().map(parseAddress))];
-    if (peers.length < 1 || peers.length > ADDRESSES) {
-      throw invalid(`the client has ${peers.length} addresses, but needs 1 to ${ADDRESSES}`);
-    }
+    const peers = isTransport(addresses) ? addresses : parseAddresses(addresses);
+    const { token = isTransport(peers) ? peers.token : undefined, timeoutMs = CALL_TIME } = options;
     if (token !== undefined) checkToken(token);
     this.#session = new Session(peers, milliseconds("timeoutMs", timeoutMs, 300, 600_000), token);
     this.kv = new Kv(this.#session);
@@ -97,6 +109,14 @@ export class Client {
   setToken(token: string): void {
     checkToken(token);
     this.#session.setToken(token);
+  }
+
+  /**
+   * Replaces the addresses with 1 to 64 others of the same group. An open watch stays with its peer
+   * until it reconnects. Throws `invalid_input` if the client has a transport.
+   */
+  setAddresses(addresses: string | readonly string[]): void {
+    this.#session.setAddresses(parseAddresses(addresses));
   }
 
   map<V = Json, K = string>(name: string): MapHandle<V, K> {

@@ -6,6 +6,7 @@ import { isPlain, parse } from "./json.js";
 import { RESPONSE_BYTES } from "./limits.js";
 import { onAbort, Stopwatch } from "./time.js";
 import { type Patience, Transfer } from "./transfer.js";
+import { fetchFrom, type Route } from "./transport.js";
 
 export interface Request {
   method: "GET" | "POST" | "PUT" | "DELETE";
@@ -37,6 +38,11 @@ export interface Failure {
 
 /** Returns the base URL for `HOST:PORT` or a URL. An error omits the text, which may be secret. */
 export function parseAddress(address: string, at: number): string {
+  // As a host name, the string would reach a name server and every error message. No label of a
+  // real name is this long.
+  if (/qconnect[a-z2-7]{56}/i.test(address)) {
+    throw invalid(`address ${at + 1} is a connection string: pass it to byKey of quorate-by-key`);
+  }
   try {
     const url = new URL(address.includes("://") ? address : `http://${address}`);
     const hasExtras = url.username || url.password || url.search || url.hash;
@@ -72,18 +78,18 @@ export function sizeOf({ path, body = "" }: Request): number {
 
 /** Sends a request once. Rejects only if the request's signal is aborted. */
 export async function exchange(
-  peer: string,
+  route: Route,
   request: Request,
   patience: Patience,
 ): Promise<Reply | Failure> {
-  const { method, body, headers, signal } = request;
+  const { peer } = route;
+  const { method, path, body, headers, signal } = request;
   const [attempt, sent] = [new AbortController(), new Stopwatch()];
-  const transfer = new Transfer(peer, sizeOf(request), patience, () => attempt.abort());
+  const transfer = new Transfer(route, sizeOf(request), patience, () => attempt.abort());
   const unsubscribe = onAbort(signal, () => attempt.abort());
   try {
-    // A redirect would take the request to a host that the program has not named.
-    const options = { method, body, headers, redirect: "manual", signal: attempt.signal } as const;
-    const response = await fetch(peer + request.path, options);
+    const options = { method, path, body, headers, signal: attempt.signal };
+    const response = await fetchFrom(route, options);
     transfer.onHead();
     const { status } = response;
     const cursor = response.headers.get("quorate-cursor") ?? undefined;
@@ -100,9 +106,13 @@ export async function exchange(
   } catch (error) {
     signal?.throwIfAborted();
     if (error instanceof QuorateError) return { error, mayBeApplied: true };
-    if (!attempt.signal.aborted) return unreachable(peer, error as Error);
-    const message = `${peer} did not respond within ${transfer.silentMs} ms`;
-    return { error: new QuorateError("unavailable", message), mayBeApplied: true, timedOut: true };
+    if (!attempt.signal.aborted) return unreachable(route, error as Error);
+    // A transport knows that it was still dialing, and through what.
+    const wasSent = (error as { wasSent?: boolean } | undefined)?.wasSent !== false;
+    const detail = wasSent ? "" : ` (${(error as Error).message})`;
+    const message = `${peer} did not respond within ${transfer.silentMs} ms${detail}`;
+    const failure = new QuorateError("unavailable", message);
+    return { error: failure, mayBeApplied: wasSent, timedOut: true };
   } finally {
     transfer.end();
     unsubscribe();
@@ -127,7 +137,11 @@ async function readAll(stream: Reply["stream"], onBytes: (count: number) => void
 }
 
 /** Node names the cause of a failed `fetch`. A browser does not, and may have sent the request. */
-function unreachable(peer: string, error: Error): Failure {
+function unreachable({ peer, transport }: Route, error: Error & { wasSent?: boolean }): Failure {
+  if (transport) {
+    const failure = new QuorateError("unavailable", `${peer} is unreachable: ${error.message}`);
+    return { error: failure, mayBeApplied: error.wasSent !== false };
+  }
   const cause = error.cause as { code?: string; syscall?: string; message?: string } | undefined;
   const wasNotSent =
     ["connect", "getaddrinfo"].includes(cause?.syscall ?? "") ||

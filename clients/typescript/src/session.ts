@@ -22,6 +22,7 @@ import {
 import { nonce } from "./nonce.js";
 import { type Choice, survey } from "./survey.js";
 import { abortable, sleep, within, withSignals } from "./time.js";
+import type { Transport } from "./transport.js";
 
 export interface Call extends Request {
   /** How long a peer may take for one attempt. By default, a third of the client's timeout. */
@@ -73,6 +74,8 @@ export class Session {
   readonly onClose = new Set<() => Promise<void>>();
   readonly #closed = new AbortController();
   #closing?: Promise<void>;
+  readonly #transport?: Transport;
+  #addresses: readonly string[] = [];
   readonly #isBrowser: boolean;
   #credentials: Credentials;
   readonly #tokenListeners = new Set<() => void>();
@@ -88,20 +91,34 @@ export class Session {
   #registering?: Promise<void>;
 
   constructor(
-    readonly peers: readonly string[],
+    peers: string[] | Transport,
     readonly timeoutMs: number,
     token?: string,
   ) {
+    if (Array.isArray(peers)) this.#addresses = peers;
+    else this.#transport = peers;
     this.#credentials = { token };
     this.#isBrowser = globalThis.navigator?.userAgent?.startsWith("Mozilla") ?? false;
     // An HTTPS address may be a proxy with HTTP/2, which has no such limit.
-    this.#hasSixConnections = this.#isBrowser && peers.some((peer) => peer.startsWith("http:"));
+    this.#hasSixConnections =
+      this.#isBrowser && this.#addresses.some((peer) => peer.startsWith("http:"));
     this.#freeCalls = this.#hasSixConnections ? BROWSER_CONNECTIONS : CALLS;
   }
 
   /** Aborted when the client begins to close. */
   get closed(): AbortSignal {
     return this.#closed.signal;
+  }
+
+  /** The current peers. */
+  get peers(): readonly string[] {
+    return this.#transport?.peers ?? this.#addresses;
+  }
+
+  setAddresses(addresses: readonly string[]): void {
+    if (this.#transport) throw invalid("this client's transport finds the peers by itself");
+    this.#addresses = addresses;
+    if (this.#peer && !addresses.includes(this.#peer)) this.fail(this.#peer);
   }
 
   /** The peer in use. */
@@ -231,7 +248,8 @@ export class Session {
     const responseMs = peerMs / PEER_SHARE + waitMs;
     const patience = { responseMs, silenceMs: this.timeoutMs, onProgress: call.onProgress };
     const [request, sent] = [{ ...call, path, headers }, performance.now()];
-    const reply = await exchange(peer, request, patience).catch((reason: unknown) => {
+    const route = { peer, transport: this.#transport };
+    const reply = await exchange(route, request, patience).catch((reason: unknown) => {
       // A caller whose signal fires before an attempt times out must also leave a hung peer.
       this.fail(peer);
       if (write) write.mayBeApplied = true;
@@ -257,7 +275,8 @@ export class Session {
 
   /** Ends all calls, awaits `onClose`, and releases the registration. Never rejects. */
   close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+    this.#closing ??= this.#close().then(() => this.#transport?.close().catch(() => {}));
+    return this.#closing;
   }
 
   async #close(): Promise<void> {
@@ -293,7 +312,8 @@ export class Session {
   #choose(): Promise<string> {
     const ask = (peer: string, signal: AbortSignal) => {
       const request = { path: "/v1/status", headers: this.#headers({}), signal };
-      return exchange(peer, { method: "GET", ...request }, { responseMs: this.timeoutMs / 2 });
+      const route = { peer, transport: this.#transport };
+      return exchange(route, { method: "GET", ...request }, { responseMs: this.timeoutMs / 2 });
     };
     const take = ({ peer, genesis }: Choice) => {
       this.hasReachedPeer = true;
@@ -305,7 +325,9 @@ export class Session {
     const run = async (): Promise<string> => {
       const credentials = this.#credentials;
       try {
-        return take(await survey(this.peers, ask, last));
+        const choice = await survey(this.peers, ask, last);
+        // The peers may have been replaced meanwhile.
+        return this.peers.includes(choice.peer) ? take(choice) : run();
       } catch (error) {
         // A request with the new token may have joined this survey.
         if (this.#isOutdated(credentials, error)) return run();

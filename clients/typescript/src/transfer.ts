@@ -16,6 +16,7 @@ import {
   TRICKLE_RATE,
 } from "./limits.js";
 import { sleep, within } from "./time.js";
+import { fetchFrom, type Route } from "./transport.js";
 
 /** A page that every peer and `quorate proxy` serve by themselves, without a token or a quorum. */
 const PROBE_PATH = "/ui";
@@ -44,7 +45,7 @@ export class Transfer {
   #deadline = 0;
   #timer?: ReturnType<typeof setTimeout>;
 
-  constructor(peer: string, requestBytes: number, patience: Patience, onSilence: () => void) {
+  constructor(route: Route, requestBytes: number, patience: Patience, onSilence: () => void) {
     this.#responseMs = patience.responseMs;
     this.#silenceMs = Math.max(patience.silenceMs ?? 0, patience.responseMs);
     this.#onProgress = patience.onProgress;
@@ -55,7 +56,7 @@ export class Transfer {
       // A probe waits in the queues that the upload fills, so the first gets most of the silence.
       // The rest is for a failover if the peer hangs.
       waitMs = Math.min(Math.max(waitMs, this.#silenceMs * 0.75), waitMs + this.#uploadMs);
-      this.#prober = Prober.join(peer, this, Math.min(PROBE_PAUSE, this.#responseMs / 4));
+      this.#prober = Prober.join(route, this, Math.min(PROBE_PAUSE, this.#responseMs / 4));
     }
     this.#expireAt(this.#began + waitMs);
   }
@@ -103,17 +104,19 @@ export class Transfer {
 
 /** Probes a peer while it has uploads. They share the probes, which take the same thin link. */
 class Prober {
-  static readonly #running = new Map<string, Prober>();
+  static readonly #running = new Set<Prober>();
   readonly #uploads = new Set<Transfer>();
   readonly #stop = new AbortController();
 
-  private constructor(readonly peer: string) {}
+  private constructor(readonly route: Route) {}
 
-  static join(peer: string, upload: Transfer, pauseMs: number): Prober {
-    let prober = Prober.#running.get(peer);
+  static join(route: Route, upload: Transfer, pauseMs: number): Prober {
+    let prober = [...Prober.#running].find(
+      (other) => other.route.peer === route.peer && other.route.transport === route.transport,
+    );
     if (!prober) {
-      prober = new Prober(peer);
-      Prober.#running.set(peer, prober);
+      prober = new Prober(route);
+      Prober.#running.add(prober);
       // The loop ends with the rejection of an aborted sleep.
       prober.#run(pauseMs).catch(() => {});
     }
@@ -123,7 +126,7 @@ class Prober {
 
   leave(upload: Transfer): void {
     if (!this.#uploads.delete(upload) || this.#uploads.size > 0) return;
-    Prober.#running.delete(this.peer);
+    Prober.#running.delete(this);
     this.#stop.abort();
   }
 
@@ -139,9 +142,9 @@ class Prober {
 
   async #isAlive(): Promise<boolean> {
     const ended = new AbortController();
-    const options = { method: "HEAD", redirect: "manual", signal: ended.signal } as const;
+    const request = { method: "HEAD", path: PROBE_PATH, signal: ended.signal };
     try {
-      const asking = fetch(this.peer + PROBE_PATH, options);
+      const asking = fetchFrom(this.route, request);
       const response = await within(ROUND_TRIP_MOST, asking, this.#stop.signal);
       // A reverse proxy reports with a server error that its peer is gone.
       if (response) return response.status < 500;

@@ -14,6 +14,7 @@ import {
   type Listing,
   type Lock,
   QuorateError,
+  type Transport,
   type Watch,
 } from "quorate";
 
@@ -25,8 +26,15 @@ type Request = Record<Names | Handles, string> &
 
 const urls = process.argv.slice(2);
 const timeoutMs = Number(process.env.SCENARIO_TIMEOUT) * 1000;
-const group = new Client(urls, { timeoutMs, token: process.env.SCENARIO_TOKEN });
+const group = new Client(await peers(), { timeoutMs, token: process.env.SCENARIO_TOKEN });
 const handles = new Map<string, unknown>();
+
+async function peers(): Promise<string[] | Transport> {
+  const path = process.env.SCENARIO_TRANSPORT;
+  if (!path) return urls;
+  const module = (await import(path)) as { open(peers: string[]): Promise<Transport> };
+  return module.open(urls);
+}
 
 function keep<T>(name: string, handle: T): T {
   handles.set(name, handle);
