@@ -165,7 +165,8 @@ browserTest("the page asks for the token, and reconnects to a restarted peer", a
   await member(page, "[data-name=solo][data-role=leader]").waitFor();
 
   await stop(up.process, "SIGKILL");
-  const offline = page.getByText("The peer does not respond");
+  // A panel whose request has failed shows the same words in lower case.
+  const offline = page.getByText("The peer does not respond", { exact: true });
   await offline.waitFor();
   await world.start([...args, "--http", new URL(up.http).host]);
   await offline.waitFor({ state: "detached" });
