@@ -95,7 +95,7 @@ impl Host {
     }
 
     /// Returns the name of the running host that leads in the highest term. If there are several
-    /// groups, this is about the one that was opened first.
+    /// groups, this is about the one that was opened first; see [`crate::Sim::show_group`].
     pub fn leader(&self) -> Option<String> {
         let state = self.boot.world.state();
         let hosts = state.hosts.iter().zip(&self.boot.world.names);

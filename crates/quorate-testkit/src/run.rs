@@ -183,6 +183,7 @@ impl Run {
         let (plan, healed_at) = sim.plan();
         let names = Vec::from_iter(sim.hosts.iter().map(|it| it.name.clone()));
         let world = World::new(sim.seed(), names, healed_at);
+        world.state().shown_group = sim.shown_group;
         plan.iter().for_each(|it| world.check_names(&it.fault));
         let mut directory = tempfile::Builder::new();
         directory.prefix(DIRECTORY).rand_bytes(RANDOM_CHARACTERS);

@@ -23,6 +23,7 @@ pub struct Sim {
     pub(crate) finish_time: Duration,
     pub(crate) step_time: Duration,
     pub(crate) shrink_time: Duration,
+    pub(crate) shown_group: usize,
 }
 
 /// One host with its program.
@@ -44,6 +45,7 @@ impl Sim {
             finish_time: FINISH_TIME,
             step_time: STEP_TIME,
             shrink_time: SHRINK_TIME,
+            shown_group: 0,
         }
     }
 
@@ -130,6 +132,12 @@ impl Sim {
     /// default is 30 s.
     pub fn shrink_within(&mut self, time: Duration) {
         self.shrink_time = time;
+    }
+
+    /// Selects the group whose roles the report, the page and [`Host::leader`] show. Groups count
+    /// from 0, the default, in the order in which they are first opened.
+    pub fn show_group(&mut self, number: usize) {
+        self.shown_group = number;
     }
 
     /// Returns all faults by their start, and the time by which they have ended.

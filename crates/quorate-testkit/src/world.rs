@@ -50,8 +50,10 @@ pub(crate) struct State {
     pub(crate) failure: Option<Failure>,
     /// The host whose step is under way.
     pub(crate) current: Option<usize>,
-    /// The group whose states are recorded.
-    group: Option<u64>,
+    /// The groups in the order in which they were first opened.
+    groups: Vec<u64>,
+    /// The position in `groups` of the group whose states are recorded.
+    pub(crate) shown_group: usize,
     /// The host of each peer.
     peers: BTreeMap<PeerId, usize>,
     digests: Digests,
@@ -111,7 +113,8 @@ impl World {
             trace: Trace::default(),
             failure: None,
             current: None,
-            group: None,
+            groups: Vec::new(),
+            shown_group: 0,
             peers: BTreeMap::new(),
             digests: Digests::default(),
         });
@@ -342,8 +345,11 @@ impl env::Host for Boot {
     fn report(&self, status: Status) {
         let (mut state, host) = (self.world.state(), self.process.host);
         state.peers.insert(PeerId(status.peer), host);
+        if !state.groups.contains(&status.group) {
+            state.groups.push(status.group);
+        }
         if state.hosts[host].runs(self.process)
-            && *state.group.get_or_insert(status.group) == status.group
+            && state.groups.get(state.shown_group) == Some(&status.group)
             && state.hosts[host].status.replace(status) != Some(status)
         {
             state.record(host, Kind::Status(Box::new(status)));

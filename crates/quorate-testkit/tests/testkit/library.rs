@@ -120,3 +120,21 @@ fn a_second_group_has_its_own_label_and_its_states_are_compared() {
     );
     assert!(failure.contains("\"test/setting\""), "{failure}");
 }
+
+#[test]
+fn the_roles_are_those_of_the_shown_group() {
+    check(0..2, |sim| {
+        let shown = sim.seed() as usize;
+        sim.show_group(shown);
+        sim.client("alone", move |host| async move {
+            let peer = Peer::with(&host, |group| group.bootstrap(Bootstrap::Alone)).await?;
+            peer.group.when().caught_up().await?;
+            assert_eq!(host.leader().is_some(), shown == 0);
+            let second = peer.net.group(GroupKey::named("second"));
+            let second = second.bootstrap(Bootstrap::Alone).open().await?;
+            second.when().caught_up().await?;
+            assert_eq!(host.leader().as_deref(), Some("alone"));
+            Ok(())
+        });
+    });
+}
