@@ -7,7 +7,10 @@
 use std::{
     fmt,
     ops::RangeBounds,
-    sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use serde::{Serialize, de::DeserializeOwned};
@@ -27,6 +30,8 @@ pub struct UndecodableRows {
     // Atomics keep `View` both `Copy` and `Sync`.
     count: AtomicU64,
     number: AtomicU8,
+    /// The table and the encoded key of the first row that any method could not decode.
+    pub(crate) first: OnceLock<(u8, Vec<u8>)>,
 }
 
 impl UndecodableRows {

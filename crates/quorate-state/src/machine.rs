@@ -94,6 +94,14 @@ impl<'a> View<'a> {
         }
     }
 
+    /// Records the place of an undecodable row for the log. [`crate::ItemError`] cannot carry that,
+    /// because it is part of stored outcomes.
+    pub(crate) fn locate_undecodable(&self, table: u8, key: &[u8]) {
+        if let Some(rows) = self.undecodable {
+            rows.first.get_or_init(|| (table, key.to_vec()));
+        }
+    }
+
     /// Reports an undecodable row of the table or sequence with this number.
     pub(crate) fn report_undecodable(&self, number: u8) {
         if let Some(rows) = self.undecodable {

@@ -149,7 +149,9 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
         state: View<'_>,
         key: &(impl Lookup<K> + ?Sized),
     ) -> Result<Option<V>, ItemError> {
-        state.get_own(&self.own(key)).map(decode).transpose()
+        let own = self.own(key);
+        let row = state.get_own(&own).map(decode).transpose();
+        row.inspect_err(|_| state.locate_undecodable(self.number, &own[KEY_START..]))
     }
 
     /// Stores `value` under `key` and replaces any row there, without reading that row. Costs
@@ -212,10 +214,9 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
         &self,
         state: View<'a>,
     ) -> impl Iterator<Item = Result<(K, V), ItemError>> + use<'a, K, V> {
-        state.prefix(&[self.number]).strip(1).map(|(key, value)| {
-            let key = decode_key(key).ok_or(ItemError::Undecodable)?;
-            Ok((key, decode(value)?))
-        })
+        state
+            .prefix(&[self.number])
+            .map(move |(key, value)| decode_row(state, key, value))
     }
 
     pub(crate) fn put(
@@ -238,7 +239,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
         // The tree skips the closure only for a key that is too long.
         let mut result = Err(ItemError::Key);
         let encoded = OnceCell::new();
-        let updated = cx.update_own(&self.own(key), |before| {
+        let own = self.own(key);
+        let updated = cx.update_own(&own, |before| {
             result = change(before.map(decode).transpose()).map(|(bytes, after)| {
                 encoded.get_or_init(|| bytes);
                 after
@@ -246,12 +248,31 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
             encoded.get().map(Vec::as_slice)
         });
         updated.map_err(refusal)?;
+        if matches!(result, Err(ItemError::Undecodable)) {
+            cx.view().locate_undecodable(self.number, &own[KEY_START..]);
+        }
         result
     }
 }
 
 pub(crate) fn encode<V: Serialize + DeserializeOwned>(value: &V) -> Result<Vec<u8>, ItemError> {
     encode_checked(value).map_err(|_| ItemError::NoRoundTrip)
+}
+
+/// The offset of a row's key in the tree's key, after [`MACHINE`] and the table's number.
+const KEY_START: usize = 2;
+
+/// Decodes a row whose `key` begins with its table's number.
+fn decode_row<K: Key, V: DeserializeOwned>(
+    state: View<'_>,
+    key: &[u8],
+    value: ValueRef<'_>,
+) -> Result<(K, V), ItemError> {
+    let (table, key) = key.split_first().ok_or(ItemError::Undecodable)?;
+    decode_key(key).zip(decode(value).ok()).ok_or_else(|| {
+        state.locate_undecodable(*table, key);
+        ItemError::Undecodable
+    })
 }
 
 fn decode<V: DeserializeOwned>(value: ValueRef<'_>) -> Result<V, ItemError> {
@@ -385,6 +406,25 @@ mod tests {
         assert_eq!(tree.digest(), before);
         assert!(with(&mut tree, |cx| grown.delete(cx, "apple")));
         assert!(tree.is_empty());
+    }
+
+    #[test]
+    fn each_read_records_the_place_of_an_undecodable_row() {
+        const GROWN: Table<String, (u16, bool)> = Table::new(1);
+        let mut tree = Tree::new(Salt([3; 32]));
+        with(&mut tree, |cx| NAMES.try_insert(cx, "apple", &300)).unwrap();
+        let reads: [fn(&mut ApplyContext<'_>) -> bool; 3] = [
+            |cx| GROWN.try_get(cx.view(), "apple").is_ok(),
+            |cx| GROWN.try_update(cx, "apple", |_| (0, true)).is_ok(),
+            |cx| GROWN.try_iter(cx.view()).all(|row| row.is_ok()),
+        ];
+        for read in reads {
+            with(&mut tree, |cx| {
+                assert!(!read(cx));
+                let (table, key) = cx.undecodable_rows().first.get().unwrap();
+                assert_eq!((*table, decode_key(key)), (1, Some("apple".to_owned())));
+            });
+        }
     }
 
     #[test]

@@ -48,6 +48,11 @@ pub fn table_number<K, V>(table: &crate::Table<K, V>) -> u8 {
     table.number
 }
 
+/// Returns the table and the encoded key of the first row that did not decode.
+pub fn first_undecodable(rows: &crate::UndecodableRows) -> Option<(u8, &[u8])> {
+    rows.first.get().map(|(table, key)| (*table, &key[..]))
+}
+
 /// Returns a function that measures the memory which `older` does not share with `newer`. Each call
 /// looks up at most `nodes` nodes, and the last call returns the bytes.
 pub fn weigh(older: &Tree, newer: Tree, nodes: usize) -> impl FnMut() -> Option<u64> + use<> {

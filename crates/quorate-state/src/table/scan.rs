@@ -4,9 +4,9 @@ use std::ops::{Bound, Range, RangeBounds};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{ItemError, Table, decode};
+use super::{ItemError, Table, decode_row};
 use crate::{
-    collections::{Key, Lookup, decode_key, encode_first_after, encode_key},
+    collections::{Key, Lookup, encode_first_after, encode_key},
     machine::View,
 };
 
@@ -68,13 +68,8 @@ fn rows<K: Key, V: DeserializeOwned>(
     ranks: Range<u64>,
 ) -> impl DoubleEndedIterator<Item = Result<(K, V), ItemError>> {
     ranks
-        .filter_map(move |rank| state.at_ranks(rank..rank + 1).strip(1).next())
-        .map(|(key, value)| {
-            Ok((
-                decode_key(key).ok_or(ItemError::Undecodable)?,
-                decode(value)?,
-            ))
-        })
+        .filter_map(move |rank| state.at_ranks(rank..rank + 1).next())
+        .map(move |(key, value)| decode_row(state, key, value))
 }
 
 #[cfg(test)]

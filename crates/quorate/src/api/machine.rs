@@ -130,7 +130,7 @@ impl<M: StateMachine> Group<M> {
         let rows = UndecodableRows::default();
         let state = View::new(snapshot.tree()).reporting_to(&rows);
         let answer = self.machine.query(state, query);
-        if rows.count() > 0 {
+        if RowAlarm::is_due(&rows) {
             RowAlarm::new(&self.shared.meters, &self.group_shared.log_label).raise(&rows);
         }
         answer

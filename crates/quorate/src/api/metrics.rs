@@ -33,6 +33,7 @@ use crate::{
 /// | `quorate_group_apply_seconds` | group | Time to apply one batch of entries |
 /// | `quorate_group_uncommitted_bytes`, `_waiting_requests` | group | Pending proposals |
 /// | `quorate_group_undecodable_rows_total` | group | Rows that deprecated methods skipped |
+/// | `quorate_group_row_errors_total` | group | Commands and queries that met an undecodable row |
 /// | `quorate_sync_sessions_total`, `_session_active` | group | Catch-ups of this peer |
 /// | `quorate_sync_outrun` | group | 1 if the group writes faster than this peer receives |
 /// | `quorate_sync_outrun_write_rate`, `_receive_rate` | group | Those rates, in bytes per second |

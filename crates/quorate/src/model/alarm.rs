@@ -1,18 +1,25 @@
-//! The alarm for undecodable rows that a deprecated `Table` or `Sequence` method treated as absent.
+//! The alarm for the rows of a `Table` or a `Sequence` that do not decode.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
 use iroh_metrics::Counter;
-use quorate_state::{ApplyContext, Machine, UndecodableRows, tree::OpaqueKind};
-use tracing::error;
+use quorate_state::{
+    ApplyContext, Machine, UndecodableRows, tree::OpaqueKind, unstable::first_undecodable,
+};
+use tracing::{error, warn};
 
 use super::metrics::{Meters, OfGroup};
+
+const LOGGED_KEY_BYTES: usize = 64;
 
 /// Reports the undecodable rows of one group to the log and the metrics.
 pub(crate) struct RowAlarm {
     group: String,
+    /// The rows that deprecated methods have skipped.
     total: Arc<Counter>,
+    /// The commands and queries that got an error for a row.
+    errors: Arc<Counter>,
 }
 
 impl RowAlarm {
@@ -22,6 +29,7 @@ impl RowAlarm {
         };
         Self {
             total: meters.group.undecodable_rows.get_or_create(&of),
+            errors: meters.group.row_errors.get_or_create(&of),
             group: of.group,
         }
     }
@@ -34,9 +42,24 @@ impl RowAlarm {
         })
     }
 
+    /// Returns true if `rows` has anything to report.
+    pub(crate) fn is_due(rows: &UndecodableRows) -> bool {
+        rows.count() > 0 || first_undecodable(rows).is_some()
+    }
+
     /// Counts `rows`. Logs the first row and each doubling of the total, because every later
     /// command may meet the same row.
     pub(crate) fn raise(&self, rows: &UndecodableRows) {
+        if rows.count() == 0
+            && let Some((table, key)) = first_undecodable(rows)
+            && (self.errors.inc() + 1).is_power_of_two()
+        {
+            let key = key[..key.len().min(LOGGED_KEY_BYTES)].escape_ascii();
+            warn!(
+                target: "quorate::group", group = %self.group, table, %key,
+                "a row does not decode: read it as the type that wrote it"
+            );
+        }
         let before = self.total.inc_by(rows.count());
         let total = before.saturating_add(rows.count());
         if total.checked_ilog2() > before.checked_ilog2() {
@@ -69,7 +92,7 @@ impl Machine for Watched {
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
         let outcome = self.machine.apply(cx, command);
-        if cx.undecodable_rows().count() > 0 {
+        if RowAlarm::is_due(cx.undecodable_rows()) {
             self.alarm.raise(cx.undecodable_rows());
         }
         outcome

@@ -155,6 +155,8 @@ pub(crate) struct GroupMetrics {
     pub(crate) waiting_requests: Family<OfGroup, Gauge>,
     /// Undecodable rows that a deprecated method of a table or sequence treated as absent
     pub(crate) undecodable_rows: Family<OfGroup, Counter>,
+    /// Commands and queries that got an error because a row of a table does not decode.
+    pub(crate) row_errors: Family<OfGroup, Counter>,
 }
 
 /// The metrics of state sync.
