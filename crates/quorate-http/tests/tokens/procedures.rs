@@ -37,6 +37,7 @@ fn offer(group: &Group) {
                     tx.collection(Named::<quorate::Counter>::new("seats"))
                         .add(1),
                 ),
+                105 => _ = tx.view(&tx.collection(Named::<quorate::Counter>::new("seats")))?,
                 _ => {}
             }
             Ok(owner)
@@ -214,4 +215,16 @@ async fn a_peer_whose_closures_hang_sends_callers_away_and_names_the_call_of_an_
             .refused(504, "unknown")
             .contains("the call of \"hang\"")
     );
+}
+
+#[tokio::test]
+async fn a_failed_call_names_its_collection_or_its_size() {
+    let (_cluster, peer) = alone().await;
+    offer(&peer.handles.group);
+    let admin = peer.client(Some(ADMIN));
+    for (number, detail) in [(105, r#"collection "seats""#), (103, "bytes")] {
+        let reply = admin.ask(RESERVE, &seat(number)).await;
+        let message = reply.refused(422, "procedure_failed");
+        assert!(message.contains(detail), "{message}");
+    }
 }

@@ -34,7 +34,14 @@ pub(crate) enum Part {
 
 /// The names and parts of the collections that an optimistic transaction has read.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct ReadSet(Arc<Mutex<Reads>>);
+pub(crate) struct ReadSet(Arc<Mutex<Recorded>>);
+
+#[derive(Default, Debug)]
+struct Recorded {
+    reads: Reads,
+    /// The collection of the latest access, which an error message names.
+    latest: Option<Arc<str>>,
+}
 
 pub(crate) type Reads = BTreeSet<NamedPart>;
 
@@ -48,6 +55,9 @@ impl Source {
         name: &Arc<str>,
         reads: Option<&ReadSet>,
     ) -> Result<C::View, ReadError> {
+        if let Some(reads) = reads {
+            reads.lock().latest = Some(Arc::clone(name));
+        }
         snapshot.check_kind(C::KIND, name)?;
         Ok(C::view_of(Self {
             snapshot: snapshot.clone(),
@@ -90,14 +100,20 @@ impl Part {
 
 impl ReadSet {
     pub(crate) fn record(&self, name: &Arc<str>, part: Part) {
-        self.lock().insert((Arc::clone(name), part));
+        let mut recorded = self.lock();
+        recorded.reads.insert((Arc::clone(name), part));
+        recorded.latest = Some(Arc::clone(name));
+    }
+
+    pub(crate) fn latest_collection(&self) -> Option<Arc<str>> {
+        self.lock().latest.clone()
     }
 
     pub(crate) fn take(&self) -> Reads {
-        std::mem::take(&mut self.lock())
+        std::mem::take(&mut self.lock().reads)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Reads> {
+    fn lock(&self) -> MutexGuard<'_, Recorded> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -61,6 +61,8 @@ impl CallError {
 pub(super) struct Failed {
     pub(super) failure: Failure,
     pub(super) message: String,
+    /// Whether the cause is a read or a write, whose error does not name its collection.
+    is_of_data: bool,
 }
 
 impl Failed {
@@ -70,7 +72,19 @@ impl Failed {
             .chars()
             .take(FAILURE_CHARACTERS)
             .collect();
-        Self { failure, message }
+        Self {
+            failure,
+            message,
+            is_of_data: false,
+        }
+    }
+
+    /// Names the collection that the closure used last, if that may explain the failure.
+    pub(super) fn after_using(mut self, collection: Option<&str>) -> Self {
+        if let Some(name) = collection.filter(|_| self.is_of_data) {
+            self.message += &format!(" (the closure last used the collection {name:?})");
+        }
+        self
     }
 }
 
@@ -78,7 +92,10 @@ impl From<TransactError> for Failed {
     fn from(error: TransactError) -> Self {
         match error {
             TransactError::Aborted(reason) => Self::new(Failure::Refused, reason),
-            error => Self::new(Failure::Failed, error),
+            error => Self {
+                is_of_data: true,
+                ..Self::new(Failure::Failed, error)
+            },
         }
     }
 }

@@ -254,6 +254,8 @@ fn execute(body: &Body, mut attempt: Attempt, call: &Call) -> CallCommit {
             "it panicked; see the peer's output",
         ))
     });
+    let result =
+        result.map_err(|failed| failed.after_using(attempt.reads.latest_collection().as_deref()));
     let result = result
         .as_deref()
         .map_err(|failed| (failed.failure, failed.message.as_str()));

@@ -45,7 +45,7 @@ pub struct Attempt {
     base: Snapshot,
     /// That state with the attempt's writes.
     current: Snapshot,
-    reads: ReadSet,
+    pub(crate) reads: ReadSet,
     writes: Commands,
     deferred: Commands,
     required: Vec<Condition>,
@@ -232,8 +232,11 @@ impl Attempt {
             result,
         };
         let command = Command::Call(commit).encode();
-        if command.len() > COMMAND - OUTBOX_OVERHEAD {
-            return Err(WriteError::TooLarge);
+        let limit = COMMAND - OUTBOX_OVERHEAD;
+        if command.len() > limit {
+            let size = command.len();
+            let why = format!("its reads and writes take {size} bytes, over the limit of {limit}");
+            return Ok(CallCommit::failed(Failure::Failed, &why));
         }
         Ok(CallCommit {
             command,
