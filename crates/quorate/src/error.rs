@@ -10,13 +10,13 @@ use crate::mesh;
 use crate::{
     access,
     api::{self, write::WriteError},
-    base, data_dir, model, procedure, testing,
+    base, checkpoints, data_dir, discovery, model, procedure, rendezvous, testing,
 };
 #[cfg(feature = "backup")]
 use crate::{backup, history};
 
-/// Any error of this crate, for a function that does several kinds of things. [`Error::other`]
-/// wraps the errors of other crates, such as `quorate-client`.
+/// Any error of this crate or of `quorate-http`, for a function that does several kinds of things.
+/// The feature `client` adds the errors of `quorate-client`. [`Error::other`] wraps all others.
 ///
 /// `Debug` prints the message with its causes, so `main` can return this type.
 ///
@@ -79,25 +79,37 @@ wrap! {
     api::network::AddPeerError,
     api::network::BuildError,
     api::open::OpenError,
+    api::outbox_batch::BatchError,
     api::transaction::retry::TransactError,
     api::when::WhenClosed,
     base::host_port::HostPortError,
     base::name::NameError,
     base::position::PositionError,
     base::ticket::TicketError,
+    checkpoints::ChangeError,
+    checkpoints::CreateError,
+    checkpoints::IdentifierError,
+    checkpoints::LatestError,
+    checkpoints::RestoreError,
+    checkpoints::VaultError,
     collections::ParseRevisionError,
     collections::Refusal,
     collections::lease::ParseLeaseIdError,
     collections::lock::ParseFencingTokenError,
     data_dir::DataDirError,
     data_dir::HistoryError,
+    data_dir::RecoveryError,
+    data_dir::ReplayError,
+    discovery::OptionError,
     io::Error,
     model::changes::ChangesError,
-    model::checkpoints::CheckpointError,
+    checkpoints::CheckpointError,
+    checkpoints::NamingError,
     model::event::EventsClosed,
     model::event::EventsLagged,
     model::query::ReadError,
     procedure::CallError,
+    rendezvous::RendezvousError,
     testing::ClusterError,
     ItemError,
     MemberError,
@@ -124,7 +136,13 @@ wrap! {
     backup::BackupError,
     backup::RestoreError,
     backup::store::StoreError,
+    history::Conflict,
     history::RecoveryError,
+}
+
+#[cfg(feature = "client")]
+wrap! {
+    quorate_client::Error,
 }
 
 #[cfg(feature = "outbox")]
@@ -147,5 +165,16 @@ impl fmt::Debug for Error {
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         self.0.source()
+    }
+}
+
+#[cfg(all(test, feature = "client"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remote_clients_error_converts_and_can_be_recovered() {
+        let error = Error::from(quorate_client::Client::builder().build().unwrap_err());
+        assert!(error.downcast_ref::<quorate_client::Error>().is_some());
     }
 }

@@ -35,6 +35,7 @@ const LAYERS: [(&str, &[&str]); 18] = [
         "quorate",
         &[
             "quorate-backup",
+            "quorate-client",
             "quorate-mesh",
             "quorate-core",
             "quorate-env",
