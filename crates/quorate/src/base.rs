@@ -9,6 +9,7 @@ pub mod json;
 pub(crate) mod memory;
 pub(crate) mod name;
 pub(crate) mod position;
+pub(crate) mod prefixes;
 pub(crate) mod replacement;
 pub(crate) mod stored_tree;
 pub(crate) mod ticket;

@@ -58,6 +58,29 @@ pub fn changed_keys(batch: &GroupBatch) -> Vec<bytes::Bytes> {
     batch.changes.iter().map(|it| it.key.clone()).collect()
 }
 
+/// Watches the items whose machine keys begin with any of `prefixes`.
+pub fn watch_prefixes(
+    group: &Group,
+    prefixes: impl IntoIterator<Item = bytes::Bytes>,
+    since: crate::Since,
+) -> crate::Watch<GroupBatch> {
+    group.watch_prefixes(prefixes.into_iter().collect(), since)
+}
+
+/// Returns the changes of `batch` that a watch of `prefix` alone would get, if there are any.
+pub fn changes_under(batch: &GroupBatch, prefix: &bytes::Bytes) -> Option<GroupBatch> {
+    let all = batch.changes.iter();
+    let changes = Vec::from_iter(
+        all.filter(|change| quorate_state::collections::concerns(change, prefix))
+            .cloned(),
+    );
+    (!changes.is_empty()).then(|| GroupBatch {
+        changes,
+        prefixes: prefix.clone().into(),
+        ..*batch
+    })
+}
+
 /// As [`Group::submit_outbox`], with a guard around each write.
 pub async fn submit_outbox(
     group: &Group,

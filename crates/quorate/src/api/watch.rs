@@ -21,6 +21,7 @@ use super::{
     collection::{Collection, handle::Handle},
     group::Group,
 };
+use crate::base::prefixes::Prefixes;
 use crate::model::{
     batches::Batches,
     changes::{self, ChangesError, Since, overlaps},
@@ -66,8 +67,8 @@ pub struct GroupBatch {
     /// Whether more changes with this cursor follow. Only ever true with [`Watch::in_slices`].
     pub partial: bool,
     pub(crate) changes: Vec<Change>,
-    /// The prefix of the subscription.
-    prefix: Bytes,
+    /// The prefixes of the subscription.
+    pub(crate) prefixes: Prefixes,
 }
 
 impl Group {
@@ -94,8 +95,12 @@ impl Group {
     /// Watches the items whose machine keys begin with `prefix`, for `quorate-http`.
     #[doc(hidden)]
     pub fn watch_encoded(&self, prefix: Bytes, since: Since) -> Watch<GroupBatch> {
+        self.watch_prefixes(prefix.into(), since)
+    }
+
+    pub(crate) fn watch_prefixes(&self, prefixes: Prefixes, since: Since) -> Watch<GroupBatch> {
         Watch {
-            batches: Handle::new(self, "").subscribe(prefix, since),
+            batches: Batches::new(Handle::new(self, "").feed_of(prefixes, since)),
             names: None,
             unfinished: false,
             decode: |batch| {
@@ -193,7 +198,7 @@ impl<T> Stream for Watch<T> {
                 cursor,
                 partial,
                 changes,
-                prefix: self.batches.feed.prefix.clone(),
+                prefixes: self.batches.feed.prefixes.clone(),
             })?;
             if has_events || (self.unfinished && !partial) {
                 self.unfinished = partial;
@@ -229,7 +234,9 @@ impl GroupBatch {
     pub fn raw_events(&self) -> impl Iterator<Item = (Kind, &str, Event<'_>)> {
         let events = (0..self.changes.len()).filter_map(|at| event(&self.changes, at));
         events.filter(|(.., event)| match event {
-            Event::RangeRemoved { range, .. } => overlaps(range, &self.prefix),
+            Event::RangeRemoved { range, .. } => {
+                self.prefixes.iter().any(|prefix| overlaps(range, prefix))
+            }
             _ => true,
         })
     }
@@ -242,7 +249,8 @@ impl GroupBatch {
         let undecodable = |reason: String| ChangesError::Decoding { cursor, reason };
         // The subscription also passes rows of the table 255 that look like a collection's notes.
         let changes = self.changes.iter();
-        let rows = changes.filter_map(|it| Some((it.key.strip_prefix(&self.prefix[..])?, it)));
+        let rows =
+            changes.filter_map(|it| Some((it.key.strip_prefix(&self.prefixes.first()?[..])?, it)));
         let rows = rows.map(|(key, change)| {
             let key = decode_key(key).ok_or_else(|| undecodable("the key has another type".into()));
             let value = change.value.as_deref().map(decode_value).transpose();

@@ -125,13 +125,14 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
     }
 
     /// Returns the memory of all queues. Each queue is a suffix of the longest one.
-    pub(crate) fn memory(&self) -> usize {
-        let (mut shared, mut unshared) = (0, 0);
+    pub(crate) fn memory(&self) -> Size {
+        let mut all = Size::default();
         for queue in self.subscribers.iter().filter_map(Weak::upgrade) {
             let total = lock(&queue).total;
-            (shared, unshared) = (total.bytes.max(shared), unshared + total.unshared);
+            all.bytes = all.bytes.max(total.bytes);
+            all.unshared += total.unshared;
         }
-        shared + unshared
+        all
     }
 
     /// Sends an item of `bytes` to every subscriber. A subscriber with a full queue loses its

@@ -18,6 +18,7 @@ use quorate_core::Cursor;
 use quorate_state::{Change, View, tree::Tree};
 use tokio::{runtime::Handle, sync::watch};
 
+use super::prefixes::Prefixes;
 use crate::limits::{NOTIFIED_BYTES, SLICE_DIFFERENCES};
 
 /// The replacement of one state by another.
@@ -29,8 +30,8 @@ pub(crate) struct Replacement {
     /// Whether the new state belongs to another history than the old one.
     new_history: bool,
     runtime: Handle,
-    /// The slices that subscribers wait for or have yet to take, by prefix and first key.
-    pending: Mutex<HashMap<(Bytes, Bytes), Weak<Computed>>>,
+    /// The slices that subscribers wait for or have yet to take, by prefixes and first key.
+    pending: Mutex<HashMap<(Prefixes, Bytes), Weak<Computed>>>,
 }
 
 /// Has a slice once that is computed.
@@ -100,18 +101,18 @@ impl Replacement {
         self.new_history
     }
 
-    /// Starts to compute one slice of the differences under `prefix`, beginning at the key `from`.
-    pub(crate) fn compare(self: &Arc<Self>, prefix: Bytes, from: Bytes) -> PendingSlice {
-        let computed = self.share(prefix, from);
+    /// Starts to compute one slice of the differences under `prefixes`, from the key `from`.
+    pub(crate) fn compare(self: &Arc<Self>, prefixes: Prefixes, from: Bytes) -> PendingSlice {
+        let computed = self.share(prefixes, from);
         Box::pin(async move {
             let mut own = Computed::clone(&computed);
             own.wait_for(Option::is_some).await.ok()?.clone()
         })
     }
 
-    fn share(self: &Arc<Self>, prefix: Bytes, from: Bytes) -> Arc<Computed> {
+    fn share(self: &Arc<Self>, prefixes: Prefixes, from: Bytes) -> Arc<Computed> {
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = (prefix.clone(), from.clone());
+        let id = (prefixes.clone(), from.clone());
         if let Some(shared) = pending.get(&id).and_then(Weak::upgrade) {
             return shared;
         }
@@ -122,20 +123,24 @@ impl Replacement {
             pending.reserve(kept);
         }
         let (this, (sender, computed)) = (Arc::clone(self), watch::channel(None));
-        let compute = move || drop(sender.send(Some(this.slice(&prefix, &from))));
+        let compute = move || drop(sender.send(Some(this.slice(&prefixes, &from))));
         drop(self.runtime.spawn_blocking(compute));
         let computed = Arc::new(computed);
         pending.insert(id, Arc::downgrade(&computed));
         computed
     }
 
-    fn slice(&self, prefix: &[u8], from: &[u8]) -> Slice {
+    fn slice(&self, prefixes: &Prefixes, from: &[u8]) -> Slice {
         let Some((before, after)) = &self.trees else {
             return Slice::default();
         };
         let (mut changes, mut next, mut bytes) = (Vec::new(), None, 0);
-        let differences = View::new(before).differences_from(View::new(after), from);
-        for difference in differences.take_while(|item| item.key.starts_with(prefix)) {
+        let differences = prefixes.iter().flat_map(|prefix| {
+            let start = from.max(&prefix[..]);
+            let later = View::new(before).differences_from(View::new(after), start);
+            later.take_while(move |item| item.key.starts_with(prefix))
+        });
+        for difference in differences {
             let value = difference.new.map(|value| value.to_bytes());
             bytes += difference.key.len() + value.as_ref().map_or(0, Bytes::len);
             changes.push(Change {

@@ -443,13 +443,13 @@ impl Driver {
             }
             Request::Changes {
                 group,
-                prefix,
+                prefixes,
                 since,
                 reply,
             } => self.take_changes(
                 group,
                 Pending::Subscribe {
-                    prefix,
+                    prefixes,
                     since,
                     reply,
                 },

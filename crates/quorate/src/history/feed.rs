@@ -116,7 +116,7 @@ impl HistoryFeed {
     async fn subscribe(&mut self, peers: &Peers) -> Result<Source, RecoveryError> {
         let subscribing = request(&peers.group.shared, |reply| Request::Changes {
             group: peers.group.id(),
-            prefix: self.sources.options.scope.prefix.clone(),
+            prefixes: self.sources.options.scope.prefix.clone().into(),
             since: Since::Position(self.position),
             reply,
         });

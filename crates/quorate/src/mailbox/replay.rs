@@ -2,12 +2,12 @@
 
 use crate::{
     base::position::Position,
+    base::prefixes::Prefixes,
     model::{
         changes::{ChangesError, ChangesSubscriber},
         log_segment::Segment,
     },
 };
-use bytes::Bytes;
 use quorate_core::GroupId;
 use quorate_vault::{CheckpointId, ListedCheckpoint};
 use tokio::sync::oneshot;
@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub(crate) struct Resume {
     pub(crate) group: GroupId,
-    /// The prefix of each subscriber.
-    pub(crate) prefixes: Vec<Bytes>,
+    /// The prefixes of each subscriber.
+    pub(crate) prefixes: Vec<Prefixes>,
     /// The subscribers have every change up to this position.
     pub(crate) after: Position,
     /// Whether the replay still holds the state at `after`.
@@ -30,7 +30,7 @@ pub(crate) struct Resume {
 /// A replay's next step.
 #[derive(Debug)]
 pub(crate) enum Resumed {
-    /// The replay is complete, and these queues, one for each prefix, have everything after it.
+    /// The replay is complete, and these queues, one per subscriber, have everything after it.
     Live(Vec<ChangesSubscriber>),
     /// The replay applies the log to this starting state.
     Log(Start, Segment),

@@ -11,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::{call::CallError, group_shared::GroupShared};
 use crate::{
     base::name::IdempotencyKey,
+    base::prefixes::Prefixes,
     model::{
         changes::{Since, Subscribed},
         event::EventsSubscriber,
@@ -67,10 +68,10 @@ pub(crate) enum Request {
         group: Option<GroupId>,
         reply: oneshot::Sender<EventsSubscriber>,
     },
-    /// Subscribe to the changes of keys that begin with `prefix`.
+    /// Subscribe to the changes of keys that begin with one of `prefixes`.
     Changes {
         group: GroupId,
-        prefix: Bytes,
+        prefixes: Prefixes,
         since: Since,
         reply: oneshot::Sender<Subscribed>,
     },

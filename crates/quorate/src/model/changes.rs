@@ -43,12 +43,13 @@ use crate::{
     base::{
         broadcast::{Subscriber, Taken},
         position::Position,
+        prefixes::Prefixes,
         replacement::{PendingSlice, Replacement},
     },
     limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
 };
 
-/// The changes that whole entries made under one prefix.
+/// The changes that whole entries made under the prefixes of one subscription.
 pub(crate) type Batch = Arc<[RawChange]>;
 
 /// An item in a subscriber's queue.
@@ -208,8 +209,7 @@ pub struct Changes<K, V> {
 /// The untyped changes of one subscription.
 pub(crate) struct Feed {
     source: Source,
-    /// The subscribed key prefix.
-    pub(crate) prefix: Bytes,
+    pub(crate) prefixes: Prefixes,
     /// Changes up to this index are skipped.
     after: Index,
     batch: Batch,
@@ -249,11 +249,15 @@ impl<K, V> Changes<K, V> {
 }
 
 impl Feed {
-    /// Waits for the driver's answer to a subscription to the keys that begin with `prefix`.
-    pub(crate) fn new(asked: oneshot::Receiver<Subscribed>, prefix: Bytes, since: Since) -> Self {
+    /// Waits for the driver's answer to a subscription to the keys under `prefixes`.
+    pub(crate) fn new(
+        asked: oneshot::Receiver<Subscribed>,
+        prefixes: Prefixes,
+        since: Since,
+    ) -> Self {
         Self {
             source: Source::Asked(asked),
-            prefix,
+            prefixes,
             after: match since {
                 Since::Cursor(cursor) | Since::Position(Position { cursor, .. }) => cursor.index,
                 Since::Now => Index(0),
@@ -392,7 +396,7 @@ impl Feed {
             return Some(Err(ChangesError::Missed(anchor)));
         }
         if let Source::Live(subscriber) = std::mem::replace(&mut self.source, Source::End) {
-            let slice = replacement.compare(self.prefix.clone(), self.prefix.clone());
+            let slice = replacement.compare(self.prefixes.clone(), Bytes::new());
             self.source = Source::Comparing(subscriber, Comparing { replacement, slice });
         }
         Some(Err(ChangesError::Lagged(anchor)))
@@ -415,7 +419,7 @@ impl Feed {
         (self.at, self.batch) = (0, slice.changes);
         self.source = match slice.next {
             Some(from) => {
-                comparing.slice = comparing.replacement.compare(self.prefix.clone(), from);
+                comparing.slice = comparing.replacement.compare(self.prefixes.clone(), from);
                 Source::Comparing(subscriber, comparing)
             }
             None => Source::Live(subscriber),
@@ -437,7 +441,7 @@ impl<K: Key, V: DeserializeOwned> Stream for Changes<K, V> {
                 }
                 // A `Change` cannot express the removal of a range, so it counts as a gap.
                 if let Some((.., Event::RangeRemoved { range, .. })) = event(&feed.batch, feed.at)
-                    && overlaps(&range, &feed.prefix)
+                    && feed.prefixes.iter().any(|prefix| overlaps(&range, prefix))
                 {
                     let missed = ChangesError::Missed(change.cursor);
                     feed.take_entry();

@@ -17,6 +17,7 @@ use crate::{
         upgrade::{Need, UpgradeWait, VERSION},
         write::{Rejected, Undecoded, Write},
     },
+    base::prefixes::Prefixes,
     mailbox::{group_shared::GroupShared, request::Request, shared::Shared},
     model::{
         batches::Batches,
@@ -138,16 +139,21 @@ impl Handle {
     /// Subscribes to the changes under `prefix`. `None` stands for a name that no collection can
     /// have: the stream then ends at once, as it does if the network is closed.
     pub(crate) fn feed(&self, prefix: Option<Bytes>, since: Since) -> Feed {
+        self.feed_of(prefix.into_iter().collect(), since)
+    }
+
+    /// Subscribes to the changes under any of `prefixes`.
+    pub(crate) fn feed_of(&self, prefixes: Prefixes, since: Since) -> Feed {
         let (reply, asked) = oneshot::channel();
-        if let Some(prefix) = prefix.clone() {
+        if !prefixes.is_empty() {
             drop(self.shared.mailbox.enter(Request::Changes {
                 group: self.group_shared.group,
-                prefix,
+                prefixes: prefixes.clone(),
                 since,
                 reply,
             }));
         }
-        Feed::new(asked, prefix.unwrap_or_default(), since)
+        Feed::new(asked, prefixes, since)
     }
 
     /// Subscribes to the changes under `prefix`, entry by entry.

@@ -8,13 +8,12 @@ mod subscribers;
 
 use std::{cell::RefCell, collections::HashMap, sync::Arc};
 
-use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId};
 use quorate_state::{Change, PackedChanges};
 
 use self::{buffer::ChangeBuffer, subscribers::Subscribers};
 use crate::{
-    base::{memory::Memory, replacement::Replacement},
+    base::{memory::Memory, prefixes::Prefixes, replacement::Replacement},
     limits::BUFFERED_CHANGE_BYTES,
     model::changes::{ChangesError, ChangesSubscriber, Notification, Since},
 };
@@ -137,19 +136,21 @@ impl ChangeLog {
         }
     }
 
-    /// Subscribes to the changes of keys that begin with `prefix`.
+    /// Subscribes to the changes of keys that begin with one of `prefixes`.
     pub(in crate::driver) fn subscribe(
         &mut self,
-        prefix: Bytes,
+        prefixes: impl Into<Prefixes>,
         since: Since,
     ) -> Result<ChangesSubscriber, ChangesError> {
-        Ok(self.subscribe_all(&[prefix], since)?.swap_remove(0))
+        Ok(self
+            .subscribe_all(&[prefixes.into()], since)?
+            .swap_remove(0))
     }
 
-    /// Subscribes to each of the prefixes, with one pass over the buffer.
+    /// Subscribes to each set of prefixes, with one pass over the buffer.
     fn subscribe_all(
         &mut self,
-        prefixes: &[Bytes],
+        prefixes: &[Prefixes],
         since: Since,
     ) -> Result<Vec<ChangesSubscriber>, ChangesError> {
         let past = self.begins(since)?.map(|after| (&self.past, after));
@@ -187,6 +188,7 @@ mod tests {
         task::{Context, Poll, Waker},
     };
 
+    use bytes::Bytes;
     use quorate_core::{Index, Term};
     use quorate_state::{
         ApplyContext,
@@ -455,11 +457,18 @@ mod tests {
 
     /// A subscriber to the map called `a`.
     fn watch(history: &mut ChangeLog, since: Since) -> Changes<u64, u64> {
-        let prefix = Bytes::from_static(PREFIX);
+        watch_all_of(history, Bytes::from_static(PREFIX).into(), since)
+    }
+
+    fn watch_all_of(
+        history: &mut ChangeLog,
+        prefixes: Prefixes,
+        since: Since,
+    ) -> Changes<u64, u64> {
         let (reply, asked) = oneshot::channel();
-        let subscribed = history.subscribe(prefix.clone(), since);
+        let subscribed = history.subscribe(prefixes.clone(), since);
         reply.send(subscribed.map(Subscription::Live)).unwrap();
-        Changes::new(Feed::new(asked, prefix, since))
+        Changes::new(Feed::new(asked, prefixes, since))
     }
 
     /// Takes `n` items, as (index, key, whether there is a value) or the error.
@@ -512,11 +521,50 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_differences_of_several_prefixes_continue_across_slices() {
+        let mut history = ChangeLog::default();
+        let many = 3 * SLICE_DIFFERENCES as u64;
+        let keys = (0..many).step_by(2);
+        let prefixes = keys.clone().map(|key| live(0, key).key).collect();
+        let mut changes = watch_all_of(&mut history, prefixes, Since::Now);
+        history.replace(
+            cursor(50),
+            replacement((state(0..0), 5), (state(0..many), 50)),
+        );
+        history.record(vec![live(51, 1), live(51, 2)]);
+        let mut expected = vec![Err(ChangesError::Lagged(cursor(50)))];
+        expected.extend(keys.map(|key| Ok((50, key, true))));
+        expected.push(Ok((51, 2, true)));
+        assert_eq!(take(&mut changes, expected.len()).await, expected);
+    }
+
+    #[test]
+    fn a_value_counts_once_for_subscribers_that_share_only_some_prefixes() {
+        let mut history = ChangeLog::new(Some(1 << 20));
+        let subscribers = Vec::from_iter((0..100).map(|user| {
+            let prefixes = Prefixes::from_iter(["a".into(), format!("u{user}/").into()]);
+            history.subscribe(prefixes, Since::Now).unwrap()
+        }));
+        let large = |index| Change {
+            value: Some(vec![0; 300 << 10].into()),
+            ..change(index, "a")
+        };
+        history.record(vec![large(1)]);
+        for subscriber in &subscribers {
+            assert_eq!(drain(subscriber), [Ok((1, 1))]);
+        }
+        for index in 2..=4 {
+            history.record(vec![large(index)]);
+        }
+        assert_eq!(drain(&subscribers[0]), [Err(4)]);
+    }
+
+    #[tokio::test]
     async fn subscribers_at_the_same_key_share_a_slice_of_differences() {
         let many = 2 * SLICE_DIFFERENCES as u64;
         let replaced = Arc::new(replacement((state(0..0), 5), (state(0..many), 50)).unwrap());
         let prefix = Bytes::from_static(PREFIX);
-        let slice = |from: &Bytes| replaced.compare(prefix.clone(), from.clone());
+        let slice = |from: &Bytes| replaced.compare(prefix.clone().into(), from.clone());
         let (stalled, first) = (slice(&prefix), slice(&prefix).await.unwrap());
         let second = slice(first.next.as_ref().unwrap()).await.unwrap();
         assert!(second.changes[0].key > first.changes.last().unwrap().key);

@@ -530,12 +530,12 @@ impl Host {
         if let Some(replays) = &mut self.replays {
             replays.serve(pending, &mut self.change_log, view, recovery);
         } else if let Pending::Subscribe {
-            prefix,
+            prefixes,
             since,
             reply,
         } = pending
         {
-            let subscribed = self.change_log.subscribe(prefix, since);
+            let subscribed = self.change_log.subscribe(prefixes, since);
             // A subscriber that has gone needs no answer.
             drop(reply.send(subscribed.map(Subscription::Live)));
         }

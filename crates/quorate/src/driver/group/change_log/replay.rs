@@ -30,7 +30,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use quorate_core::{Cursor, Digest, Entries, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
 use quorate_state::{Fork, Machine};
@@ -41,10 +40,11 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{routing::route, subscribers::batches};
+use super::{routing::Routes, subscribers::batches};
 use crate::{
     base::memory::Pressure,
     base::position::Position,
+    base::prefixes::Prefixes,
     base::stored_tree,
     limits::{REPLAY_BACKOFF, REPLAY_SHORT_STALL, REPLAY_STALL, RETAINED_SLICES, RUNNING_REPLAYS},
     mailbox::{
@@ -78,7 +78,7 @@ pub(super) struct ReplayContext {
 
 /// A subscriber of old changes.
 pub(super) struct Reader {
-    prefix: Bytes,
+    prefixes: Prefixes,
     after: Position,
     sender: Sender,
     admitted: OwnedSemaphorePermit,
@@ -103,8 +103,8 @@ struct Work {
     log: Segment,
 }
 
-/// The changes of one slice of the log, by prefix.
-pub(super) type ChangesByPrefix = BTreeMap<Bytes, Arc<[Batch]>>;
+/// The changes of one slice of the log, by prefixes.
+pub(super) type ChangesByPrefix = BTreeMap<Prefixes, Arc<[Batch]>>;
 
 /// A slice, and the readers that have yet to take it.
 #[derive(Default)]
@@ -182,15 +182,15 @@ impl ReplayContext {
 }
 
 impl Reader {
-    /// Returns a reader of the changes under `prefix`. Dropping the receiver cancels it.
+    /// Returns a reader of the changes under `prefixes`. Dropping the receiver cancels it.
     pub(super) fn new(
-        prefix: Bytes,
+        prefixes: Prefixes,
         after: Position,
         admitted: OwnedSemaphorePermit,
     ) -> (Self, Receiver) {
         let (sender, replayed) = replay_channel::channel();
         let reader = Self {
-            prefix,
+            prefixes,
             after,
             sender,
             admitted,
@@ -278,7 +278,7 @@ impl ChangeReplay {
         let (reply, answer) = oneshot::channel();
         let request = Request::Resume(Box::new(Resume {
             group: self.context.group,
-            prefixes: self.readers.iter().map(|it| it.prefix.clone()).collect(),
+            prefixes: self.readers.iter().map(|it| it.prefixes.clone()).collect(),
             after,
             has_state: self.work.is_some(),
             unusable: self.unusable.take(),
@@ -331,12 +331,12 @@ impl ChangeReplay {
     /// Sends the segment's changes, until the segment ends or no reader is left. Returns `None` in
     /// that last case, and if the runtime shuts down.
     async fn play(&mut self) -> Option<()> {
-        let prefixes = self.readers.iter().map(|it| (it.prefix.clone(), ()));
-        let prefixes = Arc::new(BTreeMap::from_iter(prefixes));
+        let subscribed = self.readers.iter().map(|reader| &reader.prefixes);
+        let routes = Arc::new(Routes::from_iter(subscribed));
         let (mut after, mut offered) = (self.after()?.cursor, Offered::default());
         // The readers take one slice while the next is computed.
         while let Some(mut work) = self.work.take_if(|work| !work.is_done()) {
-            let prefixes = Arc::clone(&prefixes);
+            let routes = Arc::clone(&routes);
             let Some(entries) = work.log.slice_after(work.replayer.applied().index).await else {
                 // The driver learns of the failure, and says from where a watch can still resume.
                 self.work = Some(work);
@@ -344,7 +344,7 @@ impl ChangeReplay {
                 break;
             };
             let applying =
-                spawn_blocking(move || (work.apply_slice(entries, &prefixes, after.index), work));
+                spawn_blocking(move || (work.apply_slice(entries, &routes, after.index), work));
             let (changes, work) = applying.await.ok()?;
             let (applied, first) = (work.replayer.applied(), work.log.end());
             self.work = Some(work);
@@ -373,7 +373,7 @@ impl ChangeReplay {
         let mut readers = JoinSet::new();
         for mut reader in mem::take(&mut self.readers) {
             let is_new = applied.index > reader.after.cursor.index;
-            if let Some(batches) = slice.get(&reader.prefix).filter(|_| is_new) {
+            if let Some(batches) = slice.get(&reader.prefixes).filter(|_| is_new) {
                 let reply = reader.sender.offer(batches, applied);
                 readers.spawn(async move {
                     let reached = reader.sender.reached(reply).await?;
@@ -453,19 +453,25 @@ impl Work {
         self.replayer.applied().index >= self.log.end().index
     }
 
-    /// Applies one slice and returns its changes after `after`, by prefix. Returns `None` if the
+    /// Applies one slice and returns its changes after `after`, by prefixes. Returns `None` if the
     /// machine cannot apply it.
     fn apply_slice(
         &mut self,
         entries: Entries,
-        prefixes: &BTreeMap<Bytes, ()>,
+        routes: &Routes,
         after: Index,
     ) -> Option<ChangesByPrefix> {
         self.replayer.apply(entries, false).ok()?;
         let mut changes = self.replayer.replica.take_changes();
         changes.retain(|change| change.cursor.index > after);
-        let routed = route(prefixes, &changes).into_iter();
-        Some(routed.map(|(prefix, it)| (prefix, batches(&it))).collect())
+        let mut slice = ChangesByPrefix::new();
+        for delivery in routes.route(&changes) {
+            let batches = batches(&delivery.changes);
+            for prefixes in delivery.recipients {
+                slice.insert(prefixes, Arc::clone(&batches));
+            }
+        }
+        Some(slice)
     }
 }
 

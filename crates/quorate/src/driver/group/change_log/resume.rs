@@ -14,7 +14,6 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use bytes::Bytes;
 use quorate_core::{Cursor, GroupId, GroupView, unstable::readable_base};
 use quorate_state::Machine;
 use quorate_vault::CheckpointId;
@@ -26,6 +25,7 @@ use super::{
 };
 use crate::{
     base::position::Position,
+    base::prefixes::Prefixes,
     base::stored_tree,
     limits::{QUEUED_REPLAYS, RUNNING_REPLAYS},
     mailbox::{
@@ -45,7 +45,7 @@ use crate::{
 pub(crate) enum Pending {
     /// A new subscriber.
     Subscribe {
-        prefix: Bytes,
+        prefixes: Prefixes,
         since: Since,
         reply: oneshot::Sender<Subscribed>,
     },
@@ -145,18 +145,18 @@ impl Replays {
         match pending {
             Pending::Subscribe { reply, .. } if reply.is_closed() => {}
             Pending::Subscribe {
-                prefix,
+                prefixes,
                 since,
                 reply,
             } => {
                 let answer = match self.route(since, false, history, view, at) {
-                    Route::Memory => history.subscribe(prefix, since).map(Subscription::Live),
-                    Route::Replay(after, _) => self.spawn(prefix, after),
+                    Route::Memory => history.subscribe(prefixes, since).map(Subscription::Live),
+                    Route::Replay(after, _) => self.spawn(prefixes, after),
                     Route::Refuse(error) => Err(error),
                     Route::Wait if self.waiting.len() >= QUEUED_REPLAYS => Err(TOO_MANY),
                     Route::Wait => {
                         return self.waiting.push(Pending::Subscribe {
-                            prefix,
+                            prefixes,
                             since,
                             reply,
                         });
@@ -263,12 +263,12 @@ impl Replays {
         self.unusable.insert(id);
     }
 
-    fn spawn(&self, prefix: Bytes, after: Position) -> Subscribed {
+    fn spawn(&self, prefixes: Prefixes, after: Position) -> Subscribed {
         if self.admitted.available_permits() == 0 {
             self.context.prune();
         }
         let admitted = Arc::clone(&self.admitted).try_acquire_owned();
-        let (reader, replayed) = Reader::new(prefix, after, admitted.map_err(|_| TOO_MANY)?);
+        let (reader, replayed) = Reader::new(prefixes, after, admitted.map_err(|_| TOO_MANY)?);
         self.context.enqueue(reader);
         Ok(Subscription::Replay(replayed))
     }

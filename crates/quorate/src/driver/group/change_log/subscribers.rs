@@ -1,18 +1,19 @@
 //! The live subscribers of a group, by key prefix, and the memory limit that they share.
 
-use std::{collections::BTreeMap, iter, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    iter,
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
 use quorate_core::Cursor;
 use quorate_state::{Change, PackedChanges};
 
-use super::{
-    OVERHEAD,
-    buffer::ChangeBuffer,
-    routing::{common_length, may_concern, route},
-};
+use super::{OVERHEAD, buffer::ChangeBuffer, routing::Routes};
 use crate::{
     base::broadcast::{Broadcast, Limit, Size},
+    base::prefixes::Prefixes,
     limits::{
         ALL_SUBSCRIBERS_BYTES, NOTIFIED_BYTES, NOTIFIED_ENTRIES, SUBSCRIBER_BYTES,
         SUBSCRIBER_CHANGES,
@@ -32,12 +33,42 @@ const COPIED: usize = (1 << 10) + OVERHEAD;
 pub(super) struct Subscribers {
     /// The limit on the memory of all queues, if it is to be below [`ALL_SUBSCRIBERS_BYTES`].
     limit: Option<usize>,
-    by_prefix: BTreeMap<Bytes, Broadcast<Notification, Cursor>>,
+    by_prefix: BTreeMap<Prefixes, Broadcast<Notification, Cursor>>,
+    routes: Routes,
+    shared: SharedBatches,
     /// The changes and subscriptions until dropped subscribers are removed. Each removal visits all
     /// subscribers, so as many steps pay for it.
     prune_in: usize,
     /// The most bytes that the queues can have gained since their memory was last measured.
     growth: usize,
+}
+
+/// The batches of the subscriptions with several prefixes, and their bytes.
+///
+/// Thousands of different subscriptions may have one prefix in common. Adding up their queues would
+/// count each value that often, so a batch counts here instead, for as long as it exists.
+#[derive(Debug, Default)]
+struct SharedBatches(Vec<(Weak<[Change]>, usize)>);
+
+impl SharedBatches {
+    fn add(&mut self, batch: &Batch, bytes: usize) {
+        // Pruning only a full vector keeps the cost per batch constant.
+        if self.0.len() == self.0.capacity() {
+            self.prune();
+            self.0.reserve(self.0.len());
+        }
+        self.0.push((Arc::downgrade(batch), bytes));
+    }
+
+    fn prune(&mut self) {
+        self.0.retain(|(batch, _)| batch.strong_count() > 0);
+        self.0.shrink_to(2 * self.0.len());
+    }
+
+    fn memory(&mut self) -> usize {
+        self.prune();
+        self.0.iter().map(|(_, bytes)| bytes).sum()
+    }
 }
 
 impl Subscribers {
@@ -58,35 +89,50 @@ impl Subscribers {
         self.by_prefix.values_mut()
     }
 
-    /// Adds a subscriber for each prefix. Their queues start with the changes of `past` after the
-    /// cursor, if one is given.
+    /// Adds a subscriber for each set of prefixes. Their queues start with the changes of `past`
+    /// after the cursor, if one is given.
     pub(super) fn add(
         &mut self,
-        prefixes: &[Bytes],
+        sets: &[Prefixes],
         past: Option<(&ChangeBuffer, Cursor)>,
     ) -> Vec<ChangesSubscriber> {
-        self.prune_after(prefixes.len());
-        let mut counts = BTreeMap::<Bytes, usize>::new();
-        for prefix in prefixes {
-            *counts.entry(prefix.clone()).or_default() += 1;
+        self.prune_after(sets.iter().map(|prefixes| prefixes.len()).sum());
+        let mut subscribers = Vec::new();
+        let mut positions = BTreeMap::<&Prefixes, Vec<usize>>::new();
+        for prefixes in sets {
+            self.routes.insert(prefixes);
+            positions
+                .entry(prefixes)
+                .or_default()
+                .push(subscribers.len());
+            let broadcast = self.by_prefix.entry(prefixes.clone());
+            subscribers.push(
+                broadcast
+                    .or_insert_with(|| Broadcast::new(LIMIT))
+                    .subscribe(),
+            );
         }
-        let late = past.map(|(past, after)| missed(&counts, past, after));
-        let late = BTreeMap::from_iter(late.into_iter().flatten().map(|(prefix, changes)| {
-            let batches = Vec::from_iter(notifications(&changes, Some(counts[&prefix])));
-            (prefix, batches)
-        }));
-        let subscribe = |prefix: &Bytes| {
-            let broadcast = self.by_prefix.entry(prefix.clone());
-            let subscriber = broadcast
-                .or_insert_with(|| Broadcast::new(LIMIT))
-                .subscribe();
-            for (batch, size) in late.get(prefix).into_iter().flatten() {
-                subscriber.preload(Notification::Changes(Batch::clone(batch)), *size);
-                self.growth += size.bytes + size.unshared;
-            }
-            subscriber
+        let Some((past, after)) = past else {
+            return subscribers;
         };
-        prefixes.iter().map(subscribe).collect()
+        let routes = Routes::from_iter(sets);
+        for delivery in routes.route(&missed(&routes, past, after)) {
+            let late = delivery
+                .recipients
+                .iter()
+                .flat_map(|prefixes| &positions[prefixes]);
+            let late = Vec::from_iter(late.map(|at| &subscribers[*at]));
+            for (batch, size) in notifications(&delivery.changes, Some(late.len())) {
+                if delivery.recipients.iter().any(has_several) {
+                    self.shared.add(&batch, size.bytes);
+                }
+                for subscriber in &late {
+                    subscriber.preload(Notification::Changes(Batch::clone(&batch)), size);
+                    self.growth += size.bytes + size.unshared;
+                }
+            }
+        }
+        subscribers
     }
 
     /// Sends the changes to the subscribers that they concern.
@@ -95,16 +141,22 @@ impl Subscribers {
             return;
         }
         self.prune_after(changes.len());
-        let wanted = (0..changes.len()).filter(|at| may_concern(&self.by_prefix, changes.key(*at)));
+        let wanted = (0..changes.len()).filter(|at| self.routes.may_concern(changes.key(*at)));
         let wanted = Vec::from_iter(wanted.map(|at| changes.get(at)));
-        for (prefix, changes) in route(&self.by_prefix, &wanted) {
-            let Some(broadcast) = self.by_prefix.get_mut(&prefix) else {
-                continue;
-            };
-            for (batch, size) in notifications(&changes, None) {
+        for delivery in self.routes.route(&wanted) {
+            for (batch, size) in notifications(&delivery.changes, None) {
+                if delivery.recipients.iter().any(has_several) {
+                    self.shared.add(&batch, size.bytes);
+                }
+                self.growth += size.bytes;
                 let last = batch[batch.len() - 1].cursor;
-                broadcast.push_sized(&Notification::Changes(batch), size, &last);
-                self.growth += size.bytes + size.unshared * broadcast.subscribers();
+                let notification = Notification::Changes(batch);
+                for prefixes in &delivery.recipients {
+                    if let Some(broadcast) = self.by_prefix.get_mut(prefixes) {
+                        broadcast.push_sized(&notification, size, &last);
+                        self.growth += size.unshared * broadcast.subscribers();
+                    }
+                }
             }
         }
     }
@@ -118,9 +170,8 @@ impl Subscribers {
             return;
         }
         self.growth = 0;
-        let memory = |it: &Self| it.by_prefix.values().map(Broadcast::memory).sum::<usize>();
         let mut longest = limit;
-        while memory(self) > limit - step {
+        while longest > 0 && self.memory() > limit - step {
             longest = longest * 3 / 4;
             for broadcast in self.by_prefix.values_mut() {
                 broadcast.break_off_above(longest, &latest);
@@ -128,32 +179,44 @@ impl Subscribers {
         }
     }
 
+    fn memory(&mut self) -> usize {
+        let queues = self.by_prefix.iter().map(|(prefixes, broadcast)| {
+            let size = broadcast.memory();
+            if has_several(prefixes) {
+                size.unshared
+            } else {
+                size.unshared + size.bytes
+            }
+        });
+        queues.sum::<usize>() + self.shared.memory()
+    }
+
     fn prune_after(&mut self, steps: usize) {
         self.prune_in = self.prune_in.saturating_sub(steps);
         if self.prune_in == 0 {
-            self.by_prefix.retain(|_, broadcast| {
+            self.by_prefix.retain(|prefixes, broadcast| {
                 broadcast.prune();
                 self.prune_in += broadcast.subscribers();
+                if broadcast.subscribers() == 0 {
+                    self.routes.remove(prefixes);
+                }
                 broadcast.subscribers() > 0
             });
         }
     }
 }
 
-/// Returns the buffered changes after a cursor, for each of the prefixes.
-fn missed<V>(
-    prefixes: &BTreeMap<Bytes, V>,
-    past: &ChangeBuffer,
-    after: Cursor,
-) -> BTreeMap<Bytes, Vec<Change>> {
-    let ends = prefixes.keys().next().zip(prefixes.keys().next_back());
-    let common = ends.map_or(&[][..], |(a, b)| &a[..common_length(a, b)]);
+fn has_several(prefixes: &Prefixes) -> bool {
+    prefixes.len() > 1
+}
+
+/// Returns the buffered changes after a cursor that may concern `routes`.
+fn missed(routes: &Routes, past: &ChangeBuffer, after: Cursor) -> Vec<Change> {
+    let common = routes.common_prefix();
     // The comparison rules out most keys faster than a search would.
     let is_near = |key: &[u8]| key.starts_with(common) || key.first() == Some(&u8::MAX);
-    let late = past.after(after.index, |key| {
-        is_near(key) && may_concern(prefixes, key)
-    });
-    route(prefixes, &Vec::from_iter(late))
+    past.after(after.index, |key| is_near(key) && routes.may_concern(key))
+        .collect()
 }
 
 /// Cuts changes into batches of whole entries.
