@@ -63,7 +63,8 @@ export interface TransactionResult {
   cursor: string;
 }
 
-export function commit(session: Session, transaction: Transaction, signal?: AbortSignal) {
+/** Checks a transaction, and returns its JSON. */
+export function encodeTransaction(transaction: Transaction): string {
   check(transaction, "if", "then", "else");
   const encode = (name: keyof Transaction) => {
     const [list = [], type] = [transaction[name], name === "if" ? Condition : Step];
@@ -73,7 +74,11 @@ export function commit(session: Session, transaction: Transaction, signal?: Abor
     const example = name === "if" ? "map.ifExists(key)" : "map.step.insert(key, value)";
     throw invalid(`"${name}" must be an array of elements such as \`${example}\``);
   };
-  const body = `{${encode("if")},${encode("then")},${encode("else")}}`;
+  return `{${encode("if")},${encode("then")},${encode("else")}}`;
+}
+
+export function commit(session: Session, transaction: Transaction, signal?: AbortSignal) {
+  const body = encodeTransaction(transaction);
   const [then, otherwise] = [[...(transaction.then ?? [])], [...(transaction.else ?? [])]];
   const call = { method: "POST", path: "/v1/collections/transaction", body, signal } as const;
   return session.write(call, (reply): TransactionResult => {

@@ -1,0 +1,241 @@
+// Connects the tasks of one `Live` with each other, with the browser and with the stores.
+//
+//   peer --> Follower --> feeds --> Replica --> shown copies --+
+//                                                              +--> Overlay --> stores
+//   peer <-- Sender <---- Outbox ---------------> predictions -+
+
+import { invalid, is, QuorateError } from "../error.js";
+import type { Session } from "../session.js";
+import { onAbort } from "../time.js";
+import { Copies, scopeId } from "./copies.js";
+import { type Cursor, isAfter, latest } from "./cursor.js";
+import type { Database } from "./database.js";
+import { Follower } from "./follower.js";
+import { PARTS, TICK } from "./limits.js";
+import { Outbox, type Receipt } from "./outbox.js";
+import { Overlay } from "./overlay.js";
+import { fail, type Part, type Scope } from "./part.js";
+import { predictAll } from "./predict.js";
+import { Replica } from "./replica.js";
+import { Sender } from "./sender.js";
+import { Source } from "./store.js";
+import { Task } from "./task.js";
+import type { LiveOptions, PartStore, Prediction, Status, View } from "./types.js";
+import { reuse } from "./values.js";
+import { PartView } from "./view.js";
+
+const STOP_CAUSES = {
+  other_history: "the group was restored or recovered, or is another group",
+  outbox_diverged: "this device was retired, or its storage was copied or rolled back",
+};
+
+export class Engine {
+  readonly status = new Source<Status>({
+    connected: false,
+    pending: [],
+    refused: [],
+    needsToken: false,
+  });
+  readonly outbox: Outbox;
+  readonly sender: Sender;
+  readonly #closed: AbortSignal;
+  readonly #predictions: Map<string, Prediction>;
+  readonly #copies?: Copies;
+  readonly #replica: Replica;
+  readonly #follower: Follower;
+  /** Reads what other tabs have done to the outbox. */
+  readonly #refresher: Task;
+  readonly #views = new Map<string, PartView>();
+  /** The callers that wait for a receipt, by the id of their write. */
+  readonly #waiters = new Map<number, (receipt: Receipt) => void>();
+  #channel?: BroadcastChannel;
+  #predictionError?: QuorateError;
+  #ageMs = 0;
+
+  constructor(session: Session, database: Database, options: LiveOptions, closed: AbortSignal) {
+    const owner = { closed, onStatus: () => this.#publish() };
+    this.#closed = closed;
+    this.#predictions = new Map(Object.entries(options.predict ?? {}));
+    if (options.storage) this.#copies = new Copies(database);
+    this.outbox = new Outbox(database, {
+      onChange: () => {
+        this.#render();
+        this.#replica.task.wake();
+        this.sender.task.wake();
+      },
+      onCommit: () => this.#channel?.postMessage(null),
+      onFull: (error) => this.#copies?.discard(error),
+    });
+    this.#refresher = new Task(owner, () => this.outbox.refresh());
+    this.sender = new Sender(owner, session, this.outbox);
+    this.#replica = new Replica(owner, {
+      session,
+      outbox: this.outbox,
+      copies: this.#copies,
+      onShown: () => {
+        if ([...this.#views.values()].some((view) => view.isOutdated)) this.#render();
+        this.#follower.update();
+      },
+      onMissingReceipt: () => {
+        this.sender.claim();
+        this.sender.task.retry();
+      },
+    });
+    this.#follower = new Follower(owner, session, {
+      parts: this.#replica.parts,
+      awaited: () => this.#awaited(),
+      isWanted: () => this.#wantsStream(),
+      onProgress: () => this.#replica.task.wake(),
+    });
+    this.#listen(session, options.storage);
+  }
+
+  /** Calls no listener, because React may be rendering. */
+  open(scope: Scope): PartStore<View> {
+    const id = scopeId(scope);
+    const existing = this.#views.get(id);
+    if (existing) return existing.store;
+    this.#closed.throwIfAborted();
+    if (this.#views.size >= PARTS) {
+      throw invalid(`${PARTS} parts are open, which is the limit: close one, or widen a prefix`);
+    }
+    const part: Part = { scope, isRestored: false };
+    const view: PartView = new PartView(part, () => {
+      if (!this.#replica.parts.delete(part)) return;
+      this.#views.delete(id);
+      fail(part, invalid("the part is closed; open it again"));
+      view.update();
+      queueMicrotask(() => Source.notify([view.source]));
+      this.#replica.task.wake();
+    });
+    this.#views.set(id, view);
+    this.#replica.parts.add(part);
+    this.#replica.task.wake();
+    return view.store;
+  }
+
+  /** Waits for the receipt of a write that has just been stored. */
+  receiptOf(id: number): Promise<Receipt> {
+    const receipt = new Promise<Receipt>((resolve) => this.#waiters.set(id, resolve));
+    this.#settle();
+    return receipt;
+  }
+
+  #listen(session: Session, storage?: string): void {
+    const options = { signal: this.#closed };
+    const { streamer } = this.#follower;
+    const retry = () => this.#networkTasks().forEach((task) => task.retry());
+    globalThis.addEventListener?.("online", retry, options);
+    // A peer on this machine may still be reachable, so the event only prompts a new attempt.
+    globalThis.addEventListener?.("offline", () => streamer.restart(), options);
+    const tick = () => {
+      this.#ageMs = 0;
+      this.#refresher.wake();
+      this.#follower.update();
+      this.#publish();
+    };
+    globalThis.document?.addEventListener("visibilitychange", tick, options);
+    const ticker = setInterval(tick, TICK);
+    if (storage && globalThis.BroadcastChannel) {
+      this.#channel = new BroadcastChannel(`quorate/live/${storage}`);
+      this.#channel.onmessage = () => this.#refresher.wake();
+    }
+    const unsubscribe = session.onToken(() => this.#onToken());
+    onAbort(this.#closed, () => {
+      unsubscribe();
+      clearInterval(ticker);
+      this.#channel?.close();
+      this.#channel = undefined;
+      for (const part of this.#replica.parts) {
+        if (!part.shown) fail(part, this.#closed.reason as QuorateError);
+      }
+      this.#render();
+    });
+  }
+
+  #networkTasks(): Task[] {
+    return [this.sender.task, this.#follower.loader, this.#follower.streamer];
+  }
+
+  #onToken(): void {
+    for (const part of this.#replica.parts) part.error = undefined;
+    for (const task of this.#networkTasks()) {
+      task.error = undefined;
+      task.retry();
+    }
+    // The open stream has the rights of the old token.
+    this.#follower.streamer.restart();
+    this.#render();
+  }
+
+  #awaited(): Cursor | undefined {
+    const isPredicted = [...this.#views.values()].some((view) => view.store.get().pending);
+    return latest([this.#replica.floor, isPredicted ? this.outbox.state.decidedAt : undefined]);
+  }
+
+  /** All tabs share six connections, so a hidden tab streams only to load or to free memory. */
+  #wantsStream(): boolean {
+    if (!globalThis.document?.hidden) return true;
+    const isLoading = [...this.#replica.parts].some((part) => !part.shown && !part.error);
+    return isLoading || isAfter(this.outbox.state.prunedAt, this.#replica.cursor);
+  }
+
+  /** Brings all stores up to date. */
+  #render(): void {
+    const { parts, cursor } = this.#replica;
+    this.#settle();
+    this.outbox.trim(cursor);
+    const overlay = new Overlay(parts);
+    this.#predictionError = cursor && predictAll(overlay, cursor, this.outbox, this.#predictions);
+    for (const view of this.#views.values()) view.update(overlay.layers.get(view.part)?.all);
+    const old = this.status.store.get();
+    const pending = this.outbox.pending.map((write) => write.content);
+    this.status.update({
+      pending: reuse(old.pending, pending),
+      refused: reuse(old.refused, this.outbox.refused),
+    });
+    this.#publish();
+  }
+
+  #settle(): void {
+    for (const [id, resolve] of this.#waiters) {
+      if (id > this.outbox.state.decided && !this.#closed.aborted) break;
+      resolve(this.outbox.writes.get(id)?.receipt ?? { state: "unknown" });
+      this.#waiters.delete(id);
+    }
+  }
+
+  /** Updates the connection's status and the ages, and calls the listeners. */
+  #publish(): void {
+    const peer = this.#closed.aborted ? undefined : this.#follower.peer;
+    const old = this.status.store.get().error;
+    const error = this.#error();
+    this.status.update({
+      connected: !!peer,
+      peer,
+      needsToken: is(error, "unauthorized"),
+      stopped: this.#closed.aborted ? "closed" : this.outbox.state.stop,
+      error: error?.message === old?.message ? old : error,
+    });
+    const time = Math.max(this.#follower.heardAt ?? 0, this.#replica.time ?? 0);
+    if (peer || !time) this.#ageMs = 0;
+    else this.#ageMs ||= Math.max(Date.now() - time, 1);
+    const sources = [...this.#views.values()].map((view) => view.source);
+    sources.forEach((source) => source.update({ ageMs: this.#ageMs }));
+    Source.notify([...sources, this.status]);
+  }
+
+  /** Returns the error that most needs the application's attention. */
+  #error(): QuorateError | undefined {
+    if (this.#closed.aborted) return this.#closed.reason as QuorateError;
+    const tasks = [...this.#networkTasks(), this.#replica.task, this.#refresher];
+    const errors = tasks.flatMap((task) => task.error ?? []);
+    const { stop } = this.outbox.state;
+    if (stop) {
+      const message = `${STOP_CAUSES[stop]}; review the pending writes, and call \`live.restart\``;
+      errors.unshift(new QuorateError("other", message, stop));
+    }
+    const unauthorized = errors.find((error) => error.kind === "unauthorized");
+    return unauthorized ?? errors[0] ?? this.#copies?.error ?? this.#predictionError;
+  }
+}

@@ -1,0 +1,198 @@
+// The tasks that fill the feeds of the parts: one loads them, and one streams their changes.
+
+import { is, type QuorateError } from "../error.js";
+import type { Session } from "../session.js";
+import { sleep } from "../time.js";
+import { type Cursor, earliest, hasReached, isAfter, latest } from "./cursor.js";
+import { LOADS, OVERDUE, PART_BYTES } from "./limits.js";
+import { isRefusal, load, readPage } from "./load.js";
+import { fail, type Feed, includes, type Part } from "./part.js";
+import { APPLICABLE } from "./rows.js";
+import { openStream, readStream, type StreamEntry } from "./stream.js";
+import { type Owner, Task } from "./task.js";
+
+interface Consumer {
+  readonly parts: ReadonlySet<Part>;
+  /** Returns a cursor that the feeds should reach soon, even if no part changes. */
+  awaited(): Cursor | undefined;
+  /** Whether the stream is worth a connection. */
+  isWanted(): boolean;
+  /** A feed has grown, or a part has failed. */
+  onProgress(): void;
+}
+
+/** A part, with the feed that it had when the stream opened. */
+interface Watched {
+  part: Part;
+  feed: Feed;
+}
+
+export class Follower {
+  readonly loader: Task;
+  readonly streamer: Task;
+  /** The peer of the stream. */
+  peer?: string;
+  /** The wall time at which the stream was last heard. */
+  heardAt?: number;
+  readonly #owner: Owner;
+  readonly #session: Session;
+  readonly #consumer: Consumer;
+  readonly #reopener: Task;
+  #watched: Watched[] = [];
+  #until?: Cursor;
+  #isLoading = false;
+  #isReading = false;
+
+  constructor(owner: Owner, session: Session, consumer: Consumer) {
+    this.#owner = owner;
+    this.#session = session;
+    this.#consumer = consumer;
+    this.loader = new Task(owner, (signal) => this.#loadAll(signal));
+    this.streamer = new Task(owner, (signal) => this.#stream(signal));
+    this.#reopener = new Task(owner, (signal) => this.#reopenIfIdle(signal));
+  }
+
+  /** Adapts the loads and the stream to the parts. */
+  update(): void {
+    const needsLoad = this.#unloaded().length > 0;
+    if (needsLoad && !this.#isLoading) this.loader.wake();
+    // Parts that load together open one stream. A failing load must not hold up the other parts.
+    if (needsLoad && !this.loader.error) return;
+    const wanted = this.#wanted();
+    const isSame = wanted.every(({ feed }, at) => feed === this.#watched[at]?.feed);
+    if (!isSame || wanted.length !== this.#watched.length) {
+      this.#watched = wanted;
+      this.streamer.restart();
+    } else if (this.#lacksAwaited()) {
+      this.#reopener.wake();
+    }
+  }
+
+  #unloaded(): Part[] {
+    return [...this.#consumer.parts].filter((part) => part.isRestored && !part.feed && !part.error);
+  }
+
+  #wanted(): Watched[] {
+    const parts = this.#consumer.isWanted() ? [...this.#consumer.parts] : [];
+    return parts.flatMap((part) => (part.feed ? [{ part, feed: part.feed }] : []));
+  }
+
+  #position(): Cursor | undefined {
+    return earliest(this.#watched.map(({ feed }) => feed.head));
+  }
+
+  #lacksAwaited(): boolean {
+    const awaited = this.#consumer.awaited();
+    return isAfter(awaited, this.#position()) && !hasReached(this.#until, awaited);
+  }
+
+  /** A write that changes no part has no echo, and an idle stream is silent for 10 s. */
+  async #reopenIfIdle(signal: AbortSignal): Promise<void> {
+    if (!this.#lacksAwaited()) return;
+    const { heardAt } = this;
+    await sleep(2 * OVERDUE, signal);
+    const isIdle = this.#isReading && heardAt === this.heardAt;
+    if (isIdle && this.#lacksAwaited()) this.streamer.restart();
+  }
+
+  async #loadAll(signal: AbortSignal): Promise<void> {
+    const queue = this.#unloaded();
+    const failures: unknown[] = [];
+    const work = async () => {
+      for (let part = queue.shift(); part; part = queue.shift()) {
+        await this.#load(part, signal).catch((error: unknown) => failures.push(error));
+        if (failures.length >= LOADS) return;
+      }
+    };
+    this.#isLoading = true;
+    await Promise.all(Array.from({ length: LOADS }, work));
+    this.#isLoading = false;
+    this.#consumer.onProgress();
+    if (failures.length > 0) throw failures[0];
+  }
+
+  async #load(part: Part, signal: AbortSignal): Promise<void> {
+    if (part.error) return;
+    const feed = await failIfRefused(part, load(this.#session, part.scope, signal));
+    if (!feed || part.error) return;
+    part.feed = feed;
+    for (const other of this.#consumer.parts) {
+      if (other.feed?.head.history !== feed.head.history) other.feed = undefined;
+    }
+  }
+
+  async #stream(signal: AbortSignal): Promise<void> {
+    const watched = this.#wanted();
+    this.#watched = watched;
+    const from = this.#position();
+    if (!from) return this.#setPeer(undefined);
+    const cursors = watched.flatMap(({ feed }) => [feed.exactFrom, feed.head]);
+    this.#until = latest([this.#consumer.awaited(), ...cursors]);
+    const until = isAfter(this.#until, from) ? this.#until : undefined;
+    const scopes = watched.map(({ part }) => part.scope);
+    // Reopening the stream for another part does not count as a lost connection.
+    const overdue = setTimeout(() => this.#setPeer(undefined), 2 * OVERDUE);
+    try {
+      const reply = await openStream(this.#session, { scopes, from, until }, signal);
+      await readStream(this.#session, reply, signal, (entries) => {
+        clearTimeout(overdue);
+        this.#isReading = true;
+        this.heardAt = Date.now();
+        entries.forEach((entry) => distribute(entry, watched));
+        this.streamer.markHealthy();
+        this.#setPeer(reply.peer);
+        this.#consumer.onProgress();
+      });
+    } catch (error) {
+      signal.throwIfAborted();
+      this.#setPeer(undefined);
+      await this.#repair(error, watched, signal);
+      throw error;
+    } finally {
+      this.#isReading = false;
+      clearTimeout(overdue);
+    }
+  }
+
+  /** Takes the parts that have made the stream fail out of the next one. */
+  async #repair(error: unknown, watched: Watched[], signal: AbortSignal): Promise<void> {
+    const position = this.#position();
+    for (const { part, feed } of watched) {
+      if (is(error, "cursor_expired") && part.feed === feed && !isAfter(feed.head, position)) {
+        part.feed = undefined;
+      } else if (isRefusal(error)) {
+        await failIfRefused(part, readPage(this.#session, part.scope, { limit: "1" }, signal));
+      }
+    }
+    this.#consumer.onProgress();
+  }
+
+  #setPeer(peer: string | undefined): void {
+    if (peer === this.peer) return;
+    this.peer = peer;
+    this.#owner.onStatus();
+  }
+}
+
+async function failIfRefused<T>(part: Part, request: Promise<T>): Promise<T | undefined> {
+  try {
+    return await request;
+  } catch (error) {
+    if (!isRefusal(error)) throw error;
+    fail(part, error as QuorateError);
+    return undefined;
+  }
+}
+
+function distribute(entry: StreamEntry, watched: Watched[]): void {
+  const { cursor } = entry;
+  for (const [at, { part, feed }] of watched.entries()) {
+    if (part.feed !== feed || !isAfter(cursor, feed.head)) continue;
+    const changes = entry.changes.get(at) ?? [];
+    if (feed.bytes > PART_BYTES || changes.some(({ type }) => !APPLICABLE.includes(type))) {
+      part.feed = undefined;
+    } else {
+      feed.push({ cursor, changes: changes.filter(({ key }) => includes(part.scope, key)) });
+    }
+  }
+}

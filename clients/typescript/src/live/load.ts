@@ -1,0 +1,82 @@
+// Reads the current contents of one part from a peer.
+
+import { segment, toBase64, toBytes } from "../bytes.js";
+import { hasCode, is, QuorateError } from "../error.js";
+import { json, withQuery } from "../http.js";
+import { decodeItem, type Fields } from "../items.js";
+import { PAGE_ITEMS } from "../limits.js";
+import type { Session } from "../session.js";
+import { type Cursor, parseCursor } from "./cursor.js";
+import { PART_BYTES } from "./limits.js";
+import { Feed, type Scope, tooLarge } from "./part.js";
+import { Rows } from "./rows.js";
+
+interface Page {
+  cursor: Cursor;
+  items: Fields[];
+  next?: string | null;
+  snapshot?: string | null;
+}
+
+interface PageQuery {
+  limit: string;
+  start?: string;
+  snapshot?: string;
+}
+
+/** Whether an error concerns one part, and a retry with the same token would not help. */
+export function isRefusal(error: unknown): boolean {
+  const hasNoRight = hasCode(error, "missing_right");
+  return hasNoRight || hasCode(error, "wrong_kind") || (is(error, "invalid_input") && !!error.code);
+}
+
+export async function load(session: Session, scope: Scope, signal: AbortSignal): Promise<Feed> {
+  const limit = String(PAGE_ITEMS);
+  const rows = new Rows();
+  let page = await readPage(session, scope, { limit, start: encodeStart(scope.start) }, signal);
+  const { cursor } = page;
+  for (;;) {
+    for (const { key, value } of page.items.map(decodeItem)) {
+      const index = scope.kind === "list" ? rows.all.length : undefined;
+      rows.apply({ type: "put", key, value, index });
+    }
+    if (rows.bytes > PART_BYTES) throw tooLarge(scope);
+    if (!page.next) return new Feed({ rows, since: cursor, cursor }, page.cursor);
+    const query = { limit, start: page.next, snapshot: page.snapshot ?? undefined };
+    try {
+      page = await readPage(session, scope, query, signal);
+    } catch (error) {
+      // Replaying puts and removals repairs pages of different cursors. A list's items move.
+      if (!is(error, "cursor_expired") || scope.kind === "list") throw error;
+      page = await readPage(session, scope, { ...query, snapshot: undefined }, signal);
+    }
+    if (scope.kind === "list" && page.cursor.index !== cursor.index) {
+      throw new QuorateError("unavailable", `the list "${scope.name}" changed while it was loaded`);
+    }
+  }
+}
+
+/** Reads one page. A cell or a counter is a page of at most one item. */
+export async function readPage(
+  session: Session,
+  { kind, name, prefix }: Scope,
+  query: PageQuery,
+  signal: AbortSignal,
+): Promise<Page> {
+  const route = `/v1/collections/${kind}/${segment(name, "the collection's name")}`;
+  const path =
+    kind === "cell" || kind === "counter"
+      ? `${route}/get?missing=empty`
+      : withQuery(`${route}/list?missing=empty`, { ...query, prefix: prefix || undefined });
+  const body = json<Fields>(await session.send({ method: "GET", path, signal }), "result");
+  const cursor = parseCursor(body.cursor);
+  if (kind === "counter") return { cursor, items: [{ value: body.result }] };
+  if (kind === "cell") return { cursor, items: body.result ? [body.result as Fields] : [] };
+  return { ...(body.result as Page), cursor };
+}
+
+/** A listing takes its first key as base64url. */
+function encodeStart(start: string): string | undefined {
+  const base64 = toBase64(toBytes(start, "start"));
+  return base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "") || undefined;
+}

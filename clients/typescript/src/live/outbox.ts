@@ -1,0 +1,316 @@
+// The stored queue of writes, which all tabs share as one device, and this tab's copy of it.
+//
+//   state 0       the `State`
+//   writes ID     each `StoredWrite` after `state.pruned`
+//   refused ID    each refused `StoredWrite`, until it is dismissed
+//
+// Every operation is one transaction, which also reads what other tabs have changed.
+
+import { hasCode, QuorateError } from "../error.js";
+import { parse } from "../json.js";
+import { nonce } from "../nonce.js";
+import { type Cursor, isAfter, latest } from "./cursor.js";
+import type { Database, Tables } from "./database.js";
+import { QUEUE_BYTES, QUEUE_WRITES, RETAINED_BYTES, RETAINED_WRITES } from "./limits.js";
+import type { QueuedWrite, RefusedWrite } from "./types.js";
+import { freeze, sizeOf } from "./values.js";
+
+export type Stop = "other_history" | "outbox_diverged";
+
+/** The ids satisfy `offset`, `pruned` <= `decided` <= `last`. */
+export interface State {
+  /** Empty until the first write. */
+  device: string;
+  /** Null until a peer has named it. No write is sent before that. */
+  history: string | null;
+  /** The id of the last write of earlier devices. The group numbers each device's from 1. */
+  offset: number;
+  last: number;
+  /** The id of the last write with a receipt. `chain` and `decidedAt` are that write's. */
+  decided: number;
+  chain: string;
+  decidedAt?: Cursor;
+  /** The id of the last deleted write. `prunedAt` is that write's cursor. */
+  pruned: number;
+  prunedAt?: Cursor;
+  withdrawn: number[];
+  refused: number[];
+  /** The size of the pending and the refused writes. */
+  queuedBytes: number;
+  /** The size of the decided writes. */
+  retainedBytes: number;
+  stop?: Stop;
+}
+
+export interface Receipt {
+  /** `unknown` if the write was discarded, or was pruned before this tab read its receipt. */
+  state: "applied" | "refused" | "unknown";
+  cursor?: Cursor;
+  reason?: string | null;
+  results?: unknown[] | null;
+}
+
+interface StoredWrite {
+  id: number;
+  chain: string;
+  /** The JSON members `transaction` and `call` of the request, without braces. */
+  members: string;
+  bytes: number;
+  receipt?: Receipt;
+}
+
+export interface OutboxWrite extends StoredWrite {
+  content: QueuedWrite;
+}
+
+interface Listeners {
+  /** This tab's copy has changed. */
+  onChange(): void;
+  /** This tab has changed the stored queue. */
+  onCommit(): void;
+  /** Frees space in the database. */
+  onFull(error: QuorateError): Promise<void> | undefined;
+}
+
+type Edit = (state: State, tables: Tables) => void | Promise<void>;
+
+const FIRST_CHAIN = "0".repeat(32);
+
+export class Outbox {
+  state = initialState();
+  /** In order: the stored writes, after the pruned ones that the shown state still lacks. */
+  readonly writes = new Map<number, OutboxWrite>();
+  refused: readonly RefusedWrite[] = [];
+  /** No earlier state may be shown, because this tab cannot predict what that state lacks. */
+  floor?: Cursor;
+  readonly #database: Database;
+  readonly #listeners: Listeners;
+  #queue: Promise<unknown> = Promise.resolve();
+
+  constructor(database: Database, listeners: Listeners) {
+    this.#database = database;
+    this.#listeners = listeners;
+  }
+
+  get pending(): OutboxWrite[] {
+    return [...this.writes.values()].filter((write) => !write.receipt);
+  }
+
+  refresh(): Promise<void> {
+    return this.#inTurn(() => this.#transact());
+  }
+
+  /** Stores a write durably, and returns its id. Concurrent calls keep their order. */
+  push(members: string, bytes: number): Promise<number> {
+    return this.#inTurn(async () => {
+      const chain = await randomId();
+      const device = await randomId();
+      await this.#commit((state, tables) => {
+        checkRoom(state, bytes);
+        state.device ||= device;
+        state.last += 1;
+        state.queuedBytes += bytes;
+        tables.put("writes", state.last, { id: state.last, chain, members, bytes });
+      });
+      return this.state.last;
+    });
+  }
+
+  /** Stores the response to a batch that began at `sent`, except what another tab has stored. */
+  record(sent: State, history: string, receipts: Receipt[]): Promise<void> {
+    return this.#edit(async (state, tables) => {
+      if (state.device !== sent.device) return;
+      state.history ??= history;
+      await decide(state, tables, receipts.slice(state.decided - sent.decided));
+    });
+  }
+
+  /** Handles the 409 for a batch that began at `sent`, unless another tab may have caused it. */
+  async stop(sent: State, stop: Stop): Promise<void> {
+    const device = await randomId();
+    await this.#edit((state) => {
+      if (state.device !== sent.device || state.history !== sent.history) return;
+      if (state.decided !== sent.decided) return;
+      // Without a pending write, no outcome is in doubt.
+      if (state.last === state.decided) replaceDevice(state, device);
+      // The group also refuses a batch without writes that a write has overtaken.
+      else if (sent.last > sent.decided) state.stop = stop;
+    });
+  }
+
+  async restart(pending: "resend" | "discard"): Promise<void> {
+    const device = await randomId();
+    await this.#edit(async (state, tables) => {
+      // Another tab may have restarted the outbox, and a second restart would repeat writes.
+      if (!state.stop) return;
+      const count = pending === "discard" ? state.last - state.decided : 0;
+      await decide(state, tables, Array<Receipt>(count).fill({ state: "unknown" }));
+      replaceDevice(state, device);
+    });
+  }
+
+  withdraw(id: number): Promise<void> {
+    return this.#edit((state) => {
+      const isPending = id > state.decided && id <= state.last;
+      if (isPending && !state.withdrawn.includes(id)) state.withdrawn.push(id);
+    });
+  }
+
+  dismiss(id: number): Promise<void> {
+    return this.#edit(async (state, tables) => {
+      const [write] = await tables.read<StoredWrite>("refused", id, id);
+      tables.delete("refused", id, id);
+      state.queuedBytes -= write?.bytes ?? 0;
+      state.refused = state.refused.filter((other) => other !== id);
+    });
+  }
+
+  /** Forgets the pruned writes that the state at `shown` includes. */
+  trim(shown: Cursor | undefined): void {
+    for (const { id, receipt } of this.writes.values()) {
+      if (id > this.state.pruned || isAfter(receipt?.cursor, shown)) break;
+      this.writes.delete(id);
+      this.floor = latest([this.floor, receipt?.cursor]);
+    }
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(work);
+    this.#queue = result.catch(() => {});
+    return result;
+  }
+
+  #edit(edit: Edit): Promise<void> {
+    return this.#inTurn(() => this.#commit(edit));
+  }
+
+  async #commit(edit: Edit): Promise<void> {
+    try {
+      await this.#transact(edit);
+    } catch (error) {
+      if (!hasCode(error, "storage_full")) throw error;
+      await this.#listeners.onFull(error);
+      await this.#transact(edit);
+    }
+    this.#listeners.onCommit();
+  }
+
+  async #transact(edit?: Edit): Promise<void> {
+    const known = this.state;
+    const mode = edit ? "readwrite" : "readonly";
+    const found = await this.#database.transact("outbox", mode, async (tables) => {
+      const [state = initialState()] = await tables.read<State>("state");
+      if (edit) {
+        await edit(state, tables);
+        tables.put("state", 0, state);
+      }
+      const [decided, added, refused] = await Promise.all([
+        tables.read<StoredWrite>("writes", known.decided + 1, Math.min(state.decided, known.last)),
+        tables.read<StoredWrite>("writes", known.last + 1, state.last),
+        tables.read<StoredWrite>("refused", known.decided + 1, state.refused.at(-1) ?? 0),
+      ]);
+      return { state, writes: [...decided, ...added], refused };
+    });
+    if (JSON.stringify(found.state) === JSON.stringify(known)) return;
+    this.#merge(found.state, found.writes, found.refused);
+    this.#listeners.onChange();
+  }
+
+  #merge(state: State, writes: StoredWrite[], refused: StoredWrite[]): void {
+    for (const write of [...refused.filter(({ id }) => this.writes.has(id)), ...writes]) {
+      const content = this.writes.get(write.id)?.content ?? contentOf(write);
+      this.writes.set(write.id, { ...write, content });
+    }
+    if (state.pruned > this.state.decided) {
+      this.floor = latest([this.floor, state.prunedAt]);
+      for (const write of this.pending) {
+        if (write.id <= state.pruned) write.receipt = { state: "unknown", cursor: state.prunedAt };
+      }
+    }
+    const remaining = new Set(state.refused);
+    this.refused = [
+      ...this.refused.filter(({ id }) => remaining.has(id)),
+      ...refused.map((write) => ({ ...contentOf(write), reason: write.receipt?.reason ?? "" })),
+    ];
+    this.state = state;
+  }
+}
+
+function initialState(): State {
+  return {
+    device: "",
+    history: null,
+    offset: 0,
+    last: 0,
+    decided: 0,
+    chain: FIRST_CHAIN,
+    pruned: 0,
+    withdrawn: [],
+    refused: [],
+    queuedBytes: 0,
+    retainedBytes: 0,
+  };
+}
+
+function replaceDevice(state: State, device: string): void {
+  state.device = device;
+  state.history = null;
+  state.offset = state.decided;
+  state.chain = FIRST_CHAIN;
+  state.stop = undefined;
+}
+
+function checkRoom(state: State, bytes: number): void {
+  const count = state.last - state.decided + state.refused.length;
+  if (count < QUEUE_WRITES && state.queuedBytes + bytes <= QUEUE_BYTES) return;
+  const message =
+    `the outbox has ${count} pending or refused writes of ${state.queuedBytes} bytes, and holds ` +
+    `${QUEUE_WRITES} or ${QUEUE_BYTES >> 20} MiB; wait for a connection, or dismiss refused writes`;
+  throw new QuorateError("unavailable", message, "outbox_full");
+}
+
+/** Gives the first pending writes their receipts. */
+async function decide(state: State, tables: Tables, receipts: Receipt[]): Promise<void> {
+  if (receipts.length === 0) return;
+  // Pruning comes first, so that this tab reads the new receipts however large they are.
+  await prune(state, tables);
+  const { decided } = state;
+  const writes = await tables.read<StoredWrite>("writes", decided + 1, decided + receipts.length);
+  for (const [at, write] of writes.entries()) {
+    write.receipt = receipts[at];
+    tables.put("writes", write.id, write);
+    if (write.receipt?.state === "refused" && !state.withdrawn.includes(write.id)) {
+      tables.put("refused", write.id, write);
+      state.refused.push(write.id);
+    } else {
+      state.queuedBytes -= write.bytes;
+    }
+    state.retainedBytes += sizeOf(write);
+    state.decided = write.id;
+    state.chain = write.chain;
+    state.decidedAt = write.receipt?.cursor ?? state.decidedAt;
+  }
+  state.withdrawn = state.withdrawn.filter((id) => id > state.decided);
+}
+
+async function prune(state: State, tables: Tables): Promise<void> {
+  while (state.decided - state.pruned > RETAINED_WRITES || state.retainedBytes > RETAINED_BYTES) {
+    const first = state.pruned + 1;
+    state.pruned = Math.max(first, state.decided - RETAINED_WRITES);
+    for (const write of await tables.read<StoredWrite>("writes", first, state.pruned)) {
+      state.retainedBytes -= sizeOf(write);
+      state.prunedAt = write.receipt?.cursor ?? state.prunedAt;
+    }
+    tables.delete("writes", first, state.pruned);
+  }
+}
+
+function contentOf({ id, members }: StoredWrite): QueuedWrite {
+  return freeze(parse<QueuedWrite>(`{"id":${id},${members}}`));
+}
+
+async function randomId(): Promise<string> {
+  const id = await nonce();
+  if (id) return id;
+  throw new QuorateError("other", "this platform lacks `crypto.getRandomValues`: add a polyfill");
+}

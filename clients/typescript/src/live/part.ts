@@ -1,0 +1,106 @@
+// One followed collection or range: the copy that is shown, and the changes that are not yet.
+
+import { QuorateError } from "../error.js";
+import { type Cursor, hasReached, isAfter } from "./cursor.js";
+import { PART_BYTES } from "./limits.js";
+import { type Change, Rows } from "./rows.js";
+import { compare, sizeOf } from "./values.js";
+
+export type Kind = "map" | "set" | "list" | "cell" | "counter";
+
+/** The data that a part follows. An empty `prefix` or `start` selects all keys. */
+export interface Scope {
+  readonly kind: Kind;
+  readonly name: string;
+  readonly prefix: string;
+  readonly start: string;
+}
+
+/** The rows that the group had at every cursor from `since` to `cursor`. Never changed. */
+export interface Copy {
+  readonly rows: Rows;
+  readonly since: Cursor;
+  readonly cursor: Cursor;
+}
+
+/** The changes of one log entry to one part. */
+export interface Entry {
+  readonly cursor: Cursor;
+  readonly changes: Change[];
+}
+
+export interface Part {
+  readonly scope: Scope;
+  /** Whether the storage has been searched for a copy. */
+  isRestored: boolean;
+  shown?: Copy;
+  /** Absent while the part needs a load. */
+  feed?: Feed;
+  /** A part with an error has neither `shown` nor `feed`. */
+  error?: QuorateError;
+}
+
+/** A copy and the later entries, which give the part's state at any cursor up to `head`. */
+export class Feed {
+  head: Cursor;
+  entries: Entry[] = [];
+  /** The size of `entries`. */
+  bytes = 0;
+
+  /** If the pages of a load have different cursors, `exactFrom` is the last of them. */
+  constructor(
+    public base: Copy,
+    public exactFrom = base.cursor,
+  ) {
+    this.head = base.cursor;
+  }
+
+  /** Adds the next entry after `head`. */
+  push(entry: Entry): void {
+    this.head = entry.cursor;
+    if (entry.changes.length === 0) return;
+    this.entries.push(entry);
+    this.bytes += sizeOf(entry);
+  }
+
+  covers(cursor: Cursor): boolean {
+    return hasReached(cursor, this.exactFrom) && hasReached(this.head, cursor);
+  }
+
+  /** Returns the copy at a covered cursor. */
+  copyAt(cursor: Cursor): Copy {
+    const rows = new Rows(this.base.rows);
+    let { since } = this.base;
+    for (const entry of this.entries) {
+      if (isAfter(entry.cursor, cursor)) break;
+      entry.changes.forEach((change) => rows.apply(change));
+      since = entry.cursor;
+    }
+    return { rows, since, cursor };
+  }
+
+  /** Continues from a result of `copyAt`. */
+  rebase(copy: Copy): void {
+    this.base = copy;
+    this.exactFrom = copy.cursor;
+    this.entries = this.entries.filter((entry) => isAfter(entry.cursor, copy.cursor));
+    this.bytes = this.entries.reduce((sum, entry) => sum + sizeOf(entry), 0);
+  }
+}
+
+/** A range limits only text keys. */
+export function includes({ prefix, start }: Scope, key: unknown): boolean {
+  return typeof key !== "string" || (key.startsWith(prefix) && compare(key, start) >= 0);
+}
+
+export function fail(part: Part, error: QuorateError): void {
+  part.error = error;
+  part.shown = undefined;
+  part.feed = undefined;
+}
+
+export function tooLarge({ kind, name }: Scope): QuorateError {
+  const message = `the ${kind} ${JSON.stringify(name)} has more than ${PART_BYTES >> 20} MiB`;
+  const hint = "follow less of it with `prefix` or `start`, or read it with the client";
+  return new QuorateError("invalid_input", `${message}; ${hint}`, "too_large");
+}

@@ -1,0 +1,107 @@
+// The task that sends the outbox to the group, and stores the receipts.
+//
+// Any tab may send any write, because the group applies each number of a device once.
+
+import { foreign, hasCode } from "../error.js";
+import { json } from "../http.js";
+import { LEAST_RATE } from "../limits.js";
+import type { Session } from "../session.js";
+import { parseCursor } from "./cursor.js";
+import { ACKNOWLEDGE_DELAY, BATCH_BYTES, BATCH_WRITES, TAKEOVER } from "./limits.js";
+import type { Outbox, OutboxWrite, Receipt, State, Stop } from "./outbox.js";
+import { type Owner, Task } from "./task.js";
+
+interface BatchResult {
+  history: string;
+  receipts: Receipt[];
+}
+
+const STOPS: Stop[] = ["other_history", "outbox_diverged"];
+
+export class Sender {
+  readonly task: Task;
+  readonly #session: Session;
+  readonly #outbox: Outbox;
+  /** The id up to which this tab sends without waiting for another tab. */
+  #claimed = 0;
+  /** The first pending write, and when this tab found it to be the first. */
+  #front = { id: 0, since: 0 };
+  /** When a batch without writes is due. The first one finds a restored group before a write. */
+  #acknowledgeAt?: number = 0;
+
+  constructor(owner: Owner, session: Session, outbox: Outbox) {
+    this.#session = session;
+    this.#outbox = outbox;
+    this.task = new Task(owner, (signal) => this.#send(signal));
+  }
+
+  /** Sends the writes that are stored now, without waiting for the tab that made them. */
+  claim(): void {
+    this.#claimed = this.#outbox.state.last;
+    this.task.wake();
+  }
+
+  async #send(signal: AbortSignal): Promise<void> {
+    const { state, pending } = this.#outbox;
+    if (state.stop || (!state.history && pending.length === 0)) return;
+    const batch = firstBatch(pending);
+    const due = this.#dueTime(batch);
+    if (due === undefined) return;
+    if (due > performance.now()) return this.task.wakeAfter(due - performance.now());
+    const writes = state.history ? batch : [];
+    try {
+      const { history, receipts } = await sendBatch(this.#session, state, writes, signal);
+      if (batch.length > 0) await this.#outbox.record(state, history, receipts);
+    } catch (error) {
+      const stop = STOPS.find((code) => hasCode(error, code));
+      if (!stop) throw error;
+      await this.#outbox.stop(state, stop);
+    }
+    this.#acknowledgeAt = batch.length > 0 ? performance.now() + ACKNOWLEDGE_DELAY : undefined;
+    this.task.wake();
+  }
+
+  #dueTime(batch: OutboxWrite[]): number | undefined {
+    const [first] = batch;
+    if (!first) return this.#acknowledgeAt;
+    if (first.id <= this.#claimed) return 0;
+    if (first.id !== this.#front.id) this.#front = { id: first.id, since: performance.now() };
+    const bytes = batch.reduce((sum, write) => sum + write.bytes, 0);
+    const due = this.#front.since + TAKEOVER + (1000 * bytes) / LEAST_RATE;
+    if (due <= performance.now()) this.#claimed = this.#outbox.state.last;
+    return due;
+  }
+}
+
+function firstBatch(pending: OutboxWrite[]): OutboxWrite[] {
+  const batch: OutboxWrite[] = [];
+  let bytes = 0;
+  for (const write of pending.slice(0, BATCH_WRITES)) {
+    bytes += write.bytes;
+    if (bytes > BATCH_BYTES && batch.length > 0) break;
+    batch.push(write);
+  }
+  return batch;
+}
+
+/** Without writes, success shows that the group has decided none of the pending ones. */
+export async function sendBatch(
+  session: Session,
+  state: State,
+  writes: OutboxWrite[],
+  signal: AbortSignal,
+): Promise<BatchResult> {
+  const encode = ({ id, chain, members }: OutboxWrite) =>
+    `{"chain":"${chain}",${state.withdrawn.includes(id) ? '"transaction":null' : members}}`;
+  const body =
+    `{"device":"${state.device}","history":${JSON.stringify(state.history)},` +
+    `"acknowledged":${state.decided - state.offset},"chain":"${state.chain}",` +
+    `"writes":[${writes.map(encode).join()}]}`;
+  const reply = await session.send({ method: "POST", path: "/v1/outbox", body, signal });
+  const { history, receipts } = json<BatchResult>(reply, "receipts");
+  if (!history || receipts.length > writes.length || (writes.length > 0 && !receipts[0])) {
+    throw foreign("its receipts do not match the writes");
+  }
+  const decode = (receipt: Receipt) => ({ ...receipt, cursor: parseCursor(receipt.cursor) });
+  return { history, receipts: receipts.map(decode) };
+}

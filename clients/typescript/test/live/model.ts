@@ -1,0 +1,226 @@
+// One seeded run: tabs write, reload and change their parts, and every state they show is checked.
+
+import assert from "node:assert/strict";
+import type { Client } from "quorate";
+import type { KeyRange, Live, PartStore, View } from "quorate/live";
+import { applied, changesOf, keyOf, type Kind, type Post, postOf, type State } from "./group.js";
+import { type Library, World } from "./world.js";
+
+type Scope = KeyRange & { kind: Kind };
+type AnyView = View & { value?: unknown; items?: readonly { key?: unknown; value?: unknown }[] };
+
+const CELL: Scope = { kind: "cell" };
+const SCOPES: Scope[] = [
+  CELL,
+  { kind: "counter" },
+  { kind: "list" },
+  { kind: "set" },
+  { kind: "map" },
+  { kind: "map", prefix: "a/" },
+  { kind: "map", prefix: "a/", start: "a/3" },
+];
+
+interface Tab {
+  client: Client;
+  live: Live;
+  stores: Map<Scope, PartStore<AnyView>>;
+  /** The lowest index of the log that explains everything that the tab has shown. */
+  index: number;
+  /** The id of the last write that the tab has shown. */
+  known: number;
+  /** The highest value of the cell that the tab has shown, also before a reload. */
+  version: number;
+  unsettled: number;
+}
+
+function expected({ kind, prefix = "", start = "" }: Scope, state: State): unknown {
+  if (kind === "cell" || kind === "counter") return state[kind];
+  if (kind === "list") return state.list.map((value) => [undefined, value]);
+  const keys = Object.keys(state[kind]).filter((key) => key.startsWith(prefix) && key >= start);
+  return keys.sort().map((key) => [key, state[kind][key]]);
+}
+
+/** Returns a test of whether a state has the contents of all shown parts. */
+function matcher(tab: Tab): (state: State) => boolean {
+  const shown = [...tab.stores].flatMap(([scope, store]) => {
+    const { loading, items, value } = store.get();
+    const json = JSON.stringify(items?.map((item) => [item.key, item.value]) ?? value);
+    return loading ? [] : [{ scope, json }];
+  });
+  return (state) => shown.every((part) => JSON.stringify(expected(part.scope, state)) === part.json);
+}
+
+class Model extends World {
+  readonly #isStored = this.chance(0.85);
+  readonly #tabs: Tab[] = [];
+  /** The stored writes. The write with the id 1 is the first. */
+  readonly #posts: Post[] = [];
+  readonly #violations: string[] = [];
+  #tags = 0;
+
+  async play(): Promise<void> {
+    this.turnMs = this.pick([2, 5, 10]);
+    this.channelLoss = this.pick([0, 0.5]);
+    this.network.faults = this.pick([0, 0.05, 0.15]);
+    const count = this.#isStored ? 1 + this.below(3) : 1;
+    while (this.#tabs.length < count) this.#tabs.push(await this.#open(0));
+    for (let step = 0; step < 120; step += 1) {
+      await this.#act(this.pick(this.#tabs));
+      await this.sleep(this.below(this.pick([10, 100, 800])));
+      assert.deepEqual(this.#violations, []);
+    }
+    // Messages are still lost, delayed and repeated from here on.
+    this.network.setOffline(false);
+    this.setHidden(false);
+    this.#tabs.forEach((tab) => tab.client.setToken(this.network.token));
+    await this.#checkStuckWrite();
+    await this.#checkEnd();
+    assert.deepEqual(this.#violations, []);
+  }
+
+  async #act(tab: Tab): Promise<void> {
+    const { group, network } = this;
+    const choice = this.below(100);
+    if (choice < 30) void this.#write(tab);
+    else if (choice < 60) this.#writeElsewhere();
+    else if (choice < 72) this.#toggle(tab, this.pick(SCOPES));
+    else if (choice < 76) await this.#reload(tab);
+    else if (choice < 82) network.setOffline(this.chance(0.25));
+    else if (choice < 86) group.isFull = this.chance(0.25);
+    else if (choice < 90) this.setHidden(this.chance(0.25));
+    else if (choice < 92) network.compacted = group.index;
+    else if (choice < 93) network.token += "+";
+    else this.#tabs.forEach((each) => each.client.setToken(network.token));
+  }
+
+  async #open(version: number): Promise<Tab> {
+    const opened = await this.openTab(this.#isStored ? {} : { storage: undefined });
+    const tab: Tab = { ...opened, stores: new Map(), index: 0, known: 0, version, unsettled: 0 };
+    tab.live.status.subscribe(() => this.#check(tab));
+    SCOPES.filter(() => this.chance(0.7)).forEach((scope) => this.#toggle(tab, scope));
+    return tab;
+  }
+
+  async #reload(tab: Tab): Promise<void> {
+    if (!this.#isStored) return;
+    await tab.client.close();
+    this.#tabs[this.#tabs.indexOf(tab)] = await this.#open(tab.version);
+  }
+
+  #toggle(tab: Tab, scope: Scope): void {
+    tab.stores.get(scope)?.close();
+    if (tab.stores.delete(scope)) return;
+    const { kind, ...range } = scope;
+    const store = kind === "map" ? tab.live.map(kind, range) : tab.live[kind as "cell"](kind);
+    tab.stores.set(scope, store);
+    store.subscribe(() => this.#check(tab));
+  }
+
+  async #write(tab: Tab): Promise<void> {
+    const { client, live } = tab;
+    const tag = ++this.#tags;
+    const isRefused = this.chance(0.15);
+    const transaction = {
+      if: isRefused ? [client.cell("unseen").ifExists()] : [],
+      then: [
+        client.list("list").step.push(tag),
+        client.counter("counter").step.add(1),
+        client.map("map").step.insert(keyOf(tag), tag),
+      ],
+    };
+    tab.unsettled += 1;
+    try {
+      const write = this.chance(0.5)
+        ? await live.call("post", { tag, isRefused })
+        : await live.transaction(transaction);
+      assert(tab.known >= write.id, "a stored write is not shown");
+      assert.equal((await write.settled).state, isRefused ? "refused" : "applied");
+    } catch (error) {
+      if (live.status.get().stopped !== "closed") this.#violations.push(String(error));
+    }
+    tab.unsettled -= 1;
+  }
+
+  #writeElsewhere(): void {
+    const { group } = this;
+    const type = this.chance(0.03) ? "remove_range" : this.pick(["put", "put", "remove"]);
+    const key = type === "remove_range" ? undefined : keyOf(this.below(14));
+    const index = this.below(group.state.list.length);
+    group.append(
+      { kind: "cell", type: "put", value: group.index + 1 },
+      { kind: "map", type, key, value: -group.index },
+      this.chance(0.5) || index === 0
+        ? { kind: "set", type, key }
+        : { kind: "list", type: this.pick(["insert", "remove"]), index, value: -1 },
+    );
+    if (this.chance(0.3)) group.append();
+  }
+
+  /** The parts must be one state of the log, with exactly the later known writes on top. */
+  #check(tab: Tab): void {
+    const { pending, stopped, error } = tab.live.status.get();
+    for (const write of pending) this.#posts[write.id - 1] = postOf(write)!;
+    tab.known = Math.max(tab.known, pending.at(-1)?.id ?? 0);
+    if (stopped === "closed") return;
+    if (stopped || error?.message.includes("a task failed")) this.#violations.push(String(error));
+    const cell = tab.stores.get(CELL)?.get();
+    if (cell && !cell.loading) {
+      if (Number(cell.value ?? 0) < tab.version) this.#violations.push("the cell went back");
+      tab.version = Number(cell.value ?? 0);
+    }
+    const matches = matcher(tab);
+    for (; tab.index <= this.group.index; tab.index += 1) {
+      let { state } = this.group.log[tab.index]!;
+      let id = this.group.decisions.filter(({ index }) => index <= tab.index).length;
+      for (;;) {
+        if (id >= tab.known && matches(state)) return;
+        const post = this.#posts[id];
+        if (!post) break;
+        id += 1;
+        const isShown = !post.isRefused || pending.some((write) => write.id === id);
+        if (isShown) state = applied(state, changesOf(post, state));
+      }
+    }
+    this.#violations.push(`at ${this.now} ms, a tab shows a state that the group did not have`);
+  }
+
+  async #checkStuckWrite(): Promise<void> {
+    const tab = this.pick(this.#tabs);
+    await this.until("the earlier writes are decided", () => {
+      this.group.isFull = false;
+      return this.#tabs.every((each) => each.unsettled + each.live.status.get().pending.length < 1);
+    });
+    this.group.isFull = true;
+    void this.#write(tab);
+    await this.until("the write is stored", () => tab.live.status.get().pending.length);
+    if (!tab.stores.has(CELL)) this.#toggle(tab, CELL);
+    this.#writeElsewhere();
+    await this.until("changes pass a stuck write", () => tab.version === this.group.state.cell);
+    // The other tabs must take over the write.
+    if (this.#tabs.length > 1) this.#tabs.splice(this.#tabs.indexOf(tab), 1)[0]!.live.close();
+    this.group.isFull = false;
+  }
+
+  async #checkEnd(): Promise<void> {
+    const tags = (posts: { tag: number }[]) => posts.map((post) => post.tag);
+    const refused = tags(this.#posts.filter((post) => post.isRefused));
+    await this.until("all are decided", () => this.group.decisions.length >= this.#posts.length);
+    for (const tab of this.#tabs) {
+      const { status } = tab.live;
+      await this.until("the tab is current", () => {
+        const views = [...tab.stores.values()].map((store) => store.get());
+        if (views.some((view) => view.loading || view.pending)) return false;
+        if (tab.unsettled > 0 || status.get().pending.length > 0) return false;
+        return status.get().refused.length >= refused.length && matcher(tab)(this.group.state);
+      });
+      assert.deepEqual(tags(status.get().refused.map((write) => postOf(write)!)), refused);
+    }
+    assert.deepEqual(tags(this.group.decisions), tags(this.#posts));
+  }
+}
+
+export function play(seed: number, library?: Library): Promise<void> {
+  const model = new Model(seed);
+  if (library) model.library = library;
+  return model.run(() => model.play());
+}
