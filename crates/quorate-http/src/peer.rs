@@ -11,4 +11,5 @@ pub(crate) mod local_peer;
 pub(crate) mod page_snapshots;
 pub(crate) mod slots;
 pub(crate) mod status_text;
+pub(crate) mod write_limit;
 pub(crate) mod writer;

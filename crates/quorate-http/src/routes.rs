@@ -15,6 +15,7 @@ pub(crate) mod dashboard;
 pub(crate) mod kv;
 pub(crate) mod openapi;
 mod procedures;
+pub(crate) mod public;
 pub(crate) mod route;
 pub(crate) mod router;
 pub(crate) mod table;

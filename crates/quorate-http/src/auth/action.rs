@@ -31,6 +31,8 @@ pub(crate) struct Action {
     pub(crate) name: &'static str,
     pub(crate) needs: Needs,
     pub(crate) is_diagnostic: bool,
+    /// Whether the action only reads, whatever its method is.
+    pub(crate) is_read: bool,
 }
 
 impl Action {
@@ -39,6 +41,15 @@ impl Action {
             name,
             needs,
             is_diagnostic: false,
+            is_read: false,
+        }
+    }
+
+    /// Returns a read that is a POST, because it needs a body.
+    pub(crate) const fn read(name: &'static str, needs: Needs) -> Self {
+        Self {
+            is_read: true,
+            ..Self::new(name, needs)
         }
     }
 
@@ -46,9 +57,8 @@ impl Action {
     /// peer that has not caught up, and so cannot know yet whether tokens are required.
     pub(crate) const fn diagnostic(name: &'static str, needs: Needs) -> Self {
         Self {
-            name,
-            needs,
             is_diagnostic: true,
+            ..Self::new(name, needs)
         }
     }
 }

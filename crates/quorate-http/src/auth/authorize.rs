@@ -41,7 +41,7 @@ pub(crate) async fn run<F: Future<Output: IntoResponse>>(
     handler: impl FnOnce(Request) -> F,
 ) -> Response {
     let caller = Caller::of(&request);
-    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let is_read = action.is_read || matches!(*request.method(), Method::GET | Method::HEAD);
     let is_lasting = matches!(caller.identity(), Identity::Administrator) || action.is_diagnostic;
     let timeout = match caller.is_unconfirmed() {
         true => Params::unchecked(request.uri()).timeout().ok(),
@@ -51,6 +51,9 @@ pub(crate) async fn run<F: Future<Output: IntoResponse>>(
     let mut admitted = admit(action, &request, &caller);
     if admitted.is_ok() && !is_lasting && !is_read && !is_stored(&caller) {
         admitted = caller.confirm(timeout).await;
+    }
+    if !is_read && let Some((limit, token)) = caller.write_limit() {
+        admitted = admitted.and_then(|()| limit.admit_request(token));
     }
     if let Err(refused) = admitted {
         // A client that is still sending would otherwise miss the response.

@@ -20,7 +20,7 @@ use crate::{
         error::ApiError,
         limits::{CATCH_UP_POLL, TOKEN_POLL},
     },
-    peer::local_peer::LocalPeer,
+    peer::{local_peer::LocalPeer, write_limit::WriteLimit},
 };
 
 /// The sender of one request. Clones are cheap.
@@ -78,6 +78,12 @@ impl Caller {
             Identity::Stored { token, .. } => Some(&token.name),
             _ => None,
         }
+    }
+
+    /// Returns the limit on this caller's writes, if any, and the name under which they count.
+    pub(crate) fn write_limit(&self) -> Option<(&WriteLimit, &str)> {
+        let limit = self.0.peer.write_limit.as_ref()?;
+        (!self.has(Right::Admin)).then_some((limit, self.token_name()?))
     }
 
     pub(crate) fn has(&self, right: Right<'_>) -> bool {

@@ -6,6 +6,9 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 
+/// Stands for every origin. Only a server with a token accepts it.
+pub(crate) const ANY: &str = "*";
+
 /// Returns an origin as browsers send it: in lower case, without a default port or a final slash.
 ///
 /// # Errors
@@ -41,7 +44,8 @@ pub(crate) fn allowed<'a>(allowed: &[String], headers: &'a HeaderMap) -> Option<
     }
     let mut origins = headers.get_all(header::ORIGIN).iter();
     let origin = origins.next().filter(|_| origins.next().is_none())?;
-    allowed.iter().any(|it| it == origin).then_some(origin)
+    let covers = |listed: &String| listed == origin || listed == ANY;
+    allowed.iter().any(covers).then_some(origin)
 }
 
 /// Answers a preflight request, which never has a token.

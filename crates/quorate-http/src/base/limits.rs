@@ -118,6 +118,15 @@ pub(crate) const UNSENT_EVENT_BYTES: usize = 64 << 20;
 /// Bytes of an entry's events from which its watchers send the cached bytes instead of a copy.
 pub(crate) const SHARED_CHUNK_BYTES: usize = 4 << 10;
 
+/// The parts of one watch.
+pub(crate) const WATCH_PARTS: usize = 64;
+
+/// The memory of one part of a watch, apart from the copies of its name and its prefix.
+pub(crate) const PART_BYTES: usize = 1 << 10;
+
+/// A watch counts as one more watch for each time that its parts take this much memory.
+pub(crate) const PART_BYTES_PER_SLOT: usize = 16 << 10;
+
 /// The interval at which idle watches are checked for a revoked token and a lost quorum.
 pub(crate) const WATCH_CHECK: Duration = Duration::from_secs(1);
 
@@ -196,6 +205,14 @@ pub(crate) const FAILURE_SLOTS: usize = 1_024;
 /// The least time between two read barriers for unknown tokens, which bounds the load that they
 /// put on the leader.
 pub(crate) const BARRIER_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Bytes of a request to a public route: enough for an identity provider's token, and too few to
+/// need a share of the memory budget.
+pub(crate) const PUBLIC_BODY: usize = 16 << 10;
+
+/// New devices of a token whose writes are limited. The group keeps a device until it is retired,
+/// and a user needs one for each browser.
+pub(crate) const NEW_DEVICES_PER_DAY: usize = 8;
 
 /// Writes in one batch of an outbox: half of the receipts that the group keeps for a device.
 pub(crate) const OUTBOX_WRITES: usize = 512;

@@ -135,6 +135,8 @@ parameters! {
     Poll: Query "wait", String;
     /// The cursor after which the changes start. By default, only new changes are sent.
     After: Query "from", String;
+    /// A cursor. The stream sends a `position` as soon as it has reached this one, and continues.
+    Until: Query "until", String;
     /// A name for the checkpoint: one line of at most 1,024 bytes.
     Identifier: Query "identifier", String;
     /// Also requires that the group would keep its quorum without any one voter.

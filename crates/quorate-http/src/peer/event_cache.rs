@@ -25,6 +25,8 @@ pub(crate) struct Id {
     pub(crate) entry: Position,
     /// The keys in a slice of the differences to the snapshot at `entry`, which has their values.
     pub(crate) slice: Option<Vec<Bytes>>,
+    /// Whether the last event has the entry's id.
+    pub(crate) has_id: bool,
     /// The watched prefix of the machine's keys.
     pub(crate) prefix: Bytes,
     /// Whether the watcher may learn of keys outside its prefix.
@@ -120,6 +122,7 @@ mod tests {
             entry: Position::new(GenesisId([1; 16]), Cursor::new(Term(1), Index(index))),
             slice: None,
             prefix: Bytes::new(),
+            has_id: true,
             sees_all: true,
             encoding: "",
         };

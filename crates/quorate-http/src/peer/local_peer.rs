@@ -19,7 +19,7 @@ use crate::{
         error::{ApiError, json},
         response::mark,
     },
-    peer::{any_group::AnyGroup, status_text},
+    peer::{any_group::AnyGroup, status_text, write_limit::WriteLimit},
 };
 
 /// The first machine version whose writes record revisions.
@@ -52,6 +52,8 @@ pub struct LocalPeer {
     pub(crate) exposed: Exposed,
     /// The program's procedures, if the server offers them.
     pub(crate) procedures: Option<Procedures>,
+    /// The limit on each stored token's writes, if the program has set one.
+    pub(crate) write_limit: Option<WriteLimit>,
     /// Held while a digest is computed, because each computation pins a snapshot.
     pub(crate) digest_turn: Semaphore,
 }
@@ -78,6 +80,7 @@ impl LocalPeer {
             capacity: Capacity::default(),
             exposed: Exposed::new(),
             procedures: None,
+            write_limit: None,
             digest_turn: Semaphore::new(1),
         }
     }

@@ -18,7 +18,7 @@ mod plan;
 pub(crate) mod route;
 mod table;
 pub(crate) mod transaction;
-mod watch;
+pub(crate) mod watch;
 
 use std::sync::Arc;
 

@@ -55,6 +55,7 @@ pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
         watch::watch => Action::new("watch", Prefix(Usage::Read)),
         collections::list => Action::new("list_collections", PerElement),
         collections::transaction::transact => Action::new("transact_collections", PerElement),
+        collections::watch::watch_parts => Action::read("watch_collections", PerElement),
         collections::outbox::send => Action::new("send_outbox", PerElement),
         collections::devices::list => Action::new("list_devices", Admin),
         collections::devices::retire => Action::new("retire_devices", Admin),

@@ -31,8 +31,9 @@
 
 pub(crate) mod encoder;
 mod event;
+mod output;
 
-use std::{collections::VecDeque, convert::Infallible, mem, sync::Arc};
+use std::{convert::Infallible, future::poll_fn, mem, sync::Arc, task::Poll};
 
 use axum::{
     body::Body,
@@ -45,7 +46,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate::{
     ChangesError, CollectionKind, Cursor, GroupBatch, Position, Since, Watch,
     limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
-    unstable::changed_keys,
+    unstable::{changed_keys, changes_under, watch_prefixes},
 };
 use quorate_api::{
     limits::{TIMEOUT, WATCH_ALIVE},
@@ -64,7 +65,10 @@ use crate::{
         blob::KV,
         connection::Origin,
         error::ApiError,
-        limits::{CHUNK_BYTES, SHARED_CHUNK_BYTES, SHARED_EVENT_BYTES, WATCH_CHECK, WATCH_STALL},
+        limits::{
+            CHUNK_BYTES, PART_BYTES, PART_BYTES_PER_SLOT, SHARED_EVENT_BYTES, WATCH_CHECK,
+            WATCH_STALL,
+        },
         parameter,
         params::{self, Params},
         response::{EVENT_STREAM, KEEP_ALIVE, mark},
@@ -81,6 +85,7 @@ use crate::{
 use encoder::{Encoder, Events};
 use event::Keys;
 pub(crate) use event::Window;
+use output::Output;
 
 /// Streams changes as server-sent events.
 ///
@@ -111,7 +116,17 @@ pub(crate) async fn watch(
         window: Window::of(&Caller::of(&request), KV, keys),
         encoder: Keys(app.kv.clone()),
     };
-    serve(app, &params, request, subject).await
+    serve(app, &params, request, vec![subject], Framing::Single).await
+}
+
+/// The way in which a stream marks its subjects and the ends of entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Framing {
+    /// There is one subject, and the last change of an entry has the id.
+    Single,
+    /// A `part` event precedes each subject's changes, and a `position` event ends an entry. The
+    /// changes themselves are thus the same bytes in all streams.
+    Parts,
 }
 
 /// The changes that a watch is about, and their encoding.
@@ -125,12 +140,13 @@ pub(crate) struct Subject<E> {
 /// The next changes, or what the subscription reports in their place.
 type Item = Result<GroupBatch, ChangesError>;
 
-/// Streams the changes of `subject` from the request's start.
+/// Streams the changes of `subjects` from the request's start.
 pub(crate) async fn serve<E: Encoder>(
     app: Arc<App>,
     params: &Params,
     request: Request,
-    subject: Subject<E>,
+    subjects: Vec<Subject<E>>,
+    framing: Framing,
 ) -> Result<Response, ApiError> {
     let here = app.joined()?;
     app.check_participating()?;
@@ -139,19 +155,25 @@ pub(crate) async fn serve<E: Encoder>(
         None => params.from(&app)?,
     };
     let start = from.unwrap_or(here);
+    let until = params
+        .text("until")
+        .map(|text| of_this_history(&app, &text))
+        .transpose()?;
+    let needed = until.map_or(start.cursor, |until| until.cursor.max(start.cursor));
     // A difference can only be computed from a state that has reached the start.
     let applied = app.group.when();
-    let applied = timeout(params.timeout()?, applied.applied(start.cursor));
+    let applied = timeout(params.timeout()?, applied.applied(needed));
     match applied.await {
         Ok(Ok(_)) => {}
         Ok(Err(_)) => return Err(ApiError::stopping()),
-        Err(_) => return Err(ApiError::not_here_yet(start.cursor, here.cursor)),
+        Err(_) => return Err(ApiError::not_here_yet(needed, here.cursor)),
     }
     let caller = Caller::of(&request);
-    let permit = app.watchers.take(caller.guard().owner())?;
-    let changes = app
-        .group
-        .watch_encoded(subject.prefix.clone(), Since::Position(start));
+    let slots =
+        (0..slots_for(&subjects, framing)).map(|_| app.watchers.take(caller.guard().owner()));
+    let slots = slots.collect::<Result<_, _>>()?;
+    let prefixes = Vec::from_iter(subjects.iter().map(|subject| subject.prefix.clone()));
+    let changes = watch_prefixes(&app.group, prefixes, Since::Position(start));
     // The driver answers in order, so after this call it has also answered the subscription.
     app.group.events().await.map_err(|_| ApiError::stopping())?;
     let checked = caller.clone();
@@ -162,7 +184,10 @@ pub(crate) async fn serve<E: Encoder>(
     let cache_bytes = SHARED_EVENT_BYTES.min(app.capacity.unsent_bytes / 2);
     let mut watcher = Watcher {
         phase: Phase::Entries,
-        subject,
+        subjects,
+        framing,
+        next_part: 0,
+        owes_position: needed > start.cursor,
         changes: changes.in_slices(),
         lookahead: Lookahead::Empty,
         cache: app.events.join(cache_bytes),
@@ -180,10 +205,22 @@ pub(crate) async fn serve<E: Encoder>(
         stalled_since: None,
         stopping: app.stopping.clone(),
         app: Arc::clone(&app),
-        _permit: permit,
+        _slots: slots,
     };
     watcher.start()?;
     Ok(respond(watcher, start))
+}
+
+/// Returns the number of watches as which a stream counts, so that their limit bounds its memory.
+fn slots_for<E>(subjects: &[Subject<E>], framing: Framing) -> usize {
+    // The prefix is also in the window, and twice in the encoder.
+    let bytes = subjects
+        .iter()
+        .map(|subject| PART_BYTES + 4 * subject.prefix.len());
+    match framing {
+        Framing::Single => 1,
+        Framing::Parts => 1 + bytes.sum::<usize>() / PART_BYTES_PER_SLOT,
+    }
 }
 
 fn respond(watcher: Watcher<impl Encoder>, start: Position) -> Response {
@@ -226,7 +263,10 @@ fn prevents_start(error: &ChangesError) -> bool {
 /// The sending side of one watch.
 struct Watcher<E> {
     phase: Phase,
-    subject: Subject<E>,
+    subjects: Vec<Subject<E>>,
+    framing: Framing,
+    /// The first subject whose changes in the current batch are not in the output yet.
+    next_part: usize,
     changes: Watch<GroupBatch>,
     lookahead: Lookahead,
     /// Encoded events, which watches of the same subject share.
@@ -238,6 +278,8 @@ struct Watcher<E> {
     position: Position,
     /// The last id that was sent, from which the client would resume.
     last_id: Position,
+    /// Whether the client has asked for a position as soon as the stream is up to date.
+    owes_position: bool,
 
     timer: Arc<Timer>,
     last_sent: Instant,
@@ -246,7 +288,7 @@ struct Watcher<E> {
 
     stopping: watch::Receiver<bool>,
     app: Arc<App>,
-    _permit: Slot,
+    _slots: Vec<Slot>,
 }
 
 /// The state of a watch.
@@ -285,6 +327,8 @@ struct Client {
 enum Wake {
     Item(Item),
     Idle,
+    /// The subscription is live and empty, and the client waits for a position.
+    UpToDate,
     /// The client has closed its half of the connection, but may still be reading.
     EndOfInput,
     ClientGone,
@@ -296,7 +340,12 @@ impl<E: Encoder> Watcher<E> {
     fn start(&mut self) -> Result<(), ApiError> {
         if let Some(ready) = self.changes.next().now_or_never() {
             let first = ready.ok_or_else(ApiError::stopping)?;
-            let has_range = |batch| self.encode(batch).is_ok_and(|events| events.has_key_range);
+            let has_range = |batch| {
+                self.framing == Framing::Single
+                    && self
+                        .encode(0, batch)
+                        .is_ok_and(|events| events.has_key_range)
+            };
             match &first {
                 Err(error) if prevents_start(error) => return Err(interrupted(error)),
                 Ok(batch) if !self.client.accepts_ranges && has_range(batch) => {
@@ -333,14 +382,20 @@ impl<E: Encoder> Watcher<E> {
             }
             match wake {
                 Wake::Item(Ok(changes)) => {
-                    self.subject.encoder.prepare(&self.app).await;
-                    if let Err(cause) = self.send_changes(changes) {
+                    if let Err(cause) = self.send_changes(changes).await {
                         self.end(&cause);
                     }
                 }
                 Wake::Item(Err(ChangesError::Lagged(anchor))) => self.send_reset(anchor).await?,
                 Wake::Item(Err(error)) => self.end(&interrupted(&error)),
                 Wake::Idle => self.on_idle(),
+                Wake::UpToDate => {
+                    if let Phase::Difference(anchor) = self.phase {
+                        self.end_difference(anchor);
+                    }
+                    self.send_progress();
+                    self.owes_position = matches!(self.lookahead, Lookahead::Taken(_));
+                }
                 Wake::EndOfInput => {
                     self.client.was_probed = true;
                     self.output.push(KEEP_ALIVE);
@@ -366,11 +421,14 @@ impl<E: Encoder> Watcher<E> {
             // A difference or a stall can end without an item, so every check wakes the watch.
             self.last_sent
         };
+        let subscription = poll_fn(|cx| match self.changes.poll_next_unpin(cx) {
+            Poll::Pending if self.owes_position && self.changes.is_live() => {
+                Poll::Ready(Wake::UpToDate)
+            }
+            polled => polled.map(|item| item.map_or(Wake::Stopping, Wake::Item)),
+        });
         tokio::select! {
-            change = self.changes.next() => match change {
-                Some(change) => Wake::Item(change),
-                None => Wake::Stopping,
-            },
+            wake = subscription => wake,
             _ = self.stopping.wait_for(|stopping| *stopping) => Wake::Stopping,
             () = self.client.socket.end_of_input(), if !self.client.was_probed => Wake::EndOfInput,
             () = self.client.socket.reset() => Wake::ClientGone,
@@ -388,20 +446,23 @@ impl<E: Encoder> Watcher<E> {
     }
 
     /// Sends `batch` and the batches that are ready after it, up to about one chunk.
-    fn send_changes(&mut self, mut batch: GroupBatch) -> Result<(), ApiError> {
+    async fn send_changes(&mut self, mut batch: GroupBatch) -> Result<(), ApiError> {
         // A lagging peer applies entries too, so only a replay or a difference postpones the end.
         if !self.changes.is_live() {
             self.stalled_since = None;
         }
         let mut bytes = 0;
         self.lookahead = loop {
-            bytes += self.send_batch(&batch)?;
+            bytes += self.send_batch(&batch).await?;
+            if self.next_part > 0 {
+                break Lookahead::Taken(Ok(batch));
+            }
             // The next entry stays in its queue, where a limit applies if the client stalls.
             if bytes >= CHUNK_BYTES {
                 break Lookahead::Likely;
             }
             match self.changes.next().now_or_never().flatten() {
-                Some(Ok(next)) if !self.subject.encoder.is_stale() => batch = next,
+                Some(Ok(next)) => batch = next,
                 Some(item) => break Lookahead::Taken(item),
                 None => break Lookahead::Empty,
             }
@@ -410,23 +471,32 @@ impl<E: Encoder> Watcher<E> {
     }
 
     /// Sends one entry, or one slice of a difference. Returns the size of its events in bytes.
-    fn send_batch(&mut self, batch: &GroupBatch) -> Result<usize, ApiError> {
+    ///
+    /// Overlapping parts can multiply an entry's size, so this stops at `next_part` after a chunk.
+    async fn send_batch(&mut self, batch: &GroupBatch) -> Result<usize, ApiError> {
         // A difference without wanted changes has no last slice, so the next entry ends it.
         if let Phase::Difference(anchor) = self.phase
             && anchor != batch.cursor
         {
             self.end_difference(anchor);
         }
-        let encoded = self.encode(batch).map_err(|error| interrupted(&error))?;
-        if encoded.has_key_range && !self.client.accepts_ranges {
-            return Err(range_not_accepted());
+        let mut bytes = 0;
+        for part in mem::take(&mut self.next_part)..self.subjects.len() {
+            if bytes >= CHUNK_BYTES {
+                self.next_part = part;
+                return Ok(bytes);
+            }
+            if self.framing == Framing::Single {
+                bytes += self.send_part(part, batch).await?;
+            } else if let Some(own) = changes_under(batch, &self.subjects[part].prefix) {
+                bytes += self.send_part(part, &own).await?;
+            }
         }
-        if encoded.has_drop {
-            self.subject.encoder.note_drop();
-        }
-        let bytes = encoded.events.len();
-        self.output.push(encoded.events);
         match self.phase {
+            Phase::Entries if self.framing == Framing::Parts => {
+                self.position.cursor = batch.cursor;
+                self.send_position();
+            }
             Phase::Entries if bytes > 0 => {
                 self.position.cursor = batch.cursor;
                 self.last_id = self.position;
@@ -437,12 +507,37 @@ impl<E: Encoder> Watcher<E> {
         Ok(bytes)
     }
 
+    /// Sends the changes of one subject. Returns the size of their events in bytes.
+    async fn send_part(&mut self, part: usize, batch: &GroupBatch) -> Result<usize, ApiError> {
+        if self.subjects[part].encoder.is_stale() {
+            self.subjects[part].encoder.prepare(&self.app).await;
+        }
+        let encoded = self
+            .encode(part, batch)
+            .map_err(|error| interrupted(&error))?;
+        if encoded.has_key_range && !self.client.accepts_ranges {
+            return Err(range_not_accepted());
+        }
+        if encoded.has_drop {
+            self.subjects[part].encoder.note_drop();
+        }
+        let bytes = encoded.events.len();
+        if self.framing == Framing::Parts && bytes > 0 {
+            self.output
+                .push(format!("event: part\ndata: {{\"part\":{part}}}\n\n").into());
+        }
+        self.output.push(encoded.events);
+        Ok(bytes)
+    }
+
     /// Returns the events of an entry, or of a slice of a difference, which has no id.
-    fn encode(&self, batch: &GroupBatch) -> Result<Encoded, ChangesError> {
-        let subject = &self.subject;
+    fn encode(&self, part: usize, batch: &GroupBatch) -> Result<Encoded, ChangesError> {
+        let subject = &self.subjects[part];
         let entry = Position::new(self.position.genesis, batch.cursor);
         let is_difference = self.phase == Phase::Difference(batch.cursor);
+        let has_id = !is_difference && self.framing == Framing::Single;
         let id = Id {
+            has_id,
             entry,
             slice: is_difference.then(|| changed_keys(batch)),
             prefix: subject.prefix.clone(),
@@ -452,7 +547,7 @@ impl<E: Encoder> Watcher<E> {
         self.cache.get_or_encode(id, || {
             let mut events = Events::default();
             let encoded = subject.encoder.encode(batch, &subject.window, &mut events);
-            encoded.map(|()| events.finish((!is_difference).then_some(entry)))
+            encoded.map(|()| events.finish(has_id.then_some(entry)))
         })
     }
 
@@ -589,34 +684,5 @@ fn interrupted(error: &ChangesError) -> ApiError {
             other.to_string(),
             "read the state again, then watch from the Quorate-Cursor of that response",
         ),
-    }
-}
-
-/// Bytes that wait to be sent. Small parts are joined into one chunk, and large ones stay shared.
-#[derive(Default)]
-struct Output {
-    /// Chunks that count for the backlog.
-    ready: VecDeque<Bytes>,
-    /// The chunks after those.
-    sealed: Vec<Bytes>,
-    /// The small parts after the last sealed chunk.
-    joined: Vec<u8>,
-}
-
-impl Output {
-    fn push(&mut self, part: Bytes) {
-        if part.len() < SHARED_CHUNK_BYTES {
-            self.joined.extend_from_slice(&part);
-            return;
-        }
-        self.seal();
-        self.sealed.push(part);
-    }
-
-    fn seal(&mut self) {
-        if !self.joined.is_empty() {
-            let joined = mem::take(&mut self.joined).into_boxed_slice();
-            self.sealed.push(joined.into());
-        }
     }
 }

@@ -5,7 +5,7 @@
 use std::{
     any::Any,
     fmt, io,
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     sync::Arc,
 };
@@ -13,6 +13,7 @@ use std::{
 use quorate::{Group, Named, Network, NetworkBuilder, backup::Backup};
 use quorate_api::connection_string::ConnectionString;
 use quorate_env::unstable as env;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
 use crate::{
@@ -23,10 +24,14 @@ use crate::{
         capacity::{Capacity, Wanted},
         limits::SHUTDOWN_TIME,
     },
-    peer::local_peer::{Exposed, LocalPeer},
+    peer::{
+        local_peer::{Exposed, LocalPeer},
+        write_limit::WriteLimit,
+    },
     routes::{
         cluster::addresses,
         collections::expose::{self, Expose},
+        public::{PublicRoute, PublicRoutes},
     },
     serve::{
         by_key, notice,
@@ -49,6 +54,7 @@ pub struct Builder {
     proxies: Vec<String>,
     audit_log: Option<PathBuf>,
     limits: Wanted,
+    token_writes: Option<u32>,
 }
 
 /// A bound port that serves no group yet. Connections wait until [`Self::serve`] is called.
@@ -62,6 +68,8 @@ pub struct Listener {
     exposed: Exposed,
     backup: Option<Arc<Backup>>,
     capacity: Capacity,
+    token_writes: Option<u32>,
+    public: PublicRoutes,
 }
 
 /// A running server. Dropping it stops the server in the background.
@@ -238,6 +246,9 @@ impl Builder {
 
     /// Lets the web pages of `origin`, such as `https://shop.example`, call the API. By default no
     /// foreign origin may. Without a [token](Self::token), those pages are administrators.
+    ///
+    /// `"*"` allows every origin, and needs a [token](Self::token). A page then still needs a token
+    /// for the API, which a browser never adds by itself.
     pub fn allow_origin(mut self, origin: impl Into<String>) -> Self {
         self.origins.push(origin.into());
         self
@@ -270,6 +281,18 @@ impl Builder {
         self
     }
 
+    /// Limits each stored token without admin to `per_minute` writes a minute, which may come at
+    /// once, and to 8 new outbox devices a day. A further request gets a 429, and changes nothing.
+    /// By default there is no limit.
+    ///
+    /// Every request that is not a read counts, including a refused call and the renewal of a
+    /// lease, and so does each write of an outbox. Each server counts by itself, in memory, and by
+    /// the token's name.
+    pub fn max_token_writes(mut self, per_minute: u32) -> Self {
+        self.token_writes = Some(per_minute);
+        self
+    }
+
     /// Opens the files and binds the address. Cancel-safe.
     ///
     /// # Errors
@@ -287,7 +310,14 @@ impl Builder {
         let capacity = self.limits.capacity(None);
         let capacity = capacity.map_err(|reason| Error::Limit { reason })?;
         let origins = self.origins.into_iter().map(|origin| {
-            cors::origin(&origin).map_err(|reason| Error::InvalidOrigin { origin, reason })
+            let checked = match (origin.as_str(), &self.token) {
+                (cors::ANY, Some(_)) => Ok(origin.clone()),
+                (cors::ANY, None) => {
+                    Err("every page would be an administrator; set a token".into())
+                }
+                _ => cors::origin(&origin),
+            };
+            checked.map_err(|reason| Error::InvalidOrigin { origin, reason })
         });
         let origins = origins.collect::<Result<_, _>>()?;
         let proxies = self.proxies.into_iter().map(|proxy| {
@@ -319,6 +349,8 @@ impl Builder {
             has_data_routes: self.has_data_routes,
             backup: None,
             capacity,
+            token_writes: self.token_writes,
+            public: PublicRoutes::default(),
         })
     }
 }
@@ -350,6 +382,49 @@ impl Listener {
         self
     }
 
+    /// Serves `content` from memory at `GET path`, without a token. A later file or route with the
+    /// same path replaces this one.
+    ///
+    /// # Panics
+    /// If `content_type` is no valid header value, or `path` is no absolute, percent-encoded path.
+    /// Also if its first segment is `v1`, `ui`, `metrics`, `healthz` or `readyz`.
+    #[track_caller]
+    pub fn with_file(
+        mut self,
+        path: &str,
+        content_type: &str,
+        content: impl Into<Vec<u8>>,
+    ) -> Self {
+        let content_type = content_type.parse().expect("a valid content type");
+        let file = PublicRoute::File(content_type, content.into().into());
+        self.public.insert(path, file);
+        self
+    }
+
+    /// Answers `POST path` with `handler`, **without a token**, for example to sign a visitor in.
+    ///
+    /// The handler gets the request's JSON, which has at most 16 KiB, and the client's address as
+    /// [`Builder::trust_proxy`] defines it. `Ok` becomes the response's JSON, and `Err` the message
+    /// of a 409 `refused`. Only the limit on connections bounds the calls, so the handler must
+    /// limit what it creates. Its future may be dropped when the client disconnects.
+    ///
+    /// # Panics
+    /// If `path` is invalid, as in [`Self::with_file`].
+    #[track_caller]
+    pub fn with_public_route<A, R, F>(
+        mut self,
+        path: &str,
+        handler: impl Fn(A, Option<IpAddr>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        A: DeserializeOwned + Send,
+        R: Serialize,
+        F: Future<Output = Result<R, String>> + Send,
+    {
+        self.public.insert(path, PublicRoute::handler(handler));
+        self
+    }
+
     /// Serves `group`, which must be a group of `network`, on tasks of the current tokio runtime.
     ///
     /// Warnings go to `tracing`.
@@ -375,8 +450,9 @@ impl Listener {
         let collections = (group as &dyn Any).downcast_ref::<Group>();
         let data = collections.filter(|_| self.has_data_routes).cloned();
         peer.procedures = data.as_ref().map(Group::procedures);
+        peer.write_limit = self.token_writes.map(WriteLimit::new);
         let peer = Arc::new(peer);
-        let service = service::service(Arc::clone(&peer), data, self.guard);
+        let service = service::with_public_routes(Arc::clone(&peer), data, self.guard, self.public);
         let scheme = self.tls.as_ref().map_or("http", |_| "https");
         let (socket, tls) = (self.socket, self.tls);
         let routes = Arc::clone(&service);
@@ -410,6 +486,7 @@ impl Server {
             proxies: Vec::new(),
             audit_log: None,
             limits: Wanted::default(),
+            token_writes: None,
         }
     }
 

@@ -42,6 +42,7 @@ use crate::{
     routes::{
         cluster::{health, metrics::Usage},
         dashboard, kv,
+        public::{PublicRoute, PublicRoutes},
         router::router,
         table::{GET_KEY, PUT_KEY},
     },
@@ -52,6 +53,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Service {
     routes: TowerToHyperService<Router>,
+    public: PublicRoutes,
     guard: Guard,
     attempts: Attempts,
     /// The peer whose API the routes are. The playground's own routes have none.
@@ -67,11 +69,22 @@ pub struct Service {
 
 /// Returns the routes of `peer` behind `guard`. The data routes serve the collections of `data`.
 pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<Service> {
+    with_public_routes(peer, data, guard, PublicRoutes::default())
+}
+
+/// As [`service`], with the program's own files and routes.
+pub(super) fn with_public_routes(
+    peer: Arc<LocalPeer>,
+    data: Option<Group>,
+    guard: Guard,
+    public: PublicRoutes,
+) -> Arc<Service> {
     let backlog = Backlog::new(peer.capacity.unsent_bytes);
     let app = data.map(|group| Arc::new(App::new(Arc::clone(&peer), group, Arc::clone(&backlog))));
     let routes = router(&peer, app.as_ref(), guard.token.is_some());
     Arc::new(Service {
         routes: TowerToHyperService::new(routes),
+        public,
         guard,
         attempts: Attempts::new(),
         connections: Arc::new(Semaphore::new(peer.capacity.connections)),
@@ -90,6 +103,7 @@ impl Service {
         let capacity = Capacity::default();
         Arc::new(Self {
             routes,
+            public: PublicRoutes::default(),
             guard,
             attempts: Attempts::new(),
             peer: None,
@@ -129,9 +143,13 @@ impl Service {
         let headers = request.headers().iter();
         let header_bytes = headers.map(|(name, value)| name.as_str().len() + value.len());
         let has_large_head = header_bytes.sum::<usize>() > READ_BYTES;
-        let mut response = match preflight {
-            Some(response) => response,
-            None => self.admit(request).await,
+        // A client that has dialed by key needs a token for everything.
+        let public = self.public.get(request.uri().path());
+        let public = public.filter(|_| request.extensions().get::<Arc<KeyStream>>().is_none());
+        let mut response = match (preflight, public) {
+            (Some(response), _) => response,
+            (None, Some(route)) => Box::pin(self.admit_public(route, request)).await,
+            (None, None) => self.admit(request).await,
         };
         if is_event_source {
             response = Box::pin(end_at_outage(response)).await;
@@ -146,6 +164,27 @@ impl Service {
                 .insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         add_common_headers(&mut response);
+        response
+    }
+
+    /// As [`Self::admit`], but ignores any token.
+    async fn admit_public(&self, route: &PublicRoute, request: Request) -> Response {
+        let source = Source::of(&request, &self.guard.proxies);
+        let client = source.client;
+        let record = Record::new(&self.guard, None, source);
+        if let Some(record) = &record {
+            record.trail.set_action(route.action());
+            record
+                .trail
+                .add(None, Some(request.uri().path().as_bytes()));
+        }
+        let response = match self.guard.check_origin(request.uri(), request.headers()) {
+            Ok(()) => route.respond(request, client).await,
+            Err(refused) => refused.into_response(),
+        };
+        if let Some(record) = record {
+            record.finish(&response);
+        }
         response
     }
 

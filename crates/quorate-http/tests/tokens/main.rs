@@ -11,4 +11,6 @@ mod outbox;
 mod ownership;
 mod peer;
 mod procedures;
+mod public;
 mod routes;
+mod watch_parts;

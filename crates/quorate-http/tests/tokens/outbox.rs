@@ -1,6 +1,6 @@
 //! `POST /v1/outbox`: receipts, replays, stops and rights.
 
-use quorate::testing::Cluster;
+use quorate::{access::Grant, testing::Cluster};
 use quorate_http::Server;
 use serde_json::{Value, json};
 
@@ -185,4 +185,43 @@ async fn the_audit_log_has_a_line_for_each_write() {
     };
     let expected = [line(0, "a/1", 200), line(1, "b/1", 403)];
     assert_eq!(lines(&path, 4).await[2..], expected);
+}
+
+#[tokio::test]
+async fn the_write_limit_shortens_a_batch_and_spares_reads_and_administrators() {
+    let cluster = Cluster::memory(1).await.unwrap();
+    let builder = Server::builder().token(ADMIN).max_token_writes(3);
+    let peer = Peer::serve(&cluster, 0, builder).await;
+    let admin = peer.token("admin", vec![Grant::Admin]).await;
+    let phone = peer.token("phone", vec![write("s", "")]).await;
+    let batch = batch(&history(&admin).await, 0, &vec![insert("key"); 50]);
+    let receipts = |reply: Reply| column(&reply, "state").as_array().unwrap().len();
+    assert!((3..50).contains(&receipts(send(&phone, &batch).await)));
+    let refused = phone.until("POST /v1/clients", 429).await;
+    assert!(refused.refused(429, "busy").contains("3 writes a minute"));
+    phone.ok("GET /v1/status", "").await;
+    assert_eq!(receipts(send(&admin, &batch).await), 50);
+}
+
+#[tokio::test]
+async fn the_write_limit_bounds_new_devices() {
+    let cluster = Cluster::memory(1).await.unwrap();
+    let builder = Server::builder().token(ADMIN).max_token_writes(100);
+    let peer = Peer::serve(&cluster, 0, builder).await;
+    let phone = peer.token("phone", vec![write("s", "")]).await;
+    let history = history(&phone).await;
+    let status = async |device: u8, acknowledged| {
+        let mut batch = batch(&history, acknowledged, &[insert("key")]);
+        batch["device"] = json!(format!("{device:032x}"));
+        send(&phone, &batch).await.status
+    };
+    for device in 0..8 {
+        assert_eq!(status(device, 0).await, 200);
+    }
+    assert_eq!(status(8, 0).await, 429);
+    assert_eq!(status(8, 1).await, 409);
+    assert_eq!(status(7, 0).await, 200);
+    assert_eq!(status(7, 1).await, 200);
+    let devices = peer.client(Some(ADMIN)).ok("GET /v1/devices", "").await;
+    assert_eq!(devices["active"], 8);
 }

@@ -47,6 +47,9 @@ transact_collections | read | TEST | "kind":"map","name":"map","test":"exists","
 transact_collections | READ | TEST | "kind":"map","name":"map","test":"size_less","size":1
 transact_collections | READ | TEST | "kind":"cell","name":"cell","test":"equals","value":1
 transact_collections | lock | TEST | "kind":"lock","name":"a/1","test":"held","token":"1"
+watch_collections | read | PART | "kind":"map","name":"map","prefix":"a/"
+watch_collections | READ | PART | "kind":"set","name":"set","prefix":"a"
+watch_collections | READ | PART | "kind":"cell","name":"cell"
 import_collections | write | LINE | "kind":"set","name":"set","op":"insert","key":"a/1"
 import_collections | WRITE | LINE | "kind":"set","name":"set","op":"restore"
 import_collections | WRITE | LINE | "kind":"queue","name":"queue","op":"skip_to","id":9
@@ -131,6 +134,7 @@ impl Holder {
     async fn check(&self, rights: &str, line: &str, body: &str) {
         let (line, body) = match line {
             "TEST" => (TRANSACTION, format!(r#"{{"if":[{{{body}}}]}}"#)),
+            "PART" => (WATCH, format!(r#"{{"parts":[{{{body}}}]}}"#)),
             "LINE" => (IMPORT, format!(r#"{{"format":"json",{body}}}"#)),
             _ => (line, body.replace("ZEROS", &"0".repeat(32))),
         };
@@ -150,6 +154,7 @@ impl Holder {
     }
 }
 
+const WATCH: &str = "POST /v1/collections/watch";
 const TRANSACTION: &str = "POST /v1/collections/transaction";
 const IMPORT: &str = "POST /v1/collections/import";
 

@@ -73,7 +73,7 @@ pub(crate) async fn send(
     let caller = Caller::of(&request);
     let body = read_json::<OutboxBody>(request, &mut options).await;
     caller.check()?;
-    let body = body?;
+    let mut body = body?;
     if options.key.is_some() {
         return Err(invalid("a batch of an outbox takes no idempotency key"));
     }
@@ -94,6 +94,7 @@ pub(crate) async fn send(
             "keep the writes, and send them with a token that may write or call",
         ));
     }
+    limit_writes(&caller, device, &mut body)?;
     let writes = body.writes.iter().map(|it| check(&app, &caller, it));
     let writes = writes.collect::<Result<Vec<_>, _>>()?;
     let actions = Vec::from_iter(writes.iter().map(|it| match it.content {
@@ -122,6 +123,25 @@ pub(crate) async fn send(
     let (genesis, decisions) = done.map_err(|error| failure(&app, &error))?;
     let response = respond(&app, genesis, &writes, &decisions, &caller).await;
     Ok(caller.check().map(|()| response).into_response())
+}
+
+/// Shortens the batch to what the token may write now. The client sends the rest again.
+fn limit_writes(
+    caller: &Caller,
+    device: outbox::Device,
+    body: &mut OutboxBody,
+) -> Result<(), ApiError> {
+    if let Some((limit, token)) = caller.write_limit()
+        && !body.writes.is_empty()
+    {
+        if body.acknowledged == 0 {
+            limit.admit_device(token, device)?;
+        }
+        // The request itself has counted as the first write.
+        let allowed = 1 + limit.take(token, body.writes.len() - 1);
+        body.writes.truncate(allowed);
+    }
+    Ok(())
 }
 
 fn head(body: &OutboxBody) -> Result<(outbox::Device, Option<GenesisId>, Position), ApiError> {

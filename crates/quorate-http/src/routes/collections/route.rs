@@ -40,6 +40,7 @@ use crate::{
         precondition,
     },
     peer::{data_state::App, writer::WriteOptions},
+    routes::watch::Framing,
 };
 
 /// The operation and the collection that a path names.
@@ -134,7 +135,7 @@ pub(crate) async fn operate(
         Run::Watch => {
             let codec = app.fixed_codec(target.kind, &target.name)?;
             let step = target.step(codec, fields, &client.caller)?;
-            return watch::open(app, step.input, &params, request).await;
+            return watch::open(app, vec![step.input], Framing::Single, &params, request).await;
         }
         _ if is_read => read(&app, target, fields, (&params, &client), may_be_missing).await?,
         _ => {

@@ -156,7 +156,7 @@ impl Transaction {
     }
 }
 
-fn each<T>(
+pub(super) fn each<T>(
     list: &str,
     elements: Vec<Fields>,
     parse: impl Fn(Fields) -> Result<T, ApiError>,
@@ -177,7 +177,7 @@ pub(super) fn take_collection(fields: &mut Fields) -> Result<(Kind, String), Str
     ))
 }
 
-fn input(app: &App, fields: &mut Fields) -> Result<Input, ApiError> {
+pub(super) fn input(app: &App, fields: &mut Fields) -> Result<Input, ApiError> {
     let (kind, name) = take_collection(fields).map_err(invalid)?;
     check_name(&name).map_err(invalid)?;
     let codec = app.fixed_codec(kind, &name)?.unwrap_or(Codec::JSON);

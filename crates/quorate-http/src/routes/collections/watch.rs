@@ -1,23 +1,33 @@
-//! The operation `watch`: a collection's changes, as the events of [`watch`].
+//! The changes of one collection or of several, as the events of [`watch`].
 
 use std::sync::Arc;
 
-use axum::{extract::Request, response::Response};
+use axum::{
+    body::Body,
+    extract::{Request, State},
+    response::Response,
+};
 use bytes::Bytes;
-use quorate::{ChangesError, CollectionKind as Kind, GroupBatch, Read, View};
+use quorate::{ChangesError, CollectionKind as Kind, GroupBatch, Read, Snapshot, View};
 use quorate_api::limits::TIMEOUT;
 use quorate_state::collections::{self, Cause, Event};
+use serde::Deserialize;
+use utoipa::ToSchema;
 
 use super::{
-    arguments::Input,
+    arguments::{Fields, Input},
     items::{self, Item, copy},
+    plan::Step,
+    route::read_json,
+    table,
+    transaction::{each, input, invalid},
 };
 use crate::{
     auth::caller::Caller,
-    base::{codec::Format, error::ApiError, params::Params},
-    peer::data_state::App,
+    base::{codec::Format, error::ApiError, limits::WATCH_PARTS, parameter, params::Params},
+    peer::{data_state::App, writer::WriteOptions},
     routes::watch::{
-        self, Subject, Window,
+        self, Framing, Subject, Window,
         encoder::{Encoder, Events},
     },
 };
@@ -30,24 +40,84 @@ struct Collection {
     is_current: bool,
 }
 
+/// The collections that one stream watches.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct WatchBody {
+    /// 1 to 64 parts, each with `kind` and `name`. A map or a set may also have `prefix`.
+    #[schema(value_type = Vec<Object>)]
+    parts: Vec<Fields>,
+}
+
+/// Streams the changes of several collections as server-sent events.
+///
+/// A `part` event gives the index of the part to which the following `change` events belong. A
+/// `position` event ends the changes of each log entry, and only that event has an id.
+#[utoipa::path(
+    post, path = "/v1/collections/watch", operation_id = "watch_collections", tag = "collections",
+    params(parameter::After, parameter::Until, parameter::Timeout, parameter::LastEventId),
+    request_body = WatchBody,
+    responses((
+        status = 200, description = "The stream.",
+        body = String, content_type = "text/event-stream",
+    )),
+)]
+pub(crate) async fn watch_parts(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["from", "until", "timeout_ms"])?;
+    let mut options = WriteOptions::of(&params, &request)?;
+    let caller = Caller::of(&request);
+    let (head, body) = request.into_parts();
+    let WatchBody { parts } =
+        read_json(Request::from_parts(head.clone(), body), &mut options).await?;
+    if !(1..=WATCH_PARTS).contains(&parts.len()) {
+        return Err(ApiError::malformed(
+            format!(
+                "the watch has {} parts, but needs 1 to {WATCH_PARTS}",
+                parts.len()
+            ),
+            "name each collection in `parts`; one shorter prefix can replace several parts",
+        ));
+    }
+    let inputs = each("parts", parts, |mut fields| {
+        let input = input(&app, &mut fields)?;
+        let operation = table::operation(input.kind, "watch", false).map_err(invalid)?;
+        Ok(Step::new(operation, input, fields, &caller)?.input)
+    })?;
+    let request = Request::from_parts(head, Body::empty());
+    open(app, inputs, Framing::Parts, &params, request).await
+}
+
 pub(super) async fn open(
     app: Arc<App>,
-    input: Input,
+    inputs: Vec<Input>,
+    framing: Framing,
     params: &Params,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let caller = Caller::of(&request);
+    let mut subjects = Vec::from_iter(inputs.into_iter().map(|input| subject(input, &caller)));
+    if subjects.iter().any(|subject| subject.encoder.is_stale())
+        && let Ok(snapshot) = app.read(Read::Local, TIMEOUT).await
+    {
+        for subject in &mut subjects {
+            subject.encoder.refresh(&app, snapshot.clone())?;
+        }
+    }
+    watch::serve(app, params, request, subjects, framing).await
+}
+
+fn subject(input: Input, caller: &Caller) -> Subject<Collection> {
     let mut prefix = collections::prefix(input.kind, &input.name).unwrap_or_default();
     prefix.extend_from_slice(&input.key);
     let is_current = input.codec.format != Format::Json;
-    let window = Window::of(&Caller::of(&request), &input.name, &input.key);
-    let mut encoder = Collection { input, is_current };
-    encoder.refresh(&app).await?;
-    let subject = Subject {
+    Subject {
         prefix: prefix.into(),
-        window,
-        encoder,
-    };
-    watch::serve(app, params, request, subject).await
+        window: Window::of(caller, &input.name, &input.key),
+        encoder: Collection { input, is_current },
+    }
 }
 
 impl Encoder for Collection {
@@ -86,18 +156,18 @@ impl Encoder for Collection {
     }
 
     async fn prepare(&mut self, app: &App) {
-        // If the name now has another kind, the remaining changes keep their codec.
-        self.refresh(app).await.unwrap_or_default();
+        // A peer that cannot read yet tries again at the next change.
+        if let Ok(snapshot) = app.read(Read::Local, TIMEOUT).await {
+            // If the name now has another kind, the remaining changes keep their codec.
+            self.refresh(app, snapshot).unwrap_or_default();
+        }
     }
 }
 
 impl Collection {
     /// Looks the codec up, unless it is current. Fails if the name belongs to another kind.
-    async fn refresh(&mut self, app: &App) -> Result<(), ApiError> {
-        // A peer that cannot read yet tries again at the next change.
-        if !self.is_current
-            && let Ok(snapshot) = app.read(Read::Local, TIMEOUT).await
-        {
+    fn refresh(&mut self, app: &App, snapshot: Snapshot) -> Result<(), ApiError> {
+        if !self.is_current {
             let Input {
                 kind, name, codec, ..
             } = &mut self.input;

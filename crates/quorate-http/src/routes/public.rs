@@ -1,0 +1,105 @@
+//! The program's own files and routes, which need no token.
+//!
+//! They are outside the router and have no caller, so none of them can reach a route of the API.
+
+use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc};
+
+use axum::{
+    extract::Request,
+    http::{HeaderValue, Method, StatusCode, header},
+    response::{IntoResponse as _, Response},
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::base::{body, error::ApiError, limits::PUBLIC_BODY};
+
+/// The first segments of the server's own paths.
+const RESERVED: [&str; 5] = ["v1", "ui", "metrics", "healthz", "readyz"];
+
+type Responding = BoxFuture<'static, Result<Response, ApiError>>;
+
+#[derive(Default)]
+pub(crate) struct PublicRoutes(BTreeMap<String, PublicRoute>);
+
+pub(crate) enum PublicRoute {
+    File(HeaderValue, Bytes),
+    Handler(Box<dyn Fn(Request, Option<IpAddr>) -> Responding + Send + Sync>),
+}
+
+impl PublicRoutes {
+    #[track_caller]
+    pub(crate) fn insert(&mut self, path: &str, route: PublicRoute) {
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#".contains(&byte);
+        assert!(
+            path.starts_with('/') && path.bytes().all(is_plain),
+            "the path {path:?} must start with a slash, be percent-encoded and have no query"
+        );
+        let first = path.split('/').nth(1).unwrap_or_default();
+        assert!(
+            !RESERVED.contains(&first),
+            "the server itself uses /{first}: choose another path than {path:?}"
+        );
+        self.0.insert(path.to_owned(), route);
+    }
+
+    pub(crate) fn get(&self, path: &str) -> Option<&PublicRoute> {
+        self.0.get(path)
+    }
+}
+
+impl PublicRoute {
+    pub(crate) fn handler<A, R, F>(
+        handler: impl Fn(A, Option<IpAddr>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        A: DeserializeOwned + Send,
+        R: Serialize,
+        F: Future<Output = Result<R, String>> + Send,
+    {
+        let handler = Arc::new(handler);
+        Self::Handler(Box::new(move |request, client| {
+            let handler = Arc::clone(&handler);
+            Box::pin(async move {
+                let shape = "send the JSON of the route's argument type";
+                let arguments = body::json(request, PUBLIC_BODY, shape).await?;
+                let result = handler(arguments, client).await.map_err(|reason| {
+                    let hint = "the message comes from the program that serves this route";
+                    ApiError::new(StatusCode::CONFLICT, "refused", reason, hint)
+                })?;
+                let json =
+                    serde_json::to_vec(&result).map_err(|error| ApiError::unexpected(&error))?;
+                Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
+            })
+        }))
+    }
+
+    /// Returns the name in the audit log.
+    pub(crate) fn action(&self) -> &'static str {
+        match self {
+            Self::File(..) => "get_file",
+            Self::Handler(_) => "call_public_route",
+        }
+    }
+
+    pub(crate) async fn respond(&self, request: Request, client: Option<IpAddr>) -> Response {
+        match (self, request.method()) {
+            (Self::File(content_type, content), &Method::GET | &Method::HEAD) => {
+                let headers = [(header::CONTENT_TYPE, content_type.clone())];
+                (headers, content.clone()).into_response()
+            }
+            (Self::File(..), _) => ApiError::wrong_method("GET").into_response(),
+            (Self::Handler(handler), &Method::POST) => {
+                handler(request, client).await.into_response()
+            }
+            (Self::Handler(_), _) => ApiError::wrong_method("POST").into_response(),
+        }
+    }
+}
+
+impl fmt::Debug for PublicRoutes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
