@@ -50,6 +50,10 @@ const outputs = {
   "../crates/quorate-http/assets/app.js": bundle("src/dashboard/main.tsx"),
   "../crates/quorate-http/assets/app.css": bundle("src/dashboard/dashboard.css"),
   "../crates/quorate-sim/assets/viewer.html": viewer(),
+  "../examples/web-chat/assets/index.html": readFileSync("src/web-chat/index.html", "utf8"),
+  "../examples/web-chat/assets/main.js": bundle("src/web-chat/main.tsx"),
+  "../examples/web-chat/assets/main.css": bundle("src/web-chat/main.css"),
+  "../examples/web-chat/assets/worker.js": bundle("src/web-chat/worker.ts"),
 };
 
 for (const [path, text] of Object.entries(outputs)) {

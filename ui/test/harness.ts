@@ -11,6 +11,7 @@ import { test } from "node:test";
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 
 const QUORATE = resolve(process.env.QUORATE_BINARY ?? "../target/debug/quorate");
+const EXAMPLES = resolve(process.env.QUORATE_EXAMPLES ?? "../target/debug/all-examples");
 
 /** The deadline of every wait. A busy machine may need much of it. */
 const PATIENCE_MS = 90_000;
@@ -52,6 +53,17 @@ export class World {
 
   spawn(args: string[]): ChildProcess {
     const child = spawn(QUORATE, args, { ...this.options, stdio: ["pipe", "pipe", "ignore"] });
+    this.children.push(child);
+    return child;
+  }
+
+  /** Starts an example. Their common executable runs the one that it is named after. */
+  spawnExample(name: string, args: string[]): ChildProcess {
+    const child = spawn(EXAMPLES, args, {
+      ...this.options,
+      argv0: name,
+      stdio: ["ignore", "pipe", "inherit"],
+    });
     this.children.push(child);
     return child;
   }

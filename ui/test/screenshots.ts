@@ -2,7 +2,8 @@
 
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { button, post, screenshot, World } from "./harness";
+import { button, post, screenshot, stop, World } from "./harness";
+import * as chat from "./web-chat";
 
 async function playground(world: World): Promise<void> {
   const { ui } = await world.start(["demo", "--ui", "--entries", "20000"]);
@@ -95,8 +96,54 @@ async function viewer(world: World): Promise<void> {
   await screenshot(page, "violation");
 }
 
+async function webChat(world: World): Promise<void> {
+  const first = await chat.startPeer(world, "one");
+  const moderator = await world.open(await first.prints("moderator: "), "dark");
+  const [second] = await chat.addPeers(world, first);
+  const owl = await world.open(first.url);
+  await owl.setViewportSize({ width: 1100, height: 640 });
+  const fox = await world.open(second.url, "dark", 390);
+  await screenshot(owl, "web-chat-welcome");
+  await button(moderator, "Join").click();
+  await chat.join(owl, "owl");
+  await chat.join(fox, "fox");
+  for (const room of ["ideas", "releases", "lobby"]) {
+    await moderator.goto(`${first.url}?moderator#${room}`);
+    await moderator.getByRole("heading", { name: room }).waitFor();
+    await chat.say(moderator, `Welcome to #${room}. Messages stay for a week.`);
+  }
+  const say = async (page: typeof owl, text: string) => {
+    await chat.say(page, text);
+    await chat.message(owl, text).waitFor();
+  };
+  await say(fox, "So where is the server?");
+  await say(owl, "There are three peers. I will kill the one that served my page.");
+  await screenshot(owl, "web-chat-online");
+  await stop(first.process, "SIGKILL");
+  await say(fox, "Still there?");
+  await say(owl, "Yes, on another peer. Next I will go offline and reload.");
+  await chat.message(moderator, "Still there?").hover();
+  await screenshot(moderator, "web-chat-moderator");
+  await owl.context().setOffline(true);
+  await owl.reload();
+  await chat.say(owl, "This one waits until I am back.");
+  await chat.status(owl, "Offline").waitFor();
+  await screenshot(owl, "web-chat");
+  await button(chat.message(moderator, "Still there?"), "Mute").click();
+  await button(moderator, "Unmute fox").waitFor();
+  await chat.say(fox, "Hello?");
+  await button(fox, "Retry").waitFor();
+  await stop(second.process, "SIGKILL");
+  await chat.say(fox, "One peer is no quorum.");
+  await chat.status(fox, "Offline").waitFor();
+  await screenshot(fox, "web-chat-narrow");
+  await button(fox, "Menu").click();
+  await screenshot(fox, "web-chat-menu");
+  world.expectFailedRequests(/./);
+}
+
 const wanted = process.argv.slice(2);
-for (const [name, view] of Object.entries({ playground, dashboard, viewer })) {
+for (const [name, view] of Object.entries({ playground, dashboard, viewer, webChat })) {
   if (wanted.length > 0 && !wanted.includes(name)) continue;
   const world = new World();
   try {

@@ -37,6 +37,8 @@ mod pipeline;
 mod search_index;
 #[path = "../../../examples/shopping-list/src/main.rs"]
 mod shopping_list;
+#[path = "../../../examples/web-chat/src/main.rs"]
+mod web_chat;
 
 use std::process::{ExitCode, Termination as _};
 
@@ -58,6 +60,7 @@ fn main() -> ExitCode {
         "pipeline" => pipeline::main().report(),
         "search-index" => search_index::main().report(),
         "shopping-list" => shopping_list::main().report(),
+        "web-chat" => web_chat::main().report(),
         name => Err::<(), _>(format!("no example is called {name}")).report(),
     }
 }

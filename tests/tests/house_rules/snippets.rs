@@ -16,7 +16,7 @@ fn snippets_are_compiled() {
         if tested.contains(&format!("/../{}\"", page.path)) {
             continue;
         }
-        for block in rust_blocks(&page.text) {
+        for block in checked_blocks(&page.text) {
             if let Err(wrong) = check(&block) {
                 violations.push(format!("{}: {wrong}", page.line(block.line)));
             }
@@ -64,7 +64,7 @@ fn tutorials_show_the_whole_program() {
         for named in page.text.split("<!-- shows all of ").skip(1) {
             whole += 1;
             let path = named.split(" -->").next().unwrap_or_default();
-            let blocks = rust_blocks(&page.text);
+            let blocks = checked_blocks(&page.text);
             let blocks = blocks.iter().filter(|block| block.of == Some(path));
             let shown: Vec<&str> = blocks.flat_map(|block| block.lines.clone()).collect();
             for missing in not_shown(&text_of(path), &shown) {
@@ -91,7 +91,7 @@ fn not_shown<'a>(file: &'a str, shown: &[&str]) -> Vec<&'a str> {
         .collect()
 }
 
-/// One block of Rust on a page.
+/// One block of Rust on a page, or an excerpt in any language.
 #[derive(Debug)]
 struct Block<'a> {
     line: usize,
@@ -100,13 +100,13 @@ struct Block<'a> {
     lines: Vec<&'a str>,
 }
 
-fn rust_blocks(page: &str) -> Vec<Block<'_>> {
+fn checked_blocks(page: &str) -> Vec<Block<'_>> {
     let mut found = Vec::new();
     let mut above = "";
     let mut lines = page.lines().enumerate();
     while let Some((at, line)) = lines.next() {
-        if line.starts_with("```rust") {
-            let named = above.strip_prefix("<!-- of ");
+        let named = above.strip_prefix("<!-- of ");
+        if line.starts_with("```rust") || (line.starts_with("```") && named.is_some()) {
             found.push(Block {
                 line: at + 1,
                 of: named.and_then(|named| named.strip_suffix(" -->")),
@@ -167,7 +167,7 @@ fn an_outdated_excerpt_is_detected() {
     let tested = format!("//! A\n{file}#[cfg(test)]\nmod tests;\n");
     assert_eq!(not_shown(&tested, &["fn a() {", "b();", "}"]), ["c();"]);
     let page = "<!-- of a.rs -->\n```rust\nb();\n```\n\n```rust,no_run\n```\n";
-    let blocks = rust_blocks(page);
+    let blocks = checked_blocks(page);
     assert_eq!(
         (blocks[0].of, &blocks[0].lines[..]),
         (Some("a.rs"), &["b();"][..])

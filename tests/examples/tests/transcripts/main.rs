@@ -15,6 +15,7 @@ mod pipeline;
 mod search_index;
 mod shopping_list;
 mod thumbnails;
+mod web_chat;
 
 use std::{fs, io::ErrorKind, os::unix::fs::symlink};
 

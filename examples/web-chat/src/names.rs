@@ -1,0 +1,32 @@
+//! The names of visitors and rooms.
+
+use quorate::{TransactError, procedure::Call};
+
+use super::limits::require;
+
+pub(super) const MODERATOR: &str = "moderator";
+
+/// Returns the visitor's name. A token is called `NAME.NUMBER`.
+pub(super) fn of_caller(call: &Call) -> String {
+    let token = call.caller().unwrap_or(MODERATOR);
+    token.split('.').next().unwrap_or(token).to_owned()
+}
+
+pub(super) fn check(name: &str) -> Result<(), TransactError> {
+    let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    require(
+        (2..=20).contains(&name.len()) && name.bytes().all(is_allowed) && !name.starts_with('-'),
+        "a name has 2 to 20 characters from a-z, 0-9 and -, and does not start with -",
+    )
+}
+
+/// Returns the same text for names that look alike, such as `owl`, `0w1` and `o-vvl`.
+pub(super) fn skeleton(name: &str) -> String {
+    name.replace('-', "")
+        .replace('0', "o")
+        .replace(['1', 'i'], "l")
+        .replace('5', "s")
+        .replace('d', "cl")
+        .replace('m', "rn")
+        .replace('w', "vv")
+}

@@ -1,0 +1,84 @@
+//! The command line, and the settings that a peer keeps for its next start.
+
+use std::{
+    fmt::Display,
+    fs,
+    io::{ErrorKind, Write as _},
+    net::SocketAddr,
+    path::PathBuf,
+    str::FromStr,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use blake3::Hash;
+use quorate::Ticket;
+
+/// Runs one peer of the chat. A restart needs only the directory.
+#[derive(clap::Parser)]
+pub(super) struct Settings {
+    /// The directory for this peer's data
+    pub(super) directory: PathBuf,
+    /// Join the chat that printed this ticket
+    #[arg(long, value_name = "TICKET")]
+    join: Option<Ticket>,
+    /// The address at which browsers reach this peer [default: a free port of 127.0.0.1]
+    #[arg(long, value_name = "IP:PORT")]
+    listen: Option<SocketAddr>,
+}
+
+impl Settings {
+    pub(super) fn address(&self) -> Result<SocketAddr> {
+        let address = self.listen.or(self.load("address")?);
+        let address = address.unwrap_or(([127, 0, 0, 1], 0).into());
+        ensure!(
+            !address.ip().is_unspecified(),
+            "browsers cannot connect to {address}; give --listen one address of this machine"
+        );
+        Ok(address)
+    }
+
+    /// Returns the ticket to join with. The chat's first peer has none.
+    pub(super) fn ticket(&self) -> Result<Option<Ticket>> {
+        Ok(self.join.clone().or(self.load("ticket")?))
+    }
+
+    /// Returns the chat's secret, which the first peer creates and a ticket passes on.
+    pub(super) fn secret(&self) -> Result<[u8; 32]> {
+        let saved = self.load::<Hash>("secret")?.map(<[u8; 32]>::from);
+        let mut secret = saved.unwrap_or_default();
+        if let Some(ticket) = self.ticket()? {
+            ensure!(
+                saved.is_none_or(|saved| saved == ticket.secret),
+                "{} belongs to another chat; choose a new directory",
+                self.directory.display()
+            );
+            secret = ticket.secret;
+            self.save("ticket", ticket)?;
+        } else if saved.is_none() {
+            getrandom::fill(&mut secret)?;
+        }
+        self.save("secret", Hash::from(secret))?;
+        Ok(secret)
+    }
+
+    /// Replaces a file atomically. On Unix, only its owner can read it.
+    pub(super) fn save(&self, name: &str, value: impl Display) -> Result<()> {
+        fs::create_dir_all(&self.directory)
+            .with_context(|| format!("cannot create {}", self.directory.display()))?;
+        let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
+        writeln!(file, "{value}")?;
+        file.as_file().sync_all()?;
+        file.persist(self.directory.join(name))?;
+        Ok(())
+    }
+
+    fn load<T: FromStr<Err: Into<anyhow::Error>>>(&self, name: &str) -> Result<Option<T>> {
+        let path = self.directory.join(name);
+        let value = match fs::read_to_string(&path) {
+            Ok(text) => text.trim().parse().map(Some).map_err(Into::into),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error.into()),
+        };
+        value.with_context(|| format!("cannot read {}", path.display()))
+    }
+}

@@ -1,0 +1,81 @@
+// Reports of outages and refused writes.
+
+import type { JSX } from "preact";
+import type { Live, RefusedWrite } from "quorate/live";
+import { forgetAccount } from "./account";
+import { Action } from "./action";
+import type { Post } from "./chat";
+import { useStore } from "./store";
+
+interface Props {
+  live: Live;
+  signInProblem?: string;
+}
+
+export function Notices({ live, signInProblem }: Props): JSX.Element {
+  const { connected, error, pending, refused, stopped, needsToken } = useStore(live.status);
+
+  async function restart(writes: "resend" | "discard"): Promise<void> {
+    await live.restart(writes);
+    location.reload();
+  }
+
+  async function signOut(): Promise<void> {
+    forgetAccount();
+    location.reload();
+  }
+
+  return (
+    <div class="notices" role="alert">
+      {error && !stopped && !needsToken && !connected && (
+        <p class="notice" title={error.message}>
+          The chat is unreachable. Keep writing: your messages are saved, and will be sent.
+        </p>
+      )}
+      {error && !stopped && connected && pending.length > 0 && (
+        <p class="notice">Sending is delayed: {error.message}</p>
+      )}
+      {stopped && stopped !== "closed" && (
+        <p class="notice error">
+          <span>
+            The chat no longer matches this browser's copy. Pending messages may or may not have
+            arrived.
+          </span>
+          <Action label="Send them again" run={() => restart("resend")} />
+          <Action label="Discard them" run={() => restart("discard")} />
+        </p>
+      )}
+      {stopped === "closed" && (
+        <p class="notice error">The browser has closed the chat's storage. Reload the page.</p>
+      )}
+      {signInProblem && (
+        <p class="notice error">
+          <span>Cannot sign in again: {signInProblem}.</span>
+          <Action label="Change name" run={signOut} />
+        </p>
+      )}
+      {refused.map((write) => (
+        <Refusal key={write.id} live={live} write={write} />
+      ))}
+    </div>
+  );
+}
+
+function Refusal({ live, write }: { live: Live; write: RefusedWrite }): JSX.Element {
+  const post = write.call?.procedure === "chat.post" ? (write.call.arguments as Post) : undefined;
+
+  async function retry(): Promise<void> {
+    await live.call("chat.post", post);
+    await live.dismiss(write.id);
+  }
+
+  return (
+    <p class="notice error">
+      <span>
+        Not sent{post && ` to #${post.room}`}: {write.reason}.{post && <q>{post.text}</q>}
+      </span>
+      {post && <Action label="Retry" run={retry} />}
+      <Action label="Dismiss" run={() => live.dismiss(write.id)} />
+    </p>
+  );
+}
