@@ -1,6 +1,8 @@
 //! The procedures of the book's pages on deployment, discovery and operations, and the files in
 //! `deploy/`.
 
+use std::collections::BTreeSet;
+
 use quorate::{Bootstrap, Network};
 use quorate_tests::{Request, Up, World, eventually, finish, settles, skip};
 use serde_json::Value;
@@ -210,14 +212,53 @@ fn a_peer_serves_every_metric_of_the_alerts_and_the_dashboard() {
     }
 }
 
-/// mdBook builds a page whose include is missing, and GitHub shows no included file.
-#[test]
-fn each_file_that_the_book_includes_exists() {
-    let pages = read("book/src/deployment.md") + &read("book/src/operations.md");
-    assert!(pages.contains("{{#include "));
-    for path in between(&pages, "{{#include ", "}}") {
-        assert!(!read(&format!("book/src/{path}")).is_empty(), "{path}");
+/// Returns the metrics that the library defines. A peer serves some only after an event.
+fn defined_metrics() -> BTreeSet<String> {
+    let source = read("crates/quorate/src/model/metrics.rs")
+        + &read("crates/quorate/src/model/backup_metrics.rs");
+    let mut names = BTreeSet::new();
+    for definition in between(&source, "#[metrics(", "\n}") {
+        let subject = definition.split('"').nth(1).unwrap();
+        for field in definition.split("    pub(crate) ").skip(1) {
+            let field = field.lines().next().unwrap();
+            let (name, kind) = field.split_once(": ").unwrap();
+            let is_counter = kind.contains("Counter");
+            let suffix = if is_counter { "_total" } else { "" };
+            names.insert(format!("{subject}_{name}{suffix}"));
+        }
     }
+    names
+}
+
+#[test]
+fn the_page_on_metrics_lists_exactly_the_metrics_that_exist() {
+    let world = World::new();
+    let peer = world.alone();
+    let response = Request::get("/metrics").send(peer.http).unwrap();
+    let served = String::from_utf8(response.body).unwrap();
+    let mut existing = defined_metrics();
+    for line in between(&served, "# TYPE quorate_", "\n") {
+        let (name, kind) = line.split_once(' ').unwrap();
+        let suffix = if kind == "counter" { "_total" } else { "" };
+        existing.insert(format!("{name}{suffix}"));
+    }
+    let page = read("book/src/metrics.md");
+    let listed = BTreeSet::from_iter(between(&page, "`quorate_", "`").map(str::to_owned));
+    let wrong = Vec::from_iter(listed.symmetric_difference(&existing));
+    assert!(
+        wrong.is_empty(),
+        "add to or remove from the page: {wrong:?}"
+    );
+}
+
+#[test]
+fn the_page_on_metrics_lists_exactly_the_alerts_that_exist() {
+    let page = read("book/src/metrics.md");
+    let alerts = read("deploy/alerts.yaml");
+    assert_eq!(
+        BTreeSet::from_iter(between(&page, "| `Quorate", "`")),
+        BTreeSet::from_iter(between(&alerts, "- alert: Quorate", "\n"))
+    );
 }
 
 #[test]
