@@ -64,3 +64,13 @@ pub struct Functions;
 #[doc = include_str!("../../book/src/procedures.md")]
 #[derive(Debug)]
 pub struct Procedures;
+
+/// The consistency page.
+#[doc = include_str!("../../book/src/consistency.md")]
+#[derive(Debug)]
+pub struct Consistency;
+
+/// The offline page.
+#[doc = include_str!("../../book/src/offline.md")]
+#[derive(Debug)]
+pub struct Offline;

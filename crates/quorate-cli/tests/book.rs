@@ -102,7 +102,9 @@ fn every_documented_command_line_parses() {
             let words = words.split_whitespace().take_while(|word| *word != "--");
             let words: Vec<&str> = words.collect();
             assert!(known.contains(words[0]), "{place}: no such command");
-            let help = World::new().run(&[words[0], "--help"]).code(0).out;
+            let is_nested = words.len() > 1 && known.contains(&words[..2].join(" "));
+            let name = &words[..if is_nested { 2 } else { 1 }];
+            let help = World::new().run(&[name, &["--help"]].concat()).code(0).out;
             for option in words.iter().filter(|word| word.starts_with("--")) {
                 let option = option.split('=').next().unwrap();
                 let listed = help.split([' ', ',', '\n', '=']).any(|word| word == option);
@@ -261,7 +263,7 @@ fn the_quick_start_can_be_followed() {
     assert_eq!(first_words(banner), first_words(&shown));
 
     let status = world.run(&["status"]).code(0).out;
-    let shown = block(&page, "peer        500df8d660, follower");
+    let shown = block(&page, "peer        c484e35d54, follower");
     let until_peers = |text: &str| first_words(text.split("\n\n").next().unwrap());
     let mut found = until_peers(&status);
     // Learners are listed only while the group grows.

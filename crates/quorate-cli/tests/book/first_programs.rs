@@ -61,7 +61,7 @@ fn the_pages_print_these_programs_and_add_what_they_need() {
         let paths = printed.split(|c: char| !(c.is_alphanumeric() || "_:".contains(c)));
         for (first, _) in paths.filter_map(|path| path.split_once("::")) {
             let is_crate =
-                first.starts_with(char::is_lowercase) && !["std", "map"].contains(&first);
+                first.starts_with(char::is_lowercase) && !["std", "filter"].contains(&first);
             assert!(!is_crate || adds(first, ""), "{page} does not add {first}");
         }
         for (used, name, feature) in FEATURES {
@@ -104,10 +104,10 @@ fn the_programs_run_alone_and_as_three_copies() {
             let screens: String = terminals.into_iter().map(exit).collect();
             if program == "readme" {
                 // The last copy to write sees all, because all share one group.
-                let all = format!("copies so far: {}", copies.len());
+                let all = format!("this is visit {};", copies.len());
                 assert!(screens.contains(&all), "{screens}");
             } else {
-                let firsts = screens.matches("the stock was None").count();
+                let firsts = screens.matches("this is visit 1;").count();
                 assert_eq!(firsts, 1, "{screens}");
             }
         }

@@ -2,18 +2,16 @@
 #![allow(clippy::print_stdout)] // It talks to its user.
 
 use quorate::prelude::*;
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::{filter::LevelFilter, fmt};
 
 #[tokio::main]
 async fn main() -> Result<(), quorate::Error> {
-    let log = tracing_subscriber::fmt().with_max_level(LevelFilter::WARN);
-    log.init(); // shows why a peer waits
-    let net = Network::builder("shop").build().await?;
-    let group = net.group(GroupKey::named("orders")).ready().await?;
-    let stock = group.map::<String, u64>("stock");
-    let before = stock.insert("apple".to_owned(), 7).await?.outcome;
-    println!("the stock was {before:?} and is now 7; press Enter to exit");
-    std::io::stdin().read_line(&mut String::new())?;
+    fmt().with_max_level(LevelFilter::WARN).init(); // shows why a peer waits
+    let net = Network::builder("shop").data_dir("shop").build().await?;
+    let group = net.group(GroupKey::named("orders")).ready().await?; // bootstraps or joins
+    let visit = group.counter("visits").add(1).await?; // returns once a quorum has it on disk
+    println!("this is visit {}; press Enter to exit", visit.outcome);
+    std::io::stdin().read_line(&mut String::new())?; // other copies need this peer's vote
     net.close().await;
     Ok(())
 }

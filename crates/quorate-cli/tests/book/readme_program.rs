@@ -2,21 +2,16 @@
 #![allow(clippy::print_stdout)] // It talks to its user.
 
 use quorate::prelude::*;
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::{filter::LevelFilter, fmt};
 
 #[tokio::main]
 async fn main() -> Result<(), quorate::Error> {
-    let log = tracing_subscriber::fmt().with_max_level(LevelFilter::WARN);
-    log.init(); // shows why a peer waits
+    fmt().with_max_level(LevelFilter::WARN).init(); // shows why a peer waits
     let net = Network::builder("shop").data_dir("shop").build().await?;
     let group = net.group(GroupKey::named("orders")).ready().await?; // bootstraps or joins
-    let copies = group.map::<String, u32>("copies");
-    let (me, pid) = (net.peer().to_string(), std::process::id());
-    copies.insert(me, pid).await?; // returns once a quorum has the write on disk
-    println!("copies so far: {}", copies.len(Read::Linearizable).await?);
-
-    println!("press Enter to exit"); // other copies need this peer for their quorum
-    std::io::stdin().read_line(&mut String::new())?;
+    let visit = group.counter("visits").add(1).await?; // returns once a quorum has it on disk
+    println!("this is visit {}; press Enter to exit", visit.outcome);
+    std::io::stdin().read_line(&mut String::new())?; // other copies need this peer's vote
     net.close().await;
     Ok(())
 }
