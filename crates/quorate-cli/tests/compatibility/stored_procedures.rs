@@ -96,4 +96,5 @@ async fn read_back(root: &Path) {
     let outbox = offline.outbox();
     let decided = outbox.wait(outbox.writes()[0].id).await.unwrap();
     assert_eq!(outbox.results(decided.id).unwrap(), [15]);
+    assert_eq!(outbox.call_result::<u128>(decided.id).unwrap(), 15);
 }

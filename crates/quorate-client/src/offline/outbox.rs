@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use hyper::Method;
 use quorate_api::wire::{OutboxBody, OutboxResult, OutboxWrite, QueuedCall};
 use quorate_outbox::{Answer, Batch, Failure, Queue, Receipt, limits::BATCH_WRITES};
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -57,7 +57,7 @@ impl Outbox {
     }
 
     /// Queues the call of a procedure as [`Self::push`] queues a transaction. The procedure runs
-    /// when the call arrives, and [`Self::results`] then has its one result. A mirror shows its
+    /// when the call arrives, and [`Self::call_result`] then has its result. A mirror shows its
     /// writes only after that.
     ///
     /// The call and all later writes wait for as long as no peer offers the procedure.
@@ -98,10 +98,32 @@ impl Outbox {
     }
 
     /// Returns the JSON result of each operation that the decided write `id` has run. Returns
-    /// `None` if it ran no branch, or if the results exceed 16 KiB.
+    /// `None` if it ran no branch, if it is a withdrawn transaction, or if the results exceed
+    /// 16 KiB.
     pub fn results(&self, id: u64) -> Option<Vec<Value>> {
         let entry = self.queue().get(id)?;
         serde_json::from_slice(entry.receipt.as_ref()?.detail.as_ref()?).ok()
+    }
+
+    /// Returns the result of the decided call `id`, also after a restart. Does no I/O.
+    ///
+    /// # Errors
+    /// [`OutboxError::Unknown`] or [`OutboxError::Pending`]. [`OutboxError::NoResult`] if the call
+    /// was refused, or its result is no `R`.
+    pub fn call_result<R: DeserializeOwned>(&self, id: u64) -> Result<R, OutboxError> {
+        let entry = self.queue().get(id).ok_or(OutboxError::Unknown(id))?;
+        let receipt = entry.receipt.as_ref().ok_or(OutboxError::Pending(id))?;
+        let no_result = |reason| OutboxError::NoResult { id, reason };
+        let Some(results) = &receipt.detail else {
+            let reason = receipt
+                .refusal
+                .as_deref()
+                .unwrap_or("the token may not see it");
+            return Err(no_result(reason.to_owned()));
+        };
+        let [result] = serde_json::from_slice::<[R; 1]>(results)
+            .map_err(|error| no_result(error.to_string()))?;
+        Ok(result)
     }
 
     /// Returns the transaction of the write `id`, in the JSON of the HTTP API, unless the write has

@@ -228,3 +228,29 @@ async fn a_failed_call_names_its_collection_or_its_size() {
         assert!(message.contains(detail), "{message}");
     }
 }
+
+#[tokio::test]
+async fn an_applied_call_keeps_its_result_without_the_code_and_after_a_withdrawal() {
+    let cluster = Cluster::memory(2).await.unwrap();
+    let new = Peer::serve(&cluster, 0, Server::builder()).await;
+    let old = Peer::serve(&cluster, 1, Server::builder()).await;
+    offer(&new.handles.group);
+    let send = async |peer: &Peer, batch: &serde_json::Value| {
+        peer.client(None)
+            .ok("POST /v1/outbox", &batch.to_string())
+            .await
+    };
+    let zeros = "0".repeat(32);
+    let mut batch = json!({"device": zeros, "acknowledged": 0, "chain": zeros});
+    batch["history"] = send(&new, &batch).await["history"].take();
+    let withdrawn = json!([{"chain": "1".repeat(32), "transaction": null}]);
+    batch["writes"] = withdrawn.clone();
+    batch["writes"][0]["call"] = json!({"procedure": "seat.reserve", "arguments": 1});
+    let first = send(&new, &batch).await;
+    assert_eq!(first["receipts"][0]["results"], json!(["office"]));
+
+    old.client(None).ok("GET /v1/collections", "").await;
+    assert_eq!(send(&old, &batch).await, first);
+    batch["writes"] = withdrawn;
+    assert_eq!(send(&old, &batch).await, first);
+}

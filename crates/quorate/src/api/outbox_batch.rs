@@ -5,14 +5,16 @@
 //! only right after its predecessor, so a command that is lost or overtaken does no harm. The call
 //! of a procedure must see the earlier writes, so it costs a round trip of its own.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesOrdered};
 use quorate_core::{Cursor, GenesisId};
 use quorate_state::collections::{
     Command, Outcome, Raw,
-    outbox::{Action, Device, Position, Reply, Step, Verdict, has_lost},
+    outbox::{Action, Device, Position, Reply, Step, Verdict, has_lost, position},
 };
-use quorate_state::unstable::guard::Guard;
+use quorate_state::unstable::{devices::WITHDRAWN, guard::Guard};
 use tokio::time::Instant;
 
 use super::{
@@ -23,6 +25,7 @@ use super::{
         target::{Key, Target},
         unstable::{Sender, decode_queued},
     },
+    read::Read,
     upgrade,
     write::{Write, WriteError},
 };
@@ -176,10 +179,18 @@ impl Group {
         if writes.is_empty() {
             sent.push_back(propose(step));
         }
-        for &(chain, action) in writes {
-            if let Action::Run(payload) = action
-                && let Some((name, arguments)) = decode_queued(payload.0)
-            {
+        let has_calls = writes.iter().any(|(_, action)| call_of(*action).is_some());
+        let decided = if has_calls {
+            self.decided_writes(step.device, remaining()).await?
+        } else {
+            0
+        };
+        for &(chain, mut action) in writes {
+            // Any repetition gets the stored receipt, so this peer does not need the procedure.
+            if step.after.sequence < decided && call_of(action).is_some() {
+                action = WITHDRAWN;
+            }
+            if let Some((name, arguments)) = call_of(action) {
                 collect(&mut sent, decisions).await?;
                 if !decisions.is_empty() && began.elapsed() > sender.timeout / 2 {
                     return Ok(());
@@ -206,6 +217,17 @@ impl Group {
         collect(&mut sent, decisions).await
     }
 
+    /// Returns the number of the device's writes that this peer has applied.
+    async fn decided_writes(
+        &self,
+        device: Device,
+        within: Duration,
+    ) -> Result<u64, WriteError<()>> {
+        let snapshot = self.snapshot(Read::Local).timeout(within / 4).await;
+        let snapshot = snapshot.map_err(|_| WriteError::Unavailable { value: () })?;
+        Ok(position(snapshot.state(), &device).sequence)
+    }
+
     fn propose(&self, step: Step<'_>) -> Write<(), Bytes> {
         let mut command = Command::Outbox(step).encode();
         if command.len() > COMMAND {
@@ -222,6 +244,14 @@ impl Group {
             (),
             |it| Ok(it.clone()),
         )
+    }
+}
+
+/// Returns the name and the arguments, if `action` is a queued call.
+fn call_of(action: Action<'_>) -> Option<(&str, &str)> {
+    match action {
+        Action::Run(payload) => decode_queued(payload.0),
+        _ => None,
     }
 }
 

@@ -294,7 +294,14 @@ async fn results(
     let detail = decision.detail.as_ref();
     let detail = detail.filter(|_| decision.verdict != Verdict::Skipped)?;
     let outcome = Outcome::decode(detail).ok()?;
-    let (_, [then, otherwise]) = match (write.content.as_ref().ok()?, &outcome) {
+    // A withdrawal names no procedure, but the call may have been applied before it.
+    let may_call = |grant: &Grant| matches!(grant, Grant::Admin | Grant::Call { .. });
+    let content = match &write.content {
+        Ok(content) => content,
+        Err(_) if write.bytes.is_empty() && caller.grants().iter().any(may_call) => &Content::Call,
+        Err(_) => return None,
+    };
+    let (_, [then, otherwise]) = match (content, &outcome) {
         (Content::Transaction(transaction), _) => transaction.plan(),
         (Content::Call, Outcome::Call(Ok(json))) => {
             return Some(vec![serde_json::from_str(json).ok()?]);
