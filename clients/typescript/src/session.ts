@@ -178,7 +178,9 @@ export class Session {
           if (isUnusable && this.#registration === client) this.#registration = undefined;
           // Under a new key, a write that may have been applied could be applied twice.
           if (write.mayBeApplied || is(error, "outcome_unknown")) {
-            throw reportAs("outcome_unknown", "the write may or may not have been applied", error);
+            const context =
+              "the write may or may not have been applied: only its last attempt ended as follows";
+            throw reportAs("outcome_unknown", context, error);
           }
           if (!isUnusable || performance.now() >= deadline) throw error;
         } finally {

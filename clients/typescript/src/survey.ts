@@ -60,7 +60,9 @@ function choose(peers: readonly string[], results: Map<string, Status | QuorateE
   const refused = errors.find((error) => is(error, "unauthorized"));
   if (refused) throw refused;
   const kind = errors.some((error) => error.kind === "unavailable") ? "unavailable" : "other";
-  throw new QuorateError(kind, `no peer answered: ${errors.map((it) => it.message).join("; ")}`);
+  const causes = [...new Set(errors.map((error) => error.message))].join("; ");
+  const code = errors.find((error) => error.code)?.code;
+  throw new QuorateError(kind, `no peer ${code ? "is available" : "answered"}: ${causes}`, code);
 }
 
 /** A lower rank is better, and 0 means that the peer has a quorum and is current. */

@@ -331,7 +331,8 @@ impl Client {
         answer.and_then(|answer| parse(&answer)).map_err(|error| {
             let code = error.code().unwrap_or_default();
             if (may_be_applied && !DECIDED.contains(&code)) || code == "answer_dropped" {
-                return error.reported_as(ErrorKind::OutcomeUnknown, OUTCOME_UNKNOWN);
+                let context = format!("{OUTCOME_UNKNOWN}: only its last attempt ended as follows");
+                return error.reported_as(ErrorKind::OutcomeUnknown, &context);
             }
             error
         })

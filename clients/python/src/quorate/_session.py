@@ -210,7 +210,10 @@ class Session:
                 self._outage = (monotonic(), str(error))
             is_in_doubt = request.may_be_applied or error.code == "answer_dropped"
             if request.method != "GET" and is_in_doubt and error.code not in DECIDED:
-                message = f"the write may or may not have been applied: {error}"
+                message = (
+                    "the write may or may not have been applied: "
+                    f"only its last attempt ended as follows: {error}"
+                )
                 raise OutcomeUnknownError(message, error.code) from None
             raise
 

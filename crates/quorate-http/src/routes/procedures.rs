@@ -91,7 +91,7 @@ fn failure(app: &App, error: &CallError, options: WriteOptions) -> ApiError {
         (CallError::TimedOut(_), _) => new(
             StatusCode::CONFLICT,
             "procedure_timed_out",
-            "make a new call with a new idempotency key, and if necessary with a longer timeout",
+            "make a new call, with a longer timeout or fewer calls at once",
         ),
         (CallError::NotOffered(name), _) => ApiError::no_such_procedure(name),
         (CallError::Write(WriteError::KeyReused { .. }), Some(key)) => {

@@ -260,7 +260,10 @@ impl Procedures {
 }
 
 fn encode_result<R: Serialize + DeserializeOwned>(result: &R) -> Result<String, Failed> {
-    let failed = |why| Failed::new(Failure::Failed, format!("the result has no JSON: {why}"));
+    let failed = |why| {
+        let why = format!("the result has no JSON (which lacks NaN and infinity): {why}");
+        Failed::new(Failure::Failed, why)
+    };
     let json = serde_json::to_string(result).map_err(failed)?;
     if json.len() > RESULT_BYTES {
         let why = format!(
