@@ -41,11 +41,12 @@ pub(crate) fn explain(mut outcome: Outcome, setup: &Setup) -> String {
         !event.concerns_application()
     }));
 
-    let replay = replay_command(seed);
+    let mut replay = replay_command(seed);
     lines.push(format!(
         "\nreplay, with the options of this build: {replay}"
     ));
     if outcome.plan.len() < planned {
+        replay += "  # with all faults; this page shows the run with fewer";
         let healed_at = outcome.settings.healed_at.as_millis();
         lines.extend([
             "for the run with fewer faults, first replace the faults of your setup by:".to_owned(),

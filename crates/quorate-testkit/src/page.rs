@@ -20,8 +20,11 @@ use crate::{
 /// Writes the page to a new temporary file, and returns its path.
 pub(crate) fn write(outcome: &Outcome, replay: &str) -> io::Result<PathBuf> {
     let (world, failure) = (&outcome.world, outcome.failure.as_ref());
-    let violation = failure.map(|it| {
-        json!({"invariant": it.kind, "detail": it.message, "peer": it.host, "at": micros(it.at)})
+    let violation = failure.map(|failure| {
+        // The page shows the detail on one line, and `assert_eq!` writes three.
+        let detail = Vec::from_iter(failure.message.lines().map(str::trim)).join("; ");
+        let at = micros(failure.at);
+        json!({"invariant": failure.kind, "detail": detail, "peer": failure.host, "at": at})
     });
     let record = json!({
         "seed": world.seed.to_string(),

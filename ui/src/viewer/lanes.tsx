@@ -112,7 +112,7 @@ function roleBars(peer: number, span: Span, x: Scale): { bar: JSX.Element; label
     );
     const label = (
       <text key={`${peer} ${index}`} class={`bar role-${role}`} x={left + 5} y={laneY(peer) + 14}>
-        {fit(right - left, ...(role === "down" ? ["down"] : labels))}
+        {fit(right - left, ...(role === "down" || role === "running" ? [role] : labels))}
       </text>
     );
     return { bar, label };

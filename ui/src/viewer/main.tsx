@@ -128,7 +128,7 @@ function Viewer(): JSX.Element {
   const facts = [
     `Seed ${run.seed}`,
     run.subject,
-    `${run.peers} peers`,
+    `${run.peers} ${run.names ? "hosts" : "peers"}`,
     run.groups > 1 && `one of ${run.groups} groups`,
     seconds(run.duration, 1),
     `${count(faults)} faults`,

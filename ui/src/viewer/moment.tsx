@@ -37,7 +37,7 @@ export function ClusterAt({ time }: { time: number }): JSX.Element {
       id: `${peer}`,
       name: peerName(peer),
       role: runs && paused ? "paused" : role,
-      term: runs ? (state?.term ?? null) : null,
+      term: runs && role !== "running" ? (state?.term ?? null) : null,
     };
   });
   const running = peers.filter((peer) => nodes[peer]?.role !== "down");
