@@ -112,7 +112,7 @@ pub(crate) struct UpArgs {
     /// K, M and G are powers of 1000, and KiB, MiB and GiB are powers of 1024. 5m is five minutes,
     /// 5M is five million bytes, and 5 is five entries. Fractions work too: 1.5GiB, 1.5h.
     ///
-    /// [default: 32MiB, or half of what the last checkpoint has written if that is more]
+    /// [default: 32MiB, or 3/4 of what the last checkpoint has written if that is more]
     #[arg(long, value_name = "POLICY", value_parser = policy)]
     pub(crate) checkpoint: Option<Policy>,
     /// Start even if the newest checkpoint has an incompatible state format, as from another
