@@ -90,6 +90,10 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     .needs(QUORATE),
     benchmark!([row("watch.put_ratio", "x").at_least(0.9)] => [watch::put_ratio(10_000).await?])
         .needs(QUORATE),
+    benchmark!([
+        row("watch.parts_put_ratio", "x").at_least(0.9),
+    ] => [watch::parts_put_ratio(5_000).await?])
+    .needs(QUORATE),
     benchmark!([row("https.put_c64_per_s", "1/s")] => [http::tls_put_per_s(10_000).await?])
         .needs(QUORATE),
     benchmark!([row("tokens.put_ratio", "x").at_least(0.95)] => [tokens::put_ratio(10_000).await?])

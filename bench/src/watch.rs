@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::json;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -19,7 +20,7 @@ use tokio::{
 use crate::{
     cluster, etcd,
     http::{Method, System, on_one_thread},
-    http_client::request,
+    http_client::{JSON, request},
     memory::{RESIDENT, of_process},
     programs::QUORATE,
     sample::{median, millis},
@@ -52,7 +53,7 @@ pub(crate) async fn fan_out(count: u32) -> anyhow::Result<Vec<f64>> {
     on_one_thread(async move {
         let servers = Servers::quorate(&QUORATE.path()?)?;
         let (leader, before) = (servers.quorate_leader().await?, resident(&servers)?);
-        let watchers = Watchers::of_quorate(leader, count, |_| KEY.to_owned()).await?;
+        let watchers = Watchers::of_quorate(leader, count, |_| watch_of(KEY)).await?;
         let connection = tokio::sync::Mutex::new(servers.connect(leader).await?);
         let put = |value: String| {
             let put = request("PUT", &format!("/v1/kv/{KEY}"), "text/plain", &value);
@@ -79,14 +80,37 @@ pub(crate) async fn fan_out(count: u32) -> anyhow::Result<Vec<f64>> {
 
 /// Returns the rate of PUTs beside watches of other keys, relative to the rate without watches.
 pub(crate) async fn put_ratio(count: u32) -> anyhow::Result<f64> {
+    put_ratio_beside(count, |number| watch_of(&unwritten_prefix(number))).await
+}
+
+/// As [`put_ratio`], beside streams of four prefixes each.
+pub(crate) async fn parts_put_ratio(count: u32) -> anyhow::Result<f64> {
+    put_ratio_beside(count, |number| {
+        let parts = ["a", "b", "c", "d"].map(|part| {
+            json!({"kind": "map", "name": "kv", "prefix": unwritten_prefix(2 * number) + part})
+        });
+        let body = json!({"parts": parts}).to_string();
+        request("POST", "/v1/collections/watch", JSON, &body)
+    })
+    .await
+}
+
+/// Returns a prefix that sorts among the written keys.
+fn unwritten_prefix(number: u32) -> String {
+    format!("key-{number:08}/")
+}
+
+fn watch_of(prefix: &str) -> Vec<u8> {
+    request("GET", &format!("/v1/watch?prefix={prefix}"), "", "")
+}
+
+async fn put_ratio_beside(count: u32, watch: fn(u32) -> Vec<u8>) -> anyhow::Result<f64> {
     raise_open_files()?;
     on_one_thread(async move {
         let system = System::start(Servers::quorate(&QUORATE.path()?)?, 10_000).await?;
         let (mut ratios, mut without) = (Vec::new(), total_rate(&system).await?);
         for _ in 0..3 {
-            // The prefixes sort among the written keys.
-            let prefix = |number| format!("key-{number:08}/");
-            let watchers = Watchers::of_quorate(system.leader().await?, count, prefix).await?;
+            let watchers = Watchers::of_quorate(system.leader().await?, count, watch).await?;
             let with = total_rate(&system).await?;
             watchers.close().await?;
             tokio::time::sleep(3 * PAUSE).await;
@@ -111,12 +135,11 @@ impl Watchers {
     async fn of_quorate(
         server: SocketAddr,
         count: u32,
-        prefix: fn(u32) -> String,
+        watch: fn(u32) -> Vec<u8>,
     ) -> anyhow::Result<Self> {
         let open = move |number| async move {
             let mut socket = TcpStream::connect(server).await?;
-            let path = format!("/v1/watch?prefix={}", prefix(number));
-            socket.write_all(&request("GET", &path, "", "")).await?;
+            socket.write_all(&watch(number)).await?;
             let mut status = [0; 12];
             socket.read_exact(&mut status).await?;
             ensure!(status == *b"HTTP/1.1 200", "a watch was refused");
