@@ -42,6 +42,10 @@ cross *TARGETS:
 dist *ARGS:
     .ci/dist {{ARGS}}
 
+# Build, pack, test or bench the npm package that dials by key: `just by-key pack`
+by-key STEP:
+    .ci/by-key {{STEP}}
+
 # Run clippy with warnings as errors
 lint:
     cargo clippy --workspace --all-targets -- -D warnings

@@ -58,9 +58,24 @@ jobs:
           path: target/dist/quorate*
           if-no-files-found: error
 
+  by-key:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/by-key pack
+      - uses: actions/upload-artifact@v4
+        with:
+          name: by-key
+          path: target/by-key/quorate-by-key-*.tgz
+          if-no-files-found: error
+
   # The only job that may write runs none of the repository's code.
   draft:
-    needs: [build, slow]
+    needs: [build, by-key, slow]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -37,6 +37,8 @@ def free_ports():
 class Peer:
     def __init__(self, binary, home, name, port, options, token):
         self.port, self.home = port, home
+        # Set if the drivers dial by key.
+        self.relay_port: int | None = None
         self.headers = {"authorization": f"Bearer {token}"} if token else {}
         self.url, self.log = f"http://127.0.0.1:{self.port}", home / f"{name}.log"
         self.command = [binary, "up", "--data-dir", name, "--http", f"127.0.0.1:{self.port}"]

@@ -9,6 +9,7 @@ import shlex
 import statistics
 import time
 
+import by_key
 import scenarios
 from cluster import PATIENCE, Cluster
 from link import thin_link
@@ -67,11 +68,14 @@ class Client:
 
     async def start_on_thin_link(self) -> Driver:
         """Starts a driver that reaches the leader over a link of its own."""
-        link = await thin_link(self.peers[0].port)
+        leader = self.peers[0]
+        link = await thin_link(leader.relay_port or leader.port)
+        port = link.sockets[0].getsockname()[1]
+        url = f"{leader.url}@{port}" if leader.relay_port else f"http://127.0.0.1:{port}"
         self.links.append(link)
         async with STAGGERED:
             await asyncio.sleep(STAGGER)
-            return await self._start([f"http://127.0.0.1:{link.sockets[0].getsockname()[1]}"])
+            return await self._start([url])
 
     async def _start(self, urls: list[str]) -> Driver:
         pipe = asyncio.subprocess.PIPE
@@ -190,13 +194,20 @@ async def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bench", action="store_true", help="run the benchmark instead")
     parser.add_argument("--phase", choices=[name for name, *_ in scenarios.PHASES], help="run one")
+    parser.add_argument("--relay", metavar="PROGRAM", help="dial by key through this relay")
     parser.add_argument("quorate", help="the path of the command")
     parser.add_argument("drivers", nargs="+", metavar="NAME=COMMAND", help="a client's driver")
     options = parser.parse_args()
     if not all("=" in it for it in options.drivers):
         parser.error("a driver is NAME=COMMAND, such as rust=target/debug/examples/scenario_driver")
     commands = dict(it.split("=", 1) for it in options.drivers)
-    with Cluster(options.quorate, token=None if options.bench else ADMINISTRATOR) as cluster:
+    if options.relay and options.bench:
+        parser.error("the benchmark compares with plain HTTP, so it cannot run with --relay")
+    if options.relay:
+        peers = by_key.cluster(options.quorate, options.relay, ADMINISTRATOR)
+    else:
+        peers = Cluster(options.quorate, token=None if options.bench else ADMINISTRATOR)
+    with peers as cluster:
         if options.bench:
             await bench(cluster, commands)
         else:
