@@ -14,6 +14,7 @@ interface Props {
 
 export function Notices({ live, signInProblem }: Props): JSX.Element {
   const { connected, error, pending, refused, stopped, needsToken } = useStore(live.status);
+  const needsReload = stopped === "closed" || (!stopped && error?.kind === "split_brain");
 
   async function restart(writes: "resend" | "discard"): Promise<void> {
     await live.restart(writes);
@@ -27,7 +28,7 @@ export function Notices({ live, signInProblem }: Props): JSX.Element {
 
   return (
     <div class="notices" role="alert">
-      {error && !stopped && !needsToken && !connected && (
+      {error && !stopped && !needsReload && !needsToken && !connected && (
         <p class="notice" title={error.message}>
           The chat is unreachable. Keep writing: your messages are saved, and will be sent.
         </p>
@@ -45,8 +46,11 @@ export function Notices({ live, signInProblem }: Props): JSX.Element {
           <Action label="Discard them" run={() => restart("discard")} />
         </p>
       )}
-      {stopped === "closed" && (
-        <p class="notice error">The browser has closed the chat's storage. Reload the page.</p>
+      {needsReload && (
+        <p class="notice error">
+          <span>The chat or its storage in this browser was reset.</span>
+          <Action label="Reload" run={async () => location.reload()} />
+        </p>
       )}
       {signInProblem && (
         <p class="notice error">
