@@ -147,7 +147,9 @@ export class Follower {
       signal.throwIfAborted();
       this.#setPeer(undefined);
       await this.#repair(error, watched, signal);
-      throw error;
+      // One part's missing right must not ask the application for a new token.
+      if (!isRefusal(error) || !watched.some(({ part }) => part.error)) throw error;
+      this.streamer.wake();
     } finally {
       this.#isReading = false;
       clearTimeout(overdue);

@@ -19,8 +19,8 @@ export class Source<T extends object> {
       get: () => this.#value,
       subscribe: (listener, invalidate) => {
         const subscriber = { notify: () => listener(this.#value), invalidate };
-        subscriber.notify();
         this.#subscribers.add(subscriber);
+        subscriber.notify();
         return () => void this.#subscribers.delete(subscriber);
       },
     };

@@ -47,7 +47,8 @@ function matcher(tab: Tab): (state: State) => boolean {
     const json = JSON.stringify(items?.map((item) => [item.key, item.value]) ?? value);
     return loading ? [] : [{ scope, json }];
   });
-  return (state) => shown.every((part) => JSON.stringify(expected(part.scope, state)) === part.json);
+  return (state) =>
+    shown.every(({ scope, json }) => JSON.stringify(expected(scope, state)) === json);
 }
 
 class Model extends World {

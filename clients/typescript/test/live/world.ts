@@ -1,6 +1,7 @@
 // A simulated browser and group, for the model test and the directed tests.
 
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import { Client } from "quorate";
 import { type Draft, Live, type LiveOptions } from "quorate/live";
 import { Group, keyOf, type Post } from "./group.js";
@@ -45,4 +46,11 @@ export class World extends Simulation {
       assert.equal(this.timers.size + this.network.streams.size, 0);
     });
   }
+}
+
+export function worldTest(name: string, body: (world: World) => Promise<void>): void {
+  test(name, () => {
+    const world = new World(0);
+    return world.run(() => body(world));
+  });
 }

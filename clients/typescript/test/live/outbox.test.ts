@@ -1,0 +1,106 @@
+// The rare events in the life of an outbox, which the model leaves out.
+
+import assert from "node:assert/strict";
+import { type World, worldTest } from "./world.js";
+
+/** Returns a tab that has applied the post 1. */
+async function usedTab(world: World) {
+  const tab = await world.openTab();
+  const list = tab.live.list("list");
+  await list.loaded();
+  await tab.live.call("post", { tag: 1 });
+  await world.until("the echo", () => !list.get().pending);
+  return { ...tab, list };
+}
+
+worldTest("a refusal survives a reload, until any tab dismisses it", async (world) => {
+  const { live } = await world.openTab();
+  const { id, settled } = await live.call("post", { tag: 1, isRefused: true });
+  assert.deepEqual(await settled, { state: "refused", reason: "not allowed" });
+  const other = await world.openTab();
+  const call = { procedure: "post", arguments: { tag: 1, isRefused: true } };
+  const { refused } = other.live.status.get();
+  assert.deepEqual(refused, [{ id, call, transaction: null, reason: "not allowed" }]);
+  await other.live.dismiss(id);
+  await world.until("the dismissal", () => live.status.get().refused.length === 0);
+});
+
+worldTest("a stuck write can be withdrawn", async (world) => {
+  const { live, list } = await usedTab(world);
+  world.group.isFull = true;
+  const write = await live.call("post", { tag: 2 });
+  await world.until("the error", () => live.status.get().error?.code === "quota_exceeded");
+  await live.withdraw(write.id);
+  assert.equal(list.get().items.length, 1);
+  assert.equal((await write.settled).state, "refused");
+  assert.deepEqual(live.status.get().refused, []);
+});
+
+for (const choice of ["resend", "discard"] as const) {
+  worldTest(`a restored group stops pending writes, until a restart: ${choice}`, async (world) => {
+    const old = await usedTab(world);
+    world.group.history = "bb";
+    world.group.log.length = 1;
+    world.network.cutStreams();
+    await old.live.call("post", { tag: 2 });
+    await world.until("the error", () => old.live.status.get().error?.kind === "split_brain");
+    old.live.close();
+    const { live } = await world.openTab();
+    const list = live.list("list");
+    await list.loaded();
+    await world.until("the restored state", () => list.get().items.length === 0);
+    assert.equal(live.status.get().stopped, "other_history");
+    assert.equal(live.status.get().pending.length, 1);
+    await Promise.all([live.restart(choice), live.restart(choice)]);
+    await live.call("post", { tag: 3 });
+    await world.until("the echo", () => !list.get().pending);
+    const values = list.get().items.map((item) => item.value);
+    assert.deepEqual(values, choice === "resend" ? [2, 3] : [3]);
+  });
+}
+
+worldTest("a forgotten device stops only if it has pending writes", async (world) => {
+  (await usedTab(world)).live.close();
+  world.group.devices.clear();
+  const { live } = await world.openTab();
+  await world.sleep(1000);
+  assert.equal((await (await live.call("post", { tag: 2 })).settled).state, "applied");
+  world.group.devices.clear();
+  await live.call("post", { tag: 3 });
+  await world.until("the stop", () => live.status.get().stopped === "outbox_diverged");
+});
+
+worldTest("a full outbox refuses writes, and has room again once it drains", async (world) => {
+  world.network.setOffline(true);
+  const { live } = await world.openTab();
+  const post = (tag: number) => live.call("post", { tag, padding: "x".repeat(1_000_000) });
+  for (let tag = 0; tag < 16; tag += 1) await post(tag);
+  await assert.rejects(post(16), { code: "outbox_full" });
+  world.network.setOffline(false);
+  await world.until("the drain", () => live.status.get().pending.length === 0);
+  await (await post(16)).settled;
+  assert.deepEqual(world.group.state.list, [...Array(17).keys()]);
+});
+
+worldTest("a tab that has missed a pruned receipt counts the write once", async (world) => {
+  const sleeper = await usedTab(world);
+  sleeper.client.setToken("expired");
+  await world.until("the refusal", () => sleeper.live.status.get().needsToken);
+  world.channelLoss = 1;
+  const missed = await sleeper.live.call("post", { tag: 2 });
+  const counts = new Set<number>();
+  sleeper.list.subscribe(({ items }) => {
+    counts.add(items.filter(({ value }) => value === 2).length);
+  });
+  const { live } = await world.openTab();
+  world.turnMs = 0.1;
+  for (let tag = 3; tag < 10; tag += 1) {
+    await (await live.call("post", { tag, padding: "x".repeat(1_000_000) })).settled;
+  }
+  world.turnMs = 2;
+  sleeper.client.setToken("first");
+  await assert.rejects(missed.settled, { kind: "outcome_unknown" });
+  await world.until("the echoes", () => !sleeper.list.get().pending);
+  assert.equal(sleeper.list.get().items.length, 9);
+  assert.deepEqual([...counts], [1]);
+});
