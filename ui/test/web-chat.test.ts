@@ -69,7 +69,6 @@ browserTest("messages stay text, and the moderator can mute and delete", async (
   const owl = await world.open(peer.url, "dark", 380);
   await join(owl, "M0derator");
   await owl.getByText("this name is reserved").waitFor();
-  world.expectFailedRequests(/409/);
   await join(owl, "Owl");
 
   await button(owl, "Menu").click();
@@ -93,4 +92,6 @@ browserTest("messages stay text, and the moderator can mute and delete", async (
   await button(owl, "Retry").click();
   await message(moderator, "sorry").waitFor();
   await owl.getByText("has muted you").waitFor({ state: "detached" });
+  // The reserved name gets a 409, and so does the question of `Live` about a late receipt.
+  world.expectFailedRequests(/status of 409/);
 });
