@@ -50,12 +50,17 @@ export interface Receipt {
   results?: unknown[] | null;
 }
 
-interface StoredWrite {
-  id: number;
-  chain: string;
+interface NewWrite {
+  /** Absent if the outbox has no room. */
+  id?: number;
   /** The JSON members `transaction` and `call` of the request, without braces. */
   members: string;
   bytes: number;
+}
+
+interface StoredWrite extends NewWrite {
+  id: number;
+  chain: string;
   receipt?: Receipt;
 }
 
@@ -86,6 +91,8 @@ export class Outbox {
   readonly #database: Database;
   readonly #listeners: Listeners;
   #queue: Promise<unknown> = Promise.resolve();
+  readonly #unstored: NewWrite[] = [];
+  #storing?: Promise<void>;
 
   constructor(database: Database, listeners: Listeners) {
     this.#database = database;
@@ -101,19 +108,15 @@ export class Outbox {
   }
 
   /** Stores a write durably, and returns its id. Concurrent calls keep their order. */
-  push(members: string, bytes: number): Promise<number> {
-    return this.#inTurn(async () => {
-      const chain = await randomId();
-      const device = await randomId();
-      await this.#commit((state, tables) => {
-        checkRoom(state, bytes);
-        state.device ||= device;
-        state.last += 1;
-        state.queuedBytes += bytes;
-        tables.put("writes", state.last, { id: state.last, chain, members, bytes });
-      });
-      return this.state.last;
-    });
+  async push(members: string, bytes: number): Promise<number> {
+    const write: NewWrite = { members, bytes };
+    // Concurrent writes share one flush of the disk and one run of the predictions.
+    if (this.#unstored.push(write) === 1) {
+      this.#storing = this.#inTurn(() => this.#store(this.#unstored.splice(0)));
+    }
+    await this.#storing;
+    if (write.id === undefined) throw outboxFull(this.state);
+    return write.id;
   }
 
   /** Stores the response to a batch that began at `sent`, except what another tab has stored. */
@@ -172,6 +175,22 @@ export class Outbox {
       this.writes.delete(id);
       this.floor = latest([this.floor, receipt?.cursor]);
     }
+  }
+
+  async #store(writes: NewWrite[]): Promise<void> {
+    const chains = await Promise.all(writes.map(randomId));
+    const device = await randomId();
+    await this.#commit((state, tables) => {
+      state.device ||= device;
+      for (const [at, write] of writes.entries()) {
+        const fits = queued(state) < QUEUE_WRITES && state.queuedBytes + write.bytes <= QUEUE_BYTES;
+        write.id = fits ? state.last + 1 : undefined;
+        if (write.id === undefined) continue;
+        state.last = write.id;
+        state.queuedBytes += write.bytes;
+        tables.put("writes", write.id, { ...write, chain: chains[at] });
+      }
+    });
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
@@ -260,13 +279,16 @@ function replaceDevice(state: State, device: string): void {
   state.stop = undefined;
 }
 
-function checkRoom(state: State, bytes: number): void {
-  const count = state.last - state.decided + state.refused.length;
-  if (count < QUEUE_WRITES && state.queuedBytes + bytes <= QUEUE_BYTES) return;
+function queued(state: State): number {
+  return state.last - state.decided + state.refused.length;
+}
+
+function outboxFull(state: State): QuorateError {
+  const count = queued(state);
   const message =
     `the outbox has ${count} pending or refused writes of ${state.queuedBytes} bytes, and holds ` +
     `${QUEUE_WRITES} or ${QUEUE_BYTES >> 20} MiB; wait for a connection, or dismiss refused writes`;
-  throw new QuorateError("unavailable", message, "outbox_full");
+  return new QuorateError("unavailable", message, "outbox_full");
 }
 
 /** Gives the first pending writes their receipts. */

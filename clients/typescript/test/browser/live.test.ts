@@ -56,8 +56,15 @@ siteTest("three tabs apply 1,000 writes once and in order, through crashes", asy
     const write = async (tab: Page, at: number) => {
       const values = range(at === 0 ? 34 : 33).map((count) => `${round}/${at}/${count}`);
       const append = (all: string[]) => Promise.all(all.map((value) => app.append(value)));
-      const ids = await tab.evaluate(append, values);
-      ids.forEach((id, count) => (stored[id - 1] = values[count]!));
+      let last = 0;
+      while (values.length > 0) {
+        const burst = values.splice(0, 6);
+        for (const id of await tab.evaluate(append, burst)) {
+          assert(id > last);
+          last = id;
+          stored[id - 1] = burst.shift()!;
+        }
+      }
     };
     await Promise.all(tabs.map(write));
     if (round === 3 || round === 6) {

@@ -74,8 +74,9 @@ worldTest("a full outbox refuses writes, and has room again once it drains", asy
   world.network.setOffline(true);
   const { live } = await world.openTab();
   const post = (tag: number) => live.call("post", { tag, padding: "x".repeat(1_000_000) });
-  for (let tag = 0; tag < 16; tag += 1) await post(tag);
+  const fitting = [...Array(16).keys()].map(post);
   await assert.rejects(post(16), { code: "outbox_full" });
+  await Promise.all(fitting);
   world.network.setOffline(false);
   await world.until("the drain", () => live.status.get().pending.length === 0);
   await (await post(16)).settled;
