@@ -1,4 +1,4 @@
-//! The loss of leases and locks, and two groups with one key.
+//! The loss of leases and locks, several groups, and an outbox at a failover.
 
 use std::{future::pending, sync::Mutex};
 
@@ -6,7 +6,7 @@ use quorate::{GroupBuilder, prelude::*};
 use quorate_testkit::{Fault, Sim, check, run};
 use tokio::{sync::oneshot, time::timeout};
 
-use crate::common::{Peer, secs};
+use crate::common::{Peer, millis, secs};
 
 fn peers(sim: &mut Sim) {
     sim.hosts("peer", 3, |host| async move {
@@ -134,6 +134,35 @@ fn the_roles_are_those_of_the_shown_group() {
             let second = second.bootstrap(Bootstrap::Alone).open().await?;
             second.when().caught_up().await?;
             assert_eq!(host.leader().as_deref(), Some("alone"));
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_queued_write_goes_to_the_next_leader_without_a_timeout() {
+    check(0..2, |sim| {
+        peers(sim);
+        sim.client("device", |host| async move {
+            let peer = Peer::with(&host, GroupBuilder::reader).await?;
+            peer.group
+                .when()
+                .holds(|status| status.tolerated_failures == Some(1))
+                .await?;
+            let outbox = peer.group.outbox().await?;
+            let counter = peer.group.counter("writes");
+            outbox
+                .wait(outbox.push("first", counter.add(1)).await?)
+                .await?;
+            let old = peer.group.status().term;
+            host.inject(Fault::partition(&[&host.leader().unwrap()]), secs(30));
+            tokio::time::sleep(millis(10)).await;
+            let id = outbox.push("second", counter.add(1)).await?;
+            let when = peer.group.when();
+            when.holds(|status| status.term > old && status.leader.is_some())
+                .await?;
+            timeout(secs(1), outbox.wait(id)).await??;
+            assert_eq!(counter.get(Read::Linearizable).await?, 2);
             Ok(())
         });
     });

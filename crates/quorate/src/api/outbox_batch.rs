@@ -142,7 +142,9 @@ impl Group {
             write: None,
         };
         let mut decisions = Vec::with_capacity(writes.len());
-        let sent = self.send_writes(step, sender, writes, &mut decisions).await;
+        let sent = self
+            .send_to_each_leader(step, sender, writes, &mut decisions)
+            .await;
         let failure = sent.err().filter(|_| decisions.is_empty());
         for (decision, (_, action)) in decisions.iter_mut().zip(writes) {
             // Machine version 3 stores that a conditional write has been applied even if it lost.
@@ -157,6 +159,29 @@ impl Group {
             return Err(WriteError::Unknown.into());
         }
         failure.map_or(Ok((here, decisions)), Err)
+    }
+
+    /// As [`Self::send_writes`], but starts again if another leader is elected before any result.
+    /// The driver repeats only writes with an idempotency key, so these would time out.
+    async fn send_to_each_leader(
+        &self,
+        step: Step<'static>,
+        mut sender: Sender<'_>,
+        writes: &[([u8; 16], Action<'_>)],
+        decisions: &mut Vec<Decision>,
+    ) -> Result<(), BatchError> {
+        let when = self.when();
+        while decisions.is_empty() {
+            let began = Instant::now();
+            let term = self.group_shared.status.borrow().term;
+            tokio::select! {
+                biased;
+                sent = self.send_writes(step, sender, writes, decisions) => return sent,
+                Ok(_) = when.holds(|status| status.term > term && status.leader.is_some()) => {}
+            }
+            sender.timeout = sender.timeout.saturating_sub(began.elapsed());
+        }
+        Ok(())
     }
 
     /// Adds the results of `writes`, which follow `step`, to `decisions`. Stops at the first error.
