@@ -6,7 +6,6 @@
 mod exchange;
 mod first_programs;
 mod openapi;
-mod quick_start_program;
 mod readme_program;
 mod reference;
 

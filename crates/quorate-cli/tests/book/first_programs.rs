@@ -11,7 +11,7 @@ use quorate_tests::{
     transcript::commands,
 };
 
-use crate::book::{quick_start_program, readme_program, root};
+use crate::book::{readme_program, root};
 
 const VARIABLE: &str = "FIRST_PROGRAM";
 
@@ -28,18 +28,11 @@ const FEATURES: [(&str, &str, &str); 6] = [
 /// Also the entry point of the copies that [`start`] runs.
 #[test]
 fn the_pages_print_these_programs_and_add_what_they_need() {
-    match env::var(VARIABLE).as_deref() {
-        Ok("readme") => return readme_program::run(),
-        Ok(_) => return quick_start_program::run(),
-        Err(_) => {}
+    if env::var_os(VARIABLE).is_some() {
+        return readme_program::run();
     }
-    for (page, source) in [
-        ("README.md", include_str!("readme_program.rs")),
-        (
-            "book/src/quick-start.md",
-            include_str!("quick_start_program.rs"),
-        ),
-    ] {
+    let source = include_str!("readme_program.rs");
+    for page in ["README.md", "book/src/quick-start.md"] {
         let text = fs::read_to_string(root().join(page)).unwrap();
         let printed = text.split("```rust,no_run\n").nth(1).unwrap();
         let printed = printed.split("```").next().unwrap();
@@ -73,11 +66,11 @@ fn the_pages_print_these_programs_and_add_what_they_need() {
     }
 }
 
-/// Starts a copy of `program` in a working directory of its own.
-fn start(program: &str, copy: &str, place: &Path) -> Terminal {
+/// Starts a copy of the program in a working directory of its own.
+fn start(copy: &str, place: &Path) -> Terminal {
     let directory = place.join(copy);
     fs::create_dir_all(&directory).unwrap();
-    let script = format!("cd \"$1\" && {VARIABLE}={program} exec \"$0\" --nocapture \"$2\"");
+    let script = format!("cd \"$1\" && {VARIABLE}=1 exec \"$0\" --nocapture \"$2\"");
     let own = env::current_exe().unwrap();
     let (own, directory) = (own.to_str().unwrap(), directory.to_str().unwrap());
     let test = "the_pages_print_these_programs";
@@ -93,23 +86,20 @@ fn exit(terminal: Terminal) -> String {
 
 #[test]
 fn the_programs_run_alone_and_as_three_copies() {
-    for program in ["readme", "quick-start"] {
-        for copies in [&["a"][..], &["a", "b", "c"]] {
-            let place = meeting_place();
-            let start = |copy: &&str| start(program, copy, place.path());
-            let mut terminals: Vec<Terminal> = copies.iter().map(start).collect();
-            for terminal in &mut terminals {
-                terminal.sees("press Enter to exit");
-            }
-            let screens: String = terminals.into_iter().map(exit).collect();
-            if program == "readme" {
-                // The last copy to write sees all, because all share one group.
-                let all = format!("this is visit {};", copies.len());
-                assert!(screens.contains(&all), "{screens}");
-            } else {
-                let firsts = screens.matches("this is visit 1;").count();
-                assert_eq!(firsts, 1, "{screens}");
-            }
+    for copies in [&["a"][..], &["a", "b", "c"]] {
+        let place = meeting_place();
+        let start = |copy: &&str| start(copy, place.path());
+        let mut terminals: Vec<Terminal> = copies.iter().map(start).collect();
+        for terminal in &mut terminals {
+            terminal.sees("press Enter to exit");
+        }
+        let screens: String = terminals.into_iter().map(exit).collect();
+        // All copies share one group.
+        for visit in 1..=copies.len() {
+            assert!(
+                screens.contains(&format!("this is visit {visit};")),
+                "{screens}"
+            );
         }
     }
 }
@@ -117,11 +107,11 @@ fn the_programs_run_alone_and_as_three_copies() {
 #[test]
 fn a_copy_that_waits_for_a_stopped_voter_says_so() {
     let place = meeting_place();
-    let mut first = start("readme", "a", place.path());
+    let mut first = start("a", place.path());
     first.sees("press Enter to exit");
     exit(first);
-    let mut second = start("readme", "b", place.path());
+    let mut second = start("b", place.path());
     second.sees("waiting: ");
-    let _first = start("readme", "a", place.path());
+    let _first = start("a", place.path());
     second.sees("press Enter to exit");
 }

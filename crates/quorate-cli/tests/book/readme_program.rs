@@ -1,4 +1,4 @@
-//! The program of the README, as printed there.
+//! The program of the README and the quick start, as printed there.
 #![allow(clippy::print_stdout)] // It talks to its user.
 
 use quorate::prelude::*;
