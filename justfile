@@ -60,7 +60,7 @@ doc:
 
 # Build the book in book/build (needs mdbook)
 book:
-    mdbook build book
+    .ci/book
 
 # Regenerate the pages that are made from program output
 reference:
