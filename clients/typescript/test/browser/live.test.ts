@@ -16,7 +16,7 @@ const drained = (page: Page) => page.waitForFunction(() => !app.live.status.get(
 
 siteTest("React renders no wrong sum while its peer is killed 20 times", async (site) => {
   const client = await site.start(3);
-  // A batch that was forwarded to a killed leader can wait for a third of the timeout.
+  // Short attempts keep 20 failovers quick, and a `Live` retries after any timeout.
   site.timeoutMs = 3000;
   const rival = site.client({ token: TOKEN, timeoutMs: site.timeoutMs });
   for (const each of [client, rival]) each.setAddresses(site.peers.map((peer) => peer.proxy));
