@@ -12,6 +12,8 @@
 )]
 
 #[doc(hidden)]
+pub mod batch;
+#[doc(hidden)]
 pub mod connection_string;
 #[doc(hidden)]
 pub mod encoding;

@@ -51,3 +51,9 @@ pub const LONGEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Bytes of a PEM file: several times a system's bundle of root certificates.
 pub const PEM_FILE: usize = 4 << 20;
+
+/// Operations of a batch. With so many, the request is a negligible part of their cost.
+pub const BATCH_OPERATIONS: usize = 256;
+
+/// Bytes of a batch: that many writes of a few hundred bytes.
+pub const BATCH_BODY: usize = 128 << 10;

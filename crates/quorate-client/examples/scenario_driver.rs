@@ -137,6 +137,7 @@ impl Driver {
             "call" => return self.call(it).await,
             "transaction" => return self.transact(it).await,
             "next" => return self.next(it.text("watch")).await,
+            "adds" => return self.adds(it).await,
             "bench" => return self.bench(it).await,
             "collections" => {
                 let all = client.collections().await?.into_iter();
@@ -281,6 +282,15 @@ impl Driver {
             }
         }
         Ok(unread.pop_front().into())
+    }
+
+    async fn adds(&self, request: Request<'_>) -> Answer {
+        let counter = self.client.counter(request.text("name"));
+        let calls = (0..request.unsigned("count")).map(|_| async {
+            let added = counter.add(1).await?;
+            counter.get().await.map(|read| [added, read])
+        });
+        Ok(json!(futures::future::try_join_all(calls).await?))
     }
 
     async fn bench(&self, it: Request<'_>) -> Answer {

@@ -13,6 +13,16 @@ pub(crate) const CALL_TIME_LEAST: Duration = Duration::from_millis(300);
 /// Idle connections that a client keeps per peer: a sixteenth of what a small peer accepts.
 pub(crate) const IDLE_CONNECTIONS: usize = 64;
 
+/// Open requests after which further reads, or writes, form a batch. With two, the peer works on
+/// one while the client prepares the other.
+pub(crate) const BATCH_SLOTS: usize = 2;
+
+/// How long an open request can hold a batch back: several commits on a local network.
+pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(20);
+
+/// How long a peer gets no batch after one has failed: the retries of a default call.
+pub(crate) const BATCH_PAUSE: Duration = CALL_TIME;
+
 /// How long one long poll for a lock lasts. A hanging peer is noticed after this time.
 pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
 

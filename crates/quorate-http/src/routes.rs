@@ -8,6 +8,7 @@
 
 pub(crate) mod access;
 mod barrier;
+pub(crate) mod batch;
 pub(crate) mod cluster;
 pub(crate) mod collections;
 pub(crate) mod coordination;

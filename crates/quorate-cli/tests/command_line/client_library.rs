@@ -19,6 +19,7 @@ use tokio::{
     time::timeout,
 };
 
+mod batches;
 mod collections;
 mod histories;
 mod listings;

@@ -1,5 +1,7 @@
 //! One HTTP request to one address.
 
+mod batch;
+mod batcher;
 mod connection;
 #[cfg(feature = "iroh")]
 mod key;
@@ -175,8 +177,8 @@ impl Endpoint {
         }
     }
 
-    /// Makes this endpoint and its clones reuse their connections. A peer may close a connection
-    /// just as it is reused, so every request must be safe to repeat.
+    /// Makes this endpoint and its clones reuse their connections and send batches. A peer may
+    /// close a connection just as it is reused, so every request must be safe to repeat.
     pub(crate) fn pooled(self) -> Self {
         let pool = Some(Arc::default());
         Self { pool, ..self }
@@ -195,10 +197,11 @@ impl Endpoint {
     /// Sends a request, and reads the whole of a successful response. Times out only on silence.
     pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
         let answer = match &self.pool {
-            Some(pool) => Box::pin(pool.send(self, &call)).await?,
+            Some(pool) => batcher::send(pool, self, &call).await?,
             None => {
-                let response = self.send(&call).await?;
-                self.read(response, &call).await?
+                // The boxes keep the future of a batched attempt small.
+                let response = Box::pin(self.send(&call)).await?;
+                Box::pin(self.read(response, &call)).await?
             }
         };
         match answer.status.is_success() {

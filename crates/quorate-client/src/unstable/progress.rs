@@ -12,9 +12,21 @@ use super::session::locked;
 
 /// The time until which a request's transfer counts as progressing. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Progress(Arc<Mutex<Option<Instant>>>);
+pub struct Progress(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    until: Mutex<Option<Instant>>,
+    parts: Vec<Progress>,
+}
 
 impl Progress {
+    /// Returns the progress of a batch, which is also that of each of its `parts`.
+    pub(super) fn of_parts(parts: Vec<Self>) -> Self {
+        let until = Mutex::default();
+        Self(Arc::new(Shared { until, parts }))
+    }
+
     /// Runs `work`, and returns `None` after `limit`. A transfer restarts that time.
     pub async fn timeout<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
@@ -29,10 +41,13 @@ impl Progress {
 
     /// Returns `None` if no transfer has made progress yet.
     pub(super) fn until(&self) -> Option<Instant> {
-        *locked(&self.0)
+        *locked(&self.0.until)
     }
 
     pub(super) fn record(&self, until: Instant) {
-        *locked(&self.0) = Some(until);
+        *locked(&self.0.until) = Some(until);
+        for part in &self.0.parts {
+            part.record(until);
+        }
     }
 }

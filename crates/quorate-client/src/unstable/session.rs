@@ -186,7 +186,7 @@ impl Session {
             if is_error(&failure, "no_such_procedure") && attempt.peer.origin().is_some() {
                 Box::pin(attempt.peer.move_at_random()).await;
             } else {
-                other_history = self.replace(&attempt.peer).await;
+                other_history = Box::pin(self.replace(&attempt.peer)).await;
             }
             attempt.finish();
         }

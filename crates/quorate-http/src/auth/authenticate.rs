@@ -242,6 +242,7 @@ fn forbidden(message: impl Into<String>, hint: impl Into<String>) -> ApiError {
 }
 
 /// What a request's credentials have proved.
+#[derive(Clone)]
 pub(crate) enum Identity {
     /// The request has the peer's own token.
     Administrator,

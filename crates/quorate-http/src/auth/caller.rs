@@ -42,6 +42,15 @@ impl Caller {
         }))
     }
 
+    /// Returns the same sender with another entry in the audit log.
+    pub(crate) fn with_trail(&self, trail: Trail) -> Self {
+        Self::new(
+            self.identity().clone(),
+            Arc::clone(&self.0.peer),
+            Some(trail),
+        )
+    }
+
     pub(crate) fn of(request: &Request) -> Self {
         let caller = request.extensions().get::<Self>();
         caller.expect("the service adds the caller").clone()

@@ -159,6 +159,12 @@ pub(crate) const JSON_ELEMENT: usize = 80;
 /// writes at once, so their sizes are known too late.
 pub(crate) const RESULT_MEMORY: usize = COMMAND;
 
+/// The memory for one operation of a batch: its request, its future and a small response.
+pub(crate) const OPERATION_MEMORY: usize = 8 << 10;
+
+/// Bytes of such a small response's body. A larger one needs its own reservation.
+pub(crate) const SMALL_RESULT: usize = 1 << 10;
+
 /// Nodes of a snapshot that are weighed before the task yields: a few milliseconds.
 pub(crate) const WEIGHED_NODES: usize = 4_096;
 

@@ -19,7 +19,7 @@ use crate::{
         error::{ApiError, json},
         response::mark,
     },
-    peer::{any_group::AnyGroup, status_text, write_limit::WriteLimit},
+    peer::{any_group::AnyGroup, shared_read, status_text, write_limit::WriteLimit},
 };
 
 /// The first machine version whose writes record revisions.
@@ -181,8 +181,18 @@ impl LocalPeer {
         read: impl Into<Consistency>,
         timeout: Duration,
     ) -> Result<Snapshot, ApiError> {
-        self.joined()?;
         let read = read.into();
+        if matches!(read, Consistency::Read(Read::Linearizable))
+            && let Some(shared) = shared_read::join(timeout)
+        {
+            let take = || Box::pin(self.read_alone(read, timeout));
+            return shared.get_or_init(take).await.clone();
+        }
+        self.read_alone(read, timeout).await
+    }
+
+    async fn read_alone(&self, read: Consistency, timeout: Duration) -> Result<Snapshot, ApiError> {
+        self.joined()?;
         let taken = match read {
             Consistency::Read(read) => self.group.snapshot(read).timeout(timeout).await,
             Consistency::LastKnown => {

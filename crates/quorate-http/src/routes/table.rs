@@ -20,7 +20,7 @@ use crate::{
     base::{error::ApiError, params::Params},
     peer::{data_state::App, local_peer::LocalPeer},
     routes::{
-        access, cluster, collections,
+        access, batch, cluster, collections,
         coordination::{lease, lock::handlers as lock},
         kv,
         openapi::{document, with_procedures},
@@ -38,6 +38,12 @@ pub(crate) const PUT_KEY: Action = Action::new("put", WriteKey);
 pub(super) const COLLECTION: Action =
     Action::new("collection", Custom(collections::route::authorize));
 
+/// A batch by itself shows and changes nothing. Each of its operations has its own action.
+const BATCH: Action = Action {
+    is_read: true,
+    ..Action::diagnostic("batch", PerElement)
+};
+
 /// Returns the routes that need the built-in collections.
 pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
     routes! {
@@ -52,6 +58,7 @@ pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
         kv::import::import => Action::new("import", PerElement),
         kv::clients::clients => Action::new("register_client", Data),
         kv::clients::release => Action::new("release_client", Data),
+        batch::admit => BATCH,
         watch::watch => Action::new("watch", Prefix(Usage::Read)),
         collections::list => Action::new("list_collections", PerElement),
         collections::transaction::transact => Action::new("transact_collections", PerElement),

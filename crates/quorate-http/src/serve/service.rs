@@ -3,6 +3,8 @@
 //! These steps are plain calls and not tower layers, because each layer clones and boxes the
 //! layers below it for every request.
 
+mod batch;
+
 use std::{net::IpAddr, sync::Arc};
 
 use axum::{
@@ -40,6 +42,7 @@ use crate::{
     },
     peer::{backlog::Backlog, data_state::App, local_peer::LocalPeer},
     routes::{
+        batch::Batch,
         cluster::{health, metrics::Usage},
         dashboard, kv,
         public::{PublicRoute, PublicRoutes},
@@ -136,7 +139,7 @@ impl Service {
     }
 
     /// Returns the response to a request.
-    pub async fn respond(&self, request: Request) -> Response {
+    pub async fn respond(self: &Arc<Self>, request: Request) -> Response {
         let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
         let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));
         let is_event_source = is_event_source(&request);
@@ -189,7 +192,7 @@ impl Service {
     }
 
     /// Identifies the caller, routes the request and records the result.
-    async fn admit(&self, mut request: Request) -> Response {
+    async fn admit(self: &Arc<Self>, mut request: Request) -> Response {
         let source = Source::of(&request, &self.guard.proxies);
         let by_key = request.extensions().get::<Arc<KeyStream>>().cloned();
         let (path, headers) = (request.uri().path(), request.headers());
@@ -225,7 +228,17 @@ impl Service {
                     refused_body::note(&mut request, &caller).await;
                 }
                 request.extensions_mut().insert(caller);
-                self.route(peer, request).await
+                let mut response = self.route(peer, request).await;
+                if let Some(batch) = Batch::take(&mut response) {
+                    let runner = batch::Runner {
+                        service: Arc::clone(self),
+                        peer: Arc::clone(peer),
+                        source,
+                        batch,
+                    };
+                    runner.start(&mut response);
+                }
+                response
             }
             None if refused.is_some() => Response::default(),
             None => self.call_router(request).await,

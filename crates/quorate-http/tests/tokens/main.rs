@@ -3,6 +3,7 @@
 
 mod administration;
 mod audit;
+mod batch;
 mod guards;
 mod idle_workers;
 mod leaks;

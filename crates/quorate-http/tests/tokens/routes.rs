@@ -54,6 +54,7 @@ import_collections | write | LINE | "kind":"set","name":"set","op":"insert","key
 import_collections | WRITE | LINE | "kind":"set","name":"set","op":"restore"
 import_collections | WRITE | LINE | "kind":"queue","name":"queue","op":"skip_to","id":9
 export_collections | admin | GET /v1/collections/export
+batch | | POST /v1/batch
 list_collections | | GET /v1/collections
 send_outbox | | POST /v1/outbox | {"device":"ZEROS","acknowledged":0,"chain":"ZEROS"}
 call_procedure | call | POST /v1/procedures/a?no=1

@@ -15,7 +15,7 @@ use crate::{
     unstable::{answer::Answer, call::ApiRequest},
 };
 
-use super::{CallError, Endpoint, Sender};
+use super::{CallError, Endpoint, Sender, batch::Batch, batcher::Batcher};
 
 /// A connection to one endpoint, for one request at a time.
 #[derive(Debug)]
@@ -54,23 +54,31 @@ impl Connection {
     ///
     /// Cancel-safe: a cancelled or unanswered request closes the connection.
     pub async fn exchange(&mut self, call: &ApiRequest) -> Result<(), Failure> {
-        let answer = self.send(call).await.map_err(CallError::failure)?;
+        let answer = self.send(call, None).await.map_err(CallError::failure)?;
         answer.judged().map(drop)
     }
 
-    async fn send(&mut self, call: &ApiRequest) -> Result<Answer, CallError> {
-        let mut answer = self.attempt(call).await?;
+    async fn send(
+        &mut self,
+        call: &ApiRequest,
+        mut batch: Option<&mut Batch>,
+    ) -> Result<Answer, CallError> {
+        let mut answer = self.attempt(call, batch.as_deref_mut()).await?;
         if answer.status == StatusCode::FORBIDDEN && self.sends_name {
             self.sends_name = false;
             if let Some(open) = &mut self.open {
                 open.host = open.address.to_string();
             }
-            answer = self.attempt(call).await?;
+            answer = self.attempt(call, batch).await?;
         }
         Ok(answer)
     }
 
-    async fn attempt(&mut self, call: &ApiRequest) -> Result<Answer, CallError> {
+    async fn attempt(
+        &mut self,
+        call: &ApiRequest,
+        batch: Option<&mut Batch>,
+    ) -> Result<Answer, CallError> {
         let deadline = Instant::now() + call.timeout;
         let opened = timeout_at(deadline, self.take_open()).await;
         let endpoint = &self.endpoint;
@@ -80,7 +88,10 @@ impl Connection {
         let request = request.map_err(CallError::NoAnswer)?;
         let sending = open.sender.send_request(request);
         let response = endpoint.response(sending, call, deadline).await?;
-        let answer = endpoint.read(response, call).await?;
+        let answer = match batch.filter(|_| response.status() == StatusCode::OK) {
+            Some(batch) => batch.read(endpoint, response, call).await?,
+            None => endpoint.read(response, call).await?,
+        };
         self.open = Some(open);
         Ok(answer)
     }
@@ -106,16 +117,22 @@ impl Connection {
     }
 }
 
-/// The idle connections to one endpoint: at most [`IDLE_CONNECTIONS`].
+/// What the requests to one endpoint share.
 #[derive(Debug, Default)]
-pub(super) struct Pool(Mutex<Vec<Connection>>);
+pub(super) struct Pool {
+    /// At most [`IDLE_CONNECTIONS`].
+    idle: Mutex<Vec<Connection>>,
+    pub(super) batcher: Batcher,
+}
 
 impl Pool {
-    /// Sends a request on an idle connection, or else on a new one. Cancel-safe.
+    /// Sends a request on an idle connection, or else on a new one. If the request is that of a
+    /// `batch`, the batch gets the body of a successful response. Cancel-safe.
     pub(super) async fn send(
         &self,
         endpoint: &Endpoint,
         call: &ApiRequest,
+        batch: Option<&mut Batch>,
     ) -> Result<Answer, CallError> {
         let idle = self.idle().pop();
         // A connection that referred to its pool would keep the pool alive.
@@ -124,7 +141,7 @@ impl Pool {
             ..endpoint.clone()
         };
         let mut connection = idle.unwrap_or_else(|| Connection::new(unpooled()));
-        let answer = connection.send(call).await;
+        let answer = connection.send(call, batch).await;
         let mut idle = self.idle();
         match &answer {
             Ok(_) if idle.len() < IDLE_CONNECTIONS => idle.push(connection),
@@ -136,6 +153,6 @@ impl Pool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
