@@ -51,7 +51,7 @@ def silent_stream(handler):
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
-        self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.body = self.rfile.read(int(self.headers.get("content-length", 0)))
         server = self.server
         if self.path.endswith("/v1/status"):
             answer = 200, {"genesis": server.genesis, "leader": "a", "behind": server.behind}

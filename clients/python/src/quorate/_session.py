@@ -15,6 +15,7 @@ from urllib.parse import quote
 
 import httpx
 
+from ._batch import BATCHABLE, Batcher, Operation
 from ._clock import Stopwatch
 from ._encoding import duration, load, query, seconds
 from ._errors import (
@@ -40,6 +41,8 @@ if TYPE_CHECKING:
 
 # Reads and writes in progress. Each needs a connection, of which a small peer accepts 1,024.
 _CALLS = 32
+# Further calls that can share requests. Each needs a connection only if its batch fails.
+_BATCHED_CALLS = 128
 # The least time between the starts of two attempts.
 _PAUSE = 0.1
 # The longest pause before a transfer is repeated: about the time of an election on a slow link.
@@ -109,6 +112,9 @@ class _PerLoop:
     def __init__(self, runtime: Runtime) -> None:
         self.runtime, self.transfers = runtime, Transfers(runtime)
         self.calls, self.registering = Turns(_CALLS), Turns(1)
+        self.batched_calls = Turns(_BATCHED_CALLS)
+        # By peer, and by whether they read: a read must not wait for the fsync of a write.
+        self.batchers: dict[tuple[str, bool], Batcher] = {}
         self.survey: Survey | None = None
 
 
@@ -179,7 +185,9 @@ class Session:
 
     async def call(self, request: Request, until: float = math.inf) -> Reply:
         """Runs a read, or a write under an idempotency key, for the timeout or up to `until`."""
-        began, calls = monotonic(), self._loop.calls
+        began = monotonic()
+        batcher = self._batcher(self._peer or self._failed or self.peers[0], request)
+        calls = self._loop.batched_calls if batcher else self._loop.calls
         turn = calls.join()
         try:
             await self._wait_for(turn, until)
@@ -322,8 +330,11 @@ class Session:
         target = f"{request.path}?{query(parameters)}timeout_ms={int(limit * 1000)}"
         before, request.may_be_applied, request.sent = request.may_be_applied, True, Stopwatch()
         patience = self._patience(request, limit / _PEER_SHARE, wait)
+        # An attempt that has less time than usual could not wait as long as its batch.
+        is_usual = limit == self.timeout / 3 and len(target) + len(request.content) < LARGE_REQUEST
+        batcher = self._batcher(peer, request) if is_usual else None
         try:
-            reply = await self.runtime.exchange(self._exchange(peer, target, request, patience))
+            reply = await self._deliver(batcher, peer, target, request, patience)
         except httpx.InvalidURL:
             request.may_be_applied = before
             raise InvalidInputError("the key is too long for a URL; use a shorter one") from None
@@ -349,6 +360,31 @@ class Session:
         if slash:
             self._genesis = genesis
         return reply
+
+    def _batcher(self, peer: str, request: Request) -> Batcher | None:
+        """Returns None if `request` must be sent alone."""
+        is_small = len(request.content) < LARGE_REQUEST
+        if not (is_small and request.until == math.inf and BATCHABLE.match(request.path)):
+            return None
+        loop = self._loop
+        key = (peer, request.method == "GET")
+        batcher = loop.batchers.get(key) or loop.batchers.setdefault(
+            key, Batcher(loop.runtime, loop.transfers, peer, self._headers)
+        )
+        return None if batcher.is_paused else batcher
+
+    async def _deliver(
+        self, batcher: Batcher | None, peer: str, target: str, request: Request, patience: Patience
+    ) -> Reply:
+        """Sends a request in a batch, or else alone."""
+        if batcher and batcher.is_busy():
+            operation = Operation(request.method, target, request.headers, request.content)
+            if response := await batcher.send(operation, patience):
+                return Reply(response, None, peer, response.content)
+            if self.is_closed:
+                raise httpx.ConnectError("the client was closed")
+        with batcher.slot() if batcher else contextlib.nullcontext():
+            return await self.runtime.exchange(self._exchange(peer, target, request, patience))
 
     def _patience(self, request: Request, step: float, wait: float) -> Patience:
         left = _left(request.until)

@@ -13,7 +13,7 @@ import dataclasses
 import math
 import ssl
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from time import monotonic
 from typing import Any
 
@@ -84,12 +84,28 @@ class Transfers:
         self, response: httpx.Response, chunks: Any, patience: Patience, most: int
     ) -> bytes:
         """Reads a body of at most `most` bytes, and closes the response."""
-        content, deadline = bytearray(), monotonic() + patience.silence
+        content = bytearray()
+
+        def append(chunk: bytes) -> None:
+            content.extend(chunk)
+            if len(content) > most:
+                raise foreign(f"it is longer than {most} bytes")
+
+        await self.consume(response, chunks, patience, append)
+        return bytes(content)
+
+    async def consume(
+        self,
+        response: httpx.Response,
+        chunks: Any,
+        patience: Patience,
+        on_chunk: Callable[[bytes], None],
+    ) -> None:
+        """Passes on each chunk of a body, and closes the response."""
+        deadline = monotonic() + patience.silence
         try:
             while chunk := await self._runtime.read(chunks):
-                content += chunk
-                if len(content) > most:
-                    raise foreign(f"it is longer than {most} bytes")
+                on_chunk(chunk)
                 now = monotonic()
                 deadline = min(deadline + len(chunk) / _TRICKLE_RATE, now + patience.silence)
                 if now > min(deadline, patience.end):
@@ -97,7 +113,6 @@ class Transfers:
                 patience.has_progressed |= response.status_code == 200
         finally:
             await self._runtime.discard(response)
-        return bytes(content)
 
     async def _stalls(self, peer: str, upload: "_Upload", done: Event) -> bool:
         """Returns False once `done` is set, and True if the upload stalls before that."""
