@@ -1,6 +1,6 @@
 // One HTTP exchange with one peer.
 
-import { type Bytes, percentEncode, toText } from "./bytes.js";
+import { type Bytes, concat, percentEncode, toText } from "./bytes.js";
 import { foreign, invalid, QuorateError, refusal } from "./error.js";
 import { isPlain, parse } from "./json.js";
 import { RESPONSE_BYTES } from "./limits.js";
@@ -18,6 +18,8 @@ export interface Request {
   signal?: AbortSignal;
   /** Whether the caller reads the body of a successful response from `stream`. */
   isStream?: boolean;
+  /** Takes the body of a successful response as it arrives. May throw a `QuorateError`. */
+  onChunk?: (chunk: Uint8Array) => void;
 }
 
 export interface Reply {
@@ -97,12 +99,14 @@ export async function exchange(
     if (status === 200 && request.isStream) {
       return { peer, sent, cursor, body: new Uint8Array(), stream };
     }
-    const bytes = await readAll(stream, (count) => transfer.onBytes(count, status === 200));
-    if (status === 200) return { peer, sent, cursor, body: bytes };
-    const error = refusal(status, toText(bytes));
-    // A proxy may answer with a server error after it has forwarded the request.
-    const isDeclined = (status >= 400 && status < 500) || (status !== 504 && !!error.code);
-    return { error, cursor, mayBeApplied: !isDeclined };
+    const chunks: Uint8Array[] = [];
+    const onChunk = status === 200 && request.onChunk ? request.onChunk : collectInto(chunks);
+    await readAll(stream, (chunk) => {
+      transfer.onBytes(chunk.length, status === 200);
+      onChunk(chunk);
+    });
+    const bytes = concat(chunks);
+    return status === 200 ? { peer, sent, cursor, body: bytes } : failureOf(status, bytes, cursor);
   } catch (error) {
     signal?.throwIfAborted();
     if (error instanceof QuorateError) return { error, mayBeApplied: true };
@@ -119,21 +123,32 @@ export async function exchange(
   }
 }
 
-async function readAll(stream: Reply["stream"], onBytes: (count: number) => void) {
-  const chunks: Uint8Array[] = [];
+/** Converts an error response. */
+export function failureOf(status: number, body: Uint8Array, cursor?: string): Failure {
+  const error = refusal(status, toText(body));
+  // A proxy may answer with a server error after it has forwarded the request.
+  const isDeclined = (status >= 400 && status < 500) || (status !== 504 && !!error.code);
+  return { error, cursor, mayBeApplied: !isDeclined };
+}
+
+function collectInto(chunks: Uint8Array[]): (chunk: Uint8Array) => void {
   let size = 0;
+  return (chunk) => {
+    chunks.push(chunk);
+    size += chunk.length;
+    if (size > RESPONSE_BYTES) throw foreign(`it is longer than ${RESPONSE_BYTES} bytes`);
+  };
+}
+
+async function readAll(stream: Reply["stream"], onChunk: (chunk: Uint8Array) => void) {
   for (let read = await stream?.read(); read?.value; read = await stream?.read()) {
-    chunks.push(read.value);
-    size += read.value.length;
-    onBytes(read.value.length);
-    if (size > RESPONSE_BYTES) {
+    try {
+      onChunk(read.value);
+    } catch (error) {
       await stream?.cancel();
-      throw foreign(`it is longer than ${RESPONSE_BYTES} bytes`);
+      throw error;
     }
   }
-  const all = new Uint8Array(size);
-  chunks.reduce((at, chunk) => (all.set(chunk, at), at + chunk.length), 0);
-  return all;
 }
 
 /** Node names the cause of a failed `fetch`. A browser does not, and may have sent the request. */

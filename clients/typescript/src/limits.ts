@@ -39,8 +39,23 @@ export const ADDRESSES = 64;
 /** How long other peers are awaited once one has sent its status. A hanging peer costs this. */
 export const SURVEY_GRACE = 500;
 
-/** Reads and writes in progress. Each needs a connection, and a small peer accepts 1,024. */
+/** Reads and writes in progress. Each may need a connection, and a small peer accepts 1,024. */
 export const CALLS = 64;
+
+/** Open requests after which reads, or writes, form a batch: one runs while one is prepared. */
+export const BATCH_SLOTS = 2;
+
+/** How long an open request can hold a batch back: several commits on a local network. */
+export const BATCH_WAIT = 20;
+
+/** How long a peer gets no batch after one has failed: the retries of a default call. */
+export const BATCH_PAUSE = 10_000;
+
+/** Operations of a batch: the limit of a peer. */
+export const BATCH_OPERATIONS = 256;
+
+/** Bytes of a batch: the limit of a peer. */
+export const BATCH_BYTES = 128 << 10;
 
 /** Calls, and also waits, of a page. A browser opens six connections; one is left to renewals. */
 export const BROWSER_CONNECTIONS = 5;

@@ -1,5 +1,6 @@
 // Requests that are repeated on the best available peer, and the idempotency keys of writes.
 
+import { Batcher } from "./batcher.js";
 import { DECIDED, hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
 import {
   exchange,
@@ -81,6 +82,7 @@ export class Session {
   readonly #tokenListeners = new Set<() => void>();
   readonly #hasSixConnections: boolean;
   readonly #queued = new Set<() => void>();
+  readonly #batchers = new Map<string, Batcher>();
   #freeCalls: number;
   #waits = 0;
   #genesis?: string;
@@ -193,7 +195,10 @@ export class Session {
   /** Repeats a request until a peer serves or refuses it, or `deadline` has passed. */
   send(call: Call, deadline?: number, write?: Write): Promise<Reply> {
     const end = deadline ?? performance.now() + this.timeoutMs + (call.waitMs ?? 0);
-    const sources = [call.signal, call.isCleanup ? undefined : this.closed];
+    const closed = call.isCleanup ? undefined : this.closed;
+    // A signal of its own would be a large part of a batched call's cost.
+    if (!call.signal) return this.#repeat({ ...call, signal: closed }, end, write);
+    const sources = [call.signal, closed];
     return withSignals(sources, (signal) => this.#repeat({ ...call, signal }, end, write));
   }
 
@@ -250,8 +255,8 @@ export class Session {
     const responseMs = peerMs / PEER_SHARE + waitMs;
     const patience = { responseMs, silenceMs: this.timeoutMs, onProgress: call.onProgress };
     const [request, sent] = [{ ...call, path, headers }, performance.now()];
-    const route = { peer, transport: this.#transport };
-    const reply = await exchange(route, request, patience).catch((reason: unknown) => {
+    const batcher = this.#batcher(peer);
+    const reply = await batcher.exchange(request, patience).catch((reason: unknown) => {
       // A caller whose signal fires before an attempt times out must also leave a hung peer.
       this.fail(peer);
       if (write) write.mayBeApplied = true;
@@ -300,6 +305,18 @@ export class Session {
   /** Returns true if `error` is the refusal of a token that has been replaced since. */
   #isOutdated(credentials: Credentials, error: unknown): boolean {
     return credentials !== this.#credentials && is(error, "unauthorized");
+  }
+
+  #batcher(peer: string): Batcher {
+    let batcher = this.#batchers.get(peer);
+    if (!batcher) {
+      for (const known of this.#batchers.keys()) {
+        if (!this.peers.includes(known)) this.#batchers.delete(known);
+      }
+      batcher = new Batcher({ peer, transport: this.#transport });
+      this.#batchers.set(peer, batcher);
+    }
+    return batcher;
   }
 
   #headers(call: Partial<Call>): Record<string, string> {

@@ -21,7 +21,7 @@ import {
 type Names = "do" | "kind" | "name" | "op" | "test" | "key" | "prefix";
 type Handles = "as" | "watch" | "lease" | "lock" | "claim" | "handle";
 type Request = Record<Names | Handles, string> &
-  Record<"ttl" | "delay" | "delta" | "count", number> &
+  Record<"ttl" | "delay" | "delta" | "count" | "tasks", number> &
   Record<"if" | "then" | "else", Request[]> & { value: Json; plain: boolean };
 
 const urls = process.argv.slice(2);
@@ -101,6 +101,20 @@ async function bench({ name, count, plain }: Request): Promise<number> {
 const actions: Record<string, (request: Request) => Promise<unknown>> = {
   call,
   bench,
+  async inserts({ name, count, tasks }) {
+    const map = group.map(name);
+    const insert = async (_: unknown, first: number) => {
+      for (let i = first; i < count; i += tasks) await map.insert(`k${i}`, i);
+    };
+    const began = performance.now();
+    await Promise.all(Array.from({ length: tasks }, insert));
+    return (performance.now() - began) / 1000;
+  },
+  adds({ name, count }) {
+    const counter = group.counter(name);
+    const addAndRead = async () => [await counter.add(1), await counter.get()];
+    return Promise.all(Array.from({ length: count }, addAndRead));
+  },
   collections: async () => (await group.collections()).map((it) => [it.name, it.kind, it.size]),
   async transaction(it) {
     const steps = { if: it.if.map(condition), then: it.then.map(step), else: it.else.map(step) };

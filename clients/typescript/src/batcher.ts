@@ -1,0 +1,94 @@
+// Decides which concurrent attempts on one peer share a request.
+//
+// An attempt is sent at once while fewer than `BATCH_SLOTS` requests are open. Otherwise it joins a
+// batch, which leaves when one of them ends. A request stops counting after `BATCH_WAIT`, so
+// neither a hung request nor a long round trip delays others for longer.
+//
+// This happens below the retries: each attempt gets its own result, as if it had been sent alone.
+
+import { Batch, Message } from "./batch.js";
+import { exchange, type Failure, type Reply, type Request } from "./http.js";
+import { BATCH_PAUSE, BATCH_SLOTS, BATCH_WAIT, LARGE_REQUEST } from "./limits.js";
+import type { Patience } from "./transfer.js";
+import type { Route } from "./transport.js";
+
+/** The routes that neither wait, stream, list nor run a procedure, with their query. */
+const BATCHABLE =
+  /^\/v1\/(kv\/|txn\?|collections\/(transaction\?|\w+\/[^/]+\/(?!(watch|list|claim|available)\?)))/;
+
+/** The attempts on one peer. */
+export class Batcher {
+  /** Reads have their own queue, so that they do not wait for the fsync of a write. */
+  readonly #reads: Queue;
+  readonly #writes: Queue;
+
+  constructor(readonly route: Route) {
+    this.#reads = new Queue(route);
+    this.#writes = new Queue(route);
+  }
+
+  /** Makes one attempt, alone or in a batch. Rejects only if the request's signal is aborted. */
+  exchange(request: Request, patience: Patience): Promise<Reply | Failure> {
+    const isSmall = (request.body?.length ?? 0) < LARGE_REQUEST;
+    if (!isSmall || !BATCHABLE.test(request.path)) return exchange(this.route, request, patience);
+    return (request.method === "GET" ? this.#reads : this.#writes).exchange(request, patience);
+  }
+}
+
+class Queue {
+  /** When each open request stops counting, in ascending order. */
+  readonly #open: number[] = [];
+  #next?: Batch;
+  #timer?: ReturnType<typeof setTimeout>;
+  #pausedUntil = 0;
+
+  constructor(readonly route: Route) {}
+
+  async exchange(request: Request, patience: Patience): Promise<Reply | Failure> {
+    if ((this.#next || this.#msToSlot() > 0) && performance.now() >= this.#pausedUntil) {
+      const message = new Message(request);
+      if (message.size < LARGE_REQUEST) {
+        const batch = this.#batchFor(message, request.headers?.authorization, patience.responseMs);
+        const outcome = await batch.add(message, request.signal, patience.onProgress);
+        if (outcome) return outcome;
+      }
+    }
+    return this.#counted(exchange(this.route, request, patience));
+  }
+
+  #batchFor(message: Message, authorization: string | undefined, responseMs: number): Batch {
+    const next = this.#next;
+    const isAlike = next?.authorization === authorization && next?.responseMs === responseMs;
+    if (isAlike && next.hasRoom(message)) return next;
+    this.#dispatch();
+    // The peer may run an older release, or a proxy may block the route in any way. Further large
+    // values would each take two requests.
+    const pause = () => void (this.#pausedUntil = performance.now() + BATCH_PAUSE);
+    this.#next = new Batch(authorization, responseMs, pause);
+    this.#timer = setTimeout(() => this.#dispatch(), this.#msToSlot());
+    return this.#next;
+  }
+
+  #dispatch(): void {
+    const batch = this.#next;
+    this.#next = undefined;
+    clearTimeout(this.#timer);
+    if (batch) void this.#counted(batch.send(this.route));
+  }
+
+  /** Counts a request as open until it ends. */
+  async #counted<T>(request: Promise<T>): Promise<T> {
+    const until = performance.now() + BATCH_WAIT;
+    this.#open.push(until);
+    try {
+      return await request;
+    } finally {
+      this.#open.splice(this.#open.indexOf(until), 1);
+      if (this.#msToSlot() === 0) this.#dispatch();
+    }
+  }
+
+  #msToSlot(): number {
+    return Math.max((this.#open.at(-BATCH_SLOTS) ?? 0) - performance.now(), 0);
+  }
+}
