@@ -7,6 +7,9 @@ import logging
 import os
 import sys
 import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import httpx
 import quorate
@@ -121,6 +124,40 @@ class Driver:
 
     async def lost(self, handle):
         await done(self.handles[handle].lost())
+
+    async def _concurrently(self, count: int, work: Callable[[int], Any]) -> list[Any]:
+        """Runs `work(0)`, `work(1)` and so on, each in a task or a thread of its own."""
+        if self.is_async:
+            return await asyncio.gather(*map(work, range(count)))
+
+        def block(number: int) -> Any:
+            # With a blocking client, the coroutine never suspends.
+            try:
+                work(number).send(None)
+            except StopIteration as stop:
+                return stop.value
+
+        with ThreadPoolExecutor(count) as threads:
+            return list(threads.map(block, range(count)))
+
+    async def adds(self, name: str, count: int) -> list[list[int]]:
+        counter = self.group.counter(name)
+
+        async def add_and_read(_: int) -> list[int]:
+            return [await done(counter.add(1)), await done(counter.get())]
+
+        return await self._concurrently(count, add_and_read)
+
+    async def inserts(self, name: str, count: int, tasks: int) -> float:
+        found = self.group.map(name)
+
+        async def insert(first: int) -> None:
+            for i in range(first, count, tasks):
+                await done(found.insert(f"k{i}", i))
+
+        began = time.perf_counter()
+        await self._concurrently(tasks, insert)
+        return time.perf_counter() - began
 
     async def bench(self, name, count, plain):
         found, url = self.group.map(name), f"{self.url}/v1/collections/map/{name}/insert"

@@ -16,6 +16,7 @@ from link import thin_link
 
 BENCH_ROUNDS = 9
 BENCH_WRITES = 1000
+COMPARE_ROUNDS = 5
 ADMINISTRATOR = secrets.token_hex(16)
 # Drivers on thin links start one after another. Their large writes would otherwise all arrive at
 # once, and a busy machine would not commit them within the short timeout.
@@ -190,17 +191,57 @@ async def bench(cluster, commands):
         print(f"| {name} | {ours:,.0f} | {plain:,.0f} | {ratio:.2f} |", flush=True)
 
 
+async def alternate(drivers: list[Driver], tasks: int) -> list[list[float]]:
+    """Returns the writes per second of each driver in each round."""
+    rates = dict.fromkeys(drivers, 128.0)
+    rounds = []
+    for number in range(2 + COMPARE_ROUNDS):
+        for driver in drivers if number % 2 else reversed(drivers):
+            # A round lasts about a second.
+            count = max(int(rates[driver]), 2 * tasks)
+            seconds = await driver.send("inserts", name="compared", count=count, tasks=tasks)
+            rates[driver] = count / seconds
+        rounds.append(list(rates.values()))
+    # Two rounds warm up.
+    return rounds[2:]
+
+
+async def compare(cluster: Cluster, commands: dict[str, str], baselines: dict[str, str]) -> None:
+    print("| Client | In flight | Writes/s | Baseline | Ratio |\n|---|---:|---:|---:|---:|")
+    for name, baseline in baselines.items():
+        pair = (commands[name], baseline)
+        clients = [Client(name, command, cluster.ready(), PATIENCE) for command in pair]
+        try:
+            drivers = [await client.start(peers=1) for client in clients]
+            for tasks in (1, 64):
+                rounds = [(new, old, new / old) for new, old in await alternate(drivers, tasks)]
+                new, old, ratio = map(statistics.median, zip(*rounds, strict=True))
+                print(f"| {name} | {tasks} | {new:,.0f} | {old:,.0f} | {ratio:.2f} |", flush=True)
+        finally:
+            await asyncio.gather(*(client.stop() for client in clients))
+
+
 async def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bench", action="store_true", help="run the benchmark instead")
+    parser.add_argument(
+        "--baseline",
+        action="append",
+        default=[],
+        metavar="NAME=COMMAND",
+        help="with --bench, compare the driver NAME with this one",
+    )
     parser.add_argument("--phase", choices=[name for name, *_ in scenarios.PHASES], help="run one")
     parser.add_argument("--relay", metavar="PROGRAM", help="dial by key through this relay")
     parser.add_argument("quorate", help="the path of the command")
     parser.add_argument("drivers", nargs="+", metavar="NAME=COMMAND", help="a client's driver")
     options = parser.parse_args()
-    if not all("=" in it for it in options.drivers):
+    if not all("=" in it for it in options.drivers + options.baseline):
         parser.error("a driver is NAME=COMMAND, such as rust=target/debug/examples/scenario_driver")
     commands = dict(it.split("=", 1) for it in options.drivers)
+    baselines = dict(baseline.split("=", 1) for baseline in options.baseline)
+    if baselines and not (options.bench and baselines.keys() <= commands.keys()):
+        parser.error("--baseline needs --bench, and a driver of the same name")
     if options.relay and options.bench:
         parser.error("the benchmark compares with plain HTTP, so it cannot run with --relay")
     if options.relay:
@@ -208,7 +249,9 @@ async def main():
     else:
         peers = Cluster(options.quorate, token=None if options.bench else ADMINISTRATOR)
     with peers as cluster:
-        if options.bench:
+        if baselines:
+            await compare(cluster, commands, baselines)
+        elif options.bench:
             await bench(cluster, commands)
         else:
             for phase in scenarios.PHASES:

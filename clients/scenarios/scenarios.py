@@ -396,6 +396,23 @@ async def watch_has_no_gap_and_no_duplicate(driver, fault):
     await read(range(3, 22))
 
 
+@needs(collections=["concurrent"])
+async def concurrent_adds_count_once(driver: Any, fault: Any) -> None:
+    """The calls share requests, but each write has its own result, and each read is current."""
+    results = []
+
+    async def burst() -> None:
+        for added, read in await driver.send("adds", name=driver.name("concurrent"), count=12):
+            assert read >= added, f"read {read} after {added}"
+            results.append(added)
+
+    await fault.begin(burst)
+    await burst()
+    await fault.end()
+    assert sorted(results) == list(range(1, len(results) + 1)), results
+    await gives(driver.collection("counter", "concurrent")("get"), len(results))
+
+
 @needs(collections=["lock-clock", "guarded"], locks=["held"])
 async def lock_stays_held(driver, fault):
     token, rival = await lock(driver, "held"), await driver.client.start()
@@ -524,7 +541,10 @@ OPERATIONS = [
     *(maps, sets, lists, cells, counters, priority_queues, queues),
     *(create_and_drop, pages, bad_input, transactions, key_values, watches, leases),
 ]
-FAILOVER = [adds_count_once, watch_has_no_gap_and_no_duplicate, lock_stays_held, claim_stays_held]
+FAILOVER = [
+    *(adds_count_once, concurrent_adds_count_once, watch_has_no_gap_and_no_duplicate),
+    *(lock_stays_held, claim_stays_held),
+]
 NO_QUORUM = [
     *(losses_are_reported, write_has_an_unknown_outcome, read_is_unavailable),
     waits_outlast_the_outage,
