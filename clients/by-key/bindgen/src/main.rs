@@ -3,6 +3,8 @@
 //! That command also contains a test runner with an HTTP server and client, which the build would
 //! have to compile. Here, one lock file keeps the generator and the dialer at the same version.
 
+#![forbid(unsafe_code)]
+
 use std::{env, error::Error};
 
 use wasm_bindgen_cli_support::Bindgen;

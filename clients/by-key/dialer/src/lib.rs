@@ -4,6 +4,8 @@
 //! Timeouts, retries and the choice of a member are in TypeScript. JavaScript cannot drop a future,
 //! so a function that waits takes a promise that cancels the wait.
 
+#![forbid(unsafe_code)]
+
 mod congestion;
 mod connection;
 mod exchange;
