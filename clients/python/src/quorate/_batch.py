@@ -1,7 +1,7 @@
 """Concurrent attempts on one peer that share a `POST /v1/batch`.
 
-An attempt is sent at once while fewer than two requests are open. Otherwise it joins a batch, which
-leaves when one of them ends. A request stops counting after `_WAIT`, so neither a hung request nor
+An attempt is sent at once while fewer than two others are in progress. Otherwise it joins a batch,
+which leaves once fewer than two requests are open, or after `_WAIT`. So neither a hung request nor
 a long round trip delays others for longer.
 
 This happens below the retries: each attempt gets its own result, as if it had been sent alone.
@@ -84,8 +84,10 @@ class Batcher:
         self._headers = headers | {"content-type": "application/octet-stream"}
         # The garbage collector can end an abandoned call while its thread holds this lock.
         self._mutex = threading.RLock()
-        # When each open request stops counting, in ascending order.
-        self._open: list[float] = []
+        self._open_requests = 0
+        # The operations whose callers have not continued yet. Without them, the first callers to
+        # continue after a batch would each send a request of their own.
+        self._operations: set[Operation] = set()
         self._next: _Batch | None = None
         self._paused_until = -math.inf
 
@@ -95,29 +97,25 @@ class Batcher:
 
     def is_busy(self) -> bool:
         """Returns whether an attempt should join a batch."""
-        return not self.is_paused and (self._next is not None or self._time_to_slot() > 0)
+        return not self.is_paused and self._open_requests + len(self._operations) >= _SLOTS
 
     @contextlib.contextmanager
     def slot(self) -> Iterator[None]:
         """Counts a request as open."""
         with self._mutex:
-            until = monotonic() + _WAIT
-            self._open.append(until)
+            self._open_requests += 1
         try:
             yield
         finally:
             with self._mutex:
-                self._open.remove(until)
-                if self._next and self._time_to_slot() <= 0:
+                self._open_requests -= 1
+                if self._next and self._open_requests < _SLOTS:
                     self._next.may_leave.set()
-
-    def _time_to_slot(self) -> float:
-        newest = self._open[-_SLOTS:]
-        return newest[0] - monotonic() if len(newest) == _SLOTS else 0
 
     async def send(self, operation: Operation, patience: Patience) -> httpx.Response | None:
         """Returns the response, or None if the operation needs a request of its own."""
         try:
+            self._operations.add(operation)
             with self._mutex:
                 batch = self._next
                 if batch is None or not batch.has_room(operation):
@@ -132,6 +130,7 @@ class Batcher:
         finally:
             # An operation that is cancelled before its batch leaves is never sent.
             operation.ended.set()
+            self._operations.discard(operation)
         if operation.error:
             patience.has_progressed = batch.patience.has_progressed
             raise operation.error
@@ -149,12 +148,14 @@ class Batcher:
         if self._next:
             self._next.may_leave.set()
         self._next = batch
+        if self._open_requests < _SLOTS:
+            batch.may_leave.set()
         return batch
 
     async def _dispatch(self, batch: _Batch) -> None:
         failure: Exception | None = httpx.ConnectError("cancelled")
         try:
-            await self._runtime.wait(batch.may_leave, self._time_to_slot())
+            await self._runtime.wait(batch.may_leave, _WAIT)
             with self.slot():
                 batch.operations = self._seal(batch)
                 if len(batch.operations) > 1:
