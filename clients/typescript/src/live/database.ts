@@ -4,6 +4,7 @@
 // tables of the store `outbox` are described in outbox.ts, and those of `copies` in copies.ts.
 
 import { invalid, QuorateError } from "../error.js";
+import { Lifecycle, tryAbort } from "./lifecycle.js";
 
 const VERSION = 1;
 
@@ -12,12 +13,17 @@ type StoreName = "outbox" | "copies";
 /** A range includes both ends, and is the whole table by default. */
 export interface Tables {
   read<T>(table: string, first?: number, last?: number): Promise<T[]>;
+  /** Returns the numbers of the first `count` records, or of all. */
+  numbers(table: string, count?: number): Promise<number[]>;
   put(table: string, number: number, record: unknown): void;
   delete(table: string, first?: number, last?: number): void;
 }
 
 export interface Database {
-  /** Resolves after the commit. `work` may await only reads, and may throw only before a change. */
+  /**
+   * Resolves after the commit. `work` may await only reads, and may throw only before a change.
+   * It runs again if the page was frozen meanwhile.
+   */
   transact<T>(
     store: StoreName,
     mode: "readonly" | "readwrite",
@@ -38,6 +44,7 @@ export function inMemory(): Database {
       const records = select(table, first, last).map((number) => all.get(table)?.get(number));
       return Promise.resolve(structuredClone(records) as T[]);
     },
+    numbers: (table, count) => Promise.resolve(select(table).slice(0, count)),
     put(table, number, record) {
       all.set(table, (all.get(table) ?? new Map<number, unknown>()).set(number, record));
     },
@@ -65,9 +72,18 @@ export async function openDatabase(
   };
   database.onversionchange = lose;
   database.onclose = lose;
+  const lifecycle = new Lifecycle();
   return {
-    transact: (store, mode, work) => transact(database, store, mode, work).catch(rethrow),
-    close: () => database.close(),
+    transact(store, mode, work) {
+      // A copy can be loaded again, but an outbox that forgets a sent write has diverged.
+      const durability = store === "outbox" ? "strict" : "relaxed";
+      const begin = () => database.transaction(store, mode, { durability });
+      return lifecycle.run(begin, (begun) => complete(begun, store, work)).catch(rethrow);
+    },
+    close() {
+      database.close();
+      lifecycle.close();
+    },
   };
 }
 
@@ -83,25 +99,20 @@ async function connect(name: string): Promise<IDBDatabase> {
   throw invalid(`the database "${name}" belongs to other code: choose another \`storage\``);
 }
 
-async function transact<T>(
-  database: IDBDatabase,
+async function complete<T>(
+  transaction: IDBTransaction,
   name: StoreName,
-  mode: IDBTransactionMode,
   work: (tables: Tables) => Promise<T>,
 ): Promise<T> {
-  // A copy can be loaded again, but an outbox that forgets a sent write has diverged.
-  const durability = name === "outbox" ? "strict" : "relaxed";
-  const transaction = database.transaction(name, mode, { durability });
-  let hasEnded = false;
   const committed = new Promise((resolve, reject) => {
     transaction.oncomplete = resolve;
     transaction.onabort = () => reject(transaction.error ?? new Error("the write was aborted"));
-  }).finally(() => (hasEnded = true));
+  });
   try {
     const [result] = await Promise.all([work(tablesOf(transaction.objectStore(name))), committed]);
     return result;
   } catch (error) {
-    if (!hasEnded && !transaction.error) transaction.abort();
+    tryAbort(transaction);
     throw transaction.error ?? error;
   }
 }
@@ -112,6 +123,11 @@ function tablesOf(store: IDBObjectStore): Tables {
       if (first > last) return [];
       const range = IDBKeyRange.bound([table, first], [table, last]);
       return (await resultOf(store.getAll(range))) as T[];
+    },
+    async numbers(table, count) {
+      const range = IDBKeyRange.bound([table, 0], [table, Infinity]);
+      const keys = (await resultOf(store.getAllKeys(range, count))) as [string, number][];
+      return keys.map(([, number]) => number);
     },
     put(table, number, record) {
       store.put(record, [table, number]);
@@ -139,6 +155,6 @@ function explain(name: string, error: unknown): QuorateError {
     case "VersionError":
       return failure("storage_newer", `has a version above ${VERSION}; load the newer page`);
     default:
-      return failure("storage_failed", `failed: ${String(error)}; check that site data is allowed`);
+      return failure("storage_failed", `failed (${String(error)}); allow this site to store data`);
   }
 }

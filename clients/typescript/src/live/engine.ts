@@ -29,6 +29,8 @@ const STOP_CAUSES = {
   outbox_diverged: "this device was retired, or its storage was copied or rolled back",
 };
 
+const RELOAD = "reload the page, or open a new client and a new Live";
+
 export class Engine {
   readonly status = new Source<Status>({
     connected: false,
@@ -51,14 +53,21 @@ export class Engine {
   #channel?: BroadcastChannel;
   #predictionError?: QuorateError;
   #ageMs = 0;
+  /** The history of the outbox before its latest change. */
+  #history: string | null = null;
 
-  constructor(session: Session, database: Database, options: LiveOptions, closed: AbortSignal) {
+  constructor(session: Session, database: Database, options: LiveOptions, closer: AbortController) {
+    const closed = closer.signal;
     const owner = { closed, onStatus: () => this.#publish() };
     this.#closed = closed;
     this.#predictions = new Map(Object.entries(options.predict ?? {}));
     if (options.storage) this.#copies = new Copies(database);
     this.outbox = new Outbox(database, {
       onChange: () => {
+        if (this.#isSuperseded()) {
+          closer.abort(new QuorateError("split_brain", `${STOP_CAUSES.other_history}; ${RELOAD}`));
+        }
+        this.#history = this.outbox.state.history;
         this.#render();
         this.#replica.task.wake();
         this.sender.task.wake();
@@ -74,6 +83,7 @@ export class Engine {
       copies: this.#copies,
       onShown: () => {
         if ([...this.#views.values()].some((view) => view.isOutdated)) this.#render();
+        else this.#publish();
         this.#follower.update();
       },
       onMissingReceipt: () => {
@@ -121,6 +131,14 @@ export class Engine {
     return receipt;
   }
 
+  /** Whether another tab has met a history in which this tab could never show its writes. */
+  #isSuperseded(): boolean {
+    const { history, stop } = this.outbox.state;
+    const own = this.#follower.history;
+    if (!own || !history) return false;
+    return history === own ? stop === "other_history" : history !== this.#history;
+  }
+
   #listen(session: Session, storage?: string): void {
     const options = { signal: this.#closed };
     const { streamer } = this.#follower;
@@ -131,6 +149,7 @@ export class Engine {
     const tick = () => {
       this.#ageMs = 0;
       this.#refresher.wake();
+      if (this.#copies?.error) this.#replica.task.wake();
       this.#follower.update();
       this.#publish();
     };
@@ -138,7 +157,8 @@ export class Engine {
     const ticker = setInterval(tick, TICK);
     if (storage && globalThis.BroadcastChannel) {
       this.#channel = new BroadcastChannel(`quorate/live/${storage}`);
-      this.#channel.onmessage = () => this.#refresher.wake();
+      // A frozen page or worker still gets messages, but its timers wait.
+      this.#channel.onmessage = () => this.#refresher.wakeAfter(0);
     }
     const unsubscribe = session.onToken(() => this.#onToken());
     onAbort(this.#closed, () => {
@@ -187,7 +207,10 @@ export class Engine {
     this.outbox.trim(cursor);
     const overlay = new Overlay(parts);
     this.#predictionError = cursor && predictAll(overlay, cursor, this.outbox, this.#predictions);
-    for (const view of this.#views.values()) view.update(overlay.layers.get(view.part)?.all);
+    for (const view of this.#views.values()) {
+      const keepsLastState = this.#closed.aborted && !view.isOutdated;
+      if (!keepsLastState) view.update(overlay.layers.get(view.part)?.all);
+    }
     const old = this.status.store.get();
     const pending = this.outbox.pending.map((write) => write.content);
     this.status.update({
@@ -234,6 +257,10 @@ export class Engine {
     if (stop) {
       const message = `${STOP_CAUSES[stop]}; review the pending writes, and call \`live.restart\``;
       errors.unshift(new QuorateError("other", message, stop));
+    }
+    const split = errors.find((error) => error.kind === "split_brain");
+    if (split) {
+      return new QuorateError(split.kind, split.message.replace("create a new client", RELOAD));
     }
     const unauthorized = errors.find((error) => error.kind === "unauthorized");
     return unauthorized ?? errors[0] ?? this.#copies?.error ?? this.#predictionError;

@@ -34,6 +34,8 @@ export class Follower {
   peer?: string;
   /** The wall time at which the stream was last heard. */
   heardAt?: number;
+  /** The history that a peer has served. The client refuses every other from then on. */
+  history?: string;
   readonly #owner: Owner;
   readonly #session: Session;
   readonly #consumer: Consumer;
@@ -116,6 +118,7 @@ export class Follower {
     const feed = await failIfRefused(part, load(this.#session, part.scope, signal));
     if (!feed || part.error) return;
     part.feed = feed;
+    this.history = feed.head.history;
     for (const other of this.#consumer.parts) {
       if (other.feed?.head.history !== feed.head.history) other.feed = undefined;
     }
@@ -138,6 +141,7 @@ export class Follower {
         clearTimeout(overdue);
         this.#isReading = true;
         this.heardAt = Date.now();
+        this.history = from.history;
         entries.forEach((entry) => distribute(entry, watched));
         this.streamer.markHealthy();
         this.#setPeer(reply.peer);

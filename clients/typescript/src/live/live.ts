@@ -61,7 +61,7 @@ export class Live {
       const database = storage ? await openDatabase(storage, close) : inMemory();
       onAbort(closed.signal, () => database.close());
       closed.signal.throwIfAborted();
-      const engine = new Engine(session, database, options, closed.signal);
+      const engine = new Engine(session, database, options, closed);
       await engine.outbox.refresh();
       engine.sender.claim();
       return new Live(engine, closed, !!storage);
@@ -130,13 +130,16 @@ export class Live {
 
   /**
    * Continues as a new device if the outbox has stopped. Some pending writes may have been applied
-   * before the stop, so `resend` can repeat a write, and `discard` can lose one.
+   * before the stop, so `resend` can repeat a write, and `discard` can lose one. Rejects as
+   * `split_brain` if the page must be reloaded first.
    */
   async restart(pending: "resend" | "discard"): Promise<void> {
     this.#closed.signal.throwIfAborted();
     if (pending !== "resend" && pending !== "discard") {
       throw invalid('pass "resend" or "discard", to say what becomes of the pending writes');
     }
+    const { error } = this.status.get();
+    if (error?.kind === "split_brain") throw error;
     await this.#engine.outbox.restart(pending);
     this.#engine.sender.claim();
   }

@@ -2,6 +2,7 @@
 //
 //   state 0       the `State`
 //   writes ID     each `StoredWrite` after `state.pruned`
+//   chains ID     the chain of each pending write, which outlasts the write (see quota.ts)
 //   refused ID    each refused `StoredWrite`, until it is dismissed
 //
 // Every operation is one transaction, which also reads what other tabs have changed.
@@ -12,6 +13,7 @@ import { nonce } from "../nonce.js";
 import { type Cursor, isAfter, latest } from "./cursor.js";
 import type { Database, Tables } from "./database.js";
 import { QUEUE_BYTES, QUEUE_WRITES, RETAINED_BYTES, RETAINED_WRITES } from "./limits.js";
+import { applyDeletions, applyUnsaved, recount, type Unsaved, withoutPuts } from "./quota.js";
 import type { QueuedWrite, RefusedWrite } from "./types.js";
 import { freeze, sizeOf } from "./values.js";
 
@@ -39,6 +41,10 @@ export interface State {
   queuedBytes: number;
   /** The size of the decided writes. */
   retainedBytes: number;
+  /** Whether `queuedBytes` is too high. */
+  needsRecount?: boolean;
+  /** The last write that a peer has found too large. It is sent like a withdrawn one. */
+  oversized?: { id: number; reason: string };
   stop?: Stop;
 }
 
@@ -93,6 +99,9 @@ export class Outbox {
   #queue: Promise<unknown> = Promise.resolve();
   readonly #unstored: NewWrite[] = [];
   #storing?: Promise<void>;
+  #unsaved?: Unsaved;
+  /** The ids of the refused writes that only this tab knows, because the storage was full. */
+  readonly #unsavedRefusals = new Set<number>();
 
   constructor(database: Database, listeners: Listeners) {
     this.#database = database;
@@ -159,8 +168,19 @@ export class Outbox {
     });
   }
 
-  dismiss(id: number): Promise<void> {
-    return this.#edit(async (state, tables) => {
+  /** Gives up the first pending write. The group decides, because another attempt may arrive. */
+  markOversized(id: number, reason: string): Promise<void> {
+    return this.#edit((state) => {
+      if (id === state.decided + 1) state.oversized = { id, reason };
+    });
+  }
+
+  async dismiss(id: number): Promise<void> {
+    if (this.#unsavedRefusals.delete(id)) {
+      this.refused = this.refused.filter((write) => write.id !== id);
+      this.#listeners.onChange();
+    }
+    await this.#edit(async (state, tables) => {
       const [write] = await tables.read<StoredWrite>("refused", id, id);
       tables.delete("refused", id, id);
       state.queuedBytes -= write?.bytes ?? 0;
@@ -180,7 +200,8 @@ export class Outbox {
   async #store(writes: NewWrite[]): Promise<void> {
     const chains = await Promise.all(writes.map(randomId));
     const device = await randomId();
-    await this.#commit((state, tables) => {
+    const edit: Edit = async (state, tables) => {
+      if (state.needsRecount) await recount(state, tables);
       state.device ||= device;
       for (const [at, write] of writes.entries()) {
         const fits = queued(state) < QUEUE_WRITES && state.queuedBytes + write.bytes <= QUEUE_BYTES;
@@ -189,7 +210,13 @@ export class Outbox {
         state.last = write.id;
         state.queuedBytes += write.bytes;
         tables.put("writes", write.id, { ...write, chain: chains[at] });
+        tables.put("chains", write.id, chains[at]);
       }
+    };
+    await this.#commit(edit, async (full) => {
+      // An empty edit deletes the decided writes.
+      await this.#transact(() => {}, full);
+      await this.#transact(edit);
     });
   }
 
@@ -200,36 +227,56 @@ export class Outbox {
   }
 
   #edit(edit: Edit): Promise<void> {
-    return this.#inTurn(() => this.#commit(edit));
+    return this.#inTurn(() => this.#commit(edit, (full) => this.#transact(edit, full)));
   }
 
-  async #commit(edit: Edit): Promise<void> {
-    try {
-      await this.#transact(edit);
-    } catch (error) {
+  /** Runs `atQuota` if the edit does not fit even without the stored copies. */
+  async #commit(edit: Edit, atQuota: (full: QuorateError) => Promise<void>): Promise<void> {
+    const ifFull = (handle: typeof atQuota) => (error: unknown) => {
       if (!hasCode(error, "storage_full")) throw error;
-      await this.#listeners.onFull(error);
+      return handle(error);
+    };
+    const retry = async (full: QuorateError) => {
+      await this.#listeners.onFull(full);
       await this.#transact(edit);
-    }
+    };
+    await this.#transact(edit).catch(ifFull(retry)).catch(ifFull(atQuota));
     this.#listeners.onCommit();
   }
 
-  async #transact(edit?: Edit): Promise<void> {
+  /** With `full`, only deletes records, and throws that error if the edit needs more. */
+  async #transact(edit?: Edit, full?: QuorateError): Promise<void> {
     const known = this.state;
     const mode = edit ? "readwrite" : "readonly";
-    const found = await this.#database.transact("outbox", mode, async (tables) => {
+    const found = await this.#database.transact("outbox", mode, async (stored) => {
+      const tables = full ? withoutPuts(stored) : stored;
       const [state = initialState()] = await tables.read<State>("state");
-      if (edit) {
-        await edit(state, tables);
+      const storedDevice = state.device;
+      await applyDeletions(state, tables);
+      if (this.#unsaved) applyUnsaved(state, this.#unsaved);
+      const before = state.decided;
+      await edit?.(state, tables);
+      if (full) {
+        // A device that a reload forgets must not send, or its writes would apply twice.
+        if (state.device !== storedDevice && state.last > state.decided) throw full;
+        const chains = await tables.read("chains", before + 1, state.decided);
+        if (chains.length < state.decided - before) throw full;
+      } else if (edit) {
         tables.put("state", 0, state);
+        tables.delete("chains", 0, state.decided);
       }
       const [decided, added, refused] = await Promise.all([
         tables.read<StoredWrite>("writes", known.decided + 1, Math.min(state.decided, known.last)),
         tables.read<StoredWrite>("writes", known.last + 1, state.last),
         tables.read<StoredWrite>("refused", known.decided + 1, state.refused.at(-1) ?? 0),
       ]);
-      return { state, writes: [...decided, ...added], refused };
+      if (full) tables.delete("writes", 0, state.decided);
+      return { state, storedDevice, before, writes: [...decided, ...added], refused };
     });
+    if (edit) this.#unsaved = full && { state: found.state, storedDevice: found.storedDevice };
+    for (const { id } of found.refused) {
+      if (full && id > found.before) this.#unsavedRefusals.add(id);
+    }
     if (JSON.stringify(found.state) === JSON.stringify(known)) return;
     this.#merge(found.state, found.writes, found.refused);
     this.#listeners.onChange();
@@ -246,7 +293,7 @@ export class Outbox {
         if (write.id <= state.pruned) write.receipt = { state: "unknown", cursor: state.prunedAt };
       }
     }
-    const remaining = new Set(state.refused);
+    const remaining = new Set([...state.refused, ...this.#unsavedRefusals]);
     this.refused = [
       ...this.refused.filter(({ id }) => remaining.has(id)),
       ...refused.map((write) => ({ ...contentOf(write), reason: write.receipt?.reason ?? "" })),
@@ -300,6 +347,10 @@ async function decide(state: State, tables: Tables, receipts: Receipt[]): Promis
   const writes = await tables.read<StoredWrite>("writes", decided + 1, decided + receipts.length);
   for (const [at, write] of writes.entries()) {
     write.receipt = receipts[at];
+    // An earlier attempt may have been applied, or refused for a reason of its own.
+    if (write.id === state.oversized?.id && write.receipt?.reason?.includes("withdrawn")) {
+      write.receipt = { ...write.receipt, reason: state.oversized.reason };
+    }
     tables.put("writes", write.id, write);
     if (write.receipt?.state === "refused" && !state.withdrawn.includes(write.id)) {
       tables.put("refused", write.id, write);

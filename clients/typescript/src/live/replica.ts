@@ -47,6 +47,7 @@ export class Replica {
     this.task = new Task(owner, async () => {
       await this.#restore();
       await this.#advance();
+      if (context.copies?.error) await this.#saveAgain();
       context.onShown();
     });
   }
@@ -108,6 +109,14 @@ export class Replica {
     this.time = Date.now();
   }
 
+  /** The storage may have recovered while the state stood still. */
+  async #saveAgain(): Promise<void> {
+    const updates = [...this.parts].flatMap(({ scope, feed, shown }) => {
+      return shown && feed?.covers(shown.cursor) ? [{ scope, feed, copy: shown }] : [];
+    });
+    await this.#context.copies?.save(updates);
+  }
+
   #show(part: Part, copy: Copy): void {
     part.shown = copy;
     this.#since = latest([this.#since, copy.since]);
@@ -134,9 +143,9 @@ export class Replica {
 
   /** Returns the latest cursor up to `received` that includes no write without a receipt. */
   #withReceipts(received: Cursor): Cursor | undefined {
-    const { last, decided, decidedAt, history, stop } = this.#context.outbox.state;
-    // Without a history nothing has been sent, and after a stop nothing is predicted.
-    if (last === decided || !history || stop) return received;
+    const { last, decided, decidedAt, history, offset, stop } = this.#context.outbox.state;
+    // A new device without a history has sent nothing, and after a stop nothing is predicted.
+    if (last === decided || (!history && decided === offset) || stop) return received;
     const safe = latest([decidedAt, this.#undecidedAt]);
     return hasReached(safe, received) ? received : safe;
   }

@@ -2,7 +2,7 @@
 //
 // Any tab may send any write, because the group applies each number of a device once.
 
-import { foreign, hasCode } from "../error.js";
+import { foreign, hasCode, is, type QuorateError } from "../error.js";
 import { json } from "../http.js";
 import { LEAST_RATE } from "../limits.js";
 import type { Session } from "../session.js";
@@ -28,6 +28,8 @@ export class Sender {
   #front = { id: 0, since: 0 };
   /** When a batch without writes is due. The first one finds a restored group before a write. */
   #acknowledgeAt?: number = 0;
+  /** Halved when a batch is too large for a peer or a proxy, until the queue is empty. */
+  #batchWrites = BATCH_WRITES;
 
   constructor(owner: Owner, session: Session, outbox: Outbox) {
     this.#session = session;
@@ -44,21 +46,40 @@ export class Sender {
   async #send(signal: AbortSignal): Promise<void> {
     const { state, pending } = this.#outbox;
     if (state.stop || (!state.history && pending.length === 0)) return;
-    const batch = firstBatch(pending);
+    if (pending.length === 0) this.#batchWrites = BATCH_WRITES;
+    const batch = firstBatch(pending.slice(0, this.#batchWrites));
     const due = this.#dueTime(batch);
     if (due === undefined) return;
     if (due > performance.now()) return this.task.wakeAfter(due - performance.now());
-    const writes = state.history ? batch : [];
     try {
-      const { history, receipts } = await sendBatch(this.#session, state, writes, signal);
+      const { history, receipts } = await this.#exchange(state, batch, signal);
       if (batch.length > 0) await this.#outbox.record(state, history, receipts);
     } catch (error) {
       const stop = STOPS.find((code) => hasCode(error, code));
-      if (!stop) throw error;
-      await this.#outbox.stop(state, stop);
+      if (stop) await this.#outbox.stop(state, stop);
+      else if (isTooLarge(error)) await this.#shrink(state, batch, error);
+      else throw error;
     }
     this.#acknowledgeAt = batch.length > 0 ? performance.now() + ACKNOWLEDGE_DELAY : undefined;
     this.task.wake();
+  }
+
+  /** Asks for the history first, if the outbox has none. */
+  async #exchange(state: State, batch: OutboxWrite[], signal: AbortSignal): Promise<BatchResult> {
+    try {
+      if (!state.history) return await sendBatch(this.#session, state, [], signal);
+    } catch (error) {
+      // A tab at the browser's quota sends writes although it could not store the history.
+      if (!hasCode(error, "outbox_diverged")) throw error;
+    }
+    return sendBatch(this.#session, state, batch, signal);
+  }
+
+  async #shrink(state: State, batch: OutboxWrite[], error: QuorateError): Promise<void> {
+    const [first] = batch;
+    if (batch.length > 1) this.#batchWrites = Math.ceil(batch.length / 2);
+    else if (!first || !state.history || isGivenUp(state, first.id)) throw error;
+    else await this.#outbox.markOversized(first.id, error.message);
   }
 
   #dueTime(batch: OutboxWrite[]): number | undefined {
@@ -73,10 +94,20 @@ export class Sender {
   }
 }
 
+/** The response of a proxy has no code. */
+function isTooLarge(error: unknown): error is QuorateError {
+  if (!is(error, "invalid_input")) return false;
+  return error.code ? error.code === "too_large" : error.message.includes("status is 413");
+}
+
+function isGivenUp(state: State, id: number): boolean {
+  return state.withdrawn.includes(id) || id === state.oversized?.id;
+}
+
 function firstBatch(pending: OutboxWrite[]): OutboxWrite[] {
   const batch: OutboxWrite[] = [];
   let bytes = 0;
-  for (const write of pending.slice(0, BATCH_WRITES)) {
+  for (const write of pending) {
     bytes += write.bytes;
     if (bytes > BATCH_BYTES && batch.length > 0) break;
     batch.push(write);
@@ -92,7 +123,7 @@ export async function sendBatch(
   signal: AbortSignal,
 ): Promise<BatchResult> {
   const encode = ({ id, chain, members }: OutboxWrite) =>
-    `{"chain":"${chain}",${state.withdrawn.includes(id) ? '"transaction":null' : members}}`;
+    `{"chain":"${chain}",${isGivenUp(state, id) ? '"transaction":null' : members}}`;
   const body =
     `{"device":"${state.device}","history":${JSON.stringify(state.history)},` +
     `"acknowledged":${state.decided - state.offset},"chain":"${state.chain}",` +

@@ -112,8 +112,9 @@ class EntryDecoder {
     for (const { event, data, id } of this.#parser.feed(chunk)) {
       this.#size += data.length;
       if (event === "end") {
-        // The next request gets the status that tells a bad token from a bad peer.
+        // The event has no status. The next request tells a missing right from a bad peer.
         this.end = refusal(503, data);
+        if (this.end.code === "unauthorized") this.end = refusal(401, data);
       } else if (event === "reset" || this.#size > WATCH_BATCH) {
         // The difference after a reset fits only a part that is exactly at the stream's position.
         this.end = new QuorateError("cursor_expired", "the parts are too far behind the peer");

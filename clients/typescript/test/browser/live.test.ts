@@ -11,12 +11,16 @@ import { PATIENCE_MS, siteTest, TOKEN, until } from "./harness.js";
 
 const EXAMPLES = resolve(process.env.QUORATE_EXAMPLES ?? "../../target/debug/all-examples");
 
+const KILLS = process.env.QUORATE_SOAK ? 20 : 3;
+/** Each round has 100 writes. Four include a reload and a crash, both online and offline. */
+const ROUNDS = process.env.QUORATE_SOAK ? 10 : 4;
+
 const range = (length: number) => [...Array(length).keys()];
 const drained = (page: Page) => page.waitForFunction(() => !app.live.status.get().pending.length);
 
-siteTest("React renders no wrong sum while its peer is killed 20 times", async (site) => {
+siteTest(`React renders no wrong sum while its peer is killed ${KILLS} times`, async (site) => {
   const client = await site.start(3);
-  // Short attempts keep 20 failovers quick, and a `Live` retries after any timeout.
+  // Short attempts keep the failovers quick, and a `Live` retries after any timeout.
   site.timeoutMs = 3000;
   const rival = site.client({ token: TOKEN, timeoutMs: site.timeoutMs });
   for (const each of [client, rival]) each.setAddresses(site.peers.map((peer) => peer.proxy));
@@ -31,7 +35,7 @@ siteTest("React renders no wrong sum while its peer is killed 20 times", async (
       transfers += 2;
     }
   };
-  for (let kills = 0; kills < 20; kills += 1) {
+  for (let kills = 0; kills < KILLS; kills += 1) {
     await transfer();
     const used = await (await page.waitForFunction(() => app.live.status.get().peer)).jsonValue();
     const peer = site.peers.find(({ proxy }) => proxy === used)!;
@@ -42,7 +46,7 @@ siteTest("React renders no wrong sum while its peer is killed 20 times", async (
   site.report(`${transfers} transfers, ${await page.evaluate(() => app.renders)} renders`);
 });
 
-siteTest("three tabs apply 1,000 writes once and in order, through crashes", async (site) => {
+siteTest("three tabs apply their writes once and in order, through crashes", async (site) => {
   const client = await site.start(3);
   const stored: string[] = [];
   const load = async (tab?: Page) => {
@@ -51,7 +55,7 @@ siteTest("three tabs apply 1,000 writes once and in order, through crashes", asy
     return page;
   };
   let tabs = [await load(), await load(), await load()];
-  for (const round of range(10)) {
+  for (const round of range(ROUNDS)) {
     site.setOffline(round % 2 === 1);
     const write = async (tab: Page, at: number) => {
       const values = range(at === 0 ? 34 : 33).map((count) => `${round}/${at}/${count}`);
@@ -67,7 +71,7 @@ siteTest("three tabs apply 1,000 writes once and in order, through crashes", asy
       }
     };
     await Promise.all(tabs.map(write));
-    if (round === 3 || round === 6) {
+    if (round === 2 || round === 3) {
       await site.killBrowser();
       tabs = [await load(), await load(), await load()];
     } else {
@@ -77,10 +81,10 @@ siteTest("three tabs apply 1,000 writes once and in order, through crashes", asy
   }
   site.setOffline(false);
   for (const tab of tabs) {
-    await tab.waitForFunction(() => {
+    await tab.waitForFunction((count) => {
       const { items, pending } = app.live.list("log").get();
-      return items.length === 1000 && !pending;
-    });
+      return items.length === count && !pending;
+    }, 100 * ROUNDS);
   }
   assert.deepEqual((await client.list("log").items()).items, stored);
 });
@@ -133,6 +137,11 @@ siteTest("an expired token leaves writes pending until a new one", async (site) 
     await page.evaluate((text) => app.client.setToken(text), token);
   };
   await page.evaluate(() => Promise.all([app.showLog(), app.live.cell("ready").loaded()]));
+  await page.evaluate(() => {
+    app.live.status.subscribe(({ error }) => {
+      if (error?.code === "unauthorized" && error.kind !== "unauthorized") throw error;
+    });
+  });
   await logIn("1s");
   await page.waitForFunction(() => app.live.status.get().needsToken);
   await page.evaluate(() => app.append("late"));
@@ -160,6 +169,29 @@ siteTest("a full disk costs only the copy, and an eviction is reported", async (
   assert.equal(await client.list("log").size(), 2);
   await devtools.send("Storage.clearDataForOrigin", { origin, storageTypes: "indexeddb" });
   await page.waitForFunction(() => app.live.status.get().error?.code === "storage_lost");
+});
+
+siteTest("a queue that has filled the quota drains after a reload", async (site) => {
+  const client = await site.start(1);
+  const page = await site.blankTab();
+  const { origin } = site;
+  const devtools = await page.context().newCDPSession(page);
+  await devtools.send("Storage.overrideQuotaForOrigin", { origin, quotaSize: 300_000 });
+  site.setOffline(true);
+  await site.load(page);
+  const stored: string[] = [];
+  await assert.rejects(async () => {
+    for (;;) {
+      const value = randomBytes(28_000).toString("base64");
+      await page.evaluate((text) => app.append(text), value);
+      stored.push(value);
+    }
+  }, /quota/);
+  await site.load(page);
+  site.setOffline(false);
+  await drained(page);
+  assert.equal(await page.evaluate(() => app.showLog()), stored.length);
+  assert.deepEqual((await client.list("log").items()).items, stored);
 });
 
 siteTest("each operation is predicted as a peer applies it", async (site) => {

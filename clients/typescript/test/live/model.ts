@@ -63,6 +63,7 @@ class Model extends World {
     this.turnMs = this.pick([2, 5, 10]);
     this.channelLoss = this.pick([0, 0.5]);
     this.network.faults = this.pick([0, 0.05, 0.15]);
+    this.network.batchWrites = this.pick([2, Infinity, Infinity]);
     const count = this.#isStored ? 1 + this.below(3) : 1;
     while (this.#tabs.length < count) this.#tabs.push(await this.#open(0));
     for (let step = 0; step < 120; step += 1) {
@@ -83,6 +84,7 @@ class Model extends World {
     const { group, network } = this;
     const choice = this.below(100);
     if (choice < 30) void this.#write(tab);
+    else if (choice < 34) await this.freeze(this.below(300));
     else if (choice < 60) this.#writeElsewhere();
     else if (choice < 72) this.#toggle(tab, this.pick(SCOPES));
     else if (choice < 76) await this.#reload(tab);

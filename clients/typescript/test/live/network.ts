@@ -18,6 +18,8 @@ export class Network {
   /** The lowest index from which a watch can start. */
   compacted = 0;
   pageItems = 3;
+  /** A batch with more writes is too large. */
+  batchWrites = Infinity;
   /** Returns a refusal for a request. */
   intercept?: (url: URL, body: string) => Refusal | false;
   readonly requests: URL[] = [];
@@ -93,6 +95,7 @@ export class Network {
     if (route === "status") return { genesis: this.group.history, leader: "a" };
     if (route === "outbox") {
       const batch = JSON.parse(body) as Batch;
+      if (batch.writes.length > this.batchWrites) throw new Refusal(413, "too_large");
       if (this.#fails()) batch.writes = batch.writes.slice(0, 1);
       return this.group.outbox(batch);
     }

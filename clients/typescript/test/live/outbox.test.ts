@@ -1,6 +1,7 @@
 // The rare events in the life of an outbox, which the model leaves out.
 
 import assert from "node:assert/strict";
+import { type Batch, Refusal } from "./group.js";
 import { type World, worldTest } from "./world.js";
 
 /** Returns a tab that has applied the post 1. */
@@ -36,6 +37,22 @@ worldTest("a stuck write can be withdrawn", async (world) => {
   assert.deepEqual(live.status.get().refused, []);
 });
 
+worldTest("a write that is too large is refused, unless it has been applied", async (world) => {
+  const { live } = await usedTab(world);
+  world.network.intercept = (_url, body) => {
+    if (body.includes("arrives")) world.group.outbox(JSON.parse(body) as Batch);
+    return body.includes("large") && new Refusal(413, "too_large");
+  };
+  const posts = [{ tag: 2 }, { tag: 3, size: "large" }, { tag: 4 }];
+  const writes = await Promise.all(posts.map((post) => live.call("post", post)));
+  await writes[2]!.settled;
+  assert.deepEqual(await writes[1]!.settled, { state: "refused", reason: "no; none" });
+  const arrived = await live.call("post", { tag: 5, size: "large, but arrives" });
+  assert.equal((await arrived.settled).state, "applied");
+  assert.equal(live.status.get().refused.length, 1);
+  assert.deepEqual(world.group.state.list, [1, 2, 4, 5]);
+});
+
 for (const choice of ["resend", "discard"] as const) {
   worldTest(`a restored group stops pending writes, until a restart: ${choice}`, async (world) => {
     const old = await usedTab(world);
@@ -44,7 +61,7 @@ for (const choice of ["resend", "discard"] as const) {
     world.network.cutStreams();
     await old.live.call("post", { tag: 2 });
     await world.until("the error", () => old.live.status.get().error?.kind === "split_brain");
-    old.live.close();
+    await assert.rejects(old.live.restart(choice), /reload the page/);
     const { live } = await world.openTab();
     const list = live.list("list");
     await list.loaded();
@@ -56,6 +73,9 @@ for (const choice of ["resend", "discard"] as const) {
     await world.until("the echo", () => !list.get().pending);
     const values = list.get().items.map((item) => item.value);
     assert.deepEqual(values, choice === "resend" ? [2, 3] : [3]);
+    await world.until("the old tab closes", () => old.live.status.get().stopped === "closed");
+    await assert.rejects(old.live.call("post", { tag: 4 }), /reload the page/);
+    assert.equal(old.list.get().items.length, 2);
   });
 }
 

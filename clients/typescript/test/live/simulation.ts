@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { webcrypto } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
-import { IDBFactory, IDBKeyRange } from "fake-indexeddb";
+import { IDBFactory, IDBKeyRange, IDBObjectStore } from "fake-indexeddb";
 
 interface Timer {
   due: number;
@@ -92,6 +92,24 @@ export class Simulation {
   setHidden(hidden: boolean): void {
     this.document.hidden = hidden;
     this.document.dispatchEvent(new Event("visibilitychange"));
+  }
+
+  /** Makes every put fail while `isFull` holds, as at a browser's quota. */
+  limitStorage(isFull: () => boolean): void {
+    const put = Reflect.get(IDBObjectStore.prototype, "put");
+    this.replace(IDBObjectStore.prototype, {
+      put(this: IDBObjectStore, record: unknown, key: IDBValidKey) {
+        if (isFull()) throw new DOMException("full", "QuotaExceededError");
+        return put.call(this, record, key);
+      },
+    });
+  }
+
+  /** Sends the events of a freeze to all tabs. Their timers keep running. */
+  async freeze(ms: number): Promise<void> {
+    this.document.dispatchEvent(new Event("freeze"));
+    await this.sleep(ms);
+    this.document.dispatchEvent(new Event("resume"));
   }
 
   /** Advances the clock until `body` ends, and then restores the platform. */

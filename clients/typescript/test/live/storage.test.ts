@@ -58,6 +58,16 @@ worldTest("another program's database and a platform without one are refused", a
   await assert.rejects(world.openTab(), /omit `storage`/);
 });
 
+worldTest("a freeze aborts a transaction, which runs again afterwards", async (world) => {
+  const { live } = await world.openTab();
+  const write = live.call("post", { tag: 1 });
+  await world.sleep(world.turnMs);
+  await world.freeze(5000);
+  assert.equal(live.status.get().pending.length + world.group.index, 0);
+  await (await write).settled;
+  assert.deepEqual(world.group.state.list, [1]);
+});
+
 worldTest("the oldest copies make room for new ones", async (world) => {
   const { live } = await world.openTab();
   for (let count = 0; count <= 256; count += 1) {
