@@ -67,7 +67,7 @@ browserTest("messages stay text, and the moderator can mute and delete", async (
   await button(moderator, "Join").click();
   assert.equal(moderator.url(), `${peer.url}?moderator`);
   const owl = await world.open(peer.url, "dark", 380);
-  await join(owl, "M0derator");
+  await join(owl, "Adm1n");
   await owl.getByText("this name is reserved").waitFor();
   await join(owl, "Owl");
 
@@ -92,6 +92,13 @@ browserTest("messages stay text, and the moderator can mute and delete", async (
   await button(owl, "Retry").click();
   await message(moderator, "sorry").waitFor();
   await owl.getByText("has muted you").waitFor({ state: "detached" });
+
+  await say(owl, `top${"\n".repeat(1900)}bottom`);
+  const tall = moderator.locator(".message").filter({ hasText: "bottom" });
+  assert(await tall.evaluate((element) => element.clientHeight < innerHeight));
+  await owl.getByLabel("Message", { exact: true }).fill("\u200b");
+  await button(owl, "Send").click();
+  await owl.getByText("the message is empty").waitFor();
   // The reserved name gets a 409, and so does the question of `Live` about a late receipt.
   world.expectFailedRequests(/status of 409/);
 });

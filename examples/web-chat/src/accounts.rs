@@ -83,7 +83,7 @@ impl Accounts {
         // Comparing a `blake3::Hash` takes constant time.
         let hash = blake3::hash(secret.as_bytes());
         let is_moderator = name == MODERATOR && hash == self.moderator_hash;
-        let is_allowed = is_moderator || !key.contains(&skeleton(MODERATOR));
+        let is_allowed = is_moderator || !names::is_reserved(name);
         require(is_allowed, "this name is reserved; choose another")?;
 
         let accounts = tx.collection(ACCOUNTS);

@@ -20,6 +20,14 @@ pub(super) fn check(name: &str) -> Result<(), TransactError> {
     )
 }
 
+/// Returns true if a visitor with this name could pass for the chat's operator.
+pub(super) fn is_reserved(name: &str) -> bool {
+    let titles = ["admin", "administrator", "mod", "root", "staff", "system"].map(skeleton);
+    let unnumbered = name.trim_end_matches(char::is_numeric);
+    let mut words = name.split('-').chain([name, unnumbered]).map(skeleton);
+    words.any(|word| titles.contains(&word) || word.contains(&skeleton(MODERATOR)))
+}
+
 /// Returns the same text for names that look alike, such as `owl`, `0w1` and `o-vvl`.
 pub(super) fn skeleton(name: &str) -> String {
     name.replace('-', "")

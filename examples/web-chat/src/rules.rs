@@ -57,11 +57,23 @@ pub(super) struct Post {
     pub(super) text: String,
 }
 
+/// Returns false for spaces, controls, and the characters that Unicode draws as nothing.
+fn is_visible(character: char) -> bool {
+    let is_blank = matches!(
+        u32::from(character),
+        0xad | 0x34f | 0x61c | 0x115f..=0x1160 | 0x17b4..=0x17b5 | 0x180b..=0x180f
+            | 0x200b..=0x200f | 0x202a..=0x202e | 0x2060..=0x206f | 0x2800 | 0x3164
+            | 0xfe00..=0xfe0f | 0xfeff | 0xffa0 | 0xfff0..=0xfffc | 0x1bca0..=0x1bca3
+            | 0x1d173..=0x1d17a | 0xe0000..=0xe0fff
+    );
+    !is_blank && !character.is_whitespace() && !character.is_control()
+}
+
 fn post(tx: &mut Attempt, call: &Call, Post { room, text }: Post) -> Result<(), TransactError> {
     let author = names::of_caller(call);
     let is_muted = tx.view(&tx.collection(MUTED))?.contains_key(&author);
     require(!is_muted, "the moderator has muted you for a day")?;
-    require(!text.trim().is_empty(), "the message is empty")?;
+    require(text.chars().any(is_visible), "the message is empty")?;
     require(
         text.len() <= limits::TEXT_BYTES,
         format!("a message has at most {} bytes", limits::TEXT_BYTES),

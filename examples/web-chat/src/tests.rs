@@ -117,6 +117,10 @@ fn a_name_and_its_look_alikes_have_one_owner() {
         for name in ["moderator", "rnoderat0r", "the-moderator"] {
             assert_refused(peer.sign_in(name, SECRET).await, "reserved");
         }
+        for name in ["admin", "adm1n", "ad-min", "admin2", "the-staff"] {
+            assert_refused(peer.sign_in(name, SECRET).await, "reserved");
+        }
+        peer.sign_in("badminton", SECRET).await?;
         assert_refused(peer.sign_in("fox", "short").await, "32 bytes");
 
         post(&owl, "lobby", "before").await?;
@@ -160,7 +164,9 @@ fn tokens_and_accounts_are_limited() {
 fn messages_are_limited() {
     with_peer(async |peer| {
         let owl = peer.sign_in("owl", SECRET).await?;
-        assert_refused(post(&owl, "lobby", " \n").await, "empty");
+        for text in ["", " \n", "\u{200b}", "\u{3164} \u{feff}\0"] {
+            assert_refused(post(&owl, "lobby", text).await, "empty");
+        }
         assert_refused(
             post(&owl, "lobby", &"\u{e9}".repeat(1001)).await,
             "2000 bytes",
