@@ -1,4 +1,4 @@
-//! A cluster of the installed `etcd`, its gRPC client, and requests for its JSON gateway.
+//! A cluster of the installed `etcd`, its Rust client, and requests for gRPC and its JSON gateway.
 
 use std::{net::SocketAddr, ops::Range, path::Path, process::Command};
 
@@ -7,10 +7,14 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster,
+    grpc::{Call, field},
     http_client::{JSON, request},
     keys,
     servers::{Servers, free_addresses},
 };
+
+/// The most operations that etcd accepts in one transaction by default.
+const TRANSACTION: u64 = 128;
 
 /// Returns the version of the `etcd` on the `PATH`, if there is one.
 pub(crate) fn version() -> Option<String> {
@@ -29,7 +33,7 @@ pub(crate) fn is_installed() -> bool {
     is_installed
 }
 
-/// Opens a gRPC connection.
+/// Returns etcd's Rust client for one member.
 pub(crate) async fn connect(member: SocketAddr) -> anyhow::Result<etcd_client::Client> {
     Ok(etcd_client::Client::connect([member.to_string()], None).await?)
 }
@@ -79,13 +83,38 @@ impl Member {
     }
 }
 
+/// Encodes a `PutRequest`.
+pub(crate) fn put(key: &str, value: &str) -> Call {
+    let message = [field(1, key.as_bytes()), field(2, value.as_bytes())].concat();
+    Call::new("http://127.0.0.1/etcdserverpb.KV/Put", &message)
+}
+
+/// Encodes a `RangeRequest` for one key, which is linearizable by default.
+pub(crate) fn get(key: &str) -> Call {
+    let message = field(1, key.as_bytes());
+    Call::new("http://127.0.0.1/etcdserverpb.KV/Range", &message)
+}
+
+/// Encodes a `WatchRequest` that creates a watch of one key.
+pub(crate) fn watch(key: &str) -> Call {
+    let message = field(1, &field(1, key.as_bytes()));
+    Call::new("http://127.0.0.1/etcdserverpb.Watch/Watch", &message)
+}
+
+/// Writes `keys` keys, in transactions.
+pub(crate) async fn load(servers: &Servers, keys: u64) -> anyhow::Result<()> {
+    let (leader, count) = (leader(servers).await?, keys.div_ceil(TRANSACTION));
+    let put = |nth| put_all(nth * TRANSACTION..keys.min((nth + 1) * TRANSACTION));
+    keys::send_all(servers, leader, 16, count, put).await
+}
+
 /// Encodes a request for the gateway.
 pub(crate) fn post(path: &str, body: &Value) -> Vec<u8> {
     request("POST", path, JSON, &body.to_string())
 }
 
-/// Encodes a transaction that writes the keys with these numbers, at most 128.
-pub(crate) fn put_all(numbers: Range<u64>) -> Vec<u8> {
+/// Encodes a transaction that writes the keys with these numbers.
+fn put_all(numbers: Range<u64>) -> Vec<u8> {
     let put = |number| {
         let (key, value) = (base64(&keys::key(number)), base64(&cluster::value(number)));
         json!({"requestPut": {"key": key, "value": value}})

@@ -1,8 +1,4 @@
-//! Durable writes and linearizable reads over HTTP, beside etcd over gRPC.
-//!
-//! Each system has three processes with data directories, and one thread loads its leader with the
-//! same keys and values. The rounds alternate between the systems. A gRPC client can share one
-//! connection among its requests or open one for each, and the faster way counts.
+//! Loads the leader of Quorate's server processes with PUTs or GETs, from one thread.
 
 use std::{
     net::SocketAddr,
@@ -16,7 +12,7 @@ use std::{
 use tokio::task::JoinSet;
 
 use crate::{
-    cluster, etcd,
+    cluster,
     http_client::{Connection, request, with_bearer},
     keys,
     programs::QUORATE,
@@ -30,14 +26,6 @@ pub(crate) const ROUND: Duration = Duration::from_millis(1_500);
 /// A prime, so that consecutive requests use distant keys and still reach every key.
 pub(crate) const STRIDE: usize = 7_919;
 
-/// The method and the connections of each row.
-const LOADS: [(Method, usize); 4] = [
-    (Method::Put, 1),
-    (Method::Put, 64),
-    (Method::Put, 512),
-    (Method::Get, 64),
-];
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Method {
     Put,
@@ -50,11 +38,6 @@ pub(crate) struct System {
     puts: Vec<Vec<u8>>,
     gets: Vec<Vec<u8>>,
     sent: AtomicUsize,
-}
-
-/// Returns Quorate's requests per second for each of [`LOADS`], and then etcd's if it is installed.
-pub(crate) async fn per_s(keys: u64) -> anyhow::Result<Vec<f64>> {
-    on_one_thread(measure(keys)).await
 }
 
 /// Returns Quorate's writes per second over 64 TLS connections.
@@ -96,77 +79,19 @@ pub(crate) async fn two_workers_ratio(keys: u64) -> anyhow::Result<f64> {
     .await
 }
 
-async fn measure(keys: u64) -> anyhow::Result<Vec<f64>> {
-    let quorate = System::start(Servers::quorate(&QUORATE.path()?)?, keys).await?;
-    let etcd = etcd::is_installed().then(|| etcd::start(&[])).transpose()?;
-    if let Some((servers, _)) = &etcd {
-        let put = |nth| etcd::put_all(nth * 100..keys.min((nth + 1) * 100));
-        keys::send_all(
-            servers,
-            etcd::leader(servers).await?,
-            4,
-            keys.div_ceil(100),
-            put,
-        )
-        .await?;
-    }
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-    for (method, at_once) in LOADS {
-        let (mut rates, mut etcd_rates) = (Vec::new(), [Vec::new(), Vec::new()]);
-        for _ in 0..ROUNDS {
-            rates.push(quorate.round(method, at_once).await?);
-            let Some((servers, _)) = &etcd else {
-                continue;
-            };
-            for (connections, rates) in [1, at_once].into_iter().zip(&mut etcd_rates) {
-                rates.push(etcd_round(servers, method, at_once, connections, keys).await?);
-            }
-        }
-        ours.push(median(rates));
-        let measured = etcd_rates.into_iter().filter(|it| !it.is_empty());
-        theirs.extend(measured.map(median).reduce(f64::max));
-    }
-    Ok([ours, theirs].concat())
+/// Returns Quorate's Rust client for one server.
+pub(crate) fn library_client(server: SocketAddr) -> anyhow::Result<quorate_client::Client> {
+    let builder = quorate_client::Client::builder().addresses([server.to_string()]);
+    Ok(builder.build()?)
 }
 
-/// Returns etcd's requests per second, with `at_once` of them in flight on these connections.
-async fn etcd_round(
-    servers: &Servers,
-    method: Method,
-    at_once: usize,
-    connections: usize,
-    keys: u64,
-) -> anyhow::Result<f64> {
-    let (leader, mut clients) = (etcd::leader(servers).await?, Vec::new());
-    for _ in 0..connections {
-        let mut client = etcd::connect(leader).await?;
-        // The client connects at its first request.
-        client.status().await?;
-        clients.push(client.kv_client());
-    }
-    let (sent, began) = (Arc::new(AtomicUsize::new(0)), Instant::now());
-    let send = |nth: usize| {
-        let (mut client, sent) = (clients[nth % connections].clone(), Arc::clone(&sent));
-        async move {
-            while began.elapsed() < ROUND {
-                let number = (sent.fetch_add(1, Ordering::Relaxed) * STRIDE) as u64 % keys;
-                let key = keys::key(number);
-                match method {
-                    Method::Put => drop(client.put(key, cluster::value(number), None).await?),
-                    Method::Get => drop(client.get(key, None).await?),
-                }
-            }
-            anyhow::Ok(())
-        }
-    };
-    let ended = JoinSet::from_iter((0..at_once).map(send)).join_all().await;
-    let seconds = began.elapsed().as_secs_f64();
-    ended.into_iter().collect::<anyhow::Result<()>>()?;
-    Ok(sent.load(Ordering::Relaxed) as f64 / seconds)
+/// Encodes Quorate's read of the key with this number.
+pub(crate) fn get(number: u64) -> Vec<u8> {
+    request("GET", &format!("/v1/kv/{}", keys::key(number)), "", "")
 }
 
 /// Encodes Quorate's write of the key with this number.
-fn put(number: u64) -> Vec<u8> {
+pub(crate) fn put(number: u64) -> Vec<u8> {
     let (path, value) = (
         format!("/v1/kv/{}", keys::key(number)),
         cluster::value(number),
@@ -178,8 +103,10 @@ impl System {
     /// Writes every key to a new cluster.
     pub(crate) async fn start(servers: Servers, keys: u64) -> anyhow::Result<Arc<Self>> {
         let encode = |number| {
-            let get = request("GET", &format!("/v1/kv/{}", keys::key(number)), "", "");
-            (servers.authorize(put(number)), servers.authorize(get))
+            (
+                servers.authorize(put(number)),
+                servers.authorize(get(number)),
+            )
         };
         let (puts, gets) = (0..keys).map(encode).unzip();
         let system = Arc::new(Self {

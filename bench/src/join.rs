@@ -25,9 +25,6 @@ const ETCD_ROUNDS: usize = 10;
 /// The pause after a load, in which followers catch up and checkpoints end.
 pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 
-/// The most operations that etcd accepts in one transaction by default.
-const TRANSACTION: u64 = 128;
-
 /// The load has few entries, so etcd's default count would keep its whole log for a learner to
 /// replay. etcd retains 5,000 entries before a snapshot, so the load must have more than 6,000.
 const ETCD_OPTIONS: [&str; 2] = ["--snapshot-count=1000", "--quota-backend-bytes=8589934592"];
@@ -71,15 +68,15 @@ pub(crate) async fn etcd_ms(keys: u64) -> anyhow::Result<Option<f64>> {
         return Ok(None);
     }
     let (mut servers, voters) = etcd::start(&ETCD_OPTIONS)?;
-    let (leader, count) = (etcd::leader(&servers).await?, keys.div_ceil(TRANSACTION));
-    let put = |nth| etcd::put_all(nth * TRANSACTION..keys.min((nth + 1) * TRANSACTION));
-    keys::send_all(&servers, leader, 16, count, put).await?;
+    etcd::load(&servers, keys).await?;
     tokio::time::sleep(SETTLE).await;
     let (mut best, mut all_delayed) = (f64::MAX, true);
     for round in 1..=ETCD_ROUNDS {
         let (took, log) = etcd_round(&mut servers, &voters, keys).await?;
         best = best.min(took);
-        all_delayed &= log.contains("publish error");
+        eprintln!("note: etcd's learner took {took:.0} ms");
+        // The first text is that of etcd 3.4.
+        all_delayed &= log.contains("publish error") || log.contains("failed to publish");
         if round >= ROUNDS && !all_delayed {
             return Ok(Some(best));
         }

@@ -18,6 +18,7 @@ mod disk;
 mod disturbance;
 mod durable;
 mod etcd;
+mod grpc;
 mod history;
 mod http;
 mod http_client;
@@ -39,6 +40,7 @@ mod providers;
 mod raft_rs;
 mod raw;
 mod relay;
+mod requests;
 mod restart;
 mod restore_memory;
 mod row;
@@ -76,7 +78,7 @@ struct Arguments {
     /// Measure only the rows whose names start with this; may be given more than once.
     #[arg(long, value_name = "PREFIX")]
     only: Vec<String>,
-    /// Also write each value into the tables of book/src/benchmarks.md.
+    /// Also write each value into the tables of book/src/benchmarks.md or bench/figures.md.
     #[arg(long, conflicts_with = "against")]
     write_book: bool,
     /// Compare the current `quorate` command with this one on five rows, in alternating rounds.

@@ -1,7 +1,8 @@
 //! Procedures beside etcd's read and transaction: transfers, and increments of one hot key.
 //!
 //! Both systems are three durable processes, and take turns. Transfers go to the leader, and the
-//! callers of the hot key are spread over all peers. Any failed call fails the benchmark.
+//! callers of the hot key are spread over all peers. Any failed call fails the benchmark. Both
+//! systems are called through their Rust clients, with one client per server.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -13,12 +14,10 @@ use std::{
 use etcd_client::{Compare, CompareOp, Txn, TxnOp, TxnOpResponse};
 use futures::future::try_join_all;
 use quorate::{prelude::*, procedure::Procedure};
-use serde_json::json;
 
 use crate::{
     etcd,
-    http::on_one_thread,
-    http_client::{Connection, JSON, request},
+    http::{library_client, on_one_thread},
     sample::median,
     servers::{Servers, free_addresses},
 };
@@ -108,15 +107,12 @@ async fn round(
     for address in servers {
         // One gRPC connection carries many calls, which is etcd's fastest way.
         let shared = if is_etcd {
-            Some(etcd::connect(*address).await?)
+            Caller::Etcd(Box::new(etcd::connect(*address).await?.kv_client()))
         } else {
-            None
+            Caller::Quorate(library_client(*address)?)
         };
         for _ in 0..CALLERS.div_ceil(servers.len()).min(CALLERS - callers.len()) {
-            callers.push(match &shared {
-                Some(client) => Caller::Etcd(Box::new(client.kv_client())),
-                None => Caller::Quorate(Connection::open(*address, None).await?),
-            });
+            callers.push(shared.clone());
         }
     }
     let began = Instant::now();
@@ -132,21 +128,16 @@ async fn round(
     Ok(f64::from(calls) / began.elapsed().as_secs_f64())
 }
 
+#[derive(Clone)]
 enum Caller {
-    Quorate(Connection),
+    Quorate(quorate_client::Client),
     Etcd(Box<etcd_client::KvClient>),
 }
 
 impl Caller {
     async fn add(&mut self, changes: Changes) -> anyhow::Result<()> {
         match self {
-            Self::Quorate(connection) => {
-                let body = json!({"arguments": changes}).to_string();
-                connection
-                    .exchange(&request("POST", "/v1/procedures/add", JSON, &body))
-                    .await?;
-                Ok(())
-            }
+            Self::Quorate(client) => Ok(client.call_procedure("add", &changes).await?),
             Self::Etcd(client) => add_in_etcd(client, changes).await,
         }
     }

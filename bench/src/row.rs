@@ -9,8 +9,8 @@ use crate::{
     backup, by_key, catch_up, delta, disk, disturbance, durable, history, http, idle, in_process,
     join, keys, mosaik, offline, order, procedures,
     programs::{MOSAIK, Program, QUORATE},
-    providers, raw, relay, restart, restore_memory, server_memory, snapshot, start, tokens, watch,
-    write,
+    providers, raw, relay, requests, restart, restore_memory, server_memory, snapshot, start,
+    tokens, watch, write,
 };
 
 /// How long a benchmark may take unless it says otherwise: several times its time on two cores.
@@ -64,12 +64,20 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         row("http.put_c1_per_s", "1/s").at_least(1.3).times(&["etcd_grpc.put_c1_per_s"]),
         row("http.put_c64_per_s", "1/s").at_least(2.0).times(&["etcd_grpc.put_c64_per_s"]),
         row("http.put_c512_per_s", "1/s").at_least(2.5).times(&["etcd_grpc.put_c512_per_s"]),
-        row("http.get_c64_per_s", "1/s"),
+        row("http.get_c64_per_s", "1/s").at_least(2.0).times(&["etcd_grpc.get_c64_per_s"]),
+        row("client.put_c1_per_s", "1/s"),
+        row("client.put_c64_per_s", "1/s").at_least(3.0).times(&["etcd_grpc.put_c64_per_s"]),
+        row("client.put_c512_per_s", "1/s").at_least(4.0).times(&["etcd_grpc.put_c512_per_s"]),
+        row("client.get_c64_per_s", "1/s").at_least(4.0).times(&["etcd_grpc.get_c64_per_s"]),
         row("etcd_grpc.put_c1_per_s", "1/s").of("etcd"),
         row("etcd_grpc.put_c64_per_s", "1/s").of("etcd"),
         row("etcd_grpc.put_c512_per_s", "1/s").of("etcd"),
         row("etcd_grpc.get_c64_per_s", "1/s").of("etcd"),
-    ] => http::per_s(10_000).await?)
+        row("etcd_client.put_c1_per_s", "1/s").of("etcd"),
+        row("etcd_client.put_c64_per_s", "1/s").of("etcd"),
+        row("etcd_client.put_c512_per_s", "1/s").of("etcd"),
+        row("etcd_client.get_c64_per_s", "1/s").of("etcd"),
+    ] => requests::per_s(10_000).await?)
     .needs(QUORATE)
     .minutes(10),
     benchmark!([

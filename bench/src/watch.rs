@@ -19,6 +19,7 @@ use tokio::{
 
 use crate::{
     cluster, etcd,
+    grpc::Channel,
     http::{Method, System, on_one_thread},
     http_client::{JSON, request},
     memory::{RESIDENT, of_process},
@@ -66,10 +67,10 @@ pub(crate) async fn fan_out(count: u32) -> anyhow::Result<Vec<f64>> {
             let (servers, _) = etcd::start(&[])?;
             let (leader, before) = (etcd::leader(&servers).await?, resident(&servers)?);
             let watchers = Watchers::of_etcd(leader, count).await?;
-            let client = etcd::connect(leader).await?;
+            let channel = Channel::open(leader).await?;
             let put = |value: String| {
-                let mut client = client.kv_client();
-                async move { Ok(client.put(KEY, value, None).await.map(drop)?) }
+                let mut channel = channel.clone();
+                async move { channel.exchange(&etcd::put(KEY, &value)).await.map(drop) }
             };
             figures.extend(watchers.measure(count, put, &servers, before).await?);
         }
@@ -159,15 +160,18 @@ impl Watchers {
 
     async fn of_etcd(server: SocketAddr, count: u32) -> anyhow::Result<Self> {
         let open = move |_| async move {
-            let mut client = etcd::connect(server).await?.watch_client();
-            let mut watch = client.watch(KEY, None).await?;
-            let created = watch.message().await?.is_some_and(|it| it.created());
-            ensure!(created, "a watch was refused");
+            let mut watch = Channel::open(server)
+                .await?
+                .stream(&etcd::watch(KEY))
+                .await?;
+            watch.next().await?.context("a watch was not confirmed")?;
             anyhow::Ok(watch)
         };
         Self::start(count, open, |mut watch, seen| async move {
-            while let Some(response) = watch.message().await? {
-                seen.add_permits(response.events().len());
+            // Each write waits for all watchers, so a message has one event.
+            while let Some(size) = watch.next().await? {
+                ensure!(size > cluster::ENTRY, "a message of a watch has no value");
+                seen.add_permits(1);
             }
             Ok(())
         })
