@@ -145,6 +145,7 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
         let refusal: Value = serde_json::from_str(&refused.body).unwrap();
         let hint = refusal["hint"].as_str().unwrap_or_default();
         let known = hint.strip_prefix("this route accepts: ");
+        let known = known.or(hint.strip_prefix("this route accepts no parameters"));
         let known = known.unwrap_or_else(|| panic!("{method} {path}: {refusal}"));
         let known: BTreeSet<&str> = known.split(", ").filter(|it| !it.is_empty()).collect();
         let parameters = operation["parameters"].as_array().into_iter().flatten();

@@ -126,3 +126,20 @@ fn large_bodies_are_limited_and_small_requests_go_on() {
         get().filter(|it| it.status == 200)
     });
 }
+
+#[test]
+fn results_beyond_the_budget_do_not_cut_a_batch_off() {
+    let world = World::new();
+    let up = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);
+    up.wait_ready();
+    put(&up, "large", vec![0; 900_000]);
+    let body = r#"{"expect":null,"value":""}"#;
+    let length = body.len();
+    let swap =
+        format!("POST /v1/kv/large/cas {length}\nContent-Type: application/json\n\n{body}\n");
+    let batch = Request::new("POST", "/v1/batch").body(swap.repeat(40));
+    let responses = String::from_utf8(batch.send(up.http).unwrap().body).unwrap();
+    // A swap that waits too long for its memory is refused, as it would be alone.
+    let is_head = |line: &&str| matches!(line.split(' ').nth(1), Some("200" | "429"));
+    assert_eq!(responses.lines().filter(is_head).count(), 40);
+}

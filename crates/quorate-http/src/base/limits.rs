@@ -156,8 +156,8 @@ pub(crate) const JSON_OBJECT: usize = 640;
 pub(crate) const JSON_ELEMENT: usize = 80;
 
 /// The memory for the result of a write that reads. The driver computes the results of all waiting
-/// writes at once, so their sizes are known too late.
-pub(crate) const RESULT_MEMORY: usize = COMMAND;
+/// writes at once, so their sizes are known too late. Base64 adds a third.
+pub(crate) const RESULT_MEMORY: usize = COMMAND + COMMAND / 3 + (4 << 10);
 
 /// The memory for one operation of a batch: its request, its future and a small response.
 pub(crate) const OPERATION_MEMORY: usize = 8 << 10;

@@ -24,7 +24,10 @@ impl Params {
             if !known.contains(&name.as_str()) {
                 return Err(ApiError::malformed(
                     format!("unknown parameter {name:?}"),
-                    format!("this route accepts: {}", known.join(", ")),
+                    match known {
+                        [] => "this route accepts no parameters".to_owned(),
+                        _ => format!("this route accepts: {}", known.join(", ")),
+                    },
                 ));
             }
             if pairs.iter().any(|(seen, _)| *seen == name) {

@@ -123,7 +123,7 @@ fn take_operation(input: &mut BytesMut) -> Result<Request<Bytes>, String> {
         start: [method, target],
         headers,
         body,
-    } = batch::take(input)?.ok_or("it is incomplete")?;
+    } = batch::take(input)?.ok_or("it is incomplete, or its lines end with CRLF")?;
     if let Some(name) = headers
         .keys()
         .find(|name| !HEADERS.contains(&name.as_str()))
@@ -143,7 +143,7 @@ fn take_operation(input: &mut BytesMut) -> Result<Request<Bytes>, String> {
     };
     let uri = Uri::from_maybe_shared(target).ok();
     let uri = uri.filter(|uri| uri.authority().is_none());
-    *request.uri_mut() = uri.ok_or("its target is not a percent-encoded path")?;
+    *request.uri_mut() = uri.ok_or("its target is too long, or not a percent-encoded path")?;
     *request.headers_mut() = headers;
     Ok(request)
 }
