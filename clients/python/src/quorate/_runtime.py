@@ -19,6 +19,8 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any, TypeVar
 
+# httpx would import this during the first call, and a fork at that time would copy a held lock.
+import httpcore  # noqa: F401
 import httpx
 
 from ._errors import closed
