@@ -208,7 +208,11 @@ mod tests {
 
     #[test]
     fn the_book_tells_of_every_kind() {
-        let page = include_str!("../../../../../book/src/simulator.md");
+        // The page on compatibility has the old spellings.
+        let page = concat!(
+            include_str!("../../../../../book/src/simulator.md"),
+            include_str!("../../../../../book/src/compatibility.md"),
+        );
         for name in FaultKind::NAMES {
             assert!(page.contains(&format!("`{name}`")), "{name} is missing");
         }
