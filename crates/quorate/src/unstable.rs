@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use quorate_core::{GenesisId, NetworkId};
+use quorate_core::{Cursor, GenesisId, NetworkId};
 use quorate_net::rendezvous::Rendezvous;
 use quorate_state::{
     collections::{
@@ -26,6 +26,31 @@ pub use crate::api::procedure::unstable as procedure;
 pub use crate::api::queue::turn::Turn;
 pub use crate::base::json;
 pub use crate::base::memory::{Memory, Pressure};
+
+/// The fields of a [`crate::GroupStatus`] that the server reads in every request.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Applied {
+    /// The history that the peer has joined.
+    pub genesis: Option<GenesisId>,
+    /// The last applied entry.
+    pub cursor: Cursor,
+    /// The epoch of new revisions.
+    pub epoch: u64,
+    /// The active machine version.
+    pub version: u32,
+}
+
+/// Returns what `group` has applied. Unlike [`Group::status`], this copies no list of members.
+pub fn applied<M>(group: &Group<M>) -> Applied {
+    let status = group.group_shared.status.borrow();
+    Applied {
+        genesis: status.genesis,
+        cursor: status.applied,
+        epoch: status.epoch,
+        version: status.version,
+    }
+}
 
 /// Sets the checks of `write` that are decided in the log. Has no effect after the first poll.
 pub fn guarded<I, O>(write: Write<I, O>, guard: Guard) -> Write<I, O> {

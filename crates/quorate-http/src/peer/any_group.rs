@@ -11,12 +11,14 @@ use quorate::{
     StateDigest, TransferError, When,
     checkpoints::{CheckpointId, NamingError},
     offline::LastKnown,
+    unstable::{self, Applied},
 };
 
-/// Each method calls the method of [`Group`] that has the same name.
+/// Each method calls the function for a [`Group`] that has the same name.
 pub(crate) trait AnyGroup: Debug + Send + Sync {
     fn label(&self) -> &str;
     fn status(&self) -> GroupStatus;
+    fn applied(&self) -> Applied;
     fn when(&self) -> When;
     fn snapshot(&self, read: Read) -> Reading<Snapshot>;
     fn last_known(&self) -> BoxFuture<'_, Result<LastKnown, ReadError>>;
@@ -43,6 +45,10 @@ impl<M: Send + Sync + 'static> AnyGroup for Group<M> {
 
     fn status(&self) -> GroupStatus {
         self.status()
+    }
+
+    fn applied(&self) -> Applied {
+        unstable::applied(self)
     }
 
     fn when(&self) -> When {

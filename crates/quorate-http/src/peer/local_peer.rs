@@ -92,17 +92,17 @@ impl LocalPeer {
 
     /// Returns this peer's applied position, or `None` if it has not joined a history yet.
     pub(crate) fn position(&self) -> Option<Position> {
-        let status = self.group.status();
+        let applied = self.group.applied();
         Some(Position {
-            genesis: status.genesis?,
-            cursor: status.applied,
+            genesis: applied.genesis?,
+            cursor: applied.cursor,
         })
     }
 
     /// Returns the position of `cursor`.
     pub(crate) fn place(&self, cursor: Cursor) -> Option<Position> {
         Some(Position {
-            genesis: self.group.status().genesis?,
+            genesis: self.group.applied().genesis?,
             cursor,
         })
     }
@@ -121,7 +121,7 @@ impl LocalPeer {
 
     /// Returns true if writes record revisions.
     pub(crate) fn has_revisions(&self) -> bool {
-        self.group.status().version >= REVISIONS_VERSION
+        self.group.applied().version >= REVISIONS_VERSION
     }
 
     /// Returns this peer's applied position.

@@ -133,7 +133,7 @@ impl App {
     /// Cancel-safe: an abandoned registration only creates a client that is never used.
     async fn own_client(&self) -> Result<Client, ClientError> {
         let mut own = self.writer.own.lock().await;
-        let genesis = self.group.status().genesis;
+        let genesis = quorate::unstable::applied(&self.group).genesis;
         if let Some(own) = own.as_mut()
             && Some(own.client.id().genesis) == genesis
             && own.used.elapsed() < OWN_CLIENT_IDLE

@@ -171,7 +171,8 @@ pub(crate) async fn put(
     };
     let existed = done.outcome.ok_or_else(|| condition.failure(&key))?;
     let mut response = written(&app, done.cursor, existed);
-    let revision = Revision::new(app.group.status().epoch, done.cursor);
+    let epoch = quorate::unstable::applied(&app.group).epoch;
+    let revision = Revision::new(epoch, done.cursor);
     write_etag(response.headers_mut(), has_revisions.then_some(revision));
     Ok(response)
 }
