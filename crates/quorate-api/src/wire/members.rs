@@ -47,6 +47,9 @@ pub struct MemberBody {
     /// The cause, while the member answers the leader but does not keep up with the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck: Option<String>,
+    /// Whether the member runs an older release than others, or holds an upgrade that they accept.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outdated: bool,
     /// The member that passes entries on to this one. Absent if the leader sends them itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,

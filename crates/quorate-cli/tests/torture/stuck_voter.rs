@@ -42,7 +42,7 @@ fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
         peer.wait_ready();
         peer
     };
-    let leader = up("alone", world.path("leader").to_str().unwrap());
+    let mut leader = up("alone", world.path("leader").to_str().unwrap());
     let mut other = up("join", world.path("other").to_str().unwrap());
     let full = up("join", &volume.data_dir());
     await_response(&leader, "/v1/status", 200, r#""tolerated_failures":1"#);
@@ -82,6 +82,12 @@ fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
     let error = write.unwrap().json();
     assert!(error["message"].to_string().contains(&cause), "{error}");
     await_response(&leader, "/readyz", 200, "");
+
+    // The next election needs the vote of the stuck voter.
+    leader.stop("KILL");
+    let directory = world.path("leader");
+    let leader = world.up(&["--profile=wan", "--data-dir", directory.to_str().unwrap()]);
+    await_output(&world, &leader, "members", &format!("STUCK {id}"));
 
     volume.unfill();
     await_output(&world, &leader, "status", "available yes");

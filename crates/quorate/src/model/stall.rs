@@ -522,7 +522,7 @@ impl Stall {
 
     fn election_help(&self) -> &'static str {
         if !self.stuck.is_empty() {
-            "free space on that disk, or start any missing voter"
+            "free space on that disk, or start any missing voter or restore the network to it"
         } else if self.is_learner {
             AWAIT_LEADER
         } else if clock::today() - self.since < LONG_ELECTION {

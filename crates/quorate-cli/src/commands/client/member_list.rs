@@ -99,6 +99,12 @@ fn table(members: &[MemberBody], full: bool) -> String {
             let label = format!("STUCK {}", words::id(&member.peer, full));
             text += &columns(&[vec![label, format!("this member {cause}")]]);
         }
+        if member.outdated {
+            let label = format!("OUTDATED {}", words::id(&member.peer, full));
+            let advice = "this member runs an older release than others, or holds the upgrade; \
+                          upgrade it, or lift its hold";
+            text += &columns(&[vec![label, advice.to_owned()]]);
+        }
         if let Some(warning) = &member.lag_warning {
             let label = format!("LAG {}", words::id(&member.peer, full));
             text += &columns(&[vec![label, warning.clone()]]);

@@ -88,6 +88,25 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
 }
 
 #[test]
+fn the_member_for_which_an_upgrade_waits_is_named() {
+    let (world, new) = (World::new(), Program::this_build());
+    let old = match Program::released() {
+        Some(released) => released.up(&world, &["--memory"]),
+        None => new.up(&world, &["--memory", "--hold-upgrade=0.1.3"]),
+    };
+    old.wait_ready();
+    let others = [(); 2].map(|()| new.up(&world, &["--memory", "--bootstrap=join"]));
+    others.iter().for_each(Up::wait_ready);
+    let line = format!("OUTDATED {}", &old.status()["peer"].as_str().unwrap()[..10]);
+    let members = ["members", "--http", &others[0].http.to_string()];
+    settles(&line, || {
+        let output = world.run(&members).out;
+        let is_named = output.contains(&line) && output.matches("OUTDATED").count() == 1;
+        is_named.then_some(()).ok_or(output)
+    });
+}
+
+#[test]
 fn voters_are_swapped_under_a_hold_of_a_release_that_swaps_them() {
     let (world, new) = (World::new(), Program::this_build());
     let start = |zone, bootstrap| {

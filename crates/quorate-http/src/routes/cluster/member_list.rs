@@ -33,7 +33,13 @@ pub(crate) async fn list(
     let known = membership.iter().flat_map(|it| &it.members);
     let discovery = app.net.discovery().await;
     let mut body = MembersBody::of(&status_body(&app, discovery.as_ref()));
+    let stuck_members = app.group.status().stuck_members;
     for line in &mut body.members {
+        // Without a leader, only the status knows of a voter whose disk is full.
+        line.stuck = stuck_members
+            .iter()
+            .find(|(peer, _)| peer.to_string() == line.peer)
+            .map(|(_, reason)| reason.to_string());
         // A peer that lost its log is listed twice until it replaces its old incarnation.
         let is_listed = |it: &&MemberStatus| {
             it.member.peer.to_string() == line.peer && it.voter == (line.counts == "voter")
@@ -44,7 +50,10 @@ pub(crate) async fn list(
         line.name = member.name.as_ref().map(|name| name.as_str().to_owned());
         line.lag = member.lag;
         line.lag_warning = (member.outrun).map(|rates| warnings::outrun(rates, "this member"));
-        line.stuck = member.stuck.map(|reason| reason.to_string());
+        if let Some(reason) = member.stuck {
+            line.stuck = Some(reason.to_string());
+        }
+        line.outdated = member.outdated;
         line.parent = member.parent.map(|it| it.to_string());
         line.zone.clone_from(&member.zone);
         line.voter_priority = Some(member.voter_priority).filter(|it| *it > 0);
