@@ -119,6 +119,21 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         with mock.patch("quorate._survey._GRACE", PATIENCE):
             self.assertEqual(self.client(stale, current).counter("c").get(), 2)
 
+    def test_writes_that_outrun_a_slow_one_take_a_new_registration(self) -> None:
+        def after_three_others(_: Handler) -> object:
+            for _write in range(3):
+                counter.add(1)
+            return result(7)
+
+        server = self.serve(after_three_others, result(1))
+        counter = self.client(server).counter("c")
+        with mock.patch("quorate._session._KEY_WINDOW", 3):
+            self.assertEqual(counter.add(1), 7)
+        self.assertEqual(server.keys, ["c1/1/1", "c1/2/1", "c1/3/1", "c2/1/1"])
+        self.assertEqual(server.released, [])
+        counter.add(1)
+        self.assertEqual(server.released, ["DELETE /v1/clients/c1"])
+
     def test_a_retry_keeps_its_key(self):
         server = self.serve(None, (502, "proxy"), error(409, "superseded"), result(1))
         self.assertEqual(self.client(server).counter("c").add(1), 1)

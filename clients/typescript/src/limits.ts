@@ -42,6 +42,9 @@ export const SURVEY_GRACE = 500;
 /** Reads and writes in progress. Each may need a connection, and a small peer accepts 1,024. */
 export const CALLS = 64;
 
+/** The sequence numbers that a group accepts from one registration, from its lowest open one on. */
+export const KEY_WINDOW = 4096;
+
 /** Open requests after which reads, or writes, form a batch: one runs while one is prepared. */
 export const BATCH_SLOTS = 2;
 

@@ -14,6 +14,7 @@ import {
 import {
   BROWSER_CONNECTIONS,
   CALLS,
+  KEY_WINDOW,
   LARGE_REQUEST,
   OVERTIME,
   PAUSE,
@@ -49,6 +50,8 @@ interface Registration {
   last: number;
   /** The sequence numbers of the writes in progress, in ascending order. */
   open: Set<number>;
+  /** Whether a slow write has used up the window. The last write then releases the registration. */
+  isRetired?: boolean;
 }
 
 /** What the attempts of one write share. */
@@ -60,6 +63,11 @@ export interface Write {
 
 /** The refusals after which a registration has expired, or is used by a copy of this process. */
 const UNUSABLE = ["client_expired", "name_in_use", "answer_dropped"];
+
+function hasRoom({ open, last, isRetired }: Registration): boolean {
+  const [lowest = Infinity] = open;
+  return !isRetired && last + 1 - lowest < KEY_WINDOW;
+}
 
 const left = (deadline: number) => Math.max(deadline - performance.now(), OVERTIME);
 
@@ -166,6 +174,11 @@ export class Session {
       for (;;) {
         const client = await this.#registered(deadline, call.signal);
         const { credentials } = client;
+        if (!hasRoom(client)) {
+          client.isRetired = true;
+          if (this.#registration === client) this.#registration = undefined;
+          continue;
+        }
         const sequence = ++client.last;
         client.open.add(sequence);
         // The group forgets the results below the lowest number that may still be retried.
@@ -187,6 +200,7 @@ export class Session {
           if (!isUnusable || performance.now() >= deadline) throw error;
         } finally {
           client.open.delete(sequence);
+          if (client.isRetired && client.open.size === 0) void this.#release(client);
         }
       }
     });
@@ -290,9 +304,13 @@ export class Session {
     const client = this.#registration?.open.size === 0 ? this.#registration : undefined;
     this.#closed.abort(invalid("the client is closed; create a new one"));
     await Promise.allSettled([...this.onClose].map((work) => work()));
+    if (client) await this.#release(client);
+  }
+
+  /** One attempt is enough, because a registration that is not released expires. */
+  async #release(client: Registration): Promise<void> {
     const peer = this.#peer ?? this.#failed;
-    if (!client || !peer) return;
-    // One attempt is enough, because a registration that is not released expires.
+    if (!peer) return;
     const call = { method: "DELETE", path: `/v1/clients/${encodeURI(client.id)}` } as const;
     await this.sendTo(peer, { ...call, credentials: client.credentials }, 0).catch(() => {});
   }

@@ -76,3 +76,18 @@ void test("a batch has one token, and no operation that was aborted", async (con
   }
   assert.deepEqual(await Promise.all(reads), [1, 1, 2, 2]);
 });
+
+void test("writes that outrun a slow one take a new registration", async (context) => {
+  const peer = await Peer.start(context);
+  const counter = new Client(peer.url, PATIENT).counter("c");
+  const slow = counter.add(1);
+  const held = await peer.next();
+  for (let sequence = 2; sequence <= 4097; sequence++) {
+    const [, { headers }] = await Promise.all([counter.add(1), peer.answer({ result: 1 })]);
+    assert.equal(headers["quorate-request"], sequence <= 4096 ? `c1/${sequence}/1` : "c2/1/1");
+  }
+  peer.respond(held, { result: 7 });
+  assert.equal(await slow, 7);
+  const { method, url } = await peer.answer({});
+  assert.match(`${method} ${url}`, /^DELETE \/v1\/clients\/c1/);
+});

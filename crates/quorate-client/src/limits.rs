@@ -13,6 +13,9 @@ pub(crate) const CALL_TIME_LEAST: Duration = Duration::from_millis(300);
 /// Idle connections that a client keeps per peer: a sixteenth of what a small peer accepts.
 pub(crate) const IDLE_CONNECTIONS: usize = 64;
 
+/// The sequence numbers that a group accepts from one registration, from its lowest open one on.
+pub(crate) const KEY_WINDOW: u64 = 4_096;
+
 /// Open requests after which further reads, or writes, form a batch. With two, the peer works on
 /// one while the client prepares the other.
 pub(crate) const BATCH_SLOTS: usize = 2;

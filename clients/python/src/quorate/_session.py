@@ -43,6 +43,8 @@ if TYPE_CHECKING:
 _CALLS = 32
 # Further calls that can share requests. Each needs a connection only if its batch fails.
 _BATCHED_CALLS = 128
+# The sequence numbers that a group accepts from one registration, from its lowest open one on.
+_KEY_WINDOW = 4096
 # The least time between the starts of two attempts.
 _PAUSE = 0.1
 # The longest pause before a transfer is repeated: about the time of an election on a slow link.
@@ -130,6 +132,8 @@ class _Local:
         self.keepers: set[Keeper] = set()
         self.mutex = threading.RLock()
         self.registration: _Registration | None = None
+        # Registrations whose window a slow write has used up, until they are released.
+        self.retired: list[_Registration] = []
 
 
 class Session:
@@ -229,13 +233,23 @@ class Session:
         local = self._local.get()
         # The nonce tells this write from an equal one of a copy of this process.
         request.headers["quorate-nonce"] = os.urandom(16).hex()
+        if local.retired:
+            await self._release_retired()
         while True:
             client = local.registration or await self._register(deadline)
             with local.mutex:
                 self.check_open()
-                sequence = client.last = client.last + 1
+                if local.registration is not client:
+                    continue
+                sequence = client.last + 1
+                lowest = min(client.open, default=sequence)
+                if sequence - lowest >= _KEY_WINDOW:
+                    local.retired.append(client)
+                    local.registration = None
+                    continue
+                client.last = sequence
                 client.open.add(sequence)
-                request.headers["quorate-request"] = f"{client.id}/{sequence}/{min(client.open)}"
+                request.headers["quorate-request"] = f"{client.id}/{sequence}/{lowest}"
             try:
                 return await self.send(request, deadline)
             except QuorateError as error:
@@ -462,11 +476,22 @@ class Session:
                 await loop.runtime.close()
 
     async def _unregister(self) -> None:
-        """Makes one attempt. A registration that is not released expires."""
-        local, peer = self._local.get(), self._peer or self._failed
+        local = self._local.get()
         with local.mutex:
-            client, local.registration = local.registration, None
-        if client and peer and not client.open and not self.is_closed:
+            if local.registration:
+                local.retired.append(local.registration)
+            local.registration = None
+        await self._release_retired()
+
+    async def _release_retired(self) -> None:
+        """Makes one attempt for each unused registration. One that is not released expires."""
+        local, peer = self._local.get(), self._peer or self._failed
+        if not peer or self.is_closed:
+            return
+        with local.mutex:
+            unused = [client for client in local.retired if not client.open]
+            local.retired = [client for client in local.retired if client.open]
+        for client in unused:
             request = Request("DELETE", f"/v1/clients/{quote(client.id)}")
             with contextlib.suppress(QuorateError):
                 await self.attempt(peer, request, monotonic())

@@ -4,6 +4,9 @@
 //! lowest number that may still be retried, so that the group can forget the results below it.
 //! A random nonce ties the key to its write, so that the group refuses the writes of a copy of this
 //! process instead of acknowledging them. The registration is released once nothing uses it.
+//!
+//! The group accepts only [`KEY_WINDOW`] numbers from the lowest open one. Once a slow write or a
+//! burst has used them up, further writes take a new registration, so that they need not wait.
 
 use std::{
     collections::BTreeSet,
@@ -25,7 +28,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::limits::{ANSWER_TIME, RELEASE_TIME};
+use crate::limits::{ANSWER_TIME, KEY_WINDOW, RELEASE_TIME};
 
 use super::{
     answer::{Answer, foreign, is_error, refuses_token},
@@ -103,18 +106,21 @@ struct Key {
 }
 
 impl Key {
-    fn next(registration: Arc<Registration>) -> Self {
-        let (sequence, lowest_open) = {
-            let (last, open) = &mut *locked(&registration.numbers);
-            *last += 1;
-            open.insert(*last);
-            (*last, open.first().copied().unwrap_or(*last))
-        };
-        Self {
-            registration,
+    /// Returns `None` if the next number is outside the window.
+    fn next(registration: &Arc<Registration>) -> Option<Self> {
+        let (last, open) = &mut *locked(&registration.numbers);
+        let sequence = *last + 1;
+        let lowest_open = open.first().copied().unwrap_or(sequence);
+        if sequence - lowest_open >= KEY_WINDOW {
+            return None;
+        }
+        *last = sequence;
+        open.insert(sequence);
+        Some(Self {
+            registration: Arc::clone(registration),
             sequence,
             lowest_open,
-        }
+        })
     }
 
     fn header(&self) -> HeaderValue {
@@ -158,7 +164,7 @@ impl Writer {
 
     /// Returns `None` if the group has refused the registration or the key, and changed nothing.
     async fn write_if_room(&self, call: ApiRequest) -> Option<Result<Answer, Failure>> {
-        if let Err(failure) = self.registration(Deadline::Once).await {
+        if let Err(failure) = self.registration(None, Deadline::Once).await {
             return match failure.response {
                 Some((..500 | 507, _)) => None,
                 Some((504, _)) => Some(Err(no_quorum(&self.session).await)),
@@ -220,7 +226,7 @@ impl Writer {
     ) -> Result<Answer, Failure> {
         call.headers.insert("quorate-nonce", nonce()?);
         loop {
-            let key = Key::next(self.registration(deadline).await?);
+            let key = self.next_key(deadline).await?;
             call.headers.insert("quorate-request", key.header());
             match self.send(&call, deadline, may_be_applied).await {
                 Err(failure) if refuses_key(&failure) => {
@@ -242,8 +248,27 @@ impl Writer {
         }
     }
 
-    async fn registration(&self, deadline: Deadline) -> Result<Arc<Registration>, Failure> {
+    async fn next_key(&self, deadline: Deadline) -> Result<Key, Failure> {
+        let mut full = None;
+        loop {
+            let registration = self.registration(full.take(), deadline).await?;
+            match Key::next(&registration) {
+                Some(key) => return Ok(key),
+                None => full = Some(registration),
+            }
+        }
+    }
+
+    /// Returns the current registration. Registers if there is none, or if it is `full`.
+    async fn registration(
+        &self,
+        full: Option<Arc<Registration>>,
+        deadline: Deadline,
+    ) -> Result<Arc<Registration>, Failure> {
         let mut current = self.registration.lock().await;
+        if let Some(full) = full {
+            current.take_if(|current| Arc::ptr_eq(current, &full));
+        }
         if let Some(registration) = &*current {
             return Ok(Arc::clone(registration));
         }
@@ -399,7 +424,7 @@ mod tests {
         let (id, numbers) = ("ab/7".to_owned(), Mutex::default());
         let owner = Mutex::default();
         let registration = Arc::new(Registration { id, numbers, owner });
-        let next = || Key::next(Arc::clone(&registration));
+        let next = || Key::next(&registration).unwrap();
         let (first, second) = (next(), next());
         assert_eq!(second.header(), "ab/7/2/1");
         drop(first);

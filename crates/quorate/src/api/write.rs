@@ -52,12 +52,13 @@ pub enum WriteError<I> {
     /// Too many writes are in progress. Not applied; try again later.
     #[error(
         "too many writes are in progress (limits: {} writes or {} MiB uncommitted per group, less \
-         with little memory; {} requests or {} MiB queued per peer): the write was not applied, \
-         try again later",
+         with little memory; {} requests or {} MiB queued per peer; {} writes of one client since \
+         its oldest unfinished one): the write was not applied, try again later",
         quorate_core::limits::WAITING,
         quorate_core::limits::UNCOMMITTED_BYTES >> 20,
         crate::limits::MAILBOX_REQUESTS,
-        crate::limits::MAILBOX_BYTES >> 20
+        crate::limits::MAILBOX_BYTES >> 20,
+        quorate_state::limits::CLIENT_WINDOW
     )]
     Busy {
         /// The input of the write.

@@ -1,6 +1,6 @@
-//! Batches through servers that lack the route, or that fail on it.
+//! Concurrent calls: beside a slow one, and through servers that fail on batches.
 
-use futures::future::try_join_all;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use quorate_tests::World;
 use serde_json::json;
 
@@ -39,4 +39,26 @@ async fn the_writes_of_a_failed_batch_are_sent_alone() {
         assert_eq!(results, Vec::from_iter(1..=20));
         assert!(has_batch());
     }
+}
+
+#[tokio::test]
+async fn an_unfinished_write_does_not_stop_thousands_of_later_ones() {
+    let world = World::new();
+    let peer = world.alone();
+    let client = client([peer.http], PATIENCE);
+    let counter = client.counter("later");
+    counter.add(0).await.unwrap();
+    // The first poll takes a sequence number, which stays open until the write is polled again.
+    let slow_counter = client.counter("slow");
+    let mut slow = Box::pin(slow_counter.add(1).into_future());
+    tokio::task::yield_now().await;
+    assert!(slow.as_mut().now_or_never().is_none());
+
+    // A registration has 4,096 numbers from its lowest open one on.
+    let count = 4_200;
+    let adds = stream::iter(0..count).map(|_| counter.add(1).into_future());
+    let mut results: Vec<_> = adds.buffer_unordered(200).try_collect().await.unwrap();
+    results.sort_unstable();
+    assert_eq!(results, Vec::from_iter(1..=count));
+    assert_eq!(slow.await.unwrap(), 1);
 }
