@@ -4,7 +4,10 @@
 //! that it has, though only ten items are different by then. The first time nobody has hashed the
 //! state before, later nearly all of it is hashed.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use anyhow::Context as _;
 use futures::StreamExt as _;
@@ -88,23 +91,30 @@ async fn come_back(
     }
     let before = received(cluster, late)?;
     cluster.heal();
-    let (mut links, mut began, mut ready) = (0, false, None);
+    // A link can survive a short partition, or end after another one has returned.
+    let mut down = BTreeSet::new();
+    let mut began = None;
+    let mut ready = None;
     loop {
         match events.next().await.context("the late peer stopped")? {
-            Ok(Event::PeerDown { .. }) => links = 0,
-            Ok(Event::PeerUp { .. }) => links += 1,
+            Ok(Event::PeerDown { peer, .. }) => {
+                down.insert(peer);
+            }
+            Ok(Event::PeerUp { peer, .. }) => {
+                down.remove(&peer);
+            }
             Ok(Event::Group { event, .. }) => match event {
-                GroupEvent::SessionStarted { .. } => began = true,
-                GroupEvent::CaughtUp { .. } if began => break,
+                GroupEvent::SessionStarted { .. } => began = Some(Instant::now()),
+                GroupEvent::CaughtUp { .. } if began.is_some() => break,
                 _ => {}
             },
             _ => {}
         }
-        if began && links >= 2 {
+        if began.is_some() && down.len() <= 1 {
             ready.get_or_insert_with(Instant::now);
         }
     }
-    let took = millis(ready.context("it replayed the log")?.elapsed());
+    let took = millis(ready.or(began).context("no catch-up began")?.elapsed());
     Ok((took, received(cluster, late)? - before))
 }
 
