@@ -5,7 +5,7 @@
 //! A random nonce ties the key to its write, so that the group refuses the writes of a copy of this
 //! process instead of acknowledging them. The registration is released once nothing uses it.
 //!
-//! The group accepts only [`KEY_WINDOW`] numbers from the lowest open one. Once a slow write or a
+//! The group accepts only `KEY_WINDOW` numbers from the lowest open one. Once a slow write or a
 //! burst has used them up, further writes take a new registration, so that they need not wait.
 
 use std::{
