@@ -128,6 +128,7 @@ fn client_config() -> Option<noq::ClientConfig> {
     let public = CertificateDer::from(signer.public_key()?.to_vec());
     let identity = Arc::new(CertifiedKey::new(vec![public], signer));
 
+    #[allow(deprecated, reason = "iroh already builds ring")]
     let provider = Arc::new(ring::default_provider());
     let verifier = AnyKey(provider.signature_verification_algorithms);
     let mut tls = rustls::ClientConfig::builder_with_provider(provider)

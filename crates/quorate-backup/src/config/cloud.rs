@@ -39,6 +39,7 @@ const AWS_SETTINGS: [&str; 8] = [
 /// Builds the client of a store. Blocks, and makes no request.
 pub(super) fn connect(url: &Url, config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, String> {
     // The HTTP client panics without a process-wide provider. An error means that there is one.
+    #[allow(deprecated, reason = "iroh already builds ring")]
     let provider = rustls::crypto::ring::default_provider();
     provider.install_default().unwrap_or_default();
     let prefix = object_store::path::Path::from_url_path(url.path());

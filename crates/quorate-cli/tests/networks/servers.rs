@@ -63,6 +63,7 @@ impl Servers {
             host.world.secret("ca.pem", &identity.cert.pem());
         }
         let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
+        #[allow(deprecated, reason = "iroh already builds ring")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let server_config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

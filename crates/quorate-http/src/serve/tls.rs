@@ -95,6 +95,7 @@ impl Tls {
             first,
         });
         let resolver = Arc::clone(&certificates);
+        #[allow(deprecated, reason = "iroh already builds ring")]
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map(|builder| builder.with_no_client_auth().with_cert_resolver(resolver));
@@ -192,6 +193,7 @@ pub(super) async fn accept(tls: Option<Tls>, socket: Socket) -> Accepted {
 fn read(cert: &PemFile, key: &PemFile) -> Result<Arc<CertifiedKey>, Failure> {
     let chain = pem::certificates(cert.label, &cert.path)?;
     let secret = pem::private_key(key.label, &key.path)?;
+    #[allow(deprecated, reason = "iroh already builds ring")]
     let pair = CertifiedKey::from_der(chain, secret, &ring::default_provider());
     pair.map(Arc::new)
         .map_err(|error| unusable(&error, cert, key))
