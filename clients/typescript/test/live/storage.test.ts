@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import type { Change } from "./group.js";
 import { worldTest } from "./world.js";
 
 /** The keys and records of each object store. */
@@ -41,6 +42,34 @@ worldTest("a database of version 1 opens offline, and its writes resume", async 
   world.network.setOffline(false);
   await world.until("the drain", () => live.status.get().pending.length === 0);
   assert.deepEqual(world.group.state.list, [3, 4]);
+});
+
+/** A database as a release has left it, and the group's side of its history. */
+interface Released {
+  version: number;
+  database: Dump;
+  device: string;
+  chains: string[];
+  changes: Change[][];
+}
+
+// The post 1 is applied and 2 is refused. The call 3, the withdrawn call 4 and the transaction 5
+// are pending. This fixture must never change either.
+worldTest("a database of release 0.1.4 opens offline, and its writes resume", async (world) => {
+  const stored = JSON.parse(readFileSync("test/live/storage-0.1.4.json", "utf8")) as Released;
+  await createDatabase(stored.version, stored.database);
+  world.group.devices.set(stored.device, { chains: stored.chains, receipts: new Map() });
+  stored.changes.forEach((changes) => world.group.append(...changes));
+  world.network.setOffline(true);
+  const { live } = await world.openTab();
+  const { items } = await live.list<number>("list").loaded();
+  const shown = items.map((item) => `${item.value} ${item.pending}`);
+  assert.deepEqual(shown, ["1 false", "3 true", "5 true"]);
+  assert.equal(live.status.get().refused[0]?.reason, "not allowed");
+
+  world.network.setOffline(false);
+  await world.until("the drain", () => live.status.get().pending.length === 0);
+  assert.deepEqual(world.group.state.list, [1, 3, 5]);
 });
 
 worldTest("a newer release closes open tabs, and older code refuses its data", async (world) => {
