@@ -30,7 +30,12 @@ use crate::{
 ///
 /// A release refuses a file that names a hold it does not know, and no release knows its own. So
 /// each release from 0.1.2 on is held in a file of its own, which that release does not read.
-const HOLD_FILES: [&str; 3] = ["upgrade-hold", "upgrade-hold-0.1.2", "upgrade-hold-0.1.3"];
+const HOLD_FILES: [&str; 4] = [
+    "upgrade-hold",
+    "upgrade-hold-0.1.2",
+    "upgrade-hold-0.1.3",
+    "upgrade-hold-0.1.4",
+];
 
 /// A smaller limit is most likely a number whose unit was left out.
 const MIN_STATE_BYTES: u64 = 64 << 10;
@@ -84,6 +89,8 @@ enum Hold {
     Release012,
     #[value(name = "0.1.3", alias = "v0.1.3")]
     Release013,
+    #[value(name = "0.1.4", alias = "v0.1.4")]
+    Release014,
     #[value(alias = "off")]
     None,
 }
@@ -95,6 +102,7 @@ impl Hold {
             Self::Release011 => Some(2),
             Self::Release012 => Some(3),
             Self::Release013 => Some(4),
+            Self::Release014 => Some(5),
             Self::None => None,
         }
     }
@@ -104,6 +112,7 @@ impl Hold {
             Self::Release010 | Self::Release011 => Some(HOLD_FILES[0]),
             Self::Release012 => Some(HOLD_FILES[1]),
             Self::Release013 => Some(HOLD_FILES[2]),
+            Self::Release014 => Some(HOLD_FILES[3]),
             Self::None => None,
         }
     }

@@ -24,7 +24,7 @@ fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() 
         Some(old) => hold_and_lift(&old.version, &[]),
         // Without a release, this build imitates one by holding its machine version.
         None => {
-            for release in ["0.1.0", "0.1.2", "0.1.3"] {
+            for release in ["0.1.0", "0.1.2", "0.1.3", "0.1.4"] {
                 hold_and_lift(release, &["--hold-upgrade", release]);
             }
         }
@@ -42,7 +42,8 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
         "0.1.0" => 1,
         "0.1.1" => 2,
         "0.1.2" => 3,
-        _ => 4,
+        "0.1.3" => 4,
+        _ => 5,
     };
     let mut peers = Vec::from_iter((0..PEERS).map(|nth| start_with(&world, &old, nth, as_old)));
     peers.iter().for_each(Up::wait_ready);
