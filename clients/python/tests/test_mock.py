@@ -55,6 +55,9 @@ class Handler(BaseHTTPRequestHandler):
         server = self.server
         if self.path.endswith("/v1/status"):
             answer = 200, {"genesis": server.genesis, "leader": "a", "behind": server.behind}
+        elif self.path.startswith("/v1/clients/") and self.command == "POST":
+            server.acknowledged.append(json.loads(self.body))
+            answer = 200, {}
         elif self.path.startswith("/v1/clients/"):
             server.released.append(f"{self.command} {self.path.partition('?')[0]}")
             answer = error(404, "no_route")
@@ -71,7 +74,7 @@ class Handler(BaseHTTPRequestHandler):
         if answer:
             self.respond(*answer)
 
-    do_POST = do_DELETE = do_GET
+    do_POST = do_PUT = do_DELETE = do_GET
 
     def do_HEAD(self) -> None:
         self.respond(self.server.probe_status, "")
@@ -98,6 +101,7 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         server.script, server.genesis = list(script), genesis
         server.paths, server.keys, server.clients = [], [], 0
+        server.acknowledged = []
         server.nonces, server.released, server.probe_status = [], [], 200
         server.behind = None
         server.url = f"http://127.0.0.1:{server.server_port}"
@@ -110,6 +114,28 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         client = Client([it.url for it in servers], timeout=timeout)
         self.addCleanup(client.close)
         return client
+
+    def test_results_are_acknowledged_when_large_or_when_a_write_is_held_back(self):
+        def retry(_):
+            wait_until("an acknowledgement", lambda: server.acknowledged)
+            return result(2)
+
+        server = self.serve(result(1), error(429, "busy"), retry, result({"value": LARGE}))
+        with Client(server.url, timeout=PATIENCE) as group:
+            self.assertEqual([group.counter("n").add(1) for _ in range(2)], [1, 2])
+            group.list("work").pop("front")
+            wait_until("another acknowledgement", lambda: len(server.acknowledged) == 2)
+        self.assertEqual(server.acknowledged, [{"last": 2, "open": [2]}, {"last": 3, "open": []}])
+
+    def test_a_fragile_key_is_escaped_unless_the_peer_lacks_that_form(self):
+        done, unknown = (200, {"existed": False}), error(404, "no_such_address")
+        server = self.serve(done, done, unknown, done, unknown, done)
+        with Client(server.url, timeout=PATIENCE) as group:
+            for key, value in [("a/b", ""), ("~//", ""), ("\0", ""), ("..", LARGE)]:
+                group.kv.put(key, value)
+        paths = [path.partition("?")[0].removeprefix("/v1/") for path in server.paths]
+        self.assertEqual(paths[:2], ["kv/a%2Fb", "escaped/kv/~7E~2F~2F"])
+        self.assertEqual(paths[2:], ["escaped/kv/~00", "kv/%00", "escaped/kv/", "kv/%2E%2E"])
 
     def test_a_peer_that_is_behind_is_the_last_choice(self) -> None:
         stale, current = self.serve(result(1)), self.serve(result(2))

@@ -7,7 +7,8 @@
 // This happens below the retries: each attempt gets its own result, as if it had been sent alone.
 
 import { Batch, Message } from "./batch.js";
-import { exchange, type Failure, type Reply, type Request } from "./http.js";
+import { escapePath, lacksRoute, PROBE } from "./escaping.js";
+import { exchange, type Failure, type Reply, type Request, sizeOf } from "./http.js";
 import { BATCH_PAUSE, BATCH_SLOTS, BATCH_WAIT, LARGE_REQUEST } from "./limits.js";
 import type { Patience } from "./transfer.js";
 import type { Route } from "./transport.js";
@@ -21,6 +22,8 @@ export class Batcher {
   /** Reads have their own queue, so that they do not wait for the fsync of a write. */
   readonly #reads: Queue;
   readonly #writes: Queue;
+  /** Whether the last request with an escaped path has succeeded. */
+  #hasEscapedPaths = false;
 
   constructor(readonly route: Route) {
     this.#reads = new Queue(route);
@@ -29,9 +32,32 @@ export class Batcher {
 
   /** Makes one attempt, alone or in a batch. Rejects only if the request's signal is aborted. */
   exchange(request: Request, patience: Patience): Promise<Reply | Failure> {
+    const path = this.route.transport ? undefined : escapePath(request.path);
+    return path ? this.#sendEscaped(request, path, patience) : this.#send(request, patience);
+  }
+
+  async #sendEscaped(request: Request, path: string, patience: Patience): Promise<Reply | Failure> {
+    // Never in a batch, so that a proxy at least rewrites all requests for one key alike.
+    const sendUnescaped = () => exchange(this.route, request, patience);
+    // A peer without the route does not read the body, so an upload would break.
+    if (!this.#hasEscapedPaths && sizeOf(request) >= LARGE_REQUEST) {
+      const { headers, signal } = request;
+      const probe = { method: "GET", path: PROBE, headers, signal } as const;
+      const reply = await exchange(this.route, probe, patience);
+      if (lacksRoute(reply)) return sendUnescaped();
+      const isUnavailable = "error" in reply && reply.error.kind === "unavailable";
+      if (isUnavailable) return { ...reply, mayBeApplied: false };
+    }
+    const reply = await this.#send(request, patience, { ...request, path });
+    this.#hasEscapedPaths = !("error" in reply);
+    return lacksRoute(reply) ? sendUnescaped() : reply;
+  }
+
+  /** Sends `request` in the form `sent`. */
+  #send(request: Request, patience: Patience, sent = request): Promise<Reply | Failure> {
     const isSmall = (request.body?.length ?? 0) < LARGE_REQUEST;
-    if (!isSmall || !BATCHABLE.test(request.path)) return exchange(this.route, request, patience);
-    return (request.method === "GET" ? this.#reads : this.#writes).exchange(request, patience);
+    if (!isSmall || !BATCHABLE.test(request.path)) return exchange(this.route, sent, patience);
+    return (request.method === "GET" ? this.#reads : this.#writes).exchange(sent, patience);
   }
 }
 

@@ -45,6 +45,12 @@ export const CALLS = 64;
 /** The sequence numbers that a group accepts from one registration, from its lowest open one on. */
 export const KEY_WINDOW = 4096;
 
+/** Bytes of results after which they are acknowledged. A group has room for 2,000 times this. */
+export const ACKNOWLEDGE_BYTES = 16 << 10;
+
+/** The pause after an acknowledgement, so that a busy client adds few entries to the log. */
+export const ACKNOWLEDGE_PAUSE = 50;
+
 /** Open requests after which reads, or writes, form a batch: one runs while one is prepared. */
 export const BATCH_SLOTS = 2;
 

@@ -1,5 +1,6 @@
 // Requests that are repeated on the best available peer, and the idempotency keys of writes.
 
+import { Acknowledger } from "./acknowledger.js";
 import { Batcher } from "./batcher.js";
 import { DECIDED, hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
 import {
@@ -50,6 +51,7 @@ interface Registration {
   last: number;
   /** The sequence numbers of the writes in progress, in ascending order. */
   open: Set<number>;
+  acknowledger: Acknowledger;
   /** Whether a slow write has used up the window. The last write then releases the registration. */
   isRetired?: boolean;
 }
@@ -58,6 +60,7 @@ interface Registration {
 export interface Write {
   key?: () => string;
   nonce?: string;
+  acknowledger?: Acknowledger;
   mayBeApplied: boolean;
 }
 
@@ -183,8 +186,11 @@ export class Session {
         client.open.add(sequence);
         // The group forgets the results below the lowest number that may still be retried.
         write.key = () => `${client.id}/${sequence}/${client.open.values().next().value}`;
+        write.acknowledger = client.acknowledger;
+        let reply: Reply | undefined;
         try {
-          return convert(await this.send({ ...call, credentials }, deadline, write));
+          reply = await this.send({ ...call, credentials }, deadline, write);
+          return convert(reply);
         } catch (error) {
           call.signal?.throwIfAborted();
           if (DECIDED.some((code) => hasCode(error, code))) throw error;
@@ -201,6 +207,7 @@ export class Session {
         } finally {
           client.open.delete(sequence);
           if (client.isRetired && client.open.size === 0) void this.#release(client);
+          else client.acknowledger.count(reply?.body.length ?? 0);
         }
       }
     });
@@ -285,6 +292,8 @@ export class Session {
     }
     if ("stream" in reply) reply.stream?.cancel().catch(() => {});
     if (failure.timedOut) this.onTimeout.forEach((listener) => listener(peer, sent));
+    // The group may lack room for the result.
+    if (error.code === "busy") write?.acknowledger?.request();
     // A peer that does not know the client may have restarted in another history.
     if (error.code === "client_expired" || is(error, "unavailable", "split_brain")) this.fail(peer);
     // A survey prefers fast peers, and might never reach the one with the procedure.
@@ -305,6 +314,11 @@ export class Session {
     this.#closed.abort(invalid("the client is closed; create a new one"));
     await Promise.allSettled([...this.onClose].map((work) => work()));
     if (client) await this.#release(client);
+  }
+
+  #acknowledge({ id, credentials, last, open }: Registration): Promise<Reply> {
+    const body = JSON.stringify({ last, open: [...open] });
+    return this.send({ method: "POST", path: `/v1/clients/${encodeURI(id)}`, body, credentials });
   }
 
   /** One attempt is enough, because a registration that is not released expires. */
@@ -404,10 +418,13 @@ export class Session {
   async #register(deadline: number, signal?: AbortSignal): Promise<void> {
     const credentials = this.#credentials;
     try {
-      const call = { method: "POST", path: "/v1/clients", signal, credentials } as const;
+      const body = JSON.stringify({ acknowledges: true });
+      const call = { method: "POST", path: "/v1/clients", body, signal, credentials } as const;
       const reply = await this.send(call, deadline);
       const id = json<{ client: string }>(reply, "client").client;
-      this.#registration = { id, credentials, last: 0, open: new Set() };
+      const acknowledger = new Acknowledger(() => this.#acknowledge(client));
+      const client: Registration = { id, credentials, last: 0, open: new Set(), acknowledger };
+      this.#registration = client;
     } catch (error) {
       // After an abort, another write that waits for the registration requests it again.
       if (!signal?.aborted && !this.#isOutdated(credentials, error)) throw error;

@@ -13,12 +13,13 @@ export interface Exchange {
   response: ServerResponse;
 }
 
-/** Answers surveys, probes and registrations itself, and leaves other requests to the test. */
+/** Answers surveys, probes, registrations and acknowledgements, and leaves the rest to the test. */
 export class Peer {
   url = "";
   genesis = "aa";
   /** The status of the answer to the probes of an upload. */
   probeStatus = 200;
+  readonly acknowledgements = new EventEmitter();
   #clients = 0;
   readonly #pending: Exchange[] = [];
   readonly #events = new EventEmitter();
@@ -82,7 +83,10 @@ export class Peer {
     if (path === "/v1/status") this.respond(exchange, { genesis: this.genesis, leader: "a" });
     else if (path === "/ui") this.respond(exchange, "", this.probeStatus);
     else if (path === "/v1/clients") this.respond(exchange, { client: `c${++this.#clients}` });
-    else this.#events.emit("request", this.#pending.push(exchange));
+    else if (exchange.method === "POST" && path?.startsWith("/v1/clients/")) {
+      this.respond(exchange, {});
+      this.acknowledgements.emit("body", JSON.parse(exchange.body));
+    } else this.#events.emit("request", this.#pending.push(exchange));
   }
 }
 

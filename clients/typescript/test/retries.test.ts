@@ -133,3 +133,37 @@ test("a refused token says nothing about an earlier attempt", async (context) =>
     await Promise.all([added, peer.refuse(status, "unauthorized")]);
   }
 });
+
+test("results are acknowledged when they are large, or a write is held back", async (context) => {
+  const peer = await Peer.start(context);
+  const list = new Client([peer.url], PATIENT).list("work");
+  const slow = list.pop();
+  const stalled = await peer.next();
+  let acknowledged = once(peer.acknowledgements, "body");
+  await Promise.all([list.pop(), peer.answer({ result: { value: "x".repeat(20_000) } })]);
+  assert.deepEqual(await acknowledged, [{ last: 2, open: [1] }]);
+
+  await Promise.all([list.pop(), peer.answer({ result: null })]);
+  acknowledged = once(peer.acknowledgements, "body");
+  peer.respond(stalled, { error: "busy", message: "no room", hint: "none" }, 429);
+  assert.deepEqual(await acknowledged, [{ last: 3, open: [1] }]);
+  await Promise.all([slow, peer.answer({ result: null })]);
+});
+
+test("a fragile key is escaped, unless the peer lacks that form", async (context) => {
+  const peer = await Peer.start(context);
+  const { kv } = new Client([peer.url], PATIENT);
+  const cases = [
+    { key: "a/b", served: "kv/a%2Fb" },
+    { key: "~//", served: "escaped/kv/~7E~2F~2F" },
+    { key: "\0", unknown: "escaped/kv/~00", served: "kv/%00" },
+    { key: "a/..", size: 9000, unknown: "escaped/kv/", served: "kv/a%2F.." },
+  ];
+  const routeOf = ({ url }: { url: string }) => url.slice("/v1/".length, url.search(/\?|$/));
+  for (const { key, size = 1, unknown, served } of cases) {
+    const put = kv.put(key, "x".repeat(size));
+    if (unknown) assert.equal(routeOf(await peer.refuse(404, "no_such_address")), unknown);
+    assert.equal(routeOf(await peer.answer({ existed: false, cursor: "aa/1/1" })), served);
+    await put;
+  }
+});

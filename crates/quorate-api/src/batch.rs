@@ -39,11 +39,15 @@ pub struct Message {
 /// lists nor runs the program's code.
 pub fn accepts(target: &str) -> bool {
     let path = target.split_once('?').map_or(target, |(path, _)| path);
-    match path.strip_prefix("/v1/collections/") {
+    let route = path
+        .strip_prefix(crate::escaped_path::PREFIX)
+        .or(path.strip_prefix("/v1/"));
+    let route = route.unwrap_or_default();
+    match route.strip_prefix("collections/") {
         Some("transaction") => true,
         Some(rest) => (rest.split('/').nth(2))
             .is_some_and(|name| !matches!(name, "watch" | "list" | "claim" | "available")),
-        None => path.starts_with("/v1/kv/") || path == "/v1/txn",
+        None => route.starts_with("kv/") || route == "txn",
     }
 }
 

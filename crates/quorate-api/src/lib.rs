@@ -22,6 +22,8 @@ pub mod entry;
 #[doc(hidden)]
 pub mod escape;
 #[doc(hidden)]
+pub mod escaped_path;
+#[doc(hidden)]
 pub mod failure;
 #[doc(hidden)]
 pub mod limits;

@@ -27,7 +27,10 @@ pub use collections::{
     OperationResult, TransactionResult,
 };
 pub use error::ErrorBody;
-pub use keys::{CasBody, ClientBody, DeletedBody, Exchanged, ItemBody, PageBody, Written};
+pub use keys::{
+    AcknowledgementBody, CasBody, ClientBody, DeletedBody, Exchanged, ItemBody, PageBody,
+    RegistrationBody, Written,
+};
 pub use leases::{LeaseBody, LeasesBody, OrphanedBody, RevokedBody};
 pub use locks::{AcquiredBody, ContenderBody, ElectionsBody, LockBody, LocksBody, ReleasedBody};
 pub use members::{

@@ -19,5 +19,6 @@ mod stored_members;
 mod stored_offline;
 mod stored_procedures;
 mod stored_progress;
+mod stored_results;
 mod stored_zones;
 mod upgrade;

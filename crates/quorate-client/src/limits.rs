@@ -16,6 +16,13 @@ pub(crate) const IDLE_CONNECTIONS: usize = 64;
 /// The sequence numbers that a group accepts from one registration, from its lowest open one on.
 pub(crate) const KEY_WINDOW: u64 = 4_096;
 
+/// Bytes of results after which a client acknowledges them. The group has room for about 2,000 idle
+/// clients with this much each.
+pub(crate) const ACKNOWLEDGE_BYTES: usize = 16 << 10;
+
+/// The pause after an acknowledgement, so that a busy client adds few entries to the log.
+pub(crate) const ACKNOWLEDGE_PAUSE: Duration = Duration::from_millis(50);
+
 /// Open requests after which further reads, or writes, form a batch. With two, the peer works on
 /// one while the client prepares the other.
 pub(crate) const BATCH_SLOTS: usize = 2;

@@ -119,7 +119,7 @@ impl PackedChanges {
         self.large.push(change);
     }
 
-    fn truncate(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         for (_, slot) in self.slots.drain(len..) {
             match slot {
                 Slot::Small { start, .. } => self.bytes.truncate(start),

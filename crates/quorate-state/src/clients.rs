@@ -16,6 +16,7 @@
 //! | The number was applied, but its outcome is not stored. | dropped |
 //! | The number is too far above the lowest open one, or the table is full. | full |
 //! | The command is a procedure's call whose reads have changed. | a conflict; nothing is stored |
+//! | The client acknowledges, and the outcome is large and has no room. | full; rolled back |
 //! | Otherwise | applied; the number and the outcome are stored |
 //!
 //! *Open numbers.* Each command carries the lowest number that its client may still retry. That
@@ -24,7 +25,8 @@
 //! it is open, even if its outcome was evicted, because it must never look like a new number. The
 //! two limits are therefore enforced differently. Too many numbers cause new commands to be
 //! refused. Too many outcome bytes cause the oldest outcomes in log order to be evicted: the
-//! client's own if it exceeds its share, and otherwise those of any client.
+//! client's own if it exceeds its share, and otherwise those of any client. A client that
+//! acknowledges its outcomes loses none in this way: see `clients/awaited.rs`.
 //!
 //! *Time.* A client expires once it has been idle for both a number of entries and a duration.
 //! Neither suffices alone: a busy group applies those entries within a second, and time also passes
@@ -52,6 +54,7 @@
 //! A command changes a few small items, at O(log n) each. It never re-encodes anything that grows
 //! with the number of its client's commands.
 
+mod awaited;
 pub(crate) mod command;
 pub(crate) mod items;
 mod owners;
@@ -66,7 +69,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use write_behind::WriteBehind;
 
 use self::{
-    items::{Record, Totals},
+    items::{Forgotten, Record, Totals},
     owners::Count,
 };
 use crate::{
@@ -136,6 +139,8 @@ pub(crate) struct Admitted {
     record: Record,
     /// The numbers that the command has closed, which its owner's count still includes.
     closed: u64,
+    /// Whether the command may have a large outcome.
+    has_room: bool,
 }
 
 impl Admitted {
@@ -169,6 +174,7 @@ impl ClientLimits {
                 clock: totals.clock,
                 open: 0,
                 bytes: 0,
+                awaited: None,
             };
             table.set_record(cursor.index, record);
         }
@@ -200,24 +206,15 @@ impl ClientLimits {
         name: ClientSequence,
         at: Wall,
     ) -> Admission {
-        let mut totals = self.begin(table, cursor, at);
-        let known = table.record(name.client);
-        let live = known.filter(|record| !self.is_idle(record, cursor.index, totals.clock));
-        let Some(mut record) = live else {
-            table.set_totals(totals);
+        let Some(mut admitted) = self.touch(table, cursor, at, name.client, name.open) else {
             return Admission::Refused(Applied::Expired);
         };
-        record.used = cursor.index;
-        record.clock = totals.clock;
-        let mut closed = 0;
-        if name.open > record.open {
-            let forgotten = table
-                .set_record(name.client, record)
-                .forget_below(name.open);
-            totals.numbers = totals.numbers.saturating_sub(forgotten.numbers);
-            release(&mut totals, &mut record, forgotten.bytes);
-            (record.open, closed) = (name.open, forgotten.numbers);
-        }
+        let Admitted {
+            totals,
+            record,
+            closed,
+            ..
+        } = admitted;
         let refused = match find(table, &record, name) {
             Recalled::Applied(remembered) => Some(Applied::Repeated(Box::new(remembered))),
             Recalled::Dropped => Some(Applied::Dropped),
@@ -235,18 +232,51 @@ impl ClientLimits {
                 (far || !room).then_some(Applied::Full)
             }
         };
-        let admitted = Admitted {
+        if let Some(refused) = refused {
+            admitted.leave_unused(table, name.client);
+            return Admission::Refused(refused);
+        }
+        admitted.has_room = self.find_room(table, &mut admitted, name);
+        Admission::Apply(admitted)
+    }
+
+    /// Begins an entry of `client`, and forgets its numbers below `open`. Returns `None` if the
+    /// client has expired.
+    fn touch(
+        &self,
+        table: &mut WriteBehind,
+        cursor: Cursor,
+        at: Wall,
+        client: Index,
+        open: u64,
+    ) -> Option<Admitted> {
+        let mut totals = self.begin(table, cursor, at);
+        let known = table.record(client);
+        let live = known.filter(|record| !self.is_idle(record, cursor.index, totals.clock));
+        let Some(mut record) = live else {
+            table.set_totals(totals);
+            return None;
+        };
+        record.used = cursor.index;
+        record.clock = totals.clock;
+        let mut closed = 0;
+        if open > record.open {
+            let forgotten = table.set_record(client, record).forget_below(open);
+            subtract(
+                table.machines_mut(),
+                &mut totals,
+                (client, &mut record),
+                forgotten,
+            );
+            record.open = open;
+            closed = forgotten.numbers;
+        }
+        Some(Admitted {
             totals,
             record,
             closed,
-        };
-        match refused {
-            None => Admission::Apply(admitted),
-            Some(refused) => {
-                admitted.leave_unused(table, name.client);
-                Admission::Refused(refused)
-            }
-        }
+            has_room: true,
+        })
     }
 
     /// Records that the command with key `name` was applied at `cursor`, with its outcome.
@@ -263,6 +293,7 @@ impl ClientLimits {
             mut totals,
             mut record,
             closed,
+            ..
         } = admitted;
         owners::count_numbers(table.machines_mut(), name.client, 1, closed);
         totals.numbers = totals.numbers.saturating_add(1);
@@ -270,7 +301,16 @@ impl ClientLimits {
         // An outcome that fits must also fit with its echo.
         let bare = size.saturating_sub(if has_echo { guard::ECHO as u64 } else { 0 });
         let fits = bare <= self.client_bytes && bare <= self.bytes;
-        if fits {
+        if fits && record.awaited.is_some() {
+            let client = (name.client, &mut record);
+            awaited::count(
+                table.machines_mut(),
+                &mut totals,
+                client,
+                items::counted(size),
+                0,
+            );
+        } else if fits {
             self.make_room(table, &mut totals, &mut record, name.client, size);
             record.bytes = record.bytes.saturating_add(size);
             totals.bytes = totals.bytes.saturating_add(size);
@@ -403,9 +443,9 @@ fn held(table: &WriteBehind, totals: &Totals, owner: Option<Owner>) -> Count {
 /// Removes the lowest number of a client, or else the client, from a flushed tree.
 fn remove_one(tree: &mut Tree, totals: &mut Totals, client: Index, mut record: Record) {
     if let Some((sequence, at)) = items::lowest_number(tree, client) {
-        let bytes = items::remove_number(tree, client, sequence, at);
-        totals.numbers = totals.numbers.saturating_sub(1);
-        release(totals, &mut record, bytes);
+        let mut forgotten = Forgotten::default();
+        items::remove_number(tree, client, sequence, at, &mut forgotten);
+        subtract(tree, totals, (client, &mut record), forgotten);
         record.store(tree, client, Some(record.used));
         owners::count_numbers(tree, client, 0, 1);
     } else {
@@ -421,6 +461,18 @@ fn find(table: &WriteBehind, record: &Record, name: ClientSequence) -> Recalled 
         return Recalled::Dropped;
     }
     table.find(name)
+}
+
+/// Subtracts forgotten numbers and their outcomes from all counts but the owner's numbers.
+fn subtract(
+    tree: &mut Tree,
+    totals: &mut Totals,
+    (client, record): (Index, &mut Record),
+    forgotten: Forgotten,
+) {
+    totals.numbers = totals.numbers.saturating_sub(forgotten.numbers);
+    release(totals, record, forgotten.bytes);
+    awaited::count(tree, totals, (client, record), 0, forgotten.awaited);
 }
 
 /// Subtracts the bytes of dropped outcomes from the table's count and from their client's.

@@ -13,7 +13,8 @@
 //! a map key in one item instead of two (see `map.rs`), delays jobs, records which collections
 //! hold JSON, and applies the writes of outboxes. Version 4 checks a command's guard (see
 //! `unstable/guard.rs`), records the tokens that own clients and leases, and retires devices.
-//! Version 5 commits the calls of procedures (see `unstable/call.rs`).
+//! Version 5 commits the calls of procedures (see `unstable/call.rs`). Version 6 keeps an outcome
+//! until its client has acknowledged it (see `clients/awaited.rs`).
 
 mod cell;
 pub(crate) mod command;
@@ -139,7 +140,7 @@ impl Machine for Collections {
     }
 
     fn versions(&self) -> RangeInclusive<u32> {
-        1..=crate::unstable::call::VERSION
+        1..=crate::clients::command::ACKNOWLEDGING_VERSION
     }
 
     fn is_exempt_from_quota(&self, command: &[u8]) -> bool {

@@ -179,6 +179,18 @@ pub const OUTCOME_BYTES: u64 = 16 << 20;
 /// retried exchange of the largest value can still return the previous value.
 pub const CLIENT_OUTCOME_BYTES: u64 = 1 << 20;
 
+/// The room for awaited outcomes, as a multiple of [`OUTCOME_BYTES`]. One client gets a third of
+/// it, which is ten of the largest outcomes.
+pub(crate) const AWAITED_FACTOR: u64 = 2;
+
+/// The silence after which a client no longer awaits its outcomes, as a multiple of
+/// [`CLIENT_CLOCK_STEP`]. One jump of a clock is not enough, and a waiting client retries sooner.
+pub(crate) const AWAITED_STEPS: u64 = 2;
+
+/// Bytes of an awaited outcome that needs no room. That covers counts, flags, leases and locks, and
+/// [`CLIENT_NUMBERS`] limits the sum.
+pub(crate) const SMALL_OUTCOME: u64 = 128;
+
 /// Entries for which a client must be idle before it expires. A busy group applies them within a
 /// second, so [`CLIENT_IDLE_TIME`] decides there. In a stalled group, time alone expires no client.
 pub const CLIENT_IDLE_ENTRIES: u64 = 10_000;

@@ -12,7 +12,7 @@
 //! 0 10 number    the blocks of a machine's opaque state, when it is serialized
 //! 0 11           the history's epoch; absent means 0
 //! 0 12 key       the access records (see [`crate::access`])
-//! 0 13 to 0 16   the owners of clients, which belong to the client table
+//! 0 13 to 0 17   the owners of clients, which belong to the client table
 //! 1 key          the machine's items
 //! 2 key          the bookkeeping of collections, which views and changes do not show
 //! ```
@@ -87,7 +87,7 @@ pub(crate) fn set_epoch(tree: &mut Tree, epoch: u64) {
 
 /// Returns true if `key` belongs to the client table.
 pub(crate) fn is_client_table(key: &[u8]) -> bool {
-    matches!(key, [0, 3..=8 | 13..=16, ..])
+    matches!(key, [0, 3..=8 | 13..=17, ..])
 }
 
 /// Stores the history's status.

@@ -364,6 +364,13 @@ pub const MIN_HANDLE_TTL: Duration = Duration::from_millis(100);
 /// The pause before a failed write of a lease or a lock is repeated.
 pub const LEASE_RETRY: Duration = Duration::from_millis(50);
 
+/// Bytes of results after which a client acknowledges them. The group has room for about 2,000 idle
+/// clients with this much each.
+pub(crate) const ACKNOWLEDGE_BYTES: usize = 16 << 10;
+
+/// The pause after an acknowledgement, so that a busy client adds few entries to the log.
+pub(crate) const ACKNOWLEDGE_PAUSE: Duration = Duration::from_millis(50);
+
 /// The longest time for which the holder of a lease does not notice that its machine has slept.
 pub(crate) const SUSPEND_CHECK: Duration = Duration::from_secs(1);
 

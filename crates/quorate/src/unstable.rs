@@ -20,7 +20,7 @@ use crate::api::{
     write::{Undecoded, Write},
 };
 
-pub use crate::api::client::{register_client, release_client};
+pub use crate::api::client::{acknowledge_results, register_client, release_client};
 pub use crate::api::network::DATA_DIR_NOTE;
 pub use crate::api::procedure::unstable as procedure;
 pub use crate::api::queue::turn::Turn;

@@ -210,3 +210,44 @@ async fn without_a_quorum_a_clients_write_ends_at_its_deadline() {
         other => panic!("{other:?}"),
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_awaited_result_outlasts_a_failover_and_more_results_than_there_is_room_for() {
+    let mut cluster = soon(Cluster::memory(3)).await.unwrap();
+    let (leader, _) = soon(cluster.leader()).await.unwrap();
+    let group = cluster.peer((leader + 1) % 3).group.clone();
+    let client = soon(group.client()).await.unwrap();
+    let map = group.map::<u64, String>("items");
+    let item = |key: u64| format!("{key:02}").repeat(450_000);
+    for key in 0..24 {
+        soon(map.insert(key, item(key))).await.unwrap();
+    }
+    let take = |key| client.write(map.remove(key).timeout(LONG));
+    // The number 1 stays open, so only acknowledgements can make room.
+    let mut slow = pin!(take(0));
+    assert!(
+        poll_fn(|cx| Poll::Ready(slow.as_mut().poll(cx)))
+            .await
+            .is_pending()
+    );
+    soon(take(1)).await.unwrap();
+    cluster.kill(leader);
+    for (key, done) in (2..).zip(soon(join_all((2..24).map(take))).await) {
+        assert!(done.unwrap().outcome == Some(item(key)));
+    }
+    let retry = map.remove(0).idempotency_key(key_of(client.id(), 1, 1));
+    assert!(soon(retry).await.unwrap().outcome == Some(item(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_clients_leave_no_large_results_behind() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
+    let group = &cluster.peer(0).group;
+    let map = group.map::<u64, String>("items");
+    for _ in 0..48 {
+        let client = soon(group.client()).await.unwrap();
+        soon(client.write(map.insert(0, "v".repeat(1_000_000))))
+            .await
+            .unwrap();
+    }
+}

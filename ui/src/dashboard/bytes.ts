@@ -40,6 +40,11 @@ export function percentEncode(bytes: Bytes): string {
   return Array.from(bytes, encode).join("");
 }
 
+/** Encodes a key or a name for a path under `v1/escaped/`, which no proxy or browser rewrites. */
+export function escapedSegment(bytes: Bytes): string {
+  return percentEncode(bytes).replace(/\./g, "%2E").replace(/%/g, "~");
+}
+
 /** Returns text for the screen. Bytes that are not UTF-8 appear as `\xff`. */
 export function display(bytes: Bytes): string {
   const text = toText(bytes);

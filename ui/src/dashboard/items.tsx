@@ -4,7 +4,7 @@ import type { ComponentChildren as Children, JSX } from "preact";
 import { expiry, NONE, size, truncate, visible } from "../common/format";
 import { Card, Table } from "../common/layout";
 import { type Api, ApiError } from "./api";
-import { escapeBytes, fromBase64, fromText, percentEncode } from "./bytes";
+import { escapeBytes, escapedSegment, fromBase64, fromText } from "./bytes";
 import { Failure } from "./dialog";
 import { elements, type Fields, fields } from "./json";
 import { usePages } from "./pages";
@@ -75,7 +75,8 @@ async function read(api: Api, { kind, name }: Collection, query: string) {
     );
   }
   const operation = COLUMNS[kind] ? `list?${query}` : "get?consistency=local";
-  const path = `v1/collections/${kind}/${percentEncode(fromText(name))}/${operation}&missing=empty`;
+  const segment = escapedSegment(fromText(name));
+  const path = `v1/escaped/collections/${kind}/${segment}/${operation}&missing=empty`;
   const { result = "null" } = fields(await (await api.send(path)).text());
   if (kind === "counter") return { query, items: [{ value: result }] };
   if (!COLUMNS[kind]) return { query, items: result === "null" ? [] : [fields(result)] };

@@ -16,12 +16,7 @@ export interface Loaded {
 }
 
 function path(key: bytes.Bytes): string {
-  const encoded = bytes.percentEncode(key);
-  if (/^\.\.?$/.test(encoded)) {
-    const hint = "use `quorate put` or `quorate delete`";
-    throw new ApiError(400, "a browser cannot put this key into a URL", hint);
-  }
-  return `v1/kv/${encoded}`;
+  return `v1/escaped/kv/${bytes.escapedSegment(key)}`;
 }
 
 export async function load(api: Api, key: bytes.Bytes): Promise<Loaded> {

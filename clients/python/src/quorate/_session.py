@@ -17,7 +17,7 @@ import httpx
 
 from ._batch import BATCHABLE, Batcher, Operation
 from ._clock import Stopwatch
-from ._encoding import duration, load, query, seconds
+from ._encoding import dump, duration, load, query, seconds
 from ._errors import (
     DECIDED,
     InvalidInputError,
@@ -28,6 +28,7 @@ from ._errors import (
     closed,
     refusal,
 )
+from ._escaping import PROBE, escape
 from ._events import Event, Turns
 from ._log import LOG, Warnings
 from ._options import base_urls, bearer, tls_context
@@ -45,6 +46,10 @@ _CALLS = 32
 _BATCHED_CALLS = 128
 # The sequence numbers that a group accepts from one registration, from its lowest open one on.
 _KEY_WINDOW = 4096
+# Bytes of results after which they are acknowledged. A group has room for 2,000 times this.
+_ACKNOWLEDGE_BYTES = 16 << 10
+# The pause after an acknowledgement, so that a busy client adds few entries to the log.
+_ACKNOWLEDGE_PAUSE = 0.05
 # The least time between the starts of two attempts.
 _PAUSE = 0.1
 # The longest pause before a transfer is repeated: about the time of an election on a slow link.
@@ -76,6 +81,8 @@ class Request:
     is_abandoned: Callable[[], bool] | None = None
     # The caller's own deadline, which also ends a transfer that makes progress.
     until: float = math.inf
+    # The registration of a write's idempotency key.
+    client: "_Registration | None" = None
     may_be_applied: bool = False
     # Whether the transfer of the last attempt has made progress.
     has_progressed: bool = False
@@ -96,6 +103,10 @@ class Reply:
             self._body = load(self.content)
         return self._body
 
+    def lacks_route(self) -> bool:
+        status = self.response.status_code
+        return status == 404 and refusal(status, self.content).code == "no_such_address"
+
 
 @dataclasses.dataclass
 class _Registration:
@@ -103,6 +114,8 @@ class _Registration:
     last: int = 0
     # The sequence numbers of the writes in progress.
     open: set[int] = dataclasses.field(default_factory=set)
+    # The bytes of responses since the last acknowledgement, or None if no write has ended.
+    unacknowledged: int | None = None
 
 
 class _PerLoop:
@@ -118,6 +131,8 @@ class _PerLoop:
         # By peer, and by whether they read: a read must not wait for the fsync of a write.
         self.batchers: dict[tuple[str, bool], Batcher] = {}
         self.survey: Survey | None = None
+        # For each registration whose acknowledgements are being sent, whether another is due.
+        self.acknowledging: dict[str, bool] = {}
 
 
 class _Local:
@@ -156,6 +171,8 @@ class Session:
         self._failed: str | None = None
         self._failure: object = None
         self._genesis: str | None = None
+        # The peers whose last request with an escaped path has succeeded.
+        self._escaping: set[str] = set()
         # When a call last ran out of time, and why.
         self._outage = (-1.0, "")
         # A closing client starts no call, but still revokes its leases.
@@ -250,8 +267,12 @@ class Session:
                 client.last = sequence
                 client.open.add(sequence)
                 request.headers["quorate-request"] = f"{client.id}/{sequence}/{lowest}"
+            request.client = client
+            received = 0
             try:
-                return await self.send(request, deadline)
+                reply = await self.send(request, deadline)
+                received = len(reply.content)
+                return reply
             except QuorateError as error:
                 if error.code not in ("client_expired", "name_in_use", "answer_dropped"):
                     raise
@@ -265,6 +286,47 @@ class Session:
             finally:
                 with local.mutex:
                     client.open.discard(sequence)
+                    client.unacknowledged = total = (client.unacknowledged or 0) + received
+                if received and total >= _ACKNOWLEDGE_BYTES:
+                    self._acknowledge(client)
+
+    def _acknowledge(self, client: _Registration) -> None:
+        """Tells the group soon which results have arrived, unless it knows that.
+
+        The group keeps each result until then, and holds back further large results meanwhile. A
+        write names only the lowest open number, which frees nothing after a slow or last write.
+        """
+        loop = self._loop
+        with self.mutex:
+            if client.unacknowledged is None or self._is_closing:
+                return
+            is_running = client.id in loop.acknowledging
+            loop.acknowledging[client.id] = True
+        if not is_running:
+            work = self._send_acknowledgements(client, loop)
+            try:
+                loop.runtime.spawn(work)
+            except RuntimeError:
+                # No thread can start, as during an exit. The caller must still get its result.
+                work.close()
+                del loop.acknowledging[client.id]
+
+    async def _send_acknowledgements(self, client: _Registration, loop: _PerLoop) -> None:
+        path, headers = f"/v1/clients/{quote(client.id)}", {"content-type": "application/json"}
+        while True:
+            with self.mutex:
+                if not loop.acknowledging.pop(client.id):
+                    return
+                loop.acknowledging[client.id] = False
+                client.unacknowledged = None
+                content = dump({"last": client.last, "open": list(client.open)})
+            try:
+                await self.send(Request("POST", path, content=content, headers=headers))
+            except QuorateError:
+                # A write that is held back asks again.
+                with self.mutex:
+                    client.unacknowledged = client.unacknowledged or 0
+            await loop.runtime.wait(Event(), _ACKNOWLEDGE_PAUSE)
 
     async def _register(self, deadline: float) -> _Registration:
         local, registering = self._local.get(), self._loop.registering
@@ -275,7 +337,8 @@ class Session:
             if (client := local.registration) is None:
                 if monotonic() >= deadline and not is_late:
                     raise UnavailableError("no peer registered the client; run `quorate status`")
-                reply = await self.send(Request("POST", "/v1/clients"), deadline)
+                request = Request("POST", "/v1/clients", content=dump({"acknowledges": True}))
+                reply = await self.send(request, deadline)
                 client = local.registration = _Registration(reply.json()["client"])
             return client
         finally:
@@ -326,6 +389,9 @@ class Session:
             return await self._attempt(peer, request, deadline)
         except (UnavailableError, SplitBrainError) as error:
             self.avoid(peer, error)
+            # The group may lack room for the result.
+            if error.code == "busy" and request.client:
+                self._acknowledge(request.client)
             # A survey prefers fast peers, and might never reach the one with the procedure.
             if error.code == "no_such_procedure":
                 self._peer = secrets.choice(self.peers)
@@ -388,6 +454,30 @@ class Session:
         return None if batcher.is_paused else batcher
 
     async def _deliver(
+        self, batcher: Batcher | None, peer: str, target: str, request: Request, patience: Patience
+    ) -> Reply:
+        """Sends a request, with an escaped path if a proxy could rewrite the usual one."""
+        if not (escaped := escape(target)):
+            return await self._dispatch(batcher, peer, target, request, patience)
+        # A peer without the route does not read the body, so an upload would break.
+        is_safe = len(request.content) < LARGE_REQUEST or peer in self._escaping
+        if is_safe or await self._has_escaped_paths(peer, patience):
+            try:
+                reply = await self._dispatch(batcher, peer, escaped, request, patience)
+            finally:
+                self._escaping.discard(peer)
+            if reply.response.status_code == 200:
+                self._escaping.add(peer)
+            if not reply.lacks_route():
+                return reply
+        # Never in a batch, so that a proxy at least rewrites all requests for one key alike.
+        return await self._dispatch(None, peer, target, request, patience)
+
+    async def _has_escaped_paths(self, peer: str, patience: Patience) -> bool:
+        reply = await self._dispatch(None, peer, PROBE, Request("GET", PROBE), patience)
+        return not reply.lacks_route()
+
+    async def _dispatch(
         self, batcher: Batcher | None, peer: str, target: str, request: Request, patience: Patience
     ) -> Reply:
         """Sends a request in a batch, or else alone."""

@@ -94,3 +94,21 @@ pub struct ClientBody {
     /// The id to use in `Quorate-Request`.
     pub client: String,
 }
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct RegistrationBody {
+    /// Whether the client acknowledges its responses. The group then keeps them until it has.
+    #[serde(default)]
+    pub acknowledges: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AcknowledgementBody {
+    /// The highest sequence number that the client has used.
+    pub last: u64,
+    /// The sequence numbers up to `last` that the client may still retry.
+    pub open: Vec<u64>,
+}

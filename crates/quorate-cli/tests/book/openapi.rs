@@ -39,7 +39,8 @@ impl Api {
         let mut operations = self.operations();
         let found = operations.find(|(method, path, _)| *method == exchange.method && fits(path));
         let (.., operation) = found.unwrap_or_else(|| panic!("not described: {exchange:?}"));
-        if answer.code == 200 {
+        let needs_body = operation["requestBody"]["required"] == true;
+        if answer.code == 200 && (needs_body || !exchange.body.is_empty()) {
             self.check_body(&operation["requestBody"], &exchange.body);
         }
         self.check_response(operation, answer);

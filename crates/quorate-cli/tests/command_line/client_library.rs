@@ -25,6 +25,7 @@ mod histories;
 mod listings;
 mod mock;
 mod outages;
+mod proxies;
 mod registrations;
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -6,7 +6,7 @@
 
 use std::{
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -30,6 +30,7 @@ use super::{
     progress::Progress,
     selector::Notify,
     survey::Survey,
+    writer::Numbers,
 };
 
 /// The peer that a client talks to, and the peers that may replace it.
@@ -63,6 +64,8 @@ pub struct ApiRequest {
     /// How long a transfer that has made progress may be silent, if that is longer than `timeout`.
     pub silence: Duration,
     pub progress: Progress,
+    /// The numbers to acknowledge if the group holds this write back.
+    pub numbers: Option<Arc<Numbers>>,
 }
 
 impl ApiRequest {
@@ -107,6 +110,7 @@ impl ApiRequest {
             timeout,
             silence: Duration::ZERO,
             progress: Progress::default(),
+            numbers: None,
         }
     }
 

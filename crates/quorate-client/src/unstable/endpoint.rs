@@ -3,6 +3,7 @@
 mod batch;
 mod batcher;
 mod connection;
+mod escaping;
 #[cfg(feature = "iroh")]
 mod key;
 mod transfer;
@@ -67,6 +68,8 @@ pub struct Endpoint {
     connect_time: Duration,
     /// Whether this endpoint or a clone has ever connected.
     was_reached: Arc<AtomicBool>,
+    /// Whether the last request with an escaped path has succeeded.
+    has_escaped_paths: Arc<AtomicBool>,
     /// The idle connections. Without a pool, each request has a connection of its own.
     pool: Option<Arc<Pool>>,
     uploads: Arc<Uploads>,
@@ -165,6 +168,7 @@ impl Endpoint {
                 trust: has_tls.then(Trust::system),
                 connect_time: CONNECT_TIME,
                 was_reached: Arc::default(),
+                has_escaped_paths: Arc::default(),
                 pool: None,
                 uploads: Arc::default(),
                 #[cfg(feature = "iroh")]
@@ -196,12 +200,28 @@ impl Endpoint {
 
     /// Sends a request, and reads the whole of a successful response. Times out only on silence.
     pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
+        let escaped = self.escaped(&call).map(Box::new);
+        if let Some(escaped) = &escaped {
+            let attempt = Box::pin(self.exchange_verbatim(escaped, true));
+            if let Some(result) = Box::pin(self.try_escaped(escaped, attempt)).await {
+                return result;
+            }
+        }
+        self.exchange_verbatim(&call, escaped.is_none()).await
+    }
+
+    async fn exchange_verbatim(
+        &self,
+        call: &ApiRequest,
+        may_batch: bool,
+    ) -> Result<Answer, CallError> {
+        // The boxes keep the future of a batched attempt small.
         let answer = match &self.pool {
-            Some(pool) => batcher::send(pool, self, &call).await?,
+            Some(pool) if may_batch => batcher::send(pool, self, call).await?,
+            Some(pool) => Box::pin(pool.send(self, call, None)).await?,
             None => {
-                // The boxes keep the future of a batched attempt small.
-                let response = Box::pin(self.send(&call)).await?;
-                Box::pin(self.read(response, &call)).await?
+                let response = Box::pin(self.send(call)).await?;
+                Box::pin(self.read(response, call)).await?
             }
         };
         match answer.status.is_success() {
@@ -212,11 +232,21 @@ impl Endpoint {
 
     /// Sends a request, and returns the head of a successful response.
     pub async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, CallError> {
-        let response = self.send(&call).await?;
+        if let Some(escaped) = self.escaped(&call) {
+            let attempt = Box::pin(self.open_verbatim(&escaped));
+            if let Some(result) = Box::pin(self.try_escaped(&escaped, attempt)).await {
+                return result;
+            }
+        }
+        self.open_verbatim(&call).await
+    }
+
+    async fn open_verbatim(&self, call: &ApiRequest) -> Result<Response<Incoming>, CallError> {
+        let response = self.send(call).await?;
         if response.status().is_success() {
             return Ok(response);
         }
-        let answer = self.read(response, &call).await?;
+        let answer = self.read(response, call).await?;
         Err(CallError::Status(Box::new(answer)))
     }
 

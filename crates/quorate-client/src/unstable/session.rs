@@ -178,6 +178,9 @@ impl Session {
                 }
                 Err(error) => error.failure(),
             };
+            if let Some(numbers) = call.numbers.as_ref().filter(|_| is_error(&failure, "busy")) {
+                numbers.acknowledge();
+            }
             *locked(&self.problem) = Some(failure.message.clone());
             let Some(next) = retries.next(began, call.progress.until() != progress) else {
                 return Err(other_history.unwrap_or(failure));

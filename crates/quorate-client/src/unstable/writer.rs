@@ -8,8 +8,9 @@
 //! The group accepts only `KEY_WINDOW` numbers from the lowest open one. Once a slow write or a
 //! burst has used them up, further writes take a new registration, so that they need not wait.
 
+mod numbers;
+
 use std::{
-    collections::BTreeSet,
     process,
     sync::{Arc, Mutex},
 };
@@ -19,7 +20,7 @@ use hyper::{Method, header::HeaderValue};
 use quorate_api::{
     escape,
     failure::{Code, Failure},
-    wire::{ClientBody, StatusSummary},
+    wire::{ClientBody, RegistrationBody, StatusSummary},
 };
 use quorate_env::unstable as env;
 use serde::Deserialize;
@@ -28,7 +29,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::limits::{ANSWER_TIME, KEY_WINDOW, RELEASE_TIME};
+use crate::limits::{ANSWER_TIME, RELEASE_TIME};
 
 use super::{
     answer::{Answer, foreign, is_error, refuses_token},
@@ -36,6 +37,8 @@ use super::{
     endpoint::CallError,
     session::{Session, changed_nothing, is_temporary, locked},
 };
+
+pub use numbers::Numbers;
 
 const CLIENTS: &str = "/v1/clients";
 
@@ -69,9 +72,7 @@ pub enum Deadline {
 
 #[derive(Debug)]
 struct Registration {
-    id: String,
-    /// The last sequence number, and the numbers of the writes in progress.
-    numbers: Mutex<(u64, BTreeSet<u64>)>,
+    numbers: Arc<Numbers>,
     /// The session for the release, and the process that has registered. `None` after the release,
     /// and once the registration has expired or turned out to be shared with another process.
     owner: Mutex<Option<(Arc<Session>, u32)>>,
@@ -84,7 +85,7 @@ impl Registration {
         let (session, _) = owner.filter(|(_, owner)| *owner == process::id())?;
         let call = ApiRequest {
             method: Method::DELETE,
-            ..ApiRequest::get(format!("{CLIENTS}/{}", self.id), RELEASE_TIME)
+            ..ApiRequest::get(format!("{CLIENTS}/{}", self.numbers.client), RELEASE_TIME)
         };
         Some(async move { drop(session.peer().exchange(call).await) })
     }
@@ -103,30 +104,26 @@ struct Key {
     registration: Arc<Registration>,
     sequence: u64,
     lowest_open: u64,
+    /// The bytes of the response.
+    received: usize,
 }
 
 impl Key {
     /// Returns `None` if the next number is outside the window.
     fn next(registration: &Arc<Registration>) -> Option<Self> {
-        let (last, open) = &mut *locked(&registration.numbers);
-        let sequence = *last + 1;
-        let lowest_open = open.first().copied().unwrap_or(sequence);
-        if sequence - lowest_open >= KEY_WINDOW {
-            return None;
-        }
-        *last = sequence;
-        open.insert(sequence);
+        let (sequence, lowest_open) = registration.numbers.open()?;
         Some(Self {
             registration: Arc::clone(registration),
             sequence,
             lowest_open,
+            received: 0,
         })
     }
 
     fn header(&self) -> HeaderValue {
         let text = format!(
             "{}/{}/{}",
-            self.registration.id, self.sequence, self.lowest_open
+            self.registration.numbers.client, self.sequence, self.lowest_open
         );
         HeaderValue::try_from(text).expect("the id was checked at the registration")
     }
@@ -134,7 +131,9 @@ impl Key {
 
 impl Drop for Key {
     fn drop(&mut self) {
-        locked(&self.registration.numbers).1.remove(&self.sequence);
+        self.registration
+            .numbers
+            .close(self.sequence, self.received);
     }
 }
 
@@ -226,7 +225,8 @@ impl Writer {
     ) -> Result<Answer, Failure> {
         call.headers.insert("quorate-nonce", nonce()?);
         loop {
-            let key = self.next_key(deadline).await?;
+            let mut key = self.next_key(deadline).await?;
+            call.numbers = Some(Arc::clone(&key.registration.numbers));
             call.headers.insert("quorate-request", key.header());
             match self.send(&call, deadline, may_be_applied).await {
                 Err(failure) if refuses_key(&failure) => {
@@ -243,7 +243,10 @@ impl Writer {
                         return Err(failure);
                     }
                 }
-                ended => return ended,
+                ended => {
+                    key.received = ended.as_ref().map_or(0, |answer| answer.body.len());
+                    return ended;
+                }
             }
         }
     }
@@ -272,7 +275,8 @@ impl Writer {
         if let Some(registration) = &*current {
             return Ok(Arc::clone(registration));
         }
-        let mut call = ApiRequest::new(Method::POST, CLIENTS, self.session.selector.timeout);
+        let mut call = ApiRequest::new(Method::POST, CLIENTS, self.session.selector.timeout)
+            .with_json(&RegistrationBody { acknowledges: true });
         if let Deadline::At(_) = deadline {
             call = call.with_allowance();
         }
@@ -302,8 +306,7 @@ impl Writer {
         let ClientBody { client: id } = answer.json().map_err(malformed)?;
         HeaderValue::try_from(&id).map_err(|_| malformed(foreign("the client id is invalid")))?;
         let registration = Registration {
-            id,
-            numbers: Mutex::default(),
+            numbers: Numbers::new(id, Arc::downgrade(&self.session)),
             owner: Mutex::new(Some((Arc::clone(&self.session), process::id()))),
         };
         Ok(Arc::clone(current.insert(Arc::new(registration))))
@@ -421,9 +424,9 @@ mod tests {
 
     #[test]
     fn a_key_names_the_lowest_write_in_progress() {
-        let (id, numbers) = ("ab/7".to_owned(), Mutex::default());
+        let numbers = Numbers::new("ab/7".to_owned(), std::sync::Weak::new());
         let owner = Mutex::default();
-        let registration = Arc::new(Registration { id, numbers, owner });
+        let registration = Arc::new(Registration { numbers, owner });
         let next = || Key::next(&registration).unwrap();
         let (first, second) = (next(), next());
         assert_eq!(second.header(), "ab/7/2/1");

@@ -34,6 +34,9 @@ use crate::{
     },
 };
 
+/// The name of the action with which a client frees its stored responses.
+pub(crate) const ACKNOWLEDGE: &str = "acknowledge_responses";
+
 /// Runs `handler` if the request's caller may perform `action`.
 pub(crate) async fn run<F: Future<Output: IntoResponse>>(
     action: Action,
@@ -53,7 +56,13 @@ pub(crate) async fn run<F: Future<Output: IntoResponse>>(
         admitted = caller.confirm(timeout).await;
     }
     if !is_read && let Some((limit, token)) = caller.write_limit() {
-        admitted = admitted.and_then(|()| limit.admit_request(token));
+        admitted = admitted.and_then(|()| {
+            if action.name == ACKNOWLEDGE {
+                limit.admit_acknowledgement(token)
+            } else {
+                limit.admit_request(token)
+            }
+        });
     }
     if let Err(refused) = admitted {
         // A client that is still sending would otherwise miss the response.

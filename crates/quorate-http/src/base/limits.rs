@@ -252,3 +252,6 @@ pub(crate) const AUDIT_KEYS: usize = 100;
 
 /// Bytes of one key in an audit line, which keeps a few requests from filling the queue.
 pub(crate) const AUDIT_KEY_BYTES: usize = 1_024;
+
+/// Bytes of a registration or an acknowledgement, which may list a whole window of numbers.
+pub(crate) const CLIENT_BODY: usize = 128 << 10;

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
-use quorate_api::limits::{LONGEST_TIMEOUT, PAGE_ITEMS_DEFAULT, TIMEOUT};
+use quorate_api::{
+    escaped_path,
+    limits::{LONGEST_TIMEOUT, PAGE_ITEMS_DEFAULT, TIMEOUT},
+};
 
 use crate::base::{error::ApiError, limits::PAGE_ITEMS, parse};
 
@@ -142,6 +145,18 @@ impl Params {
 /// Returns the error for a cursor whose changes or history are no longer available.
 pub(crate) fn gone(message: impl Into<String>, hint: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::GONE, "gone", message, hint)
+}
+
+/// Gives an escaped path its usual form, so that rights, routes and fingerprints see only that.
+pub(crate) fn unescape(uri: &mut Uri) {
+    let target = uri.path_and_query().map_or("", |target| target.as_str());
+    if let Some(Ok(target)) = escaped_path::unescape(target).map(TryInto::try_into) {
+        let mut parts = uri.clone().into_parts();
+        parts.path_and_query = Some(target);
+        if let Ok(usual) = Uri::from_parts(parts) {
+            *uri = usual;
+        }
+    }
 }
 
 /// Returns the key in the path: what stands between `/v1/kv/` and `tail`, percent-decoded.

@@ -56,6 +56,12 @@ impl WriteLimit {
         Err(ApiError::at_limit(self.per_minute as usize, &what))
     }
 
+    /// Counts an acknowledgement, or fails with 429. Acknowledgements have an allowance of their
+    /// own, because a client at its limit would otherwise spend half of its writes on them.
+    pub(crate) fn admit_acknowledgement(&self, token: &str) -> Result<(), ApiError> {
+        self.admit_request(&format!("{token} (acknowledgements)"))
+    }
+
     /// Counts as many of `wanted` writes as the token may make now, and returns their number.
     pub(crate) fn take(&self, token: &str, wanted: usize) -> usize {
         let Some(interval) = MINUTE.checked_div(self.per_minute) else {

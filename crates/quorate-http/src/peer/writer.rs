@@ -15,7 +15,8 @@
 use std::time::Duration;
 
 use quorate::{
-    Client, ClientError, Committed, IdempotencyKey, Write, WriteError, unstable::guarded,
+    Client, ClientError, Committed, IdempotencyKey, Write, WriteError,
+    unstable::{guarded, register_client},
 };
 use quorate_state::unstable::guard::Guard;
 use tokio::time::Instant;
@@ -142,7 +143,7 @@ impl App {
             return Ok(own.client.clone());
         }
         loop {
-            match self.group.client().await {
+            match register_client(&self.group, None, true).await {
                 Ok(client) => {
                     *own = Some(Own {
                         client: client.clone(),

@@ -16,8 +16,14 @@ use quorate_api::{
 use crate::{
     auth::caller::Caller,
     base::{
-        body, budget::Reservation, connection::Origin, error::ApiError, limits::OPERATION_MEMORY,
-        parameter::RawValue, params::Params, precondition,
+        body,
+        budget::Reservation,
+        connection::Origin,
+        error::ApiError,
+        limits::OPERATION_MEMORY,
+        parameter::RawValue,
+        params::{self, Params},
+        precondition,
     },
 };
 
@@ -144,6 +150,7 @@ fn take_operation(input: &mut BytesMut) -> Result<Request<Bytes>, String> {
     let uri = Uri::from_maybe_shared(target).ok();
     let uri = uri.filter(|uri| uri.authority().is_none());
     *request.uri_mut() = uri.ok_or("its target is too long, or not a percent-encoded path")?;
+    params::unescape(request.uri_mut());
     *request.headers_mut() = headers;
     Ok(request)
 }

@@ -15,6 +15,7 @@ use quorate::unstable::procedure;
 use crate::{
     auth::{
         action::{Action, Needs::*},
+        authorize::ACKNOWLEDGE,
         rights::Usage,
     },
     base::{error::ApiError, params::Params},
@@ -58,6 +59,7 @@ pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
         kv::import::import => Action::new("import", PerElement),
         kv::clients::clients => Action::new("register_client", Data),
         kv::clients::release => Action::new("release_client", Data),
+        kv::clients::acknowledge => Action::new(ACKNOWLEDGE, Data),
         batch::admit => BATCH,
         watch::watch => Action::new("watch", Prefix(Usage::Read)),
         collections::list => Action::new("list_collections", PerElement),

@@ -38,6 +38,7 @@ use crate::{
         error::ApiError,
         event_source::{end_at_outage, is_event_source},
         limits::{LARGE_BODY, READ_BYTES, RUNNABLE_CONNECTIONS},
+        params,
         response::{CURSOR, mark},
     },
     peer::{backlog::Backlog, data_state::App, local_peer::LocalPeer},
@@ -139,7 +140,8 @@ impl Service {
     }
 
     /// Returns the response to a request.
-    pub async fn respond(self: &Arc<Self>, request: Request) -> Response {
+    pub async fn respond(self: &Arc<Self>, mut request: Request) -> Response {
+        params::unescape(request.uri_mut());
         let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
         let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));
         let is_event_source = is_event_source(&request);

@@ -61,6 +61,7 @@ call_procedure | call | POST /v1/procedures/a?no=1
 list_devices | admin | GET /v1/devices
 retire_devices | admin | DELETE /v1/devices?before=0
 register_client | | POST /v1/clients
+acknowledge_responses | | POST /v1/clients/a/b?no=1
 release_client | | DELETE /v1/clients/a/b?no=1
 grant_lease | lease | POST /v1/leases?ttl=1h
 get_lease | lease | GET /v1/leases/LEASE

@@ -15,13 +15,21 @@
 //! outcome. Eviction also goes by index, so no operation scans the table. A snapshot is verified
 //! only against its digest, so an item may be missing or have the wrong length. Such an item reads
 //! as absent.
+//!
+//! An [awaited](super::awaited) outcome has no items of the kinds 6 and 7, so no eviction finds it.
+//! Its term and its bytes follow the index in its number's item. A client that acknowledges has two
+//! more integers, and so have the totals from the first such client on.
 
 use std::ops::Deref;
 
 use bytes::Bytes;
 use quorate_core::{ClientSequence, Cursor, Index, Recalled, Remembered, Term, Wall};
 
-use crate::tree::{Tree, ValueRef};
+use super::command::Detail;
+use crate::{
+    limits,
+    tree::{Tree, ValueRef},
+};
 
 const TOTALS: u8 = 3;
 const RECORDS: u8 = 4;
@@ -64,8 +72,30 @@ pub(super) fn words<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     rest.is_empty().then(|| words.map(u64::from_be_bytes))
 }
 
-fn get<const N: usize>(tree: &Tree, key: &Key) -> Option<[u64; N]> {
-    words(&tree.get(key)?.in_one_piece())
+/// Reads an item of `N` integers, and the two that may follow them.
+fn get<const N: usize>(tree: &Tree, key: &Key) -> Option<([u64; N], Option<[u64; 2]>)> {
+    let item = tree.get(key)?.in_one_piece();
+    let (first, rest) = item.split_at_checked(8 * N)?;
+    let more = if rest.is_empty() {
+        None
+    } else {
+        Some(words(rest)?)
+    };
+    Some((words(first)?, more))
+}
+
+/// The inverse of [`get`].
+fn set<const N: usize>(tree: &mut Tree, key: &Key, first: [u64; N], more: Option<[u64; 2]>) {
+    let Some(more) = more else {
+        return put_words(tree, key, first);
+    };
+    let item = [value(first).as_flattened(), value(more).as_flattened()].concat();
+    put(tree, key, &item);
+}
+
+/// Returns the integer with which an item starts.
+fn first_word(item: ValueRef<'_>) -> Option<u64> {
+    Some(u64::from_be_bytes(*item.slices().next()?.first_chunk()?))
 }
 
 fn put(tree: &mut Tree, key: &Key, value: &[u8]) {
@@ -104,13 +134,24 @@ pub(super) struct Totals {
     pub(super) clients: u64,
     /// Numbers remembered as applied.
     pub(super) numbers: u64,
-    /// Bytes of outcomes.
+    /// Bytes of outcomes that may be evicted.
     pub(super) bytes: u64,
+    pub(super) awaited: Option<AwaitedTotals>,
+}
+
+/// The totals of the clients that acknowledge.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct AwaitedTotals {
+    /// The [`counted`] bytes of their outcomes.
+    pub(super) bytes: u64,
+    /// No client whose last use is at or before this index has such bytes.
+    pub(super) swept: Index,
 }
 
 impl Totals {
     pub(super) fn load(tree: &Tree) -> Option<Self> {
-        let [term, stamp, clock, clients, numbers, bytes] = get(tree, &Key::new(TOTALS, []))?;
+        let ([term, stamp, clock, clients, numbers, bytes], more) =
+            get(tree, &Key::new(TOTALS, []))?;
         Some(Self {
             term: Term(term),
             stamp: Wall(stamp),
@@ -118,6 +159,10 @@ impl Totals {
             clients,
             numbers,
             bytes,
+            awaited: more.map(|[bytes, swept]| AwaitedTotals {
+                bytes,
+                swept: Index(swept),
+            }),
         })
     }
 
@@ -130,7 +175,8 @@ impl Totals {
             self.numbers,
             self.bytes,
         ];
-        put_words(tree, &Key::new(TOTALS, []), words);
+        let more = self.awaited.map(|all| [all.bytes, all.swept.0]);
+        set(tree, &Key::new(TOTALS, []), words, more);
     }
 
     /// Advances the clock by the time since the same leader's last timestamp, by at most `step`.
@@ -153,25 +199,52 @@ pub(super) struct Record {
     pub(super) clock: u64,
     /// The lowest number that the client may still retry.
     pub(super) open: u64,
-    /// Bytes of its remembered outcomes.
+    /// Bytes of its outcomes that may be evicted.
     pub(super) bytes: u64,
+    /// Present if the client acknowledges its outcomes.
+    pub(super) awaited: Option<Awaited>,
+}
+
+/// The awaited outcomes of one client.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Awaited {
+    /// Their [`counted`] bytes.
+    pub(super) bytes: u64,
+    pub(super) detail: Detail,
+}
+
+/// Returns the room that an awaited outcome of this size takes.
+pub(super) fn counted(size: u64) -> u64 {
+    if size > limits::SMALL_OUTCOME {
+        size
+    } else {
+        0
+    }
 }
 
 impl Record {
     pub(super) fn load(tree: &Tree, client: Index) -> Option<Self> {
-        let [used, clock, open, bytes] = get(tree, &Key::new(RECORDS, [client.0]))?;
+        let ([used, clock, open, bytes], more) = get(tree, &Key::new(RECORDS, [client.0]))?;
         Some(Self {
             used: Index(used),
             clock,
             open,
             bytes,
+            awaited: more.map(|[bytes, detail]| Awaited {
+                bytes,
+                detail: match detail {
+                    0 => Detail::Whole,
+                    _ => Detail::WithoutPrevious,
+                },
+            }),
         })
     }
 
     /// Writes the record, and moves the item of the client's last use from `written_use`.
     pub(super) fn store(&self, tree: &mut Tree, client: Index, written_use: Option<Index>) {
         let words = [self.used.0, self.clock, self.open, self.bytes];
-        put_words(tree, &Key::new(RECORDS, [client.0]), words);
+        let more = self.awaited.map(|own| [own.bytes, own.detail as u64]);
+        set(tree, &Key::new(RECORDS, [client.0]), words, more);
         if written_use != Some(self.used) {
             if let Some(used) = written_use {
                 remove(tree, &Key::new(LAST_USES, [used.0]));
@@ -194,25 +267,55 @@ pub(super) fn least_recently_used(tree: &Tree) -> Option<(Index, Record)> {
     Some((Index(client), Record::load(tree, Index(client))?))
 }
 
+/// Returns the least recently used client whose last use is after `index`.
+pub(super) fn used_after(tree: &Tree, index: Index) -> Option<(Index, Record)> {
+    let start = Key::new(LAST_USES, [index.0.checked_add(1)?]);
+    let found = tree.from_key(&start).next();
+    let (_, client) = found.filter(|(key, _)| key.starts_with(&[0, LAST_USES]))?;
+    let client = Index(first_word(client)?);
+    Some((client, Record::load(tree, client)?))
+}
+
+/// The numbers and the bytes of outcomes that were forgotten.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Forgotten {
+    pub(super) numbers: u64,
+    pub(super) bytes: u64,
+    /// The [`counted`] bytes of awaited outcomes, which are not part of `bytes`.
+    pub(super) awaited: u64,
+}
+
 /// An applied command of a client.
 #[derive(Clone, Debug)]
 pub(super) struct Command {
     pub(super) sequence: u64,
     pub(super) cursor: Cursor,
-    /// `None` if the outcome is too large to be remembered.
+    /// `None` if the outcome is too large to be remembered, or has been acknowledged.
     pub(super) outcome: Option<Box<[u8]>>,
+    pub(super) is_awaited: bool,
 }
 
 /// Bytes of a remembered outcome's item before the outcome.
 const BEFORE_OUTCOME: u64 = 24;
 
+/// Bytes of a number's item before an awaited outcome.
+const BEFORE_AWAITED: u64 = 16;
+
 impl Command {
+    /// Returns the bytes of the stored outcome.
+    pub(super) fn outcome_bytes(&self) -> u64 {
+        self.outcome
+            .as_ref()
+            .map_or(0, |outcome| outcome.len() as u64)
+    }
+
     /// Returns the items that [`Self::store`] adds, and the bytes of their keys and values.
     pub(super) fn size(&self) -> (u64, u64) {
         // An item of `NUMBERS` has the same size as one of `ANSWERS_OF`.
         const INDEX_ITEM: u64 = 18 + 8;
         const ANSWER_ITEM: u64 = 10 + BEFORE_OUTCOME;
         match &self.outcome {
+            Some(outcome) if self.is_awaited => (1, 18 + BEFORE_AWAITED + outcome.len() as u64),
             Some(outcome) => (3, 2 * INDEX_ITEM + ANSWER_ITEM + outcome.len() as u64),
             None => (1, INDEX_ITEM),
         }
@@ -220,7 +323,13 @@ impl Command {
 
     pub(super) fn store(&self, tree: &mut Tree, Index(client): Index) {
         let (sequence, index) = (self.sequence, self.cursor.index.0);
-        put_words(tree, &Key::new(NUMBERS, [client, sequence]), [index]);
+        let number = Key::new(NUMBERS, [client, sequence]);
+        if let Some(outcome) = self.outcome.as_deref().filter(|_| self.is_awaited) {
+            let before = value([index, self.cursor.term.0]);
+            put(tree, &number, &[before.as_flattened(), outcome].concat());
+            return;
+        }
+        put_words(tree, &number, [index]);
         if let Some(outcome) = &self.outcome {
             let before = value([client, sequence, self.cursor.term.0]);
             let answer = [before.as_flattened(), outcome].concat();
@@ -232,7 +341,17 @@ impl Command {
 
 /// Returns what the tree knows of a number that is still open.
 pub(super) fn find(tree: &Tree, name: ClientSequence) -> Recalled {
-    let Some([index]) = get(tree, &Key::new(NUMBERS, [name.client.0, name.sequence])) else {
+    let item = tree.get(&Key::new(NUMBERS, [name.client.0, name.sequence]));
+    let item = item.map(|item| item.in_one_piece()).unwrap_or_default();
+    if let Some((before, outcome)) = item.split_at_checked(BEFORE_AWAITED as usize)
+        && let Some([index, term]) = words(before)
+    {
+        return Recalled::Applied(Remembered {
+            cursor: Cursor::new(Term(term), Index(index)),
+            outcome: Bytes::copy_from_slice(outcome),
+        });
+    }
+    let Some([index]) = words(&item) else {
         return Recalled::NotSeen;
     };
     answer(tree, Index(index)).map_or(Recalled::Dropped, Recalled::Applied)
@@ -250,15 +369,50 @@ fn answer(tree: &Tree, index: Index) -> Option<Remembered> {
 
 /// Returns a client's lowest applied number, and where it was applied.
 pub(super) fn lowest_number(tree: &Tree, client: Index) -> Option<(u64, Index)> {
-    let (sequence, index) = first(tree, &Key::new(NUMBERS, [client.0]))?;
-    let [index] = words(&index.in_one_piece())?;
-    Some((sequence, Index(index)))
+    let (sequence, item) = first(tree, &Key::new(NUMBERS, [client.0]))?;
+    Some((sequence, Index(first_word(item)?)))
 }
 
-/// Forgets a number that was applied at `index`; returns the bytes of the outcome that this frees.
-pub(super) fn remove_number(tree: &mut Tree, client: Index, sequence: u64, index: Index) -> u64 {
-    remove(tree, &Key::new(NUMBERS, [client.0, sequence]));
-    remove_answer(tree, client, index)
+/// Forgets a number that was applied at `index`, and adds it to `forgotten`.
+pub(super) fn remove_number(
+    tree: &mut Tree,
+    client: Index,
+    sequence: u64,
+    index: Index,
+    forgotten: &mut Forgotten,
+) {
+    let len = remove(tree, &Key::new(NUMBERS, [client.0, sequence]));
+    forgotten.numbers += 1;
+    match len.and_then(|len| len.checked_sub(BEFORE_AWAITED)) {
+        Some(size) => forgotten.awaited += counted(size),
+        None => forgotten.bytes += remove_answer(tree, client, index),
+    }
+}
+
+/// Discards the large awaited outcomes of a client's closed numbers, and returns their bytes.
+pub(super) fn discard_awaited(
+    tree: &mut Tree,
+    client: Index,
+    is_closed: impl Fn(u64) -> bool,
+) -> u64 {
+    let prefix = Key::new(NUMBERS, [client.0]);
+    let mut closed = Vec::new();
+    let mut freed = 0;
+    for (key, item) in tree.prefix(&prefix) {
+        let size = counted(item.len().saturating_sub(BEFORE_AWAITED));
+        if size > 0
+            && let Some([sequence]) = words(&key[prefix.len()..])
+            && is_closed(sequence)
+            && let Some(index) = first_word(item)
+        {
+            closed.push((sequence, index));
+            freed += size;
+        }
+    }
+    for (sequence, index) in closed {
+        put_words(tree, &Key::new(NUMBERS, [client.0, sequence]), [index]);
+    }
+    freed
 }
 
 /// Removes the outcome at `index`, if it is remembered, and returns its bytes.
@@ -282,8 +436,7 @@ pub(crate) fn drop_all(tree: &mut Tree) {
 /// Returns the index and the client of the oldest stored outcome.
 pub(super) fn oldest(tree: &Tree) -> Option<(Index, Index)> {
     let (index, answer) = first(tree, &Key::new(ANSWERS, []))?;
-    let [client] = words(answer.slices().next()?.get(..8)?)?;
-    Some((Index(index), Index(client)))
+    Some((Index(index), Index(first_word(answer)?)))
 }
 
 /// Returns the index of a client's oldest stored outcome.

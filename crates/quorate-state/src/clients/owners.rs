@@ -5,10 +5,11 @@
 //! 0 14 owner client   the same pairs by owner
 //! 0 15 owner          the owner's clients and numbers; without `owner`, those of all owners
 //! 0 16 owner          a revoked owner that still has clients
+//! 0 17 owner          the bytes of the owner's awaited outcomes; without `owner`, of all owners
 //! ```
 //!
 //! These items bypass the write-behind cache. A client that sends one command at a time forgets one
-//! number for each that it adds, so its commands change none of them.
+//! number for each that it adds, so only its large outcomes change one of them.
 
 use quorate_core::Index;
 
@@ -19,6 +20,7 @@ const OWNERS: [u8; 2] = [0, 13];
 const CLIENTS: [u8; 2] = [0, 14];
 const COUNTS: [u8; 2] = [0, 15];
 const REVOKED: [u8; 2] = [0, 16];
+const AWAITED: [u8; 2] = [0, 17];
 
 /// A number of clients, and of their applied numbers.
 #[derive(Clone, Copy, Debug, Default)]
@@ -90,6 +92,26 @@ pub(super) fn count_numbers(tree: &mut Tree, client: Index, gained: u64, lost: u
         && let Some(owner) = of(tree, client)
     {
         change_count(tree, &owner, 0, gained.wrapping_sub(lost).cast_signed());
+    }
+}
+
+/// Returns the bytes of the awaited outcomes of `owner`, or of all owners if `owner` is empty.
+pub(super) fn awaited(tree: &Tree, owner: &[u8]) -> u64 {
+    let stored = tree.get(&[&AWAITED, owner].concat());
+    let bytes = stored.and_then(|item| words(&item.in_one_piece()));
+    bytes.map_or(0, |[bytes]| bytes)
+}
+
+/// Counts a change in the bytes of a client's awaited outcomes.
+pub(super) fn count_awaited(tree: &mut Tree, client: Index, change: i64) {
+    let Some(owner) = of(tree, client) else {
+        return;
+    };
+    for owner in [&owner[..], &[]] {
+        match awaited(tree, owner).saturating_add_signed(change) {
+            0 => remove(tree, &[&AWAITED, owner]),
+            bytes => put(tree, &[&AWAITED, owner], &bytes.to_be_bytes()),
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use quorate_core::{ClientSequence, Cursor, Index, Recalled, Remembered};
 
-use super::items::{self, Command, Record, Totals};
+use super::items::{self, Command, Forgotten, Record, Totals};
 use crate::{limits, tree::Tree};
 
 /// The tree, and the changes of the client table that it does not have yet.
@@ -51,13 +51,6 @@ struct Pending {
     commands: usize,
     items: u64,
     bytes: u64,
-}
-
-/// The numbers and the bytes of outcomes that were forgotten.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Forgotten {
-    pub(super) numbers: u64,
-    pub(super) bytes: u64,
 }
 
 impl Client {
@@ -216,6 +209,7 @@ impl Cached<'_> {
             sequence,
             cursor,
             outcome: outcome.map(Box::from),
+            is_awaited: self.cached.record.awaited.is_some(),
         };
         let (items, bytes) = command.size();
         self.pending.commands += 1;
@@ -223,6 +217,22 @@ impl Cached<'_> {
         self.pending.bytes += bytes;
         let (Ok(at) | Err(at)) = self.cached.position(sequence);
         self.cached.commands.insert(at, command);
+    }
+
+    /// Discards the large awaited outcomes of closed numbers, and returns their bytes.
+    pub(super) fn discard_awaited(self, is_closed: impl Fn(u64) -> bool) -> u64 {
+        let mut freed = items::discard_awaited(self.tree, self.client, &is_closed);
+        for command in &mut self.cached.commands {
+            let size = items::counted(command.outcome_bytes());
+            if command.is_awaited && size > 0 && is_closed(command.sequence) {
+                let (_, before) = command.size();
+                command.outcome = None;
+                let (_, after) = command.size();
+                self.pending.bytes -= before - after;
+                freed += size;
+            }
+        }
+        freed
     }
 
     /// Forgets the numbers below `open`, and their outcomes.
@@ -237,7 +247,11 @@ impl Cached<'_> {
             self.pending.items -= items;
             self.pending.bytes -= bytes;
             forgotten.numbers += 1;
-            forgotten.bytes += command.outcome.map_or(0, |outcome| outcome.len() as u64);
+            if command.is_awaited {
+                forgotten.awaited += items::counted(command.outcome_bytes());
+            } else {
+                forgotten.bytes += command.outcome_bytes();
+            }
         }
         // A client that once had many open numbers must not keep the memory for them.
         if commands.capacity() > 4 * (commands.len() + 1) {
@@ -248,8 +262,7 @@ impl Cached<'_> {
             let lowest = items::lowest_number(self.tree, self.client);
             *lowest_written = lowest.map(|(sequence, _)| sequence);
             if let Some((sequence, index)) = lowest.filter(|(sequence, _)| *sequence < open) {
-                forgotten.numbers += 1;
-                forgotten.bytes += items::remove_number(self.tree, self.client, sequence, index);
+                items::remove_number(self.tree, self.client, sequence, index, &mut forgotten);
             }
         }
         forgotten

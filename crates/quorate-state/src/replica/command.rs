@@ -8,7 +8,8 @@ use quorate_core::{Applied, Bug, Cursor, SessionCommand};
 use super::Replica;
 use crate::{
     access,
-    clients::{self, Admission},
+    changes::PackedChanges,
+    clients::{self, Admission, Admitted},
     collections::{Outcome, Refusal},
     guard::{self, Caller, ClientCommand, Guard},
     machine::ApplyContext,
@@ -45,15 +46,21 @@ impl Replica {
     }
 
     pub(super) fn apply_named(&mut self, cursor: Cursor, named: &SessionCommand) -> Applied {
-        if let Some(command) = ClientCommand::decode(named).filter(|_| self.has_guards()) {
+        if let Some(command) = ClientCommand::decode(named)
+            && !self.is_custom
+            && self.version >= command.version()
+        {
             return self.change_clients(cursor, named, command);
         }
         let name = named.client;
         match self.clients.admit(&mut self.state, cursor, name, named.at) {
             Admission::Apply(admitted) => {
                 let (guard, command) = self.split(&named.bytes);
-                // Every peer stores this outcome, so every peer must compute it.
-                let mut outcome = self.run(cursor, (guard, command), true);
+                let Some(mut outcome) = self.run_admitted(cursor, (guard, command), &admitted)
+                else {
+                    admitted.leave_unused(&mut self.state, name.client);
+                    return Applied::Full;
+                };
                 if !self.is_custom && call::conflict(&outcome).is_some() {
                     admitted.leave_unused(&mut self.state, name.client);
                     return Applied::Outcome(outcome);
@@ -82,12 +89,51 @@ impl Replica {
                 let owner = Some(owner).filter(|_| !is_ignored);
                 return self.clients.register(&mut self.state, cursor, at, owner);
             }
-            ClientCommand::Register(_) => {}
+            ClientCommand::RegisterAcknowledging(owner, detail)
+                if owner.is_none_or(|owner| self.records.admits(Caller::Token(owner))) =>
+            {
+                let table = &mut self.state;
+                return self
+                    .clients
+                    .register_acknowledging(table, cursor, at, owner, detail);
+            }
+            ClientCommand::Register(_) | ClientCommand::RegisterAcknowledging(..) => {}
+            ClientCommand::Acknowledge(acknowledgement) => {
+                self.clients
+                    .acknowledge(&mut self.state, cursor, at, &acknowledgement);
+            }
             ClientCommand::Release(client) => {
                 self.clients.release(&mut self.state, cursor, at, client);
             }
         }
         Applied::Expired
+    }
+
+    /// Runs a command that has an idempotency key. Changes nothing and returns `None` if the client
+    /// table has no room for the outcome.
+    fn run_admitted(
+        &mut self,
+        cursor: Cursor,
+        (guard, command): (Guard, &[u8]),
+        admitted: &Admitted,
+    ) -> Option<Bytes> {
+        // A fork makes each write copy its path, so most commands run without one.
+        let before = admitted
+            .is_short_of_room()
+            .then(|| self.state.machines().clone());
+        let reported = self.changes.as_ref().map_or(0, PackedChanges::len);
+        // Every peer stores this outcome, so every peer must compute it.
+        let outcome = self.run(cursor, (guard, command), true);
+        let echo = guard.fingerprint.map_or(0, |_| guard::ECHO);
+        let accepted = admitted.accept(command, outcome, echo);
+        if let Some(before) = before.filter(|_| accepted.is_none()) {
+            *self.state.machines_mut() = before;
+            self.known_map.clear();
+            if let Some(changes) = &mut self.changes {
+                changes.truncate(reported);
+            }
+        }
+        accepted
     }
 
     pub(super) fn run(

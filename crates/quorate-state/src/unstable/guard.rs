@@ -24,7 +24,7 @@ use quorate_core::unstable::GUARDED as MARKER;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Hash;
-pub use crate::clients::command::ClientCommand;
+pub use crate::clients::command::{ACKNOWLEDGING_VERSION, Acknowledgement, ClientCommand, Detail};
 
 /// The first version of [`crate::Collections`] with guards, and with owners of clients and leases.
 pub const VERSION: u32 = 4;

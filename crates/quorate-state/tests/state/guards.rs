@@ -36,6 +36,10 @@ impl Group {
             numbers: 16,
             ..ClientLimits::default()
         };
+        Self::with_limits(version, limits)
+    }
+
+    pub(crate) fn with_limits(version: u32, limits: ClientLimits) -> Self {
         let mut group = Self(Replica::new(Arc::new(Collections)).with_client_limits(limits));
         let genesis = GenesisId([1; 16]);
         group.0.execute(StateOp::Begin { genesis });
@@ -78,7 +82,7 @@ impl Group {
     }
 
     /// Sends a command that closes no sequence number.
-    fn write(&mut self, client: Index, sequence: u64, token: u8, op: Op<'_>) -> Applied {
+    pub(crate) fn write(&mut self, client: Index, sequence: u64, token: u8, op: Op<'_>) -> Applied {
         let open = 1;
         self.send(Command {
             client: ClientSequence {
@@ -90,8 +94,8 @@ impl Group {
         })
     }
 
-    fn items_of_clients(&mut self) -> usize {
-        let is_of_a_client = |key: &[u8]| matches!(key, [0, 4..=8 | 13..=16, ..]);
+    pub(crate) fn items_of_clients(&mut self) -> usize {
+        let is_of_a_client = |key: &[u8]| matches!(key, [0, 4..=8 | 13..=17, ..]);
         let items = self.0.tree().iter();
         items.filter(|(key, _)| is_of_a_client(key)).count()
     }
@@ -104,7 +108,7 @@ fn guard(token: u8) -> Guard {
     }
 }
 
-fn insert(value: &[u8]) -> Op<'_> {
+pub(crate) fn insert(value: &[u8]) -> Op<'_> {
     let (key, value) = (Raw(b"k"), Raw(value));
     let op = MapOp::Insert { key, value };
     Op::Map { name: "m", op }

@@ -18,20 +18,25 @@
 //! left unanswered, until the deadline. Once an attempt has ended as unknown, the refusal of a
 //! later attempt no longer proves that the write was not applied.
 
+mod acknowledge;
+
 use std::{
     collections::BTreeSet,
     fmt,
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use quorate_core::{ClientOp, Reply};
-use quorate_state::unstable::guard::{self, ClientCommand, Owner};
+use quorate_core::{ClientOp, GroupId, Reply};
+use quorate_state::unstable::guard::{
+    self, ACKNOWLEDGING_VERSION, Acknowledgement, ClientCommand, Detail, Owner,
+};
 use tokio::time::{Instant, Sleep};
 
+use self::acknowledge::Acknowledging;
 use super::{
     admin::AdminCall,
     group::Group,
@@ -51,12 +56,19 @@ use crate::{
 /// A client session, whose writes are applied at most once. Created by [`crate::Group::client`].
 /// Clones share the session and its sequence numbers.
 ///
+/// With the built-in collections, the group keeps each result until the client has received it.
+/// While there is no room for more, writes with large results wait.
+///
 /// A session expires once it has been idle for both 15 minutes and 10,000 log entries. Its writes
 /// then fail with [`WriteError::Expired`], and the application must register a new client.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
+    /// Weak, because a client must not keep the files of a closed group open.
+    group_shared: Weak<GroupShared>,
+    group: GroupId,
     id: ClientId,
+    detail: Detail,
     numbers: Arc<Mutex<Numbers>>,
 }
 
@@ -89,6 +101,7 @@ struct Numbers {
     /// The last number taken.
     last: u64,
     open: BTreeSet<u64>,
+    acknowledging: Acknowledging,
 }
 
 /// An open sequence number. Dropping it closes the number.
@@ -100,31 +113,76 @@ pub(crate) struct Number {
 
 /// As [`Group::client`], for a client that belongs to a token if the machine's version has owners.
 /// Fails with [`ClientError::Unknown`] if the token is revoked.
-pub async fn register_client(group: &Group, owner: Option<Owner>) -> Result<Client, ClientError> {
+///
+/// The results of a client that `acknowledges` have empty values in place of previous ones.
+pub async fn register_client(
+    group: &Group,
+    owner: Option<Owner>,
+    acknowledges: bool,
+) -> Result<Client, ClientError> {
     let owner = match owner {
-        Some(owner) if has_owners(group).await? => Some(owner),
+        Some(owner) if has_version(group, guard::VERSION).await? => Some(owner),
         _ => None,
     };
-    register(&group.shared, &group.group_shared, owner).await
+    let detail = acknowledges.then_some(Detail::WithoutPrevious);
+    let client = register(&group.shared, &group.group_shared, owner, detail).await?;
+    // This peer may have learned of the upgrade only now.
+    if acknowledges {
+        client.begin_acknowledging(&mut lock(&client.numbers));
+    }
+    Ok(client)
 }
 
 /// Forgets a client and its outcomes, if the machine's version can.
 pub async fn release_client(group: &Group, id: ClientId) -> Result<(), ClientError> {
-    if !has_owners(group).await? || group.group_shared.status.borrow().genesis != Some(id.genesis) {
+    change_client(group, id, guard::VERSION, ClientCommand::Release(id.index)).await
+}
+
+/// Frees the results of the numbers up to `last` that are not `open`, if the machine's version can.
+/// The client must come from [`register_client`].
+pub async fn acknowledge_results(
+    group: &Group,
+    id: ClientId,
+    last: u64,
+    open: Vec<u64>,
+) -> Result<(), ClientError> {
+    let command = ClientCommand::Acknowledge(Acknowledgement {
+        client: id.index,
+        detail: Detail::WithoutPrevious,
+        last,
+        open: BTreeSet::from_iter(open),
+    });
+    change_client(group, id, ACKNOWLEDGING_VERSION, command).await
+}
+
+/// Commits `command`, if the group has `version` and the client's history.
+async fn change_client(
+    group: &Group,
+    id: ClientId,
+    version: u32,
+    command: ClientCommand,
+) -> Result<(), ClientError> {
+    if !has_version(group, version).await?
+        || group.group_shared.status.borrow().genesis != Some(id.genesis)
+    {
         return Ok(());
     }
-    let command = ClientCommand::Release(id.index).encode();
-    let make = |deadline| ClientOp::Write { command, deadline };
-    match Call::new(&group.shared, AdminCall::new(group.id(), make)).await {
+    match change_table(&group.shared, group.id(), command).await {
         Ok(Reply::Expired) => Ok(()),
         answer => Err(ClientError::of(&answer)),
     }
 }
 
-/// Returns true if the group's machine version has owners. An earlier version costs a linearizable
-/// read, because this peer may only lack the upgrade.
-async fn has_owners(group: &Group) -> Result<bool, ClientError> {
-    let is_upgraded = || group.group_shared.status.borrow().version >= guard::VERSION;
+fn change_table(shared: &Arc<Shared>, group: GroupId, command: ClientCommand) -> Call<AdminCall> {
+    let command = command.encode();
+    let make = |deadline| ClientOp::Write { command, deadline };
+    Call::new(shared, AdminCall::new(group, make))
+}
+
+/// Returns true if the group's machine has reached `version`. An earlier version costs a
+/// linearizable read, because this peer may only lack the upgrade.
+async fn has_version(group: &Group, version: u32) -> Result<bool, ClientError> {
+    let is_upgraded = || group.group_shared.status.borrow().version >= version;
     if !is_upgraded() {
         let cursor = match group.snapshot(Read::Linearizable).await {
             Ok(state) => state.cursor(),
@@ -147,15 +205,21 @@ impl ClientError {
     }
 }
 
-/// Registers a client.
+/// Registers a client, which acknowledges its results if it names a `detail`.
 pub(crate) fn register(
     shared: &Arc<Shared>,
     group_shared: &Arc<GroupShared>,
     owner: Option<Owner>,
+    detail: Option<Detail>,
 ) -> impl Future<Output = Result<Client, ClientError>> + Send + use<> {
     let (shared, group_shared) = (Arc::clone(shared), Arc::clone(group_shared));
     let before = group_shared.status.borrow().genesis;
-    let make = move |deadline| match owner.map(|it| ClientCommand::Register(it).encode()) {
+    let supported = detail.filter(|_| acknowledge::is_supported(&group_shared));
+    let command = match supported {
+        Some(detail) => Some(ClientCommand::RegisterAcknowledging(owner, detail)),
+        None => owner.map(ClientCommand::Register),
+    };
+    let make = move |deadline| match command.map(ClientCommand::encode) {
         Some(command) => ClientOp::Write { command, deadline },
         None => ClientOp::Register { deadline },
     };
@@ -177,11 +241,15 @@ pub(crate) fn register(
             genesis,
             index: cursor.index,
         };
-        let numbers = Arc::default();
+        let mut numbers = Numbers::default();
+        numbers.acknowledging.has_begun = supported.is_some();
         Ok(Client {
             shared,
+            group_shared: Arc::downgrade(&group_shared),
+            group: group_shared.group,
             id,
-            numbers,
+            detail: detail.unwrap_or(Detail::Whole),
+            numbers: Arc::new(Mutex::new(numbers)),
         })
     }
 }
@@ -212,6 +280,7 @@ impl Client {
     /// Takes the next number.
     pub(crate) fn number(&self) -> Number {
         let mut numbers = lock(&self.numbers);
+        self.begin_acknowledging(&mut numbers);
         // 2^64 writes take longer than any client lives.
         numbers.last = numbers.last.saturating_add(1);
         let sequence = numbers.last;
@@ -237,7 +306,9 @@ impl Number {
 
 impl Drop for Number {
     fn drop(&mut self) {
-        lock(&self.numbers).open.remove(&self.sequence);
+        let mut numbers = lock(&self.numbers);
+        numbers.open.remove(&self.sequence);
+        numbers.acknowledging.bytes.get_or_insert(0);
     }
 }
 
@@ -267,6 +338,8 @@ struct WriteAttempts {
     number: Number,
     payload: WriteCall,
     until: Instant,
+    /// The time that the next pause after a refusal lasts longer than [`PAUSE`].
+    backoff: Duration,
     /// Set between two attempts.
     pause: Option<Pin<Box<Sleep>>>,
 }
@@ -274,6 +347,9 @@ struct WriteAttempts {
 /// The pause between two attempts: much shorter than an election, and too short for a user to
 /// notice.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// Short enough that a refused write still competes with new ones.
+const LONGEST_BACKOFF: Duration = Duration::from_millis(100);
 
 impl<I, O> ClientWrite<I, O> {
     /// Takes a number and makes the first attempt. Does nothing if the write cannot be encoded.
@@ -286,6 +362,7 @@ impl<I, O> ClientWrite<I, O> {
             number: self.client.number(),
             payload,
             until: now.checked_add(timeout).unwrap_or(now + FAR),
+            backoff: Duration::ZERO,
             pause: None,
         });
         self.attempt();
@@ -315,9 +392,15 @@ impl<I, O> ClientWrite<I, O> {
         let Some(attempts) = &mut self.attempts else {
             return false;
         };
-        let next = Instant::now() + PAUSE;
+        let mut next = Instant::now() + PAUSE;
         if !repeat || next >= attempts.until {
             return false;
+        }
+        if matches!(answer, Ok(Reply::Busy)) {
+            // The group may lack room for the result, and each such attempt costs a log entry.
+            self.client.acknowledge();
+            next += attempts.backoff.min((attempts.until - next) / 2);
+            attempts.backoff = (attempts.backoff * 2 + PAUSE).min(LONGEST_BACKOFF);
         }
         attempts.pause = Some(Box::pin(tokio::time::sleep_until(next)));
         true
@@ -351,7 +434,11 @@ impl<I, O> Future for ClientWrite<I, O> {
                 continue;
             }
             // Closes the number, because no retry can follow.
-            this.attempts = None;
+            if let Some(attempts) = this.attempts.take()
+                && let Some(Ok(Reply::Committed { outcome, .. })) = &answer
+            {
+                this.client.close(attempts.number, outcome.len());
+            }
             if this.write.retries_after(answer.as_ref()) {
                 // The exchange is known to have changed nothing. Its retry takes a new number.
                 this.maybe_applied = false;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use quorate_core::{ClientOp, Cursor, Digest, GroupId, PeerId};
+use quorate_state::unstable::guard::Detail;
 use quorate_state::{Collections, Machine};
 use tokio::sync::{oneshot, watch};
 
@@ -174,7 +175,7 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`ClientError`].
     pub fn client(&self) -> impl Future<Output = Result<Client, ClientError>> + Send + use<M> {
-        register(&self.shared, &self.group_shared, None)
+        register(&self.shared, &self.group_shared, None, Some(Detail::Whole))
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`.

@@ -303,7 +303,7 @@ impl<M> GroupBuilder<M> {
     /// upgrade, and the peer still runs a later version that is already in effect.
     ///
     /// The collections have version 1 in release 0.1.0, and one more in each release up to version
-    /// 5 in 0.1.4. A hold of their version 3 leaves access control and the comparison of digests
+    /// 6 in 0.1.5. A hold of their version 3 leaves access control and the comparison of digests
     /// available, and a later hold also the swapping of voters. Any other hold rules all three out.
     pub fn hold_upgrade(mut self, version: u32) -> Self {
         self.member.held_version = Some(version);

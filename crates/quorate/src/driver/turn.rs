@@ -403,6 +403,7 @@ impl Driver {
                 if let Some(group_shared) = &group_shared {
                     group_shared.safeguards.get_or_init(|| Safeguards {
                         held_version: member.held_version,
+                        is_built_in: member.tree_2_version.is_some(),
                         has_quota: member.max_state_bytes.is_some(),
                     });
                 }

@@ -50,6 +50,8 @@ pub(crate) struct Safeguards {
     pub(crate) held_version: Option<u32>,
     /// Whether the peer has a limit on the state's size.
     pub(crate) has_quota: bool,
+    /// Whether the machine is the built-in one, whose versions also govern the client table.
+    pub(crate) is_built_in: bool,
 }
 
 impl GroupShared {

@@ -17,6 +17,7 @@ pub(super) struct Seen {
     pub(super) path: String,
     pub(super) key: Option<String>,
     pub(super) nonce: Option<String>,
+    content_type: Option<String>,
     body: Vec<u8>,
 }
 
@@ -86,6 +87,7 @@ impl Seen {
         for (name, value) in [
             ("Quorate-Request", &self.key),
             ("Quorate-Nonce", &self.nonce),
+            ("Content-Type", &self.content_type),
         ] {
             if let Some(value) = value {
                 request = request.header(name, value);
@@ -110,6 +112,7 @@ fn read(stream: &TcpStream) -> Option<Seen> {
         path: words.next()?.to_owned(),
         key: header("quorate-request: ").map(str::to_owned),
         nonce: header("quorate-nonce: ").map(str::to_owned),
+        content_type: header("content-type: ").map(str::to_owned),
         body,
     })
 }

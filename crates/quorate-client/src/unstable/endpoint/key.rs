@@ -51,6 +51,7 @@ impl Endpoint {
             trust: None,
             pool: None,
             was_reached: Arc::default(),
+            has_escaped_paths: Arc::default(),
             uploads: Arc::default(),
             connect_time: crate::limits::CONNECT_TIME,
             member: Some(Member { dialer, peer }),

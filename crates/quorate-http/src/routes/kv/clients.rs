@@ -20,15 +20,17 @@ use axum::{
 };
 use quorate::{
     ClientError, ClientId,
-    unstable::{register_client, release_client},
+    unstable::{acknowledge_results, register_client, release_client},
 };
-use quorate_api::wire::ClientBody;
+use quorate_api::wire::{AcknowledgementBody, ClientBody, RegistrationBody};
 use tokio::time::timeout;
 
 use crate::{
     auth::{caller::Caller, ownership::Tagged},
     base::{
+        body,
         error::{self, ApiError},
+        limits::CLIENT_BODY,
         parameter,
         params::{self, Params},
     },
@@ -39,6 +41,7 @@ use crate::{
 #[utoipa::path(
     post, path = "/v1/clients", operation_id = "register_client", tag = "keys",
     params(parameter::Timeout),
+    request_body = Option<RegistrationBody>,
     responses((status = 200, description = "The new client.", body = ClientBody)),
 )]
 pub(crate) async fn clients(
@@ -46,9 +49,13 @@ pub(crate) async fn clients(
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
-    app.joined()?;
     let caller = Caller::of(&request);
-    let registering = register_client(&app.group, caller.guard().owner());
+    // Earlier releases ignore the body, so a caller may send anything.
+    let json = body::read(request, CLIENT_BODY).await?;
+    let acknowledges =
+        serde_json::from_slice(&json).is_ok_and(|body: RegistrationBody| body.acknowledges);
+    app.joined()?;
+    let registering = register_client(&app.group, caller.guard().owner(), acknowledges);
     let registered = timeout(params.timeout()?, registering).await;
     let client = match registered.unwrap_or(Err(ClientError::Unknown)) {
         Ok(client) => {
@@ -73,18 +80,54 @@ pub(crate) async fn release(
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
+    let (client, id) = client_in_path(&request)?;
+    app.joined()?;
+    let released = timeout(params.timeout()?, release_client(&app.group, id)).await;
+    let released = released.unwrap_or(Err(ClientError::Unknown));
+    released.map_err(|error| failure(&app, error))?;
+    Ok(error::json(StatusCode::OK, &ClientBody { client }))
+}
+
+/// Frees the stored responses that a client has received.
+///
+/// The group keeps the client's later responses until they are acknowledged too. Before machine
+/// version 6, the request has no effect.
+#[utoipa::path(
+    post, path = "/v1/clients/{history}/{client}", operation_id = "acknowledge_responses",
+    tag = "keys",
+    params(parameter::ClientHistory, parameter::Client, parameter::Timeout),
+    request_body = AcknowledgementBody,
+    responses((status = 200, description = "The client.", body = ClientBody)),
+)]
+pub(crate) async fn acknowledge(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["timeout_ms"])?;
+    let (client, id) = client_in_path(&request)?;
+    let shape = r#"send {"last":SEQ,"open":[SEQ,...]}"#;
+    let AcknowledgementBody { last, open } = body::json(request, CLIENT_BODY, shape).await?;
+    app.joined()?;
+    let done = timeout(
+        params.timeout()?,
+        acknowledge_results(&app.group, id, last, open),
+    )
+    .await;
+    let done = done.unwrap_or(Err(ClientError::Unknown));
+    done.map_err(|error| failure(&app, error))?;
+    Ok(error::json(StatusCode::OK, &ClientBody { client }))
+}
+
+/// Returns the text and the id of the client in the path, which must be the caller's own.
+fn client_in_path(request: &Request) -> Result<(String, ClientId), ApiError> {
     let client = params::path_part(request.uri(), "/v1/clients/", "")?;
     let client = String::from_utf8_lossy(&client).into_owned();
     let id = Tagged::parse(&client, str::parse::<ClientId>).map_err(|why| {
         let message = format!("the client in the path is invalid: {why}");
         ApiError::malformed(message, "use an id from POST /v1/clients")
     })?;
-    let id = Caller::of(&request).own_client(id)?;
-    app.joined()?;
-    let released = timeout(params.timeout()?, release_client(&app.group, id)).await;
-    let released = released.unwrap_or(Err(ClientError::Unknown));
-    released.map_err(|error| failure(&app, error))?;
-    Ok(error::json(StatusCode::OK, &ClientBody { client }))
+    let id = Caller::of(request).own_client(id)?;
+    Ok((client, id))
 }
 
 fn failure(app: &App, error: ClientError) -> ApiError {

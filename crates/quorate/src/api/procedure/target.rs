@@ -17,7 +17,7 @@ use crate::{
         lease::is_transient,
         write::{Committed, Write, WriteError},
     },
-    base::name::{ClientId, IdempotencyKey},
+    base::name::IdempotencyKey,
     limits::LEASE_RETRY,
 };
 
@@ -26,7 +26,7 @@ pub(crate) enum Key {
     Caller(IdempotencyKey),
     /// A number of this peer's own client. The first commit takes it, because an open number limits
     /// the later ones, and a closure can be slow.
-    Own(Option<(ClientId, Number)>),
+    Own(Option<(Client, Number)>),
     /// A step without its write, and the write's chain.
     Outbox(Step<'static>, [u8; 16]),
 }
@@ -79,7 +79,8 @@ impl Target {
             if let Key::Own(own @ None) = &mut self.key {
                 let client = timeout_at(deadline, procedures.client()).await;
                 let client = client.unwrap_or(Err(WriteError::Unavailable { value: () }))?;
-                *own = Some((client.id(), client.number()));
+                let number = client.number();
+                *own = Some((client, number));
             }
             let write = self.write(procedures, &command).guarded(self.guard);
             let error = match write.timeout(deadline - Instant::now()).await {
@@ -90,13 +91,16 @@ impl Target {
                 Err(error) => error,
             };
             if let (WriteError::Expired { .. }, Key::Own(own)) = (&error, &mut self.key) {
-                let expired = own.take().map(|(id, _)| id);
+                let expired = own.take().map(|(client, _)| client.id());
                 let mut client = procedures.0.client.lock().await;
                 client.take_if(|client| Some(client.id()) == expired);
                 if self.has_sent || Instant::now() >= deadline {
                     return Err(WriteError::Unknown);
                 }
                 continue;
+            }
+            if let (WriteError::Busy { .. }, Key::Own(Some((client, _)))) = (&error, &self.key) {
+                client.acknowledge();
             }
             self.has_sent |= matches!(error, WriteError::Unknown | WriteError::Superseded { .. });
             if !is_transient(&error) || Instant::now() + LEASE_RETRY >= deadline {
@@ -117,7 +121,7 @@ impl Target {
             Key::Caller(key) => write(command.clone()).idempotency_key(*key),
             Key::Own(own) => {
                 let (client, number) = own.as_ref().expect("`send` has taken a number");
-                write(command.clone()).idempotency_key(number.name(*client))
+                write(command.clone()).idempotency_key(number.name(client.id()))
             }
             Key::Outbox(step, chain) => {
                 let step = Step {
