@@ -2,9 +2,9 @@
 //!
 //! The core orders entries and runs state sync. The state itself (machine, tree, snapshots and
 //! restored parts) lives outside the core, in a replica. The replica executes a group's operations
-//! one at a time, in request order, except that it may verify several chunks at once and answer
-//! them in any order. An operation has at most one answer, which is the input of a later step. The
-//! core forwards chunks without reading them.
+//! one at a time, in request order, except that workers may answer `Hash`, `Weigh`, `Read`,
+//! `Gather` and `Verify` after later operations. An operation has at most one answer, which is the
+//! input of a later step. The core forwards chunks without reading them.
 
 use bytes::Bytes;
 

@@ -54,7 +54,9 @@ pub use replication::{
     Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replayed, Replication,
     decode_bulk, decode_replication, encode_bulk, encode_replication,
 };
-pub(crate) use replication::{Encoder, EntriesFrame, decode_entries_frame, encode_tunneled};
+pub(crate) use replication::{
+    Encoder, EntriesFrame, decode_entries_frame, encode_tunneled, into_bulk_frame,
+};
 pub(crate) use sync::SyncMessage;
 pub(crate) use tree::{Assignment, TreeMessage, TreeStatus};
 pub(crate) use tunnel::{Origin, Tunneled};

@@ -12,9 +12,10 @@
 //! | `Install` of an opaque state | its deserialization | [`StateHost::job_finished`] |
 //! | `Install` | the snapshot's checkpoint | [`StateHost::checkpoint_written`] |
 //!
-//! With [workers](StateHost::with_workers), chunks are verified in parallel and answered in any
-//! order. A `Verify` then waits for a free worker, and an operation that changes the restore waits
-//! for all of them.
+//! With [workers](StateHost::with_workers), the work of a catch-up runs in jobs, which are answered
+//! in any order. Chunks are verified in parallel, so a `Verify` waits for a free worker. A
+//! comparison, and any other operation that changes the restore, waits until no job uses the
+//! restore. Only `Begin` waits for the jobs that serve a snapshot.
 //!
 //! Invariant: with storage, the core receives `Installed` only after the snapshot is durable. On
 //! that reply the core discards its log up to the snapshot and acknowledges later entries. A crash
@@ -30,6 +31,7 @@ use quorate_core::{
 
 use crate::{
     BlockingJob, Fork, Replica, limits,
+    replica::{JobKind, is_comparison},
     tree::{Assembly, Tree, patch::has_items},
 };
 
@@ -48,8 +50,7 @@ pub struct StateHost {
     wait: Option<Wait>,
     /// The most chunks that are verified at once, or 0 if each `Verify` does the work itself.
     workers: usize,
-    /// The number of chunks that are being verified.
-    verifying: usize,
+    running: Running,
     /// The bytes received since the last [`HostEffect::PrepareCheckpoint`].
     unprepared: u64,
     effects: VecDeque<HostEffect>,
@@ -60,6 +61,25 @@ pub struct StateHost {
     poisoned: bool,
     /// Whether a majority has reported another digest than this state's.
     outvoted: bool,
+}
+
+/// The number of running jobs of each [`JobKind`] that an operation may have to wait for.
+#[derive(Clone, Copy, Debug, Default)]
+struct Running {
+    serving: usize,
+    verifying: usize,
+    comparing: usize,
+}
+
+impl Running {
+    fn count_of(&mut self, job: &BlockingJob) -> Option<&mut usize> {
+        match job.kind() {
+            JobKind::Opaque => None,
+            JobKind::Serving => Some(&mut self.serving),
+            JobKind::Verifying => Some(&mut self.verifying),
+            JobKind::Comparing => Some(&mut self.comparing),
+        }
+    }
 }
 
 /// The reason why the queue is stopped.
@@ -147,7 +167,7 @@ impl StateHost {
             queue: VecDeque::new(),
             wait: None,
             workers: 0,
-            verifying: 0,
+            running: Running::default(),
             unprepared: 0,
             effects: VecDeque::new(),
             slice_used: false,
@@ -165,11 +185,12 @@ impl StateHost {
         self
     }
 
-    /// Verifies up to `workers` chunks at once, each in a [`HostEffect::RunJob`].
+    /// Hashes, encodes, compares and verifies snapshots through [`HostEffect::RunJob`]. Up to
+    /// `workers` chunks are verified at once.
     #[must_use]
     pub fn with_workers(mut self, workers: NonZero<usize>) -> Self {
         self.workers = workers.get();
-        self.replica.use_jobs_for_chunks();
+        self.replica.use_workers();
         self
     }
 
@@ -297,7 +318,9 @@ impl StateHost {
             self.wait = None;
         }
         let chunk = job.chunk().cloned();
-        self.verifying -= usize::from(chunk.is_some());
+        if let Some(count) = self.running.count_of(&job) {
+            *count -= 1;
+        }
         let result = self.replica.finish(job);
         self.stage(chunk, result.as_ref());
         self.follow_up(result)
@@ -341,17 +364,29 @@ impl StateHost {
     }
 
     fn is_stopped(&self) -> bool {
-        let waits_for_worker = |op: &StateOp| match op {
-            StateOp::Verify { .. } => self.verifying >= self.workers,
-            StateOp::Begin { .. }
+        self.wait.is_some() || self.queue.front().is_some_and(|op| self.waits_for_job(op))
+    }
+
+    fn waits_for_job(&self, op: &StateOp) -> bool {
+        let Running {
+            serving,
+            verifying,
+            comparing,
+        } = self.running;
+        match op {
+            StateOp::Begin { .. } => serving + verifying + comparing > 0,
+            StateOp::Verify { part, .. } if !is_comparison(*part) => {
+                comparing > 0 || verifying >= self.workers.max(1)
+            }
+            StateOp::Verify { .. }
             | StateOp::Gather { .. }
             | StateOp::Restore { .. }
             | StateOp::Install { .. }
-            | StateOp::Abandon { .. } => true,
+            | StateOp::Abandon { .. } => verifying + comparing > 0,
+            // A peer of a swarm reads from its restore.
+            StateOp::Read { .. } => comparing > 0,
             _ => false,
-        };
-        self.wait.is_some()
-            || (self.verifying > 0 && self.queue.front().is_some_and(waits_for_worker))
+        }
     }
 
     /// Stages a chunk if `result` says that it had new content.
@@ -413,7 +448,9 @@ impl StateHost {
             if job.is_awaited() {
                 self.wait = Some(Wait::Job);
             }
-            self.verifying += usize::from(job.chunk().is_some());
+            if let Some(count) = self.running.count_of(&job) {
+                *count += 1;
+            }
             self.effects.push_back(HostEffect::RunJob(job));
         }
         let held = self.has_storage && self.request_checkpoint(result.as_ref());

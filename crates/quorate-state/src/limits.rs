@@ -108,6 +108,14 @@ pub const CBOR_DEPTH: usize = 128;
 /// Bytes hashed in one slice of a snapshot's digest: a few hundred microseconds.
 pub const HASH_SLICE: usize = 256 << 10;
 
+/// Slices that a worker runs in one job: about ten milliseconds. A job keeps its snapshot in memory
+/// and cannot be cancelled, but each further job waits for a turn of the driver.
+pub(crate) const JOB_SLICES: usize = 32;
+
+/// Bytes of leaves up to which a read of a snapshot needs no worker: at most about 100
+/// microseconds, for their fingerprints.
+pub(crate) const SHORT_READ: usize = 32 << 10;
+
 /// Nodes freed in one slice: a few hundred microseconds.
 pub const SWEEP_SLICE: usize = 256;
 

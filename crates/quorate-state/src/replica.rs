@@ -14,6 +14,7 @@ mod checkpoint;
 mod command;
 mod quota;
 mod restore;
+mod snapshot;
 
 use std::{
     collections::BTreeMap,
@@ -21,12 +22,9 @@ use std::{
     sync::Arc,
 };
 
-use bytes::Bytes;
 use quorate_core::{
     Applied, Body, Canary, ClientSequence, Cursor, Entry, Genesis, GenesisId, HistoryStatus, Index,
-    Part, Planted, SessionId, StateDone, StateOp, Versions,
-    limits::{SKETCH_BYTES, WIDE_OUTLINE_NODES},
-    unstable::Query,
+    Planted, SessionId, StateDone, StateOp, Versions,
 };
 
 use self::blocking_job::BlockingJobs;
@@ -38,11 +36,14 @@ use crate::{
     limits,
     machine::{Change, Machine, View},
     space,
-    tree::{Assembly, Digesting, DropQueue, LocalNodeIndex, Salt, Tree, Weighing, chunk::Want},
+    tree::{Assembly, DropQueue, LocalNodeIndex, Salt, Tree},
 };
 pub use blocking_job::BlockingJob;
+pub(crate) use blocking_job::JobKind;
 pub use checkpoint::Fork;
 use restore::Restore;
+pub(crate) use restore::is_comparison;
+use snapshot::{ReadRequest, Snapshot};
 
 #[allow(deprecated)]
 pub use crate::compat::replica::*;
@@ -75,8 +76,9 @@ pub struct Replica {
     fork: Option<Fork>,
     jobs: BlockingJobs,
     drop_queue: DropQueue,
-    /// Whether the drop queue may hold a range that a command has removed.
-    has_removed_ranges: bool,
+    /// Whether the drop queue may hold nodes that the core does not know of: a range that a
+    /// command has removed, or a tree that a job has returned.
+    has_unannounced_garbage: bool,
     /// Changes since they were last taken, if anybody watches.
     changes: Option<PackedChanges>,
     /// A range removal reports individual keys until the command has this many changes.
@@ -84,16 +86,6 @@ pub struct Replica {
     /// Whether the machine has panicked. If so, all operations are ignored until the next `Begin`.
     failed: bool,
     planted: Planted,
-}
-
-/// The state at one cursor, kept to be served.
-#[derive(Clone, Debug)]
-struct Snapshot {
-    tree: Tree,
-    /// The digest computation in progress. `None` once it has finished, because the tree caches the
-    /// digest.
-    digesting: Option<Digesting>,
-    weighing: Option<Weighing>,
 }
 
 /// A clone is an independent replica at the same cursor. It shares each node until one of the two
@@ -118,7 +110,7 @@ impl Clone for Replica {
             fork: None,
             jobs: self.jobs.clone(),
             drop_queue: DropQueue::default(),
-            has_removed_ranges: false,
+            has_unannounced_garbage: false,
             changes: self.changes.clone(),
             removal_limit: self.removal_limit,
             failed: self.failed,
@@ -149,7 +141,7 @@ impl Replica {
             fork: None,
             jobs: BlockingJobs::default(),
             drop_queue: DropQueue::default(),
-            has_removed_ranges: false,
+            has_unannounced_garbage: false,
             changes: None,
             removal_limit: limits::REPORTED_REMOVALS,
             failed: false,
@@ -275,14 +267,13 @@ impl Replica {
         if !matches!(done, Some(StateDone::Swept { .. })) {
             self.drop_queue.sweep(limits::SWEEP_SLICE);
         }
-        self.has_removed_ranges &= !self.drop_queue.is_empty();
+        self.has_unannounced_garbage &= !self.drop_queue.is_empty();
         done
     }
 
-    /// Returns true while a range that a command has removed is not freed. The core does not know
-    /// of such a range, so it asks for no sweep.
+    /// Returns true while nodes wait to be freed for which the core asks for no sweep.
     pub(crate) fn needs_sweep(&self) -> bool {
-        self.has_removed_ranges && !self.failed
+        self.has_unannounced_garbage && !self.failed
     }
 
     fn dispatch(&mut self, op: StateOp) -> Option<StateDone> {
@@ -296,8 +287,8 @@ impl Replica {
             } => Some(self.apply_or_fail(first, &entries, outcomes)),
             StateOp::Recall { names } => Some(self.recall(&names)),
             StateOp::Cut { anchor } => self.cut(anchor),
-            StateOp::Hash { anchor } => Some(self.hash(anchor)),
-            StateOp::Weigh { anchor } => Some(self.weigh(anchor)),
+            StateOp::Hash { anchor } => self.hash(anchor),
+            StateOp::Weigh { anchor } => self.weigh(anchor),
             StateOp::Forget { anchor } => {
                 self.forget(anchor);
                 None
@@ -312,14 +303,13 @@ impl Replica {
                 max_items,
                 max_bytes,
             } => {
-                let read = self.read(anchor, part, max_items, max_bytes);
-                let items = read.as_ref().map_or(0, |(_, items)| *items);
-                let chunk = read.map(|(chunk, _)| chunk);
-                Some(StateDone::Read {
+                let request = ReadRequest {
                     fetch,
-                    chunk,
-                    items,
-                })
+                    part,
+                    max_items,
+                    max_bytes,
+                };
+                self.read(anchor, request)
             }
             StateOp::Gather { session } => self.gather_written(session),
             StateOp::Restore {
@@ -329,7 +319,7 @@ impl Replica {
                 digest,
                 genesis,
             } => {
-                let assembly = Assembly::new(digest, items, salt(genesis));
+                let assembly = Assembly::new(digest, items, salt(genesis)).trusting_shape();
                 self.begin_restore(session, anchor, assembly);
                 None
             }
@@ -451,94 +441,6 @@ impl Replica {
         }
     }
 
-    fn hash(&mut self, anchor: Cursor) -> StateDone {
-        let digest = self.snapshots.get_mut(&anchor).and_then(|snapshot| {
-            let Some(digesting) = &mut snapshot.digesting else {
-                return Some(snapshot.tree.digest());
-            };
-            let digest = digesting.advance(limits::HASH_SLICE)?;
-            snapshot.digesting = None;
-            Some(digest)
-        });
-        StateDone::Hashed { anchor, digest }
-    }
-
-    fn weigh(&mut self, anchor: Cursor) -> StateDone {
-        let mut from_there = self.snapshots.range_mut(anchor..);
-        let mut pinned = Some(0);
-        if let Some((_, snapshot)) = from_there.next().filter(|(at, _)| **at == anchor) {
-            let newer = from_there.next().map(|(_, newer)| &newer.tree);
-            let begun = snapshot.weighing.take();
-            let mut weighing = begun.unwrap_or_else(|| Weighing::new(&snapshot.tree));
-            pinned = weighing.advance(newer.unwrap_or(self.state.machines()), limits::WEIGH_SLICE);
-            snapshot.weighing = pinned.is_none().then_some(weighing);
-        }
-        StateDone::Weighed { anchor, pinned }
-    }
-
-    fn forget(&mut self, anchor: Cursor) {
-        self.jobs.forget(anchor);
-        if let Some(snapshot) = self.snapshots.remove(&anchor) {
-            // A digest in progress shares the snapshot's nodes, and must not become their last
-            // owner.
-            drop((snapshot.digesting, snapshot.weighing));
-            self.drop_queue.defer_drop(snapshot.tree);
-        }
-    }
-
-    fn read(
-        &self,
-        anchor: Cursor,
-        part: Part,
-        max_items: u64,
-        max_bytes: u64,
-    ) -> Option<(Bytes, u64)> {
-        let tree = self.snapshots.get(&anchor).map(|snapshot| &snapshot.tree);
-        match Query::of(part) {
-            Some((Query::Fingerprints, (start, end))) => {
-                return Some((tree?.read_fingerprints(start, end, max_bytes)?, 0));
-            }
-            Some((Query::Items, (start, end))) => return tree?.read_items(start, end, max_bytes),
-            None => {}
-        }
-        let restore = self.restore.as_ref().filter(|it| it.anchor == anchor);
-        match part {
-            Part::Items { start, end, offset } => {
-                let want = Want {
-                    start,
-                    end,
-                    offset,
-                    max_items,
-                    max_bytes,
-                };
-                let chunk = match tree {
-                    Some(tree) => tree.read_range(&want).ok()?,
-                    None => restore?.assembly.read_range(&want)?,
-                };
-                let items = match chunk.next_offset {
-                    // The items of a leaf are counted with its last part.
-                    Some(_) => 0,
-                    None => chunk.ranks.end - chunk.ranks.start,
-                };
-                Some((chunk.encoded, items))
-            }
-            Part::Outline { start, end, told } => {
-                if told
-                    && accepts_sketch(max_bytes)
-                    && let Some(sketch) = tree?.read_sketch(start, end)
-                {
-                    return Some((sketch, 0));
-                }
-                let nodes = max_items.min(WIDE_OUTLINE_NODES);
-                Some((tree?.read_outline((start, end), nodes, told).ok()?, 0))
-            }
-            Part::Piece { rank, piece } => match tree {
-                Some(tree) => Some((tree.read_piece(rank, piece).ok()?, 0)),
-                None => Some((restore?.assembly.read_piece(rank, piece)?, 0)),
-            },
-        }
-    }
-
     fn install(&mut self, session: SessionId) -> Option<(Cursor, Tree)> {
         let restore = self.restore.as_mut().filter(|r| r.session == session)?;
         let finished = restore.assembly.finish().ok();
@@ -551,14 +453,6 @@ impl Replica {
         }
         Some((anchor, tree))
     }
-}
-
-/// Returns true if a request for an outline may be answered with a sketch.
-///
-/// The released [`Part`] enum cannot gain a variant, so one particular `max_bytes` stands for the
-/// request. A provider that does not know sketches answers with the outline.
-fn accepts_sketch(max_bytes: u64) -> bool {
-    max_bytes == SKETCH_BYTES
 }
 
 impl std::fmt::Debug for Replica {

@@ -6,8 +6,9 @@ pub mod guard;
 
 pub use crate::tree::section::owned::{OwnedSection, OwnedSections};
 use crate::{
-    Replica, View,
+    BlockingJob, Replica, View,
     collections::lease::{self, LeaseId},
+    replica::JobKind,
     tree::{Tree, Weighing},
 };
 
@@ -41,6 +42,16 @@ pub fn exceeds_lease_reserve(replica: &Replica, command: &[u8], excess: u64) -> 
 /// each live lease.
 pub fn orphaned_leases(state: View<'_>) -> impl Iterator<Item = LeaseId> + '_ {
     lease::orphaned(state)
+}
+
+/// Runs a job, and calls `pause` every few hundred microseconds while it scans a snapshot.
+pub fn run_job(job: &mut BlockingJob, pause: fn()) {
+    job.run_pausing(pause);
+}
+
+/// Returns true if the job serializes or deserializes an opaque state.
+pub fn is_opaque_job(job: &BlockingJob) -> bool {
+    job.kind() == JobKind::Opaque
 }
 
 /// Returns the first byte of the machine keys of a table's rows.

@@ -13,7 +13,7 @@ use crate::{
     state_op::Part,
     wire::{
         Address, BulkChunk, Capabilities, Control, Encoder, Envelope, Extension, Message,
-        encode_bulk, encode_control_in,
+        encode_control_in, into_bulk_frame,
     },
 };
 
@@ -139,7 +139,7 @@ impl Peer {
         for chunk in out.chunks.drain(..) {
             if let Some(link) = self.links.to(chunk.to, group) {
                 let address = address(chunk.to, genesis);
-                let frame = encode_bulk(&BulkChunk {
+                let frame = into_bulk_frame(BulkChunk {
                     address,
                     session: chunk.session,
                     fetch: chunk.fetch,

@@ -333,14 +333,29 @@ pub(crate) fn decode_entries_frame(frame: Bytes) -> Result<(Address, EntriesFram
 
 /// Encodes a chunk.
 pub fn encode_bulk(message: &BulkChunk) -> Bytes {
-    let mut out = Vec::with_capacity(message.chunk.len() + 128);
+    Bytes::from([&bulk_header(message), &message.chunk[..]].concat())
+}
+
+/// As [`encode_bulk`], but within the chunk's own buffer if that has room and is not shared. Fresh
+/// pages for a second buffer cost more than moving the bytes.
+pub(crate) fn into_bulk_frame(message: BulkChunk) -> Bytes {
+    let (header, len) = (bulk_header(&message), message.chunk.len());
+    let mut frame = Vec::from(message.chunk);
+    frame.reserve_exact(header.len());
+    frame.resize(header.len() + len, 0);
+    frame.copy_within(..len, header.len());
+    frame[..header.len()].copy_from_slice(&header);
+    Bytes::from(frame)
+}
+
+fn bulk_header(message: &BulkChunk) -> Vec<u8> {
+    let mut out = Vec::with_capacity(128);
     put_address(&mut out, &message.address);
     out.push(CHUNK);
     put_varint(&mut out, message.session.0);
     put_varint(&mut out, message.fetch);
     put_cursor(&mut out, message.anchor);
-    out.extend_from_slice(&message.chunk);
-    Bytes::from(out)
+    out
 }
 
 /// Decodes a chunk's frame; the chunk itself stays as it came.

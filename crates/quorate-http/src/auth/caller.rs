@@ -158,6 +158,11 @@ impl Caller {
     pub(crate) async fn confirm(&self, timeout: Duration) -> Result<(), ApiError> {
         let (peer, mut deadline) = (&self.0.peer, None);
         while self.is_unconfirmed() {
+            let changed = peer.access.changed();
+            // The peer may have caught up just before the subscription.
+            if !self.is_unconfirmed() {
+                break;
+            }
             self.check()?;
             peer.check_participating()?;
             if *peer.stopping.borrow() {
@@ -166,7 +171,12 @@ impl Caller {
             if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + timeout) {
                 return Err(ApiError::no_quorum(peer.why()));
             }
-            sleep(CATCH_UP_POLL).await;
+            tokio::select! {
+                biased;
+                // A closed network would report a change at once, again and again.
+                () = changed, if !peer.group.status().closed => {}
+                () = sleep(CATCH_UP_POLL) => {}
+            }
         }
         self.check()
     }

@@ -196,7 +196,8 @@ pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 /// expiry must end the request within 2 s.
 pub(crate) const TOKEN_POLL: Duration = Duration::from_millis(500);
 
-/// The interval at which an anonymous request checks whether the peer has caught up.
+/// The interval at which an anonymous request that waits for the peer's catch-up checks whether it
+/// must give up.
 pub(crate) const CATCH_UP_POLL: Duration = Duration::from_millis(20);
 
 /// Wrong tokens that an address may send at once: enough for a client that tries every peer.

@@ -6,7 +6,7 @@
 use std::num::NonZero;
 
 use quorate_core::{Cursor, Event, Input, StateDone, StateOp};
-use quorate_state::{BlockingJob, HostEffect, staged};
+use quorate_state::{BlockingJob, HostEffect, staged, unstable::is_opaque_job};
 
 use super::{SimEvent, World, node::Hosted};
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 /// The time that a machine takes to serialize or deserialize an opaque state.
 const JOB_TIME: DurationRange = DurationRange::micros(100, 300_000);
 
-/// The time that a worker takes for a chunk. It varies enough to reorder the replies.
+/// The time that a worker takes for any other job. It varies enough to reorder the replies.
 const CHUNK_TIME: DurationRange = DurationRange::micros(20, 3_000);
 
 /// The number of chunks that a peer verifies at once.
@@ -127,6 +127,7 @@ impl World {
             return;
         };
         let (before, installs) = (hosted.replica().applied(), job.is_awaited());
+        let is_opaque = is_opaque_job(&job);
         job.run();
         let step = hosted.state.job_finished(job);
         if let Some(tested) = tested {
@@ -135,6 +136,7 @@ impl World {
         self.mark(match step.result() {
             None => "job: result no longer wanted",
             Some(StateDone::Verified { .. }) => "job: chunk verified",
+            Some(_) if !is_opaque => "job: state scanned or read",
             Some(_) if installs => "job: state deserialized",
             Some(_) => "job: state serialized",
         });
@@ -178,7 +180,11 @@ impl World {
                     self.start_checkpoint(id, fork, required);
                 }
                 HostEffect::RunJob(job) => {
-                    let time = job.chunk().map_or(JOB_TIME, |_| CHUNK_TIME);
+                    let time = if is_opaque_job(&job) {
+                        JOB_TIME
+                    } else {
+                        CHUNK_TIME
+                    };
                     let at = self.at + self.nodes[id.peer].rng.jobs.nanos(time);
                     self.schedule(at, SimEvent::Job(id, Box::new(job)));
                 }

@@ -1,9 +1,9 @@
 //! Blocking jobs: the work of a replica that is too long for the driver's task, or worth a core.
 //!
 //! A machine writes its opaque state in one call, which takes seconds for gigabytes and would delay
-//! writes and heartbeats. Verifying chunks is nearly all the work of a restore. These operations
-//! therefore have two halves. The replica hands out a [`BlockingJob`], and the caller runs the job
-//! on any thread and returns it to get the reply.
+//! writes and heartbeats. So would the hashing, encoding and verifying of a catch-up. These
+//! operations therefore have two halves. The replica hands out a [`BlockingJob`], and the caller
+//! runs the job on any thread and returns it to get the reply.
 //!
 //! | Operation | The job |
 //! |---|---|
@@ -11,9 +11,12 @@
 //! | the first `Gather` | the same |
 //! | `Install` | deserializes an opaque state; no other operation may run until it ends |
 //! | `Verify` | verifies and decodes a chunk; the restore must not change until it ends |
+//! | `Verify` of a difference | compares it with the local data, and owns the restore meanwhile |
+//! | `Gather` | indexes the local data, and owns the index meanwhile |
+//! | `Hash`, `Weigh`, `Read` | works on a clone of a snapshot; later operations continue |
 //!
-//! [`crate::StateHost`] turns jobs on. A bare replica runs each job inside its operation. A job
-//! gets no reply if its snapshot, catch-up or history was dropped while it ran.
+//! [`crate::StateHost`] turns jobs on. A bare replica runs each job inside its operation. The job
+//! of an opaque state gets no reply if its snapshot, catch-up or history was dropped while it ran.
 
 use std::{
     any::Any,
@@ -24,22 +27,46 @@ use std::{
 use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId, SessionId, StateDone, limits::FAILURE_TEXT};
 
-use super::{Replica, Snapshot, restore::ChunkJob, salt};
-use crate::tree::{OpaqueKind, Tree};
+use super::{
+    Replica,
+    restore::{ChunkJob, CompareJob, GatherJob},
+    salt,
+    snapshot::{ReadJob, ScanJob},
+};
+use crate::{
+    limits,
+    tree::{OpaqueKind, Tree},
+};
 
 /// Work to be run off the driver's task: the serialization or deserialization of an opaque state,
-/// or the verification of a chunk.
+/// or a step in serving or restoring a snapshot.
 #[derive(Clone, Debug)]
 pub struct BlockingJob(Work);
 
 #[derive(Clone, Debug)]
-enum Work {
+pub(super) enum Work {
     Opaque(Box<OpaqueJob>),
     Chunk(Box<ChunkJob>),
+    Compare(Box<CompareJob>),
+    Gather(Box<GatherJob>),
+    Scan(Box<ScanJob>),
+    Read(Box<ReadJob>),
+}
+
+/// What a job works on, which decides the operations that must wait for it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum JobKind {
+    Opaque,
+    /// A clone of a snapshot.
+    Serving,
+    /// A chunk, which the restore then keeps.
+    Verifying,
+    /// The restore or its local data, which the replica lacks meanwhile.
+    Comparing,
 }
 
 #[derive(Clone, Debug)]
-struct OpaqueJob {
+pub(super) struct OpaqueJob {
     number: u64,
     purpose: Purpose,
     kind: OpaqueKind,
@@ -60,8 +87,8 @@ enum Purpose {
 pub(super) struct BlockingJobs {
     /// Whether the caller runs the jobs, instead of the replica.
     external: bool,
-    /// Whether chunks are verified in jobs.
-    pub(super) for_chunks: bool,
+    /// Whether the caller also runs the jobs of a catch-up.
+    has_workers: bool,
     /// The job that the last operation created, until it is taken.
     next: Option<BlockingJob>,
     /// The number of jobs created so far, which numbers them.
@@ -74,11 +101,29 @@ pub(super) struct BlockingJobs {
 
 impl BlockingJob {
     /// Runs the job. Blocks for as long as the machine serializes or deserializes its state, or for
-    /// a few milliseconds for a chunk.
+    /// some milliseconds for any other job.
     pub fn run(&mut self) {
+        self.run_pausing(|| {});
+    }
+
+    /// As [`Self::run`], and calls `pause` between the slices of a provider's long work.
+    pub(crate) fn run_pausing(&mut self, pause: fn()) {
         match &mut self.0 {
             Work::Opaque(job) => job.run(),
             Work::Chunk(job) => job.run(),
+            Work::Compare(job) => job.run(),
+            Work::Gather(job) => job.run(),
+            Work::Scan(job) => job.run(pause),
+            Work::Read(job) => job.run(),
+        }
+    }
+
+    pub(crate) fn kind(&self) -> JobKind {
+        match &self.0 {
+            Work::Opaque(_) => JobKind::Opaque,
+            Work::Chunk(_) => JobKind::Verifying,
+            Work::Compare(_) | Work::Gather(_) => JobKind::Comparing,
+            Work::Scan(_) | Work::Read(_) => JobKind::Serving,
         }
     }
 
@@ -90,8 +135,9 @@ impl BlockingJob {
     /// Returns the chunk that the job verifies, if it is such a job.
     pub fn chunk(&self) -> Option<&Bytes> {
         match &self.0 {
-            Work::Opaque(_) => None,
             Work::Chunk(job) => Some(&job.chunk),
+            Work::Compare(job) => Some(&job.chunk),
+            _ => None,
         }
     }
 
@@ -99,7 +145,7 @@ impl BlockingJob {
     pub fn failure(&self) -> Option<&str> {
         match &self.0 {
             Work::Opaque(job) => Some(job.done.as_ref()?.as_ref().err()?),
-            Work::Chunk(_) => None,
+            _ => None,
         }
     }
 }
@@ -117,8 +163,13 @@ impl OpaqueJob {
 }
 
 impl BlockingJobs {
-    pub(super) fn queue_chunk(&mut self, job: ChunkJob) {
-        self.next = Some(BlockingJob(Work::Chunk(Box::new(job))));
+    /// Returns the number of slices that one operation runs of its long work.
+    pub(super) fn slices(&self) -> usize {
+        if self.has_workers {
+            limits::JOB_SLICES
+        } else {
+            1
+        }
     }
 
     /// Discards the pending job of a snapshot that has been dropped.
@@ -153,9 +204,9 @@ impl Replica {
         self
     }
 
-    /// Makes the verification of a chunk a job too.
-    pub(crate) fn use_jobs_for_chunks(&mut self) {
-        self.jobs.for_chunks = true;
+    /// Makes the caller run the jobs of a catch-up too.
+    pub(crate) fn use_workers(&mut self) {
+        self.jobs.has_workers = true;
     }
 
     /// Takes the job that the last operation created. Call this after every operation.
@@ -167,10 +218,26 @@ impl Replica {
 
     /// Takes back a finished job, and returns its operation's reply if that is still wanted.
     pub fn finish(&mut self, job: BlockingJob) -> Option<StateDone> {
-        match job.0 {
-            Work::Opaque(job) => self.finish_opaque(*job),
+        let reply = match job.0 {
+            Work::Opaque(job) => return self.finish_opaque(*job),
             Work::Chunk(job) => self.finish_chunk(*job),
+            Work::Compare(job) => Some(self.finish_compare(*job)),
+            Work::Gather(job) => Some(self.finish_gather(*job)),
+            Work::Scan(job) => Some(self.finish_scan(*job)),
+            Work::Read(job) => self.finish_read(*job),
+        };
+        reply.filter(|_| !self.failed)
+    }
+
+    /// Hands out `work` as a job if there are workers. Otherwise runs it and returns its reply.
+    pub(super) fn start(&mut self, work: Work) -> Option<StateDone> {
+        let mut job = BlockingJob(work);
+        if self.jobs.has_workers {
+            self.jobs.next = Some(job);
+            return None;
         }
+        job.run();
+        self.finish(job)
     }
 
     fn finish_opaque(&mut self, job: OpaqueJob) -> Option<StateDone> {
@@ -239,25 +306,7 @@ impl Replica {
         }
     }
 
-    fn keep_snapshot(&mut self, anchor: Cursor, tree: Tree) -> StateDone {
-        let (items, bytes) = (tree.len(), tree.bytes());
-        let digesting = Some(tree.digesting());
-        let snapshot = Snapshot {
-            tree,
-            digesting,
-            weighing: None,
-        };
-        if let Some(before) = self.snapshots.insert(anchor, snapshot) {
-            self.drop_queue.defer_drop(before.tree);
-        }
-        StateDone::Cut {
-            anchor,
-            items,
-            bytes,
-        }
-    }
-
-    /// Runs one slice of building the local node index. An opaque state is serialized first.
+    /// Continues to build the local node index. An opaque state is serialized first.
     pub(super) fn gather_written(&mut self, session: SessionId) -> Option<StateDone> {
         let begun = self
             .local_index
@@ -265,7 +314,7 @@ impl Replica {
             .is_some_and(|(of, _)| *of == session);
         let kind = self.machine.opaque().filter(|_| !begun);
         let Some(kind) = kind else {
-            return Some(self.gather(session));
+            return self.gather(session);
         };
         let purpose = Purpose::Gather { session };
         if self.jobs.wanted.iter().any(|(_, it)| *it == purpose) {

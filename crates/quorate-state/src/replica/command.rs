@@ -159,7 +159,7 @@ impl Replica {
         let outcome = self.machine.apply(&mut cx, command);
         for removed in cx.into_removed() {
             self.drop_queue.defer_drop(removed);
-            self.has_removed_ranges = true;
+            self.has_unannounced_garbage = true;
         }
         outcome
     }

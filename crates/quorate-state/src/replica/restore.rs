@@ -6,7 +6,7 @@ use quorate_core::{
     unstable::{Query, is_itemize},
 };
 
-use super::Replica;
+use super::{Replica, blocking_job::Work};
 use crate::{
     limits,
     tree::{
@@ -41,17 +41,74 @@ impl ChunkJob {
     }
 }
 
+/// The comparison of an outline, or of the answer to a query, with the local data.
+#[derive(Clone, Debug)]
+pub(super) struct CompareJob {
+    fetch: FetchId,
+    part: Part,
+    pub(super) chunk: Bytes,
+    restore: Restore,
+    local_index: (SessionId, LocalNodeIndex),
+    verdict: Verdict,
+}
+
+impl CompareJob {
+    pub(super) fn run(&mut self) {
+        let (assembly, (_, index)) = (&mut self.restore.assembly, &mut self.local_index);
+        self.verdict = compare(assembly, self.part, &self.chunk, index);
+        // A difference arrives leaf by leaf, and the install would have to link them all.
+        assembly.link_ahead();
+    }
+}
+
+/// Some slices of building the local node index.
+#[derive(Clone, Debug)]
+pub(super) struct GatherJob {
+    session: SessionId,
+    local_index: LocalNodeIndex,
+    slices: usize,
+    more: bool,
+}
+
+impl GatherJob {
+    pub(super) fn run(&mut self) {
+        self.more = (0..self.slices).all(|_| self.local_index.advance(limits::HASH_SLICE));
+    }
+}
+
 impl Replica {
-    /// Runs one slice of building the local node index.
-    pub(super) fn gather(&mut self, session: SessionId) -> StateDone {
-        let mut local_index = self.take_local_index(session);
-        let more = local_index.advance(limits::HASH_SLICE);
+    /// Continues to build the local node index.
+    pub(super) fn gather(&mut self, session: SessionId) -> Option<StateDone> {
+        let job = GatherJob {
+            session,
+            local_index: self.take_local_index(session),
+            slices: self.jobs.slices(),
+            more: true,
+        };
+        self.start(Work::Gather(Box::new(job)))
+    }
+
+    pub(super) fn finish_gather(&mut self, job: GatherJob) -> StateDone {
+        let GatherJob {
+            session,
+            mut local_index,
+            more,
+            ..
+        } = job;
         let any = !local_index.is_empty();
         for tree in local_index.take_replaced() {
             self.drop_queue.defer_drop(tree);
         }
-        self.local_index = Some((session, local_index));
+        self.return_local_index((session, local_index));
         StateDone::Gathered { session, more, any }
+    }
+
+    /// Takes the index back from a job, unless that of an opaque state has replaced it meanwhile.
+    fn return_local_index(&mut self, (session, local_index): (SessionId, LocalNodeIndex)) {
+        match self.local_index {
+            Some(_) => self.drop_queue.defer_drop_index(local_index),
+            None => self.local_index = Some((session, local_index)),
+        }
     }
 
     pub(super) fn begin_restore(
@@ -133,7 +190,6 @@ impl Replica {
     ) -> Option<StateDone> {
         let restore = self.restore.as_mut().filter(|r| r.session == session);
         let local_index = self.local_index.as_mut().map(|(_, index)| index);
-        let is_comparison = matches!(part, Part::Outline { .. }) || Query::of(part).is_some();
         let verdict = match (restore, part, local_index) {
             (_, _, index) if is_itemize(part) => {
                 if let Some(index) = index {
@@ -142,27 +198,31 @@ impl Replica {
                 Verdict::Known
             }
             (None, ..) => Verdict::Known,
-            (_, _, None) if is_comparison => Verdict::Known,
-            (Some(restore), _, Some(index)) if is_comparison => {
-                compare(&mut restore.assembly, part, &chunk, index)
+            (_, _, None) if is_comparison(part) => Verdict::Known,
+            _ if is_comparison(part) => {
+                let job = CompareJob {
+                    fetch,
+                    part,
+                    chunk,
+                    restore: self.restore.take()?,
+                    local_index: self.local_index.take()?,
+                    verdict: Verdict::Known,
+                };
+                return self.start(Work::Compare(Box::new(job)));
             }
             (_, Part::Piece { rank, piece }, _) if piece_of(&chunk) != Some((rank, piece)) => {
                 verdict::ANOTHER_PART
             }
-            (Some(restore), ..) if self.jobs.for_chunks => {
-                self.jobs.queue_chunk(ChunkJob {
+            (Some(restore), ..) => {
+                let job = ChunkJob {
                     session,
                     fetch,
                     part,
                     verifier: restore.assembly.verifier(),
                     chunk,
                     done: None,
-                });
-                return None;
-            }
-            (Some(Restore { assembly, .. }), _, index) => {
-                let kept = assembly.offer(&chunk);
-                verdict_on_kept(assembly, kept, part, index.as_deref())
+                };
+                return self.start(Work::Chunk(Box::new(job)));
             }
         };
         Some(StateDone::Verified {
@@ -170,6 +230,17 @@ impl Replica {
             fetch,
             verdict,
         })
+    }
+
+    pub(super) fn finish_compare(&mut self, job: CompareJob) -> StateDone {
+        let session = job.restore.session;
+        self.restore = Some(job.restore);
+        self.return_local_index(job.local_index);
+        StateDone::Verified {
+            session,
+            fetch: job.fetch,
+            verdict: job.verdict,
+        }
     }
 
     /// Keeps the result of a job, unless a failure of the machine has ended its restore.
@@ -215,6 +286,11 @@ impl Replica {
             self.drop_queue.defer_drop_index(local_index);
         }
     }
+}
+
+/// Returns true if the answer for `part` is compared with the local data.
+pub(crate) fn is_comparison(part: Part) -> bool {
+    matches!(part, Part::Outline { .. }) || Query::of(part).is_some()
 }
 
 /// Compares an outline, or the answer to a query, with the local data.

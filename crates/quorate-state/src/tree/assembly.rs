@@ -136,6 +136,7 @@ impl Assembly {
                 digest,
                 salt,
                 len,
+                trusts_shape: false,
                 accepts_any: false,
             },
             prefix: Linker::default(),
@@ -151,6 +152,16 @@ impl Assembly {
             unfinished_values: 0,
             mixed: false,
         }
+    }
+
+    /// Skips the check that a leaf has no boundary after its first key, which costs a hash per key.
+    ///
+    /// This is for a digest that a voter has computed from its own tree. If that tree lacks a
+    /// boundary all the same, the result is a working map whose digest differs from the canonical
+    /// one, as the voter's does.
+    pub(crate) fn trusting_shape(mut self) -> Self {
+        self.tree.trusts_shape = true;
+        self
     }
 
     /// Planted bug: copies the leaves of another assembly by rank.

@@ -42,6 +42,9 @@ pub(super) const PAIR: u8 = 4;
 /// A leaf's overhead in a chunk: its header and its share of the tags above it.
 const LEAF_HEAD: usize = 32;
 
+/// The room in a chunk's buffer for its proof, and for the header that makes it a frame.
+const SPARE: usize = 2_048;
+
 /// The range to read, and the limits on the chunk's size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
@@ -115,6 +118,16 @@ impl Tree {
         Ok(writer.finish())
     }
 
+    /// Returns true if the leaves that hold `ranks` have at most `limit` bytes; O(log n + limit).
+    pub(crate) fn leaves_fit(&self, ranks: Range<u64>, limit: usize) -> bool {
+        Leaves::at(&self.root, ranks.start)
+            .take_while(|(rank, ..)| *rank < ranks.end)
+            .try_fold(limit, |left, (_, _, leaf)| {
+                left.checked_sub(leaf.encoded().len())
+            })
+            .is_some()
+    }
+
     /// Reads one piece of the value at `rank`, to be verified against the hash in its leaf.
     ///
     /// # Errors
@@ -132,7 +145,7 @@ impl Tree {
 
 /// Encodes a piece of the value at `rank`.
 pub(super) fn piece_chunk(rank: u64, piece: u64, bytes: &[u8]) -> Bytes {
-    let mut out = Vec::with_capacity(bytes.len() + 24);
+    let mut out = Vec::with_capacity(bytes.len() + SPARE);
     out.push(VERSION);
     out.push(VALUE);
     put_varint(&mut out, rank);
@@ -274,7 +287,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Begins a chunk of a tree of this height.
     pub(super) fn new(plan: Plan, height: u8) -> Self {
-        let mut out = Vec::with_capacity(plan.bytes + 2_048);
+        let mut out = Vec::with_capacity(plan.bytes + SPARE);
         out.extend([VERSION, RANGE, height]);
         Self { out, plan }
     }

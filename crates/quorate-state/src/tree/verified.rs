@@ -25,6 +25,8 @@ pub(crate) struct Verifier {
     pub(super) digest: Digest,
     pub(super) salt: Salt,
     pub(super) len: u64,
+    /// See [`super::Assembly::trusting_shape`].
+    pub(super) trusts_shape: bool,
     /// Planted bug: accepts chunks of any digest.
     pub(super) accepts_any: bool,
 }
@@ -69,7 +71,7 @@ pub(super) struct LeafHead {
 impl Verifier {
     /// Verifies and decodes a range, or hashes a piece of a value.
     ///
-    /// Costs a hash and a copy of the chunk, and one short hash per item.
+    /// Costs a hash and a copy of the chunk, and one short hash per leaf or per item.
     pub(crate) fn verify(&self, chunk: &[u8]) -> Result<Verified, Rejected> {
         match chunk {
             [VERSION, RANGE, rest @ ..] => self.range(rest).map(Verified),
@@ -159,10 +161,11 @@ impl Verifier {
         leaf: Leaf,
     ) -> Result<(Child, u8), Rejected> {
         // A leaf's first key must be a boundary (except in the tree's first leaf), and no other key
-        // may be. Later inserts rely on this shape.
+        // may be.
         let mut levels = (0..leaf.len()).map(|at| self.salt.level(leaf.key(at)));
         let level = levels.next().ok_or(Rejected::NotCanonical)?;
-        let misplaced = (level == 0 && rank > 0) || levels.any(|level| level > 0);
+        let misplaced =
+            (level == 0 && rank > 0) || (!self.trusts_shape && levels.any(|level| level > 0));
         if misplaced || leaf.len() as u64 != head.count || leaf.bytes() != head.bytes {
             return Err(Rejected::NotCanonical);
         }

@@ -57,6 +57,18 @@ impl Weighing {
     }
 }
 
+impl Tree {
+    /// Returns true if the trees are clones of each other, and neither has changed since.
+    pub(crate) fn shares_root(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.root.node, &other.root.node)
+    }
+
+    /// Returns true if dropping the tree now would free no node.
+    pub(crate) fn is_root_shared(&self) -> bool {
+        Arc::strong_count(&self.root.node) > 1
+    }
+}
+
 /// Returns true if `tree` contains the same allocation as `child`.
 fn has(tree: &Tree, child: &Child) -> bool {
     let (key, mut node) = (child.edge(false).key(0), &tree.root.node);

@@ -4,9 +4,12 @@ use std::{iter, sync::Arc};
 
 use quorate_core::{
     Body, Configuration, Cursor, Entry, FetchId, GenesisId, GroupEvent, Incarnation, Index, Member,
-    Part, PeerId, Reply, SessionId, StateDone, StateOp, Term,
+    Part, PeerId, Reply, SessionId, StateDone, StateOp, Term, Verdict,
 };
-use quorate_state::{Collections, HostEffect, Replica, StateHost};
+use quorate_state::{
+    BlockingJob, Collections, HostEffect, Replica, StateHost,
+    collections::{Command, MapOp, Op, Raw},
+};
 
 use crate::common;
 
@@ -195,7 +198,7 @@ fn workers_verify_in_any_order_and_an_install_waits_for_them() {
         };
         verdicts.push(verdict);
     }
-    use quorate_core::Verdict::{Kept, Known};
+    use Verdict::{Kept, Known};
     assert!(matches!(verdicts[..], [Kept { .. }, Known, Known]));
     let installed = host.step().unwrap().into_reply();
     assert!(matches!(
@@ -205,4 +208,137 @@ fn workers_verify_in_any_order_and_an_install_waits_for_them() {
             ..
         })
     ));
+}
+
+/// Applies inserts of 1 kB at `keys`, and returns the last cursor.
+fn fill(host: &mut StateHost, keys: std::ops::Range<u32>) -> Cursor {
+    let term = ANCHOR.term;
+    let entries = keys.map(|key| {
+        let op = MapOp::Insert {
+            key: Raw(&key.to_be_bytes()),
+            value: Raw(&[7; 1_000]),
+        };
+        let body = Body::Command(Command::One(Op::Map { name: "map", op }).encode());
+        Entry { term, body }
+    });
+    let apply = StateOp::Apply {
+        first: Cursor::new(term, host.replica().applied().index.next()),
+        entries: Vec::from_iter(entries).into(),
+        outcomes: false,
+    };
+    assert!(matches!(run(host, apply), Some(StateDone::Applied { .. })));
+    host.replica().applied()
+}
+
+/// Returns a host with workers, and the anchor of its snapshot of a megabyte.
+fn serving() -> (StateHost, Cursor) {
+    let mut host = StateHost::new(replica()).with_workers(2.try_into().unwrap());
+    run(&mut host, BEGIN);
+    let anchor = fill(&mut host, 0..1_000);
+    run(&mut host, StateOp::Cut { anchor });
+    (host, anchor)
+}
+
+/// Runs an operation that must leave its work to a job.
+#[track_caller]
+fn start(host: &mut StateHost, op: StateOp) -> BlockingJob {
+    host.begin_turn();
+    assert!(run(host, op).is_none());
+    let Some(HostEffect::RunJob(job)) = host.pop_effect() else {
+        panic!("no job");
+    };
+    job
+}
+
+fn finish(host: &mut StateHost, mut job: BlockingJob) -> StateDone {
+    job.run();
+    host.job_finished(job).into_reply().unwrap()
+}
+
+fn read(anchor: Cursor, part: Part) -> StateOp {
+    StateOp::Read {
+        fetch: FetchId(1),
+        anchor,
+        part,
+        max_items: 1_000,
+        max_bytes: 1 << 20,
+    }
+}
+
+const OUTLINE: Part = Part::Outline {
+    start: 0,
+    end: 1_000,
+    told: false,
+};
+
+#[test]
+fn entries_are_applied_while_workers_serve_a_snapshot_and_only_a_begin_waits() {
+    let (mut host, anchor) = serving();
+    let expected = host.replica().peek_tree().digest();
+    let hashing = start(&mut host, StateOp::Hash { anchor });
+    let items = Part::Items {
+        start: 0,
+        end: 1_000,
+        offset: 0,
+    };
+    let fingerprints = quorate_core::unstable::Query::Fingerprints.part((0, 1_000));
+    let reads = [items, OUTLINE, fingerprints].map(|part| start(&mut host, read(anchor, part)));
+    fill(&mut host, 1_000..1_100);
+    let hashed = finish(&mut host, hashing);
+    assert!(matches!(hashed, StateDone::Hashed { digest, .. } if digest == Some(expected)));
+    host.push(BEGIN);
+    for job in reads {
+        assert!(host.step().is_none());
+        let reply = finish(&mut host, job);
+        assert!(matches!(reply, StateDone::Read { chunk: Some(_), .. }));
+    }
+    assert!(host.step().is_some());
+}
+
+#[test]
+fn a_job_that_outlives_its_snapshot_is_answered_and_freed_in_slices() {
+    let (mut host, anchor) = serving();
+    let hashing = start(&mut host, StateOp::Hash { anchor });
+    fill(&mut host, 1_000..1_100);
+    run(&mut host, StateOp::Forget { anchor });
+    assert!(host.is_idle());
+    let hashed = finish(&mut host, hashing);
+    assert!(matches!(hashed, StateDone::Hashed { digest: None, .. }));
+    host.begin_turn();
+    assert!(matches!(host.next_op(), Some(StateOp::Sweep)));
+}
+
+#[test]
+fn a_worker_compares_an_outline_and_the_restore_waits_for_it() {
+    let ((mut host, anchor), session) = (serving(), SessionId(1));
+    let reading = start(&mut host, read(anchor, OUTLINE));
+    let StateDone::Read { chunk, .. } = finish(&mut host, reading) else {
+        panic!("no outline");
+    };
+    let tree = host.replica().peek_tree();
+    let gathering = start(&mut host, StateOp::Gather { session });
+    host.push(StateOp::Restore {
+        session,
+        anchor,
+        items: tree.len(),
+        digest: tree.digest(),
+        genesis: GENESIS,
+    });
+    assert!(host.step().is_none());
+    finish(&mut host, gathering);
+    assert!(host.step().is_some());
+    let verify = StateOp::Verify {
+        session,
+        fetch: FetchId(1),
+        part: OUTLINE,
+        chunk: chunk.unwrap(),
+    };
+    let comparing = start(&mut host, verify);
+    host.push(StateOp::Abandon { session });
+    assert!(host.step().is_none());
+    let StateDone::Verified { verdict, .. } = finish(&mut host, comparing) else {
+        panic!("no verdict");
+    };
+    assert!(matches!(verdict, Verdict::Outlined { here, .. } if !here.is_empty()));
+    assert!(host.step().is_some());
 }

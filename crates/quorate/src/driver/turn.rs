@@ -87,8 +87,8 @@ impl Driver {
 
     /// Runs further slices of long work for up to `time`.
     ///
-    /// Requests that saturate the thread leave few turns. With one slice in each, a joiner would
-    /// wait many seconds for a digest, and a dropped snapshot would keep its memory as long.
+    /// Requests that saturate the thread leave few turns. With one slice in each, a dropped
+    /// snapshot would keep its memory for many seconds.
     fn extend_turn(&mut self, time: Duration) {
         let until = Instant::now() + time;
         // The clock of a simulated host stands still during a turn, so the slices are counted too.

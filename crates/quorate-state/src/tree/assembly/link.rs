@@ -13,6 +13,8 @@ pub(super) struct Linker {
     /// The last key, and the height of the last node.
     last: Option<(Box<[u8]>, u8)>,
     items: u64,
+    /// The value of `items` at the last [`Assembly::prefix`].
+    reported: u64,
 }
 
 impl Linker {
@@ -74,7 +76,25 @@ impl Assembly {
     ///
     /// Costs O(nodes that are new since the last call).
     pub(crate) fn prefix(&mut self) -> Option<Tree> {
+        self.link_leading();
+        let before = std::mem::replace(&mut self.prefix.reported, self.prefix.items);
+        (self.prefix.items > before).then(|| self.linked())
+    }
+
+    /// Links and hashes the leading nodes that are complete, which shortens [`Self::finish`].
+    pub(crate) fn link_ahead(&mut self) {
         let before = self.prefix.items;
+        self.link_leading();
+        if self.prefix.items > before {
+            self.linked().digest();
+        }
+    }
+
+    fn linked(&self) -> Tree {
+        self.prefix.spine.clone().finish(self.tree.salt)
+    }
+
+    fn link_leading(&mut self) {
         while let Some(child) = self.nodes.get(&self.prefix.items) {
             let rank = self.prefix.items;
             let values = self.values.range(rank..rank + child.count);
@@ -87,6 +107,5 @@ impl Assembly {
                 break;
             }
         }
-        (self.prefix.items > before).then(|| self.prefix.spine.clone().finish(self.tree.salt))
     }
 }

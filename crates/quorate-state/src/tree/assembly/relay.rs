@@ -67,6 +67,21 @@ impl Assembly {
         Some(relay.writer.finish())
     }
 
+    /// Returns an assembly with just what [`Self::read_range`] needs for a range from `rank`, so
+    /// that another thread can read it. Costs a step per node of one chunk.
+    pub(crate) fn excerpt(&self, rank: u64) -> Self {
+        let mut excerpt = Self::new(self.tree.digest, self.tree.len, self.tree.salt);
+        if let Some(skeleton) = self.skeleton_at(rank) {
+            let before_end = self.nodes.range(..skeleton.ranks.end).rev();
+            excerpt.nodes = before_end
+                .take_while(|(first, child)| **first + child.count > skeleton.ranks.start)
+                .map(|(first, child)| (*first, child.clone()))
+                .collect();
+            excerpt.keep_skeleton(skeleton.clone());
+        }
+        excerpt
+    }
+
     /// Reads a piece like [`crate::tree::Tree::read_piece`], if it has been received.
     pub fn read_piece(&self, rank: u64, piece: u64) -> Option<Bytes> {
         Some(piece_chunk(

@@ -1,9 +1,13 @@
 //! Adversarial key levels and all-equal values neither corrupt a tree nor inflate its memory.
 
+use proptest::prelude::*;
 use quorate_core::{Cursor, Index, Term};
 
 use super::{model::nodes, transfer::fetch, *};
-use crate::{ApplyContext, Sequence, limits, tree::Assembly};
+use crate::{
+    ApplyContext, Sequence, limits,
+    tree::{Assembly, Rebuild, build::Spine, leaf::Leaf, value::Draft},
+};
 
 /// A key of this level that sorts by `place`.
 fn ground(place: u32, level: u8) -> Vec<u8> {
@@ -37,6 +41,64 @@ fn keys_of_one_level_make_a_tree_that_can_be_fetched() {
         let mut assembly = Assembly::new(tree.digest(), tree.len(), SALT);
         fetch(&mut assembly, &tree, || (500, 1 << 20));
         assert_eq!(content(&assembly.finish().unwrap()), model);
+    }
+}
+
+/// Returns the tree of `model` as a faulty voter might have it: only every `step`th boundary starts
+/// a leaf.
+fn with_missing_boundaries(model: &Model, step: usize) -> Tree {
+    let (mut spine, mut leaf, mut boundaries) = (Spine::default(), Leaf::default(), 0);
+    let mut close = |leaf: Leaf| {
+        let level = SALT.level(leaf.key(0));
+        spine.push(leaf, level);
+    };
+    for (key, value) in model {
+        if SALT.level(key) > 0 && !leaf.is_empty() {
+            boundaries += 1;
+            if boundaries % step == 0 {
+                close(std::mem::take(&mut leaf));
+            }
+        }
+        leaf.insert(leaf.len(), Draft::new(key, value[..].into()));
+    }
+    close(leaf);
+    spine.finish(SALT)
+}
+
+proptest! {
+    #[test]
+    fn a_trusted_tree_that_lacks_boundaries_still_works(
+        step in 2_usize..9,
+        edits in prop::collection::vec((0..8, any::<prop::sample::Index>()), 0..300),
+    ) {
+        let mut model: Model = keys().iter().map(|key| (key.clone(), vec![1])).collect();
+        let faulty = with_missing_boundaries(&model, step);
+        prop_assert_ne!(faulty.digest(), build(&model).digest());
+        let mut assembly = Assembly::new(faulty.digest(), faulty.len(), SALT).trusting_shape();
+        fetch(&mut assembly, &faulty, || (50, 1 << 20));
+        let mut tree = assembly.finish().unwrap();
+        for (kind, index) in edits {
+            let key = index.get(keys());
+            match kind {
+                0 => {
+                    let rank = tree.rank(key);
+                    tree.remove_ranks(rank..rank + 5);
+                    let removed = model.extract_if(key.clone().., |_, _| true);
+                    removed.take(5).for_each(drop);
+                }
+                1..4 => prop_assert_eq!(tree.remove(key).is_some(), model.remove(key).is_some()),
+                _ => {
+                    tree.insert(key, &[2]).unwrap();
+                    model.insert(key.clone(), vec![2]);
+                }
+            }
+        }
+        prop_assert!(model.keys().all(|key| tree.contains(key)));
+        let mut checkpoint = Rebuild::new(SALT);
+        for section in tree.sections() {
+            checkpoint.push(&section.encode()).unwrap();
+        }
+        prop_assert_eq!(content(&checkpoint.finish(tree.digest()).unwrap()), model);
     }
 }
 

@@ -41,6 +41,7 @@ proptest! {
             while let Some(offset) = next {
                 let want = want(start, max_items, offset);
                 let served = assembly.read_range(&want);
+                prop_assert!(served == assembly.excerpt(start).read_range(&want));
                 prop_assert_eq!(served.is_some(), came.contains(&start));
                 let Some(served) = served else { break };
                 let whole = tree.read_range(&Want { end: served.ranks.end, ..want });

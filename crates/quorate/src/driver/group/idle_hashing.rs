@@ -6,9 +6,7 @@
 //!
 //! Invariant: a group with fewer than [`IDLE_HASH_COMMANDS`] new commands has no timer and no task.
 //!
-//! This code is in the driver and not in the state host, because it only fills the hash caches. A
-//! requested snapshot is still hashed in slices on the driver: a low-priority thread would delay
-//! the offer without improving write latency.
+//! This code is in the driver and not in the state host, because it only fills the hash caches.
 
 use std::sync::{
     Arc,

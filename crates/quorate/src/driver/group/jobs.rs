@@ -1,13 +1,18 @@
-//! Runs blocking jobs off the driver task: they serialize opaque state, or verify chunks.
+//! Runs blocking jobs off the driver task: they serialize opaque state, and hash, encode,
+//! compare and verify snapshots.
 //!
 //! Serializing is O(state size) and may take seconds, and a leader whose driver stalls that long
 //! loses its leadership. Jobs run on tokio's blocking threads and return through the queue of the
 //! checkpoint tasks.
+//!
+//! A provider's hashing yields its core between slices, so that a write does not wait for the end
+//! of a time slice. Rejected alternative: threads with a low priority. Linux lets those finish
+//! their time slices too, and a busy machine would starve the whole catch-up.
 
-use std::{io, time::Duration};
+use std::{io, thread, time::Duration};
 
 use quorate_core::GroupId;
-use quorate_state::{BlockingJob, tree::Tree};
+use quorate_state::{BlockingJob, tree::Tree, unstable::run_job};
 use tokio::{
     sync::mpsc::{self, error::TrySendError},
     task::spawn_blocking,
@@ -31,7 +36,7 @@ impl BlockingJobs {
     pub(in crate::driver) fn start(&self, mut job: BlockingJob) {
         let (group, told) = (self.group, self.told.clone());
         spawn_blocking(move || {
-            job.run();
+            run_job(&mut job, thread::yield_now);
             if let Some(why) = job.failure() {
                 tracing::error!(
                     target: "quorate::sync", %group, why,
