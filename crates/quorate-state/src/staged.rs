@@ -17,7 +17,7 @@ use quorate_core::{Digest, GenesisId, limits::BULK_FRAME};
 
 use crate::{
     replica::salt,
-    tree::{Assembly, assembly::Rejected, patch::has_items},
+    tree::{Assembly, Rebuild, assembly::Rejected, patch::has_items},
 };
 
 const FORMAT: u8 = 1;
@@ -40,6 +40,15 @@ pub fn before(chunk: &[u8]) -> [u8; 4] {
 ///
 /// Only I/O errors of `file`. A file without a valid header gives `Ok(None)`.
 pub fn read(genesis: GenesisId, file: &mut dyn Read) -> io::Result<Option<Assembly>> {
+    read_with_parts(genesis, file, &mut std::iter::empty())
+}
+
+/// As [`read`], and also takes the leading parts of the snapshot's checkpoint.
+pub(crate) fn read_with_parts(
+    genesis: GenesisId,
+    file: &mut dyn Read,
+    parts: &mut dyn Iterator<Item = Vec<u8>>,
+) -> io::Result<Option<Assembly>> {
     let mut header = [0; 41];
     if !fill(file, &mut header)? || header[0] != FORMAT {
         return Ok(None);
@@ -49,6 +58,13 @@ pub fn read(genesis: GenesisId, file: &mut dyn Read) -> io::Result<Option<Assemb
     digest.copy_from_slice(&header[9..]);
     let items = u64::from_le_bytes(items);
     let mut assembly = Assembly::new(Digest(digest), items, salt(genesis));
+    let mut leading = Rebuild::new(salt(genesis));
+    for part in parts {
+        if leading.push(&part).is_err() {
+            break;
+        }
+    }
+    assembly.keep_leading(&leading.into_leading());
     let (mut length, mut chunk) = ([0; 4], Vec::new());
     while fill(file, &mut length)? {
         let length = u32::from_le_bytes(length) as usize;

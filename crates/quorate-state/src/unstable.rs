@@ -4,12 +4,16 @@ pub mod call;
 pub mod devices;
 pub mod guard;
 
+use std::io;
+
+use quorate_core::GenesisId;
+
 pub use crate::tree::section::owned::{OwnedSection, OwnedSections};
 use crate::{
     BlockingJob, Replica, View,
     collections::lease::{self, LeaseId},
     replica::JobKind,
-    tree::{Tree, Weighing},
+    tree::{Assembly, Tree, Weighing},
 };
 
 /// Returns true if an owner may take one more of a resource of which `total` are taken, `own` by
@@ -52,6 +56,18 @@ pub fn run_job(job: &mut BlockingJob, pause: fn()) {
 /// Returns true if the job serializes or deserializes an opaque state.
 pub fn is_opaque_job(job: &BlockingJob) -> bool {
     job.kind() == JobKind::Opaque
+}
+
+/// As [`crate::staged::read`], and also takes the leading parts of the snapshot's checkpoint.
+///
+/// # Errors
+/// Only I/O errors of `file`.
+pub fn read_staged(
+    genesis: GenesisId,
+    file: &mut dyn io::Read,
+    parts: &mut dyn Iterator<Item = Vec<u8>>,
+) -> io::Result<Option<Assembly>> {
+    crate::staged::read_with_parts(genesis, file, parts)
 }
 
 /// Returns the first byte of the machine keys of a table's rows.

@@ -193,6 +193,20 @@ impl Checkpointer {
         Ok(())
     }
 
+    /// Returns the object that holds the prepared part with this key, relative to the vault. The
+    /// method has no stable API.
+    #[doc(hidden)]
+    pub fn prepared_object(&self, key: [u8; 32]) -> Option<String> {
+        let entry = self
+            .prepared
+            .as_ref()?
+            .draft
+            .known
+            .by_key
+            .get(&Digest(key))?;
+        Some(Name::Chunk(entry.object).to_string())
+    }
+
     fn take_prepared(&mut self, fingerprint: &str) -> Option<Draft> {
         let prepared = self.prepared.take()?;
         (prepared.fingerprint == fingerprint).then_some(prepared.draft)

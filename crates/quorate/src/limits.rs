@@ -303,6 +303,13 @@ pub(crate) const UNSTAGED_RATE: u64 = 60 << 20;
 /// How long such a restore is not staged, and so the most of its time that a crash wastes.
 pub(crate) const UNSTAGED_TIME: Duration = Duration::from_secs(2);
 
+/// Bytes per second from which a restore relies on the parts of its checkpoint instead of staging
+/// chunks. Parts trail by some megabytes, which a slower link would take long to fetch again.
+pub(crate) const PARTS_RATE: u64 = 16 << 20;
+
+/// The time by which those parts may trail, and so about the time that a crash wastes.
+pub(crate) const PARTS_LAG: Duration = Duration::from_secs(1);
+
 /// Staging files of one group. Each snapshot has one, and a link that keeps failing needs a new
 /// snapshot in each working period.
 pub(crate) const STAGED_FILES: usize = 4_096;

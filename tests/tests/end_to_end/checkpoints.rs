@@ -235,6 +235,53 @@ async fn a_peer_that_crashes_during_a_catch_up_fetches_only_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_catch_up_resumes_from_its_parts_up_to_the_first_damaged_one() {
+    const STATE: u64 = 16_000_000;
+    let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
+    let peers = start_compacted(&dirs, 300).await;
+    let map = peers[0].group.map::<u64, String>("large");
+    for first in (0..STATE / 1_000).step_by(500) {
+        let items = (first..first + 500).map(|key| (key, format!("{key:01000}")));
+        soon(map.insert_many(items)).await.unwrap();
+    }
+    let slow = GroupProfile {
+        catch_up_rate: Some(STATE / 8),
+        ..GroupProfile::lan()
+    };
+    let late = dirs.start_with(3, |group| group.profile(slow)).await;
+    let links = || {
+        let files = fs::read_dir(dirs.directory(3).join("staging"));
+        let paths = files.into_iter().flatten().map(|file| file.unwrap().path());
+        let mut links = Vec::from_iter(paths.filter(|path| path.extension().is_some()));
+        links.sort();
+        links
+    };
+    poll_until(|| links().len() >= 8).await;
+    soon(late.net.close()).await;
+    drop(late);
+    // A fast restore leaves only the header in its staging file.
+    let links = links();
+    let file = links[0].with_extension("");
+    let header = fs::read(&file).unwrap()[..41].to_vec();
+    fs::remove_file(&file).unwrap();
+    fs::write(&file, header).unwrap();
+    let mut damaged = fs::read(&links[7]).unwrap();
+    damaged[100] ^= 1;
+    fs::write(&links[7], damaged).unwrap();
+    let sizes = links[..7].iter().map(|link| link.metadata().unwrap().len());
+    let (intact, before) = (sizes.sum::<u64>(), served(&peers));
+
+    let late = dirs.start(3).await;
+    soon(late.group.when().caught_up()).await.unwrap();
+    let reused = STATE.saturating_sub(served(&peers) - before);
+    assert!(
+        intact / 3 < reused && reused <= intact,
+        "{reused} of {intact}"
+    );
+    poll_until(|| staged(&dirs, 3) == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_installed_snapshot_is_checkpointed_although_checkpoints_are_off() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let mut peers = start_compacted(&dirs, 2_000).await;

@@ -119,6 +119,11 @@ impl Rebuild {
         same.then_some(tree).ok_or(NotTheTree)
     }
 
+    /// Returns the tree of the leaves that are complete so far.
+    pub(crate) fn into_leading(self) -> Tree {
+        self.spine.finish(self.salt)
+    }
+
     fn link(&mut self, leaves: Vec<Child>) {
         for leaf in leaves {
             let first: Box<[u8]> = leaf.edge(false).key(0).into();

@@ -6,6 +6,8 @@ use bytes::Bytes;
 
 use super::{Assembly, leaf_of, with_values};
 use crate::tree::{
+    Tree,
+    chunk::Leaves,
     codec::Reader,
     local_index::LocalNodeIndex,
     node::{Child, Hashed, Kind},
@@ -14,6 +16,17 @@ use crate::tree::{
 };
 
 impl Assembly {
+    /// Keeps the leading leaves of the tree without a proof. The next snapshot finds them by the
+    /// hashes of their content.
+    pub(crate) fn keep_leading(&mut self, leading: &Tree) {
+        if (1..=self.tree.len).contains(&leading.len()) {
+            for (rank, child, _) in Leaves::at(&leading.root, 0) {
+                self.take_over(rank, child, &mut |_, _| ());
+            }
+            self.bytes += leading.bytes();
+        }
+    }
+
     /// Returns the ranges of ranks of which anything was received or reused.
     pub(in crate::tree) fn covered(&self) -> Vec<Range<u64>> {
         let nodes = self.nodes.iter().map(|(rank, child)| (*rank, child.count));

@@ -33,10 +33,11 @@ use std::{
 use quorate_env::unstable as env;
 use tokio::{
     runtime::{Builder, Handle},
-    sync::{Semaphore, oneshot},
+    sync::Semaphore,
     time::{Instant, sleep},
 };
 
+use super::writer_thread::WriterThread;
 use crate::{
     base::memory::{Memory, Pressure},
     limits::IDLE_THREAD,
@@ -107,14 +108,8 @@ pub(super) async fn run<T: Send + 'static>(
         Ok(done) => return Some(done),
         Err(unfinished) => unfinished,
     };
-    // A thread cannot raise its priority again. A blocking task would wait for the vault's file
-    // operations, which need threads of the same pool.
-    let (runtime, (tell, told)) = (Handle::current(), oneshot::channel());
-    let thread = thread::Builder::new().name("quorate-checkpoint".to_owned());
-    thread
-        .spawn(move || drop(tell.send(runtime.block_on(work))))
-        .ok()?;
-    told.await.ok()
+    // A thread cannot raise its priority again.
+    WriterThread::start().run(work).await
 }
 
 /// Runs `work` in slices, and pauses after each slice during which the group has taken writes.

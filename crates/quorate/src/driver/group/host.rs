@@ -391,7 +391,9 @@ impl Host {
                     staging.begin(genesis, session, items, digest);
                 }
                 (HostEffect::StageChunk(chunk), _, Some(staging)) => staging.append(chunk),
-                (HostEffect::PrepareCheckpoint(prefix), Some(task), _) => task.prepare(prefix),
+                (HostEffect::PrepareCheckpoint(prefix), Some(task), Some(staging)) => {
+                    task.prepare(prefix, staging.queue());
+                }
                 (HostEffect::ClearStaging, Some(task), Some(staging)) => {
                     task.discard_prepared();
                     staging.clear();

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/staging/GENESIS-SESSION-NUMBER    the chunks of one snapshot: see `quorate_state::staged`
+//! DIR/staging/GENESIS-SESSION-NUMBER.PART-HASH    a leading part of its checkpoint
 //! ```
 //!
 //! A restore never waits for these files. A thread writes the chunks. If it falls behind or the
@@ -11,8 +12,12 @@
 //! A restore that arrives as fast as a disk writes is not staged for its first seconds. Fetching
 //! those chunks again after a crash takes no longer than that, and most restores end sooner.
 //!
-//! Rejected alternative: storing chunks as parts of a checkpoint. Each part needs a name, an fsync
-//! and a catalog entry, and data that is verified on every read needs none of them.
+//! A restore that arrives in order also writes the parts of its checkpoint as it goes. While those
+//! keep up with a fast link, they are [linked](parts) here and the chunks are not staged, so the
+//! state is written only once. Parts alone would not do: they end at the first missing item, and a
+//! thin link takes minutes for one.
+
+mod parts;
 
 use std::{
     fs::{self, File},
@@ -20,7 +25,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc::{Receiver, SyncSender, sync_channel},
     },
     time::{Duration, Instant},
@@ -29,9 +34,13 @@ use std::{
 use bytes::Bytes;
 use quorate_core::{Digest, GenesisId, GroupEvent, SessionId};
 use quorate_env::unstable as env;
-use quorate_state::{staged, tree::Assembly};
+use quorate_state::{staged, tree::Assembly, unstable::read_staged};
 
-use crate::limits::{STAGED_CHUNKS, STAGED_FILES, STAGED_SNAPSHOTS, UNSTAGED_RATE, UNSTAGED_TIME};
+pub(in crate::driver) use self::parts::PreparedParts;
+use crate::limits::{
+    PARTS_LAG, PARTS_RATE, STAGED_CHUNKS, STAGED_FILES, STAGED_SNAPSHOTS, UNSTAGED_RATE,
+    UNSTAGED_TIME,
+};
 
 /// The staging files of one group.
 #[derive(Debug)]
@@ -50,13 +59,40 @@ pub(in crate::driver) struct Staging {
 /// The driver's end of the thread that writes one file.
 #[derive(Debug)]
 struct Writing {
-    chunks: SyncSender<Bytes>,
-    /// Tells the thread to delete its file, which it may create only after [`Staging::clear`] has
-    /// deleted the others.
-    over: Arc<AtomicBool>,
+    queue: StagingQueue,
+    shared: Arc<WriterState>,
     began: Instant,
     /// The bytes of the chunks received since `began`.
     received: u64,
+    /// The bytes of the linked parts, and when they last grew.
+    linked: u64,
+    linked_at: Instant,
+}
+
+#[derive(Debug, Default)]
+struct WriterState {
+    /// Tells the thread to delete its file, which it may create only after [`Staging::clear`] has
+    /// deleted the others.
+    over: AtomicBool,
+    /// The bytes of the parts that the thread has linked.
+    linked: AtomicU64,
+}
+
+/// The queue of the thread that writes one file. The thread ends with the last clone.
+#[derive(Clone, Debug)]
+pub(in crate::driver) struct StagingQueue(SyncSender<Record>);
+
+#[derive(Debug)]
+enum Record {
+    Chunk(Bytes),
+    Parts(PreparedParts),
+}
+
+impl StagingQueue {
+    /// Queues parts to be linked. If the queue is full, the restore goes back to staging chunks.
+    pub(in crate::driver) fn link(&self, parts: PreparedParts) {
+        self.0.try_send(Record::Parts(parts)).unwrap_or_default();
+    }
 }
 
 impl Staging {
@@ -97,6 +133,7 @@ impl Staging {
         if env::is_simulated() {
             return;
         }
+        self.count_links();
         self.count += 1;
         let name = format!("{}{session:016x}-{}", prefix(genesis), self.count);
         let path = self.directory.join(name);
@@ -106,25 +143,27 @@ impl Staging {
         let beyond = excess(sizes, self.snapshot_bytes);
         self.files.push((path.clone(), 0));
         let old = Vec::from_iter(self.files.drain(..beyond).map(|(path, _)| path));
-        let (sender, chunks) = sync_channel(STAGED_CHUNKS);
-        let over = Arc::new(AtomicBool::new(false));
+        let (sender, records) = sync_channel(STAGED_CHUNKS);
+        let (shared, began) = (Arc::<WriterState>::default(), Instant::now());
         self.writing = Some(Writing {
-            chunks: sender,
-            over: Arc::clone(&over),
-            began: Instant::now(),
+            queue: StagingQueue(sender),
+            shared: Arc::clone(&shared),
+            began,
             received: 0,
+            linked: 0,
+            linked_at: began,
         });
         let header = staged::header(items, digest);
         let work = move || {
             remove(&old);
-            if let Err(error) = write(&path, &header, &chunks) {
+            if let Err(error) = write(&path, &header, &records, &shared.linked) {
                 let path = path.display();
                 tracing::info!(
                     target: "quorate::disk", %path, %error,
                     "cannot stage chunks; a restart would fetch them again"
                 );
             }
-            if over.load(Ordering::Acquire) {
+            if shared.over.load(Ordering::Acquire) {
                 remove(&[path]);
             }
         };
@@ -135,25 +174,50 @@ impl Staging {
         }
     }
 
-    /// Queues a new chunk for writing, unless the queue is full or the restore is fast.
+    /// Returns the queue of the newest file, while that is being written.
+    pub(in crate::driver) fn queue(&self) -> Option<StagingQueue> {
+        Some(self.writing.as_ref()?.queue.clone())
+    }
+
+    /// Queues a new chunk for writing, unless the queue is full or a crash would lose little.
     pub(in crate::driver) fn append(&mut self, chunk: Bytes) {
-        let Some(writing) = &mut self.writing else {
+        self.count_links();
+        let Some((writing, (_, bytes))) = self.writing.as_mut().zip(self.files.last_mut()) else {
             return;
         };
         writing.received += chunk.len() as u64;
-        if is_worth_staging(writing.received, writing.began.elapsed()) {
-            if let Some((_, bytes)) = self.files.last_mut() {
-                *bytes += chunk.len() as u64;
-            }
+        let (received, elapsed) = (writing.received, writing.began.elapsed());
+        let is_linking = writing.linked > 0 && writing.linked_at.elapsed() < PARTS_LAG;
+        if is_linking && do_parts_keep_up(writing.linked, received, elapsed) {
+            return;
+        }
+        if is_worth_staging(received, elapsed) {
+            *bytes += chunk.len() as u64;
             // A dropped chunk is fetched again after a restart, if it is still needed.
-            writing.chunks.try_send(chunk).unwrap_or_default();
+            writing
+                .queue
+                .0
+                .try_send(Record::Chunk(chunk))
+                .unwrap_or_default();
+        }
+    }
+
+    /// Adds the parts that were linked since the last call to the size of the newest file.
+    fn count_links(&mut self) {
+        if let Some((writing, (_, bytes))) = self.writing.as_mut().zip(self.files.last_mut()) {
+            let linked = writing.shared.linked.load(Ordering::Relaxed);
+            if linked > writing.linked {
+                *bytes += linked - writing.linked;
+                writing.linked = linked;
+                writing.linked_at = Instant::now();
+            }
         }
     }
 
     /// Deletes all files, because the peer has caught up or its checkpoint needs the space.
     pub(in crate::driver) fn clear(&mut self) {
         if let Some(writing) = self.writing.take() {
-            writing.over.store(true, Ordering::Release);
+            writing.shared.over.store(true, Ordering::Release);
         }
         let files = Vec::from_iter(self.files.drain(..).map(|(path, _)| path));
         if !files.is_empty() {
@@ -166,10 +230,8 @@ impl Staging {
 ///
 /// Blocks, and costs as much as verifying the chunks did when they arrived.
 pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(PathBuf, Assembly)> {
-    let Ok(entries) = fs::read_dir(directory) else {
-        return Vec::new();
-    };
-    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    let links = parts::list(directory);
+    let mut paths = Vec::from_iter(links.keys().cloned());
     // Newer leaves replace older ones, and a name does not tell the order of sessions.
     let modified = |path: &PathBuf| fs::metadata(path).and_then(|file| file.modified()).ok();
     paths.sort_by_cached_key(|path| (modified(path), path.clone()));
@@ -180,7 +242,9 @@ pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(Path
     };
     let mut found = Vec::new();
     for path in paths.into_iter().filter(ours) {
-        match File::open(&path).and_then(|file| staged::read(genesis, &mut BufReader::new(file))) {
+        let mut parts = parts::read(&links[&path]);
+        let read = |file| read_staged(genesis, &mut BufReader::new(file), &mut parts);
+        match File::open(&path).and_then(read) {
             Ok(Some(begun)) if begun.bytes() > 0 => found.push((path, begun)),
             _ => remove(&[path]),
         }
@@ -211,13 +275,25 @@ fn is_worth_staging(received: u64, elapsed: Duration) -> bool {
     elapsed > UNSTAGED_TIME || !is_fast
 }
 
+/// Returns true if a restore is fast, and its `linked` bytes trail by at most [`PARTS_LAG`].
+fn do_parts_keep_up(linked: u64, received: u64, elapsed: Duration) -> bool {
+    let rate = u128::from(received) * 1_000 / elapsed.as_millis().max(1);
+    let backlog = u128::from(received.saturating_sub(linked));
+    rate >= u128::from(PARTS_RATE) && backlog * 1_000 <= rate * PARTS_LAG.as_millis()
+}
+
 fn prefix(genesis: GenesisId) -> String {
     format!("{genesis}-")
 }
 
-fn write(path: &Path, header: &[u8], chunks: &Receiver<Bytes>) -> io::Result<()> {
-    // The file is created at the first chunk, so a catch-up that fetches nothing has no file.
-    let Ok(first) = chunks.recv() else {
+fn write(
+    path: &Path,
+    header: &[u8],
+    records: &Receiver<Record>,
+    linked: &AtomicU64,
+) -> io::Result<()> {
+    // The file is created at the first record, so a catch-up that fetches nothing has no file.
+    let Ok(first) = records.recv() else {
         return Ok(());
     };
     if let Some(directory) = path.parent() {
@@ -225,19 +301,38 @@ fn write(path: &Path, header: &[u8], chunks: &Receiver<Bytes>) -> io::Result<()>
     }
     let mut file = BufWriter::new(File::create_new(path)?);
     file.write_all(header)?;
-    for chunk in std::iter::once(first).chain(chunks) {
-        file.write_all(&staged::before(&chunk))?;
-        file.write_all(&chunk)?;
+    let mut next_part = 0;
+    for record in std::iter::once(first).chain(records) {
+        match record {
+            Record::Chunk(chunk) => {
+                file.write_all(&staged::before(&chunk))?;
+                file.write_all(&chunk)?;
+            }
+            // Parts after a gap are useless, and some file systems have no hard links.
+            Record::Parts(parts) => {
+                if parts.first == next_part
+                    && let Ok(bytes) = parts.link(path)
+                {
+                    next_part += parts.files.len() as u64;
+                    linked.fetch_add(bytes, Ordering::Relaxed);
+                }
+            }
+        }
         // Data that the OS has survives a killed process.
         file.flush()?;
     }
     Ok(())
 }
 
-/// Deletes files. A file that cannot be deleted is examined again at the next start.
+/// Deletes files of one directory with their links. A file that cannot be deleted is examined again
+/// at the next start.
 fn remove(files: &[PathBuf]) {
-    for path in files {
-        fs::remove_file(path).unwrap_or_default();
+    let directory = files.first().and_then(|file| file.parent());
+    let links = directory.map(parts::list).unwrap_or_default();
+    for file in files {
+        for path in links.get(file).into_iter().flatten().chain([file]) {
+            fs::remove_file(path).unwrap_or_default();
+        }
     }
 }
 
@@ -250,6 +345,15 @@ mod tests {
         let excess = |count, size| excess(vec![size; count].into_iter(), 100);
         assert_eq!([excess(3, 100), excess(5, 100), excess(30, 10)], [0, 2, 0]);
         assert_eq!(excess(STAGED_FILES + 2, 0), 3);
+    }
+
+    #[test]
+    fn parts_replace_chunks_only_while_they_keep_up_with_a_fast_link() {
+        let keep_up = |linked: u64, received: u64, seconds| {
+            do_parts_keep_up(linked << 20, received << 20, Duration::from_secs(seconds))
+        };
+        assert!(keep_up(180, 200, 10));
+        assert!(!keep_up(179, 200, 10) && !keep_up(100, 100, 10));
     }
 
     #[test]

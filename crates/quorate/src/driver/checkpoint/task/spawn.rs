@@ -9,7 +9,7 @@ use quorate_state::limits::CHECKPOINT_RETRY;
 use tokio::time::sleep;
 
 use super::{CheckpointWorker, Counted, free};
-use crate::driver::checkpoint::background;
+use crate::driver::checkpoint::{background, writer_thread::WriterThread};
 
 impl CheckpointWorker {
     /// Writes a checkpoint and frees the state. Returns true if the checkpoint is durable.
@@ -17,13 +17,19 @@ impl CheckpointWorker {
         let again = required.then(|| state.clone());
         let mut next = Some(state);
         while let Some(state) = next {
+            let thread = self.preparation.thread.take_if(|_| required);
             let spare = self.without_vault();
             let pace = Arc::clone(&self.pace);
             pace.set_urgent(required);
             let writing = self.write_and_free(state, required);
             let done = match background::handle().filter(|_| !required) {
                 Some(background) => background::run(background, writing, pace).await,
-                None => tokio::spawn(writing).await.ok(),
+                None => {
+                    thread
+                        .unwrap_or_else(WriterThread::start)
+                        .run(writing)
+                        .await
+                }
             };
             if let Some(done) = done {
                 if let Some(again) = again {
@@ -66,7 +72,7 @@ impl CheckpointWorker {
             vault: None,
             history: self.history,
             duplicated: self.duplicated,
-            preparation: self.preparation,
+            preparation: self.preparation.clone(),
             meter: self.meter.clone(),
             shown: self.shown.clone(),
             told: self.told.clone(),

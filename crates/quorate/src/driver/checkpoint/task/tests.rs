@@ -104,7 +104,9 @@ async fn prepared_sections_are_deleted_with_their_restore_and_reused_by_its_chec
         task.discard_prepared();
         let prefix = prefix.map(|items| state(20, items).fork.tree);
         let expected = expected.unwrap_or_else(|| prefix.as_ref().unwrap().sections().count() - 1);
-        prefix.into_iter().for_each(|prefix| task.prepare(prefix));
+        prefix
+            .into_iter()
+            .for_each(|prefix| task.prepare(prefix, None));
         let began = Instant::now();
         while files().len() != expected {
             assert!(began.elapsed() < PATIENCE);
