@@ -13,7 +13,7 @@ use super::Peer;
 use crate::{
     access::{Admission, Progress},
     canary::Bug,
-    effect::Effects,
+    effect::{Effect, Effects},
     id::{GroupId, LinkId, PeerId},
     limits,
     time::Now,
@@ -129,7 +129,9 @@ impl Peer {
             let (index, configuration) = raft.configuration();
             let voters = configuration.voters.iter().chain(&configuration.outgoing);
             state.voters = (index, voters.map(|it| it.peer).collect());
-            raft.retain_joins(|peer| state.is_listed(peer));
+            if raft.retain_joins(|peer| state.is_listed(peer)) {
+                effects.push(Effect::Mark("membership.unlisted_join_dropped"));
+            }
         }
         if !self.planted.has_bug(Bug::RevokedLinkKept) {
             for (link, code) in self.links.outdated(group, &self.keys) {

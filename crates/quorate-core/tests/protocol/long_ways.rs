@@ -88,6 +88,7 @@ fn an_answer_to_an_earlier_wish_to_leave_is_none_to_this_one() {
         wire.quiet();
         let view = wire.nodes[leaver].peer.view(wire.group).expect("open");
         assert_eq!(view.has_left(), leaves, "of wish {wish}");
+        assert!(wire.nodes[leaver].marks.contains("leave.late_word"));
     }
     assert_eq!(wire.nodes[leaver].replies[&request], Reply::Done);
 }

@@ -8,6 +8,7 @@ mod clients;
 mod closed_groups;
 mod elections;
 mod entry_points;
+mod late_messages;
 mod leading;
 mod log_fetch;
 mod long_ways;

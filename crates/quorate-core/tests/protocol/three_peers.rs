@@ -205,6 +205,13 @@ fn a_leader_whose_disk_fails_is_not_woken_for_what_leaders_do() {
     wire.diskless.insert(leader);
     wire.ask_write(leader, ClientSequence::ANONYMOUS, "its disk fails");
     wire.quiet();
+    let view = wire.nodes[leader].peer.view(wire.group).unwrap();
+    assert!(view.poisoned.is_some());
+    assert_eq!(
+        view.snapshots().len(),
+        0,
+        "the request must still be waiting"
+    );
     for _ in 0..20 {
         wire.now.time = wire.now.time.after(Duration::from_secs(1));
         wire.nodes[leader].inbox.push_back(Input::Wake);

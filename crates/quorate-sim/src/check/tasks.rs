@@ -170,9 +170,11 @@ impl Models {
                 }
                 // After a split brain, a token of the other history can equal the holder's here.
                 // The write then passes the fence, and fails because its lease does not exist.
-                let expected = match holds && !self.leases.is_alive(lease) {
-                    true => Answer::LeaseExpired,
-                    false => Answer::Written(holds),
+                let expected = if holds && !self.leases.is_alive(lease) {
+                    mark(marks, "locks: equal token in another history");
+                    Answer::LeaseExpired
+                } else {
+                    Answer::Written(holds)
                 };
                 expect(locks::EXCLUSIVE, request, answer, &expected)
             }

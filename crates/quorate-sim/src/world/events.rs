@@ -33,6 +33,9 @@ impl World {
     /// Handles a peer's coverage mark.
     pub(crate) fn take_mark(&mut self, number: usize, name: &'static str) {
         self.mark(name);
+        if name == "leave.left" && self.calm {
+            self.mark("operator: left after the faults ended");
+        }
         // A mark does not name its group.
         if name == "provider.marker_too_late"
             && self.beside.is_empty()

@@ -33,6 +33,12 @@ pub(crate) fn wait(
     }
 }
 
+/// Runs until the run has reached a coverage mark.
+#[track_caller]
+pub(crate) fn reach(world: &mut World, mark: &str) {
+    wait(world, 30, mark, |world| world.marks().contains_key(mark));
+}
+
 /// Runs until the peers have converged, and checks that no invariant was violated.
 #[track_caller]
 pub(crate) fn settle(world: &mut World) {

@@ -2,39 +2,74 @@
 //!
 //! Every seed that fails is stored as a scenario, because a seed means another scenario once the
 //! generator changes. `quorate simulate --seed N --shrink` writes the file. Move it to
-//! `regressions/`, and say in its `story` what went wrong.
+//! `regressions/`, say in its `story` what went wrong, and add it to [`MARKS`].
+//!
+//! A scenario is a list of timed faults, so a change of the protocol can move it off its situation.
+//! Replace such a scenario with a script in `scenarios/`, which waits for each step.
 
 use std::{fs, path::PathBuf};
 
 use quorate_sim::{Canary, Scenario, ScenarioFile, run_told};
 
-fn files() -> Vec<PathBuf> {
-    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("regressions");
-    let entries = fs::read_dir(directory).unwrap();
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    files
-}
+/// The mark of a scenario with a fault that the simulator must not inject.
+const SKIPPED: &str = "fault left out: not survivable";
+
+/// Each stored scenario, with the coverage mark of its situation.
+const MARKS: &[(&str, &str)] = &[
+    (
+        "deposed-leader-keeps-what-others-passed-on",
+        "proposal.superseded_beyond_the_log",
+    ),
+    ("disk-fails-unnoticed", "disk: failed under a peer"),
+    (
+        "doubt-lifted-and-forgotten",
+        "disk: a lifted vote floor is not durable yet",
+    ),
+    (
+        "equal-revisions-in-two-histories",
+        "transactions: equal revision in another history",
+    ),
+    ("founder-damaged-before-it-knew", SKIPPED),
+    ("founder-damaged-before-its-disk-reported", SKIPPED),
+    ("killed-before-it-opened-its-group", SKIPPED),
+    ("learners-damaged-before-promotion", SKIPPED),
+    (
+        "left-after-everything-was-mended",
+        "operator: left after the faults ended",
+    ),
+    (
+        "misplaced-write-hides-what-is-behind-it",
+        "disk.damage_refilled",
+    ),
+    (
+        "no-voter-is-left-to-tell-of-a-dissolve",
+        "liveness: a member of a dissolved history reports it",
+    ),
+    ("only-founder-killed-before-it-founded", SKIPPED),
+    ("patience-below-a-heartbeat", "membership.learners_admitted"),
+    ("quorum-of-two", "event: leader changed"),
+];
 
 #[test]
-fn every_stored_scenario_runs_without_a_violation() {
-    let files = files();
-    assert!(
-        !files.is_empty(),
-        "the directory of kept scenarios is empty"
-    );
-    for path in files {
-        let text = fs::read_to_string(&path).unwrap();
-        let file = ScenarioFile::parse(&text).unwrap_or_else(|error| panic!("{path:?}: {error}"));
-        let words = file.story.split_whitespace().count();
-        assert!(words >= 8, "{path:?} tells no story: {}", file.story);
+fn every_stored_scenario_reaches_its_situation_without_a_violation() {
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("regressions");
+    let files = fs::read_dir(&directory).unwrap().count();
+    assert_eq!(files, MARKS.len(), "each file needs one row in MARKS");
+    let mut missed = Vec::new();
+    for (name, mark) in MARKS {
+        let text = fs::read_to_string(directory.join(format!("{name}.json"))).unwrap();
+        let file = ScenarioFile::parse(&text).unwrap_or_else(|error| panic!("{name}: {error}"));
         let report = run_told(&file.scenario);
         assert!(
             report.violations.is_empty(),
-            "{path:?}: {}\n{report}",
+            "{name}: {}\n{report}",
             file.story
         );
+        if !report.marks.contains_key(*mark) {
+            missed.push(format!("{name} no longer reaches `{mark}`"));
+        }
     }
+    assert!(missed.is_empty(), "{}", missed.join("\n"));
 }
 
 #[test]

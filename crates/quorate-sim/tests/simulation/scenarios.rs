@@ -1,5 +1,6 @@
 //! Scripted scenarios, each of which takes a cluster through one situation.
 
+mod admission;
 mod auto_bootstrap;
 mod bandwidth;
 mod catch_up;
@@ -10,6 +11,7 @@ mod disaster;
 mod disks;
 mod divergence;
 mod expected_peers;
+mod false_alarms;
 mod groups;
 mod joint_consensus;
 mod large_groups;
@@ -22,6 +24,7 @@ mod membership;
 mod operators;
 mod permanent_faults;
 mod placement;
+mod providers;
 mod quiescence;
 mod replay;
 mod retention;

@@ -65,12 +65,16 @@ impl Raft {
         }
     }
 
-    /// Drops the waiting join requests of the peers that `may_join` rejects.
-    pub(crate) fn retain_joins(&mut self, may_join: impl Fn(PeerId) -> bool) {
-        if let Some(leader) = self.role.leader_mut() {
-            let joiners = &mut leader.membership.joiners;
-            joiners.retain(|member| may_join(member.peer));
-        }
+    /// Drops the waiting join requests of the peers that `may_join` rejects. Returns true if there
+    /// were any.
+    pub(crate) fn retain_joins(&mut self, may_join: impl Fn(PeerId) -> bool) -> bool {
+        let Some(leader) = self.role.leader_mut() else {
+            return false;
+        };
+        let joiners = &mut leader.membership.joiners;
+        let before = joiners.waiting.len();
+        joiners.retain(|member| may_join(member.peer));
+        joiners.waiting.len() < before
     }
 
     /// Admits the first joiner at once. Joiners that follow within a heartbeat are admitted

@@ -518,7 +518,11 @@ impl Raft {
             out.mark("leave.waits_for_who_runs_the_version");
             return None;
         }
-        (responsive().count() > next.voters.len() / 2).then_some(next)
+        if responsive().count() <= next.voters.len() / 2 {
+            out.mark("leave.waits_for_a_quorum");
+            return None;
+        }
+        Some(next)
     }
 
     /// Returns the voters whose removal has been asked for.

@@ -326,6 +326,7 @@ impl Proposals {
             stays
         });
         for origin in gone {
+            out.mark("proposal.superseded_beyond_the_log");
             self.finish(origin, ForwardOutcome::Superseded, out);
         }
     }

@@ -277,6 +277,8 @@ impl Raft {
             if self.state_is_cheaper(next.previous()) {
                 self.leave_behind(from, out);
             }
+        } else {
+            out.mark("raft.late_reject");
         }
     }
 

@@ -54,6 +54,9 @@ impl Transactions {
         let expected = if reads.iter().zip(&current).all(holds) {
             self.written.insert(transaction.id, cursor);
             mark(marks, "transactions: committed");
+            if !reads.iter().map(|read| &read.value).eq(&current) {
+                mark(marks, "transactions: equal revision in another history");
+            }
             self.values
                 .extend(reads.first().map(|read| (read.key, transaction.id)));
             (self.committed, self.last) = (self.committed + 1, Some(transaction.id));

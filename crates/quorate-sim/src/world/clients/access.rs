@@ -267,7 +267,11 @@ impl World {
                 let known = view.configuration.all_voters().into_iter().chain([view.me]);
                 let admission = self
                     .admission(job.peer)?
-                    .unless_revoked(self.nodes[joiner].peer, known.map(|it| it.peer))?;
+                    .unless_revoked(self.nodes[joiner].peer, known.map(|it| it.peer));
+                let Some(admission) = admission else {
+                    self.mark("access: a joiner is revoked before the reply");
+                    return None;
+                };
                 self.mark("access: a joiner is admitted");
                 self.restart_with(joiner, admission);
                 Vec::new()

@@ -359,11 +359,12 @@ impl World {
         // only for a log that has everything that it may have lost.
         let member = self.nodes[number].kept.member;
         let limited = member.is_some_and(|member| self.checkers.lacks_its_end(member));
-        let whole = !limited
-            && self.view(number).is_some_and(|view| {
-                view.floor().is_none() && view.commit >= hurt && view.durable >= hurt
-            });
-        if whole {
+        let seems_whole = self.view(number).is_some_and(|view| {
+            view.floor().is_none() && view.commit >= hurt && view.durable >= hurt
+        });
+        if seems_whole && limited {
+            self.mark("disk: a lifted vote floor is not durable yet");
+        } else if seems_whole {
             self.nodes[number].kept.hurt = None;
         }
     }

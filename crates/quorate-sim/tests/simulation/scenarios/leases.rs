@@ -189,6 +189,25 @@ fn tokens_grow_across_a_recovery_from_a_peer_that_lags() {
 }
 
 #[test]
+fn a_token_that_equals_the_holders_in_another_history_writes_nothing_there() {
+    let mut scenario = three(1, 10);
+    scenario.apart = true;
+    scenario.peers.truncate(2);
+    for peer in 0..2 {
+        scenario.peers[peer].form = Bootstrap::Alone;
+        start(&mut scenario, 2_000, peer, lock(15_000, LockEnd::Revoke));
+    }
+    let (side, lasts) = (vec![0], ms(10_000));
+    fault(&mut scenario, 0, FaultKind::Partition { side, lasts });
+    // The client of this peer fails over to the other history.
+    let (peer, away) = (0, ms(5_000));
+    fault(&mut scenario, 2_500, FaultKind::Crash { peer, away });
+    let report = clean(&scenario);
+    assert_eq!(count(&report, "locks: acquired at once"), 2);
+    assert!(count(&report, "locks: equal token in another history") > 0);
+}
+
+#[test]
 fn of_two_transactions_that_read_each_others_key_one_commits() {
     let mut scenario = three(1, 3);
     start(&mut scenario, 2_000, 0, transact(&[1, 2]));

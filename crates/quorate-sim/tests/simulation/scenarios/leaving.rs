@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, GroupEvent, Reply, Role};
-use quorate_sim::{Action, ClientResult, FaultKind, World};
+use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, Storage, World};
 
 use crate::{
-    cluster::{Load, assert_no_violation, events, settle, wait, world, write, write_with_retries},
+    cluster::{
+        Load, assert_no_violation, events, reach, settle, wait, world, write, write_with_retries,
+    },
     scaled,
 };
 
@@ -325,7 +327,7 @@ fn most_leaves_succeed_despite_packet_faults() {
                 loss: 200_000,
                 duplication: 200_000,
                 reordering: 200_000,
-                lateness: quorate_sim::DurationRange::micros(1_000, 300_000),
+                lateness: DurationRange::micros(1_000, 300_000),
             },
             lasts: Duration::from_secs(8),
         });
@@ -382,6 +384,46 @@ fn a_voter_does_not_leave_if_the_rest_would_have_no_quorum() {
     assert_eq!(voters(&world), 3);
     world.mend(&paths);
     settle(&mut world);
+}
+
+#[test]
+fn a_new_leader_does_not_count_on_a_voter_that_it_has_never_heard() {
+    let mut world = world(2, &[Bootstrap::Expect(3); 3], |_| {});
+    settle(&mut world);
+    let dead = world.leader().expect("a leader");
+    assert!(world.kill(dead));
+    // Whichever of the two is elected gets the other's request at once.
+    let requests = [1, 2].map(|step| world.leave((dead + step) % 3, false, TIMEOUT).unwrap());
+    reach(&mut world, "leave.waits_for_a_quorum");
+    for request in requests {
+        wait(&mut world, 6, "answer", |world| {
+            world.granted(request).is_some()
+        });
+        assert_ne!(world.granted(request), Some(&Reply::Done));
+    }
+    write_with_retries(&mut world, (dead + 1) % 3, 1);
+    assert_eq!(voters(&world), 3);
+}
+
+#[test]
+fn a_restarted_joiner_without_a_log_leaves_through_the_group() {
+    let mut world = world(1, &[Bootstrap::Alone, Bootstrap::Join], |scenario| {
+        scenario.storage = Storage::Disk;
+        scenario.profile.keep_log = true;
+        scenario.network.delay = DurationRange::micros(30_000, 30_000);
+    });
+    wait(&mut world, 10, "admission", |world| {
+        world
+            .view(0)
+            .is_some_and(|view| !view.configuration.learners.is_empty())
+    });
+    let member = world.member(1);
+    world.power_off(1);
+    world.start(1);
+    wait(&mut world, 1, "restart", |world| world.view(1).is_some());
+    assert_eq!(world.member(1), member);
+    assert_eq!(world.view(1).unwrap().genesis, None);
+    leave(&mut world, 1);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, GenesisId, GroupEvent, HistoryStatus};
-use quorate_sim::{Storage, World};
+use quorate_sim::{Action, Storage, World};
 
 use crate::{
     cluster::{assert_no_violation, events, settle, wait, world, write},
@@ -224,4 +224,34 @@ fn no_peer_bootstraps_again_while_the_surviving_history_is_unreachable() {
     heal(&mut world, 3);
     settle(&mut world);
     assert_eq!(history(&world, 0), winner);
+}
+
+#[test]
+fn a_local_read_waits_until_the_state_of_a_dissolved_history_is_replaced() {
+    let mut world = world(1, &[Bootstrap::Alone; 2], |scenario| {
+        scenario.apart = true;
+        scenario.peers[1].load_delay = Duration::from_secs(1);
+    });
+    cut(&mut world, 1);
+    wait(&mut world, 10, "state of the second history", |world| {
+        world.view(1).is_some_and(|view| view.applied.index.0 > 1)
+    });
+    write(&mut world, 0, 0..5, 30);
+    heal(&mut world, 1);
+    wait(&mut world, 20, "one history", |world| {
+        history(world, 0) == history(world, 1)
+    });
+    assert_eq!(dissolved(&world, 1).len(), 1);
+
+    let read = Action::Read {
+        key: 0,
+        linearizable: false,
+    };
+    let read = world.ask(1, read, Duration::from_secs(5)).unwrap();
+    world.run_for(Duration::from_millis(500));
+    assert_eq!(world.client_result(read), None);
+    wait(&mut world, 3, "answer", |world| {
+        world.client_result(read).is_some()
+    });
+    settle(&mut world);
 }

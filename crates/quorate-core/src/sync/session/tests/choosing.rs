@@ -6,13 +6,13 @@ use super::rig::Rig;
 use crate::{
     cursor::Term,
     event::GroupEvent,
-    id::SessionId,
+    id::{Incarnation, Member, SessionId},
     limits,
     profile::GroupProfile,
     state_op::{Restored, StateOp},
     sync::{
-        Phase,
-        testing::{at, digest, events, marked, member, ms, ops},
+        Phase, Provider, SnapshotMeta,
+        testing::{at, digest, events, marked, member, ms, ops, requester},
     },
 };
 
@@ -181,6 +181,60 @@ fn the_leaders_word_alone_counts_while_its_snapshot_is_still_kept() {
     rig.pass(99);
     assert!(rig.started().is_empty());
     rig.pass(1);
+    assert_eq!(rig.started(), vec![(at(20), false)]);
+}
+
+#[test]
+fn no_other_joiner_evicts_a_snapshot_while_a_session_waits_for_a_second_digest() {
+    let profile = GroupProfile {
+        snapshot_ttl: Duration::from_secs(3),
+        ..GroupProfile::lan()
+    };
+    let mut leader = Provider::new(&profile);
+    let mut out = Vec::new();
+    for index in (20..).take(limits::SNAPSHOTS) {
+        assert!(leader.offer_own(ms(0), at(index), &[requester(9, 7)], None, &mut out));
+        leader.on_cut(at(index), 1, 1, &mut out);
+        leader.on_hashed(ms(0), at(index), Some(digest(1)), None, &mut out);
+    }
+    let mut rig = Rig::with(&profile);
+    rig.authorize(20);
+    rig.offer(0, 20, 1);
+    while rig.started().is_empty() {
+        rig.pass(10);
+        assert!(!leader.offer_own(rig.now, at(50), &[requester(8, 1)], None, &mut out));
+    }
+    assert!(marked(&out, "provider.no_room"));
+}
+
+#[test]
+fn an_earlier_incarnation_of_the_leader_does_not_confirm_its_digest() {
+    let mut rig = Rig::new();
+    rig.authorize(20);
+    rig.offer_items(1, 20, 1, 10);
+    let leader = Member {
+        incarnation: Incarnation(1_000),
+        ..member(1)
+    };
+    let meta = SnapshotMeta {
+        items: 10,
+        bytes: 1_000,
+        digest: digest(1),
+    };
+    let voters = [member(0), member(1), leader, member(2), member(3)];
+    let Rig { session, out, now } = &mut rig;
+    session.on_leader(*now, Some(leader), Term(3), out);
+    session.on_authorized(
+        *now,
+        leader,
+        SessionId(7),
+        at(20),
+        (Term(3), true, &voters),
+        out,
+    );
+    session.on_offer(*now, leader, SessionId(7), (at(20), meta), out);
+    assert!(rig.started().is_empty());
+    rig.pass(1_000);
     assert_eq!(rig.started(), vec![(at(20), false)]);
 }
 

@@ -224,6 +224,24 @@ fn a_provider_whose_chunk_is_wrong_is_named_and_set_aside_but_not_for_ever() {
 }
 
 #[test]
+fn a_session_asks_for_a_new_snapshot_once_all_of_many_providers_are_gone() {
+    let mut rig = Rig::fetching(8);
+    for provider in 0..8 {
+        assert!(!marked(&rig.out, "session.no_source_remains"));
+        rig.session
+            .on_peer_down(rig.now, member(provider), &mut rig.out);
+    }
+    assert!(marked(&rig.out, "session.no_source_remains"));
+    rig.out.clear();
+    rig.pass(60_000);
+    assert!(!rig.requests().is_empty());
+    assert!(
+        rig.asked().is_empty(),
+        "the end of a backoff restores no link"
+    );
+}
+
+#[test]
 fn a_busy_provider_is_left_alone_for_a_moment_only() {
     let mut rig = Rig::fetching(1);
     let asked = rig.asked();
