@@ -8,6 +8,7 @@
 
 mod burst_limit;
 mod loss_filter;
+mod round_trip;
 pub(crate) mod stall;
 
 use std::{any::Any, sync::Arc, time::Instant};
@@ -68,6 +69,7 @@ impl Controller for Cubic {
         rtt: &RttEstimator,
     ) {
         self.limit.on_ack(now, sent, bytes, rtt.min());
+        self.stall.on_ack(sent);
         if let Some(filter) = &mut self.filter {
             filter.on_ack(now, now.saturating_duration_since(sent));
         }
@@ -79,8 +81,12 @@ impl Controller for Cubic {
         self.stall.on_end_acks(now, in_flight);
     }
 
-    fn on_packet_lost(&mut self, _: u16, _: u64, _: Instant) {
-        if let Some(filter) = &mut self.filter {
+    fn on_packet_lost(&mut self, bytes: u16, _: u64, _: Instant) {
+        // A packet with only acks has the size 0. QUIC reports its loss but never its delivery, so
+        // a receiver would seem to lose everything.
+        if let Some(filter) = &mut self.filter
+            && bytes > 0
+        {
             filter.on_packet_lost();
         }
     }
@@ -176,6 +182,25 @@ mod tests {
             }
             cubic.on_packet_lost(1_200, 1, now);
             cubic.on_congestion_event(now, now, is_persistent, is_ecn, 1_200, 1);
+            assert_eq!(cubic.metrics().congestion_window < WINDOW, shrinks);
+        }
+    }
+
+    #[test]
+    fn lost_acks_do_not_count_as_heavy_loss() {
+        for (bytes, shrinks) in [(0, false), (1_200, true)] {
+            let now = Instant::now();
+            let mut cubic = controller(true, now)
+                .into_any()
+                .downcast::<Cubic>()
+                .unwrap();
+            let filter = cubic.filter.as_mut().unwrap();
+            filter.on_ack(now, std::time::Duration::from_millis(50));
+            for packet in 0..100 {
+                cubic.on_packet_lost(bytes, packet, now);
+            }
+            cubic.on_packet_lost(1_200, 100, now);
+            cubic.on_congestion_event(now, now, false, false, 1_200, 100);
             assert_eq!(cubic.metrics().congestion_window < WINDOW, shrinks);
         }
     }

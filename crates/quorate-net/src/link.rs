@@ -48,6 +48,8 @@ use tracing::debug;
 use crate::{
     address::Address,
     codes::{self, Closing},
+    congestion::stall,
+    idle::{IdleTimer, Reading, Verdict},
     inbox::{Event, Inbox},
     limits::{
         BULK_FRAME, BULK_QUEUE, CONTROL_FRAME, CONTROL_INBOX, CONTROL_QUEUE, DATA_INBOX,
@@ -109,6 +111,7 @@ pub(crate) struct Link {
     introductions: Outlet,
     entries: Mutex<BTreeMap<GroupId, Arc<StreamLane>>>,
     proven: AtomicBool,
+    idle: Mutex<IdleTimer>,
     /// Whether both ends read compressed bulk messages.
     pub(crate) compresses: AtomicBool,
     pub(crate) arrived: Arc<Arrived>,
@@ -191,6 +194,7 @@ impl Link {
             introductions: Outlet::new(Framing::Bare, INTRODUCTION_QUEUE),
             entries: Mutex::default(),
             proven: AtomicBool::new(false),
+            idle: Mutex::default(),
             compresses: AtomicBool::new(false),
             arrived: Arc::default(),
             gate: Mutex::new(Some(open)),
@@ -275,11 +279,35 @@ impl Link {
         self.control.end();
     }
 
-    /// Returns QUIC's estimate for the selected path, if there is one.
+    /// Returns the round trip of the selected path, if there is one.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
         let paths = self.connection.paths();
         let path = paths.iter().find(|path| path.is_selected())?;
-        Some(path.rtt())
+        Some(stall::round_trip(&self.connection, path.id(), path.rtt()))
+    }
+
+    /// Pings or closes a silent link, `elapsed` after the last check. Returns true if the next
+    /// check must follow soon.
+    pub(crate) fn check_idle(&self, elapsed: Duration, tuning: &Tuning) -> bool {
+        let reading = Reading {
+            elapsed,
+            received: self.connection.stats().udp_rx.bytes,
+            round_trip: self.path().map_or(Duration::ZERO, |path| path.round_trip),
+        };
+        let mut timer = self
+            .idle
+            .lock()
+            .expect("nothing panics while it holds the timer");
+        let verdict = timer.check(reading, tuning);
+        match verdict {
+            Verdict::Open | Verdict::Resumed => {}
+            Verdict::Suspect => stall::ping(&self.connection, tuning.link_window),
+            Verdict::Dead => {
+                let reason = format!("no answer for over {} s", tuning.idle.as_secs_f32());
+                self.close(Closing::Aborted, reason);
+            }
+        }
+        verdict != Verdict::Open
     }
 
     pub(crate) fn stats(&self) -> LinkStats {
@@ -325,7 +353,7 @@ impl Link {
             link: self.id,
             peer: self.peer,
             remote: Address::from_transport(path.remote_addr())?,
-            round_trip: path.rtt(),
+            round_trip: stall::round_trip(&self.connection, path.id(), path.rtt()),
         })
     }
 

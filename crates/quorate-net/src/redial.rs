@@ -9,6 +9,7 @@
 //!
 //! | This peer | Time between attempts |
 //! |---|---|
+//! | has a leader in every group, so the absent peer is the one that hurries | no attempts |
 //! | has no link, so its own network is probably down | 250 ms, growing to 1 s in four minutes |
 //! | has a link, whose traffic the attempts must not disturb | 1 s, for two minutes |
 //! | has just got its first link | none, for a few dials |
@@ -50,12 +51,16 @@ pub(crate) struct Outage {
     pub(crate) silence: Duration,
     /// Whether this peer has no link at all.
     pub(crate) is_isolated: bool,
+    /// Whether every group of this peer has a leader.
+    pub(crate) has_leaders: bool,
 }
 
 impl Outage {
     /// Returns the pause before the next attempt, if one is to be made.
     fn interval(self) -> Option<Duration> {
-        if self.is_isolated {
+        if self.has_leaders {
+            None
+        } else if self.is_isolated {
             let interval = self.silence / SILENCE_DIVISOR;
             (self.silence >= PATIENCE).then(|| interval.clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL))
         } else {
@@ -147,6 +152,7 @@ mod tests {
         /// The silence before the dials of the test.
         earlier: Duration,
         is_isolated: Cell<bool>,
+        has_leaders: bool,
         attempts: RefCell<Vec<Duration>>,
     }
 
@@ -158,6 +164,7 @@ mod tests {
                 returns_after,
                 earlier: Duration::from_secs(earlier),
                 is_isolated: Cell::new(is_isolated),
+                has_leaders: false,
                 attempts: RefCell::default(),
             }
         }
@@ -176,6 +183,7 @@ mod tests {
             let outage = || Outage {
                 silence: self.earlier + self.start.elapsed(),
                 is_isolated: self.is_isolated.get(),
+                has_leaders: self.has_leaders,
             };
             let race = self.redial.race(self.attempt(), || self.attempt(), outage);
             timeout(DIAL_TIME, race).await.ok()?.unwrap();
@@ -194,6 +202,16 @@ mod tests {
             for connected in join_all((0..5).map(|_| network.dial())).await {
                 assert!(connected.unwrap() <= outage + interval + 2 * ROUND_TRIP);
             }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_peer_with_leaders_makes_no_further_attempts() {
+        for is_isolated in [false, true] {
+            let mut network = Network::new(10, Duration::MAX, is_isolated);
+            network.has_leaders = true;
+            assert_eq!(network.dial().await, None);
+            assert_eq!(network.attempts.borrow().len(), 1);
         }
     }
 

@@ -25,6 +25,7 @@ use iroh::{
     protocol::{AcceptError, ProtocolHandler, Router, RouterBuilder},
 };
 use quorate_core::{CloseCode, Lane, LinkId, PeerId};
+use quorate_env::unstable::wall_time;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -80,6 +81,8 @@ struct Inner {
     controller: CongestionControl,
     unanswered: Unanswered,
     redial: Redial,
+    /// Whether every group of the driver has a leader.
+    has_leaders: AtomicBool,
     runtime: Handle,
     inbox: Inbox,
     /// The links by id. No decision depends on the iteration order.
@@ -132,6 +135,7 @@ impl Transport {
             controller,
             unanswered: Unanswered::default(),
             redial: Redial::default(),
+            has_leaders: AtomicBool::new(false),
             tuning,
             runtime: Handle::current(),
             inbox,
@@ -148,9 +152,7 @@ impl Transport {
             has_own_router: AtomicBool::new(false),
         };
         let inner = Arc::new(inner);
-        inner
-            .runtime
-            .spawn(probe_stalled_links(Arc::downgrade(&inner)));
+        inner.runtime.spawn(watch_links(Arc::downgrade(&inner)));
         (Self { inner }, events)
     }
 
@@ -293,6 +295,10 @@ impl Transport {
         }
     }
 
+    pub(crate) fn set_has_leaders(&self, has_leaders: bool) {
+        self.inner.has_leaders.store(has_leaders, Ordering::Relaxed);
+    }
+
     /// Sends the addresses of other peers over a link, without blocking.
     ///
     /// The message is sent once both sides have authenticated, and is dropped if the queue is full.
@@ -418,6 +424,7 @@ impl Transport {
             let outage = || Outage {
                 silence: inner.unanswered.silence(peer),
                 is_isolated: inner.links.is_empty(),
+                has_leaders: inner.has_leaders.load(Ordering::Relaxed),
             };
             inner
                 .redial
@@ -670,11 +677,24 @@ impl ProtocolHandler for Transport {
 }
 
 /// Runs until the transport is dropped. One task serves all links, so an idle peer rarely wakes.
-async fn probe_stalled_links(transport: Weak<Inner>) {
+async fn watch_links(transport: Weak<Inner>) {
+    let mut checked = Instant::now();
+    let mut checked_date = wall_time();
     while let Some(inner) = transport.upgrade() {
-        let links = inner.links.iter().filter(|link| link.is_authenticated());
-        let connections = Vec::from_iter(links.map(|link| link.connection.clone()));
-        let pause = if stall::probe(&connections, inner.tuning.link_window) {
+        // Only the wall clock goes on while the machine sleeps.
+        let (now, date) = (Instant::now(), wall_time());
+        let elapsed = (now - checked).max(date.duration_since(checked_date).unwrap_or_default());
+        checked = now;
+        checked_date = date;
+
+        let mut is_any_silent = false;
+        let mut connections = Vec::new();
+        for link in inner.links.iter().filter(|link| link.is_authenticated()) {
+            is_any_silent |= link.check_idle(elapsed, &inner.tuning);
+            connections.push(link.connection.clone());
+        }
+        is_any_silent |= stall::probe(&connections, inner.tuning.link_window);
+        let pause = if is_any_silent {
             stall::PROBE_INTERVAL
         } else {
             stall::SEARCH_INTERVAL

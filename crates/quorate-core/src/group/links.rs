@@ -297,7 +297,7 @@ impl Group {
         self.leader().is_some_and(lacks)
     }
 
-    pub(super) fn leader(&self) -> Option<Member> {
+    pub(crate) fn leader(&self) -> Option<Member> {
         self.raft.as_ref().and_then(Raft::leader)
     }
 
@@ -312,6 +312,12 @@ impl Group {
     /// Returns true if this peer needs the voters' snapshots or digests.
     fn is_catching_up(&self) -> bool {
         self.state_sync.session.is_some() || self.is_diverged()
+    }
+
+    /// Returns true if this peer looks for a running group, and not for peers that start with it.
+    pub(crate) fn seeks_history(&self) -> bool {
+        let intent = self.formation.bootstrap_intent();
+        self.raft.is_none() && matches!(intent, BootstrapIntent::Never | BootstrapIntent::Perhaps)
     }
 
     fn may_bootstrap(&self) -> bool {

@@ -6,8 +6,9 @@
 //! those of groups opened later, follow as `Prove`.
 //!
 //! **Duplicates.** Two peers that dial each other at once have two links. Both sides keep the one
-//! that the lower key dialed. If one side dialed both, or the peer has restarted, the newer link is
-//! kept, because the older one belongs to a process or path that is gone.
+//! that the lower key dialed. In every other case the newer link is kept: a peer dials only when it
+//! has no link, so it has lost the older one. The times of the two handshakes tell the cases apart.
+//! Silence would not, because a working link between two followers carries no frames.
 //!
 //! Messages in flight on the other link still matter: the outcome of a forwarded command is sent
 //! only once, and its loss makes the write's result unknown. That link is therefore *superseded*.
@@ -48,6 +49,10 @@ const UNAUTHENTICATED_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How long an unauthenticated peer may take to prove a group's key.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The longest time between the links of two simultaneous dials, which is the timeout of a dial.
+/// A link that was lost to an idle timeout is older.
+const SIMULTANEOUS: Duration = Duration::from_secs(5);
 
 /// How long a superseded link is still read. A round trip of a slow link lets its messages arrive,
 /// and lets the other side choose the same link.
@@ -189,6 +194,8 @@ pub(crate) struct Links {
     dequeue_at: Time,
     /// When the next peer that has long been absent may be dialed.
     shared_backoff: Time,
+    /// Whether every group has a leader, so that no dial is for the end of an outage.
+    has_leaders: bool,
     /// Whether any link has queued messages. Cached, because every settle reads it.
     has_queued: bool,
 }
@@ -228,6 +235,7 @@ impl Links {
             overdue_at: Time::NEVER,
             dequeue_at: Time(0),
             shared_backoff: Time(0),
+            has_leaders: false,
             has_queued: false,
         }
     }
@@ -436,7 +444,8 @@ impl Links {
                 same_incarnation = old.incarnation == link.incarnation && boot(old) == boot(link);
                 let lower_dials = self.identity.me.peer < member.peer;
                 let differ = old.tls.dialed != link.tls.dialed;
-                if same_incarnation && differ && old.tls.dialed == lower_dials {
+                let is_simultaneous = differ && link.up_at.since(old.up_at) <= SIMULTANEOUS;
+                if same_incarnation && is_simultaneous && old.tls.dialed == lower_dials {
                     old_id
                 } else {
                     id

@@ -10,6 +10,7 @@ mod elections;
 mod entry_points;
 mod late_messages;
 mod leading;
+mod links;
 mod log_fetch;
 mod long_ways;
 mod members;

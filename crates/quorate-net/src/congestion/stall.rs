@@ -16,9 +16,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use iroh::endpoint::{Connection, VarInt};
+use iroh::endpoint::{Connection, PathId, VarInt};
 
-use super::Cubic;
+use super::{Cubic, round_trip::RoundTrip};
 
 /// The time between two probes of a link, unless its round trip is longer.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -43,6 +43,7 @@ pub(super) struct Stall {
     /// Since when packets have been in flight without any ack.
     waiting_since: Option<Instant>,
     last_sent: Instant,
+    round_trip: RoundTrip,
     /// Shared with the copies of the controller, because a connection hands out only copies.
     is_probe_allowed: Arc<AtomicBool>,
 }
@@ -52,6 +53,7 @@ impl Stall {
         Self {
             waiting_since: None,
             last_sent: now,
+            round_trip: RoundTrip::default(),
             is_probe_allowed: Arc::default(),
         }
     }
@@ -63,7 +65,14 @@ impl Stall {
         self.is_probe_allowed.store(false, Ordering::Relaxed);
     }
 
+    pub(super) fn on_ack(&mut self, sent: Instant) {
+        self.round_trip.on_ack(sent);
+    }
+
     pub(super) fn on_end_acks(&mut self, now: Instant, in_flight: u64) {
+        let round_trip = self.round_trip.get();
+        let ends_stall = round_trip.is_some_and(|time| self.is_stalled(now, time));
+        self.round_trip.on_end_acks(now, ends_stall);
         self.waiting_since = (in_flight > 0).then_some(now);
     }
 
@@ -73,6 +82,13 @@ impl Stall {
 
     pub(super) fn is_probe_allowed(&self) -> bool {
         self.is_probe_allowed.load(Ordering::Relaxed)
+    }
+
+    /// Corrects QUIC's estimate, which is otherwise the better one: it excludes the delay of acks.
+    fn correct(&self, estimate: Duration) -> Duration {
+        self.round_trip
+            .get()
+            .map_or(estimate, |own| own.min(estimate))
     }
 
     fn is_stalled(&self, now: Instant, round_trip: Duration) -> bool {
@@ -107,19 +123,34 @@ pub(crate) fn probe(connections: &[Connection], window: u32) -> bool {
     due.sort_by_key(|(_, stall)| stall.last_sent);
     for (connection, stall) in due.into_iter().take(PROBES) {
         stall.allow_probe();
-        // A window that grows is announced in a frame that needs an ack.
-        connection.set_receive_window(VarInt::from_u32(window.saturating_sub(1)));
-        connection.set_receive_window(VarInt::from_u32(window));
+        ping(connection, window);
     }
     is_any_stalled
+}
+
+/// Queues a frame that needs an ack: the announcement that the receive window, `window`, has grown.
+pub(crate) fn ping(connection: &Connection, window: u32) {
+    connection.set_receive_window(VarInt::from_u32(window.saturating_sub(1)));
+    connection.set_receive_window(VarInt::from_u32(window));
+}
+
+/// Removes the effect of stalls from QUIC's `estimate` of a path's round trip.
+pub(crate) fn round_trip(connection: &Connection, path: PathId, estimate: Duration) -> Duration {
+    record_of(connection, path).map_or(estimate, |stall| stall.correct(estimate))
+}
+
+fn record_of(connection: &Connection, path: PathId) -> Option<Stall> {
+    let controller = connection.congestion_state(path)?.into_any();
+    Some(controller.downcast::<Cubic>().ok()?.stall)
 }
 
 /// Returns the record and the round trip of the path in use, unless it has another controller.
 fn state_of(connection: &Connection) -> Option<(Stall, Duration)> {
     let paths = connection.paths();
     let path = paths.iter().max_by_key(|path| path.is_selected())?;
-    let controller = connection.congestion_state(path.id())?.into_any();
-    Some((controller.downcast::<Cubic>().ok()?.stall, path.rtt()))
+    let stall = record_of(connection, path.id())?;
+    let round_trip = stall.correct(path.rtt());
+    Some((stall, round_trip))
 }
 
 #[cfg(test)]
@@ -128,6 +159,37 @@ mod tests {
 
     const NEAR: Duration = Duration::from_millis(10);
     const FAR: Duration = Duration::from_millis(600);
+
+    /// Returns the estimate after packets that were sent and acknowledged at these milliseconds.
+    fn estimate_after(packets: &[(u64, u64)]) -> Duration {
+        let start = Instant::now();
+        let at = |millis| start + Duration::from_millis(millis);
+        let mut stall = Stall::new(start);
+        for &(sent, acked) in packets {
+            stall.on_sent(at(sent));
+            stall.on_ack(at(sent));
+            stall.on_end_acks(at(acked), 0);
+        }
+        stall.correct(Duration::MAX)
+    }
+
+    #[test]
+    fn no_ack_that_has_waited_through_a_pause_counts_as_a_round_trip() {
+        for end in [700, 4_000, 600_000] {
+            let late = [(100, end), (150, end), (end - 100, end + 1)];
+            let again = [(end + 5, end + 15), (end + 20, 2 * end)];
+            assert_eq!(
+                estimate_after(&[&[(0, 10)][..], &late, &again].concat()),
+                NEAR
+            );
+        }
+    }
+
+    #[test]
+    fn a_path_that_has_become_longer_counts_from_its_second_round_trip() {
+        let packets = [(0, 10), (1_000, 1_810), (2_000, 2_810)];
+        assert_eq!(estimate_after(&packets), Duration::from_millis(110));
+    }
 
     #[test]
     fn a_link_is_stalled_only_while_packets_wait_for_many_round_trips() {

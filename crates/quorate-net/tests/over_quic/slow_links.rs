@@ -1,11 +1,15 @@
 //! The packets that a peer sends while it gets no answer.
 
-use std::{sync::mpsc::sync_channel, thread, time::Duration};
+use std::{
+    sync::mpsc::{Receiver, SyncSender, sync_channel},
+    thread,
+    time::Duration,
+};
 
 use quorate_net::{Address, Lane, Tuning};
 use tokio::{
     net::UdpSocket,
-    sync::oneshot,
+    sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout, timeout_at},
 };
 
@@ -41,30 +45,67 @@ async fn a_handshake_is_not_repeated_within_the_round_trip_of_a_satellite_link()
     }
 }
 
+/// The thread of a peer, which can be paused. It ends when this value is dropped.
+struct Process(mpsc::Sender<Pause>);
+
+struct Pause {
+    has_begun: oneshot::Sender<()>,
+    end: Receiver<()>,
+}
+
+impl Process {
+    async fn start(seed: u8) -> (Self, Peer) {
+        let (started, peer) = oneshot::channel();
+        let (process, mut pauses) = mpsc::channel::<Pause>(1);
+        thread::spawn(move || {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            runtime.enable_all().build().unwrap().block_on(async {
+                drop(started.send(Peer::start_with(seed, Tuning::wan()).await));
+                while let Some(pause) = pauses.recv().await {
+                    pause.has_begun.send(()).unwrap();
+                    pause.end.recv().unwrap_or_default();
+                }
+            });
+        });
+        (Self(process), peer.await.unwrap())
+    }
+
+    /// Stops the thread until the result is dropped.
+    async fn pause(&self) -> SyncSender<()> {
+        let (has_begun, begun) = oneshot::channel();
+        let (guard, end) = sync_channel(1);
+        self.0.send(Pause { has_begun, end }).await.unwrap();
+        begun.await.unwrap();
+        guard
+    }
+}
+
+#[tokio::test]
+async fn packets_that_waited_through_a_pause_do_not_keep_a_dead_link_open() {
+    let (process, mut paused) = Process::start(2).await;
+    let (other_process, mut other) = Process::start(1).await;
+    let (outgoing, incoming) = connect(&mut other, &mut paused).await;
+    let pause = process.pause().await;
+    other.send(outgoing, Lane::Control, &b"waits"[..]);
+    sleep(Tuning::wan().idle / 2).await;
+    let _outage = other_process.pause().await;
+    drop(pause);
+    assert_eq!(paused.frame(incoming, Lane::Control).await, "waits");
+    // That frame has restarted QUIC's own timeout, which gives another reason.
+    assert_eq!(
+        paused.link_down(incoming).await.reason,
+        "no answer for over 15 s"
+    );
+}
+
 #[tokio::test]
 async fn a_sender_with_a_full_window_keeps_probing_and_then_delivers_everything() {
-    // The receiver has a thread of its own, which stops for the time of the outage.
-    let (started, receiver) = oneshot::channel();
-    let (stop, stopping) = oneshot::channel::<oneshot::Sender<()>>();
-    let (resume, resuming) = sync_channel::<()>(1);
-    let (_end, ending) = oneshot::channel::<()>();
-    thread::spawn(move || {
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_all().build().unwrap().block_on(async {
-            drop(started.send(Peer::start_with(2, Tuning::wan()).await));
-            stopping.await.unwrap().send(()).unwrap();
-            resuming.recv().unwrap();
-            ending.await.unwrap_or_default();
-        });
-    });
-    let mut receiver = receiver.await.unwrap();
+    let (process, mut receiver) = Process::start(2).await;
     let mut sender = Peer::start_with(1, Tuning::wan()).await;
     let (outgoing, incoming) = connect(&mut sender, &mut receiver).await;
     sender.send(outgoing, Lane::Bulk, &b"first"[..]);
     receiver.frame(incoming, Lane::Bulk).await;
-    let (stopped, is_stopped) = oneshot::channel();
-    stop.send(stopped).unwrap();
-    is_stopped.await.unwrap();
+    let pause = process.pause().await;
 
     let chunk = vec![7; 500_000];
     sender.send(outgoing, Lane::Bulk, chunk.clone());
@@ -78,6 +119,6 @@ async fn a_sender_with_a_full_window_keeps_probing_and_then_delivers_everything(
         assert!(is_open, "the link timed out after too few probes");
         sleep(Duration::from_millis(20)).await;
     }
-    resume.send(()).unwrap();
+    drop(pause);
     assert_eq!(receiver.frame(incoming, Lane::Bulk).await, chunk);
 }

@@ -4,6 +4,9 @@
 //! estimate then needs dozens of packets to recover, and an idle link has one per second. Election
 //! timeouts would be seconds long meanwhile. After a silence, the estimate from before it therefore
 //! stands until QUIC's own has come back to it, or rises again.
+//!
+//! The transport's CUBIC ignores the late samples itself. This filter also covers BBR, and the
+//! incoming links of an endpoint that the application has configured.
 
 use std::time::Duration;
 

@@ -721,6 +721,9 @@ impl Driver {
         }
         self.silence
             .observe(self.now.time, &self.transport, leaderless);
+        if let Some(quic) = self.transport.transport() {
+            quorate_net::unstable::set_has_leaders(quic, !leaderless);
+        }
     }
 
     /// Returns true if a group has no leader. Such a group stays active, because its status depends

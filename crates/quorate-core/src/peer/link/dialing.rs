@@ -104,6 +104,11 @@ impl Known {
         }
     }
 
+    fn absence(&self, now: Time) -> Duration {
+        self.absent_since
+            .map_or(Duration::ZERO, |since| now.since(since))
+    }
+
     /// Ends the long backoff, because the peer has a link, has new addresses or has been seen.
     pub(super) fn end_absence(&mut self) {
         if self.absent_since.take().is_some() {
@@ -147,6 +152,13 @@ impl Links {
         self.refresh();
     }
 
+    /// Ends the wait for the other side's dial. Nobody knows of a joiner before its first link.
+    pub(super) fn skip_dial_delay(&mut self, now: Time) {
+        for known in self.known.values_mut().filter(|known| !known.answered) {
+            known.dial_at = known.dial_at.min(now);
+        }
+    }
+
     /// Returns the peers to dial now, and postpones the others that are due.
     pub(crate) fn due(&mut self, now: Time) -> Vec<PeerId> {
         let (linked, dial_time) = (self.linked(), self.dial_time());
@@ -173,9 +185,7 @@ impl Links {
         });
         let mut due = Vec::new();
         for (peer, known) in waiting {
-            let absence = known
-                .absent_since
-                .map_or(Duration::ZERO, |it| now.since(it));
+            let absence = known.absence(now);
             let is_long_absent = known.need <= Need::Rare && absence >= LONG_ABSENCE;
             if is_long_absent && now < self.shared_backoff {
                 (known.waits_until, known.is_queued) = (self.shared_backoff, false);
@@ -231,15 +241,19 @@ impl Links {
     /// Schedules another attempt after a failed dial.
     ///
     /// The short backoff counts from the start of that dial. A dial that timed out is thus repeated
-    /// at once, and a network that returns never waits for a backoff. No network fails within one
-    /// machine, so there a timeout among many peers means overload, and the next dial waits.
+    /// at once, and a network that returns never waits for a backoff. There are two exceptions:
+    ///
+    /// - A peer with leaders leaves the hurry to a long absent peer, which dials when it returns.
+    /// - No network fails within one machine, so there a timeout among many peers means overload.
     pub(crate) fn dial_failed(&mut self, peer: PeerId, now: Time, random: &mut Random) {
         let began = self.known.get(&peer).and_then(|known| known.dialed_at);
         self.end_dial(peer, now);
         self.dial_later(peer, now, MAX_BACKOFF, random);
         let others = self.known.len().saturating_sub(FEW_PEERS) as u32;
         if let (Some(known), Some(began)) = (self.known.get_mut(&peer), began) {
-            known.dial_at = began.after(known.dial_at.since(now)).max(now);
+            if !self.has_leaders || known.absence(now) < LONG_ABSENCE {
+                known.dial_at = began.after(known.dial_at.since(now)).max(now);
+            }
             if known.is_running && others > 0 && now.since(began) >= MAX_BACKOFF {
                 known.dial_at = now.after(draw(OVERLOAD_WAIT_PER_PEER * others, random));
             }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::{
     effect::{CloseCode, Effect, Effects},
-    group::links::Need,
+    group::{Group, links::Need},
     id::{GroupId, LinkId},
     peer::Peer,
     time::{Now, Time},
@@ -71,6 +71,10 @@ impl Peer {
             }
             highest
         };
+        self.links.has_leaders = groups.values().all(|group| group.leader().is_some());
+        if self.links.links.is_empty() && groups.values().any(Group::seeks_history) {
+            self.links.skip_dial_delay(now);
+        }
         self.links.set_needs(now, highest_need, &mut self.random);
     }
 

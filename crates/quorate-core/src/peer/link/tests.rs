@@ -318,6 +318,19 @@ fn a_dial_that_timed_out_is_repeated_at_once_and_a_refused_one_backs_off() {
 }
 
 #[test]
+fn a_peer_with_leaders_pauses_between_its_dials_to_a_long_absent_voter() {
+    let (mut links, mut random) = among_ten(Need::None);
+    links.has_leaders = true;
+    for dial in 0..10 {
+        let began = links.deadline();
+        let due = links.due(began);
+        let failed = began.after(Duration::from_secs(5));
+        links.dial_failed(due[0], failed, &mut random);
+        assert_eq!(links.deadline() > failed, dial >= 3, "dial {dial}");
+    }
+}
+
+#[test]
 fn slow_peers_of_this_machine_are_dialed_two_at_a_time_in_the_order_of_their_discovery() {
     let groups = [("red", 1, "map")];
     let mut side = Side::new(8, &groups);
