@@ -50,6 +50,7 @@ mod invariant;
 pub mod limits;
 pub mod membership;
 mod memory;
+mod outage;
 mod outbox;
 pub mod peer;
 pub mod profile;

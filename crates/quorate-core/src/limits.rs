@@ -187,6 +187,9 @@ pub const PINNED_BYTES: u64 = 256 << 20;
 /// Bytes up to which the log on disk grows for a slow reader of evicted entries, if there is space.
 pub(crate) const READ_LOG_BYTES: u64 = 4 << 30;
 
+/// Segments of evicted entries that a leader keeps in memory, for followers at different indexes.
+pub(crate) const CACHED_SEGMENTS: u64 = 4;
+
 /// Entries that are dropped from a log at once: some milliseconds' work.
 pub const PRUNED_ENTRIES: u64 = 16_384;
 

@@ -1,6 +1,6 @@
 //! The types with which a driver limits the memory of its groups.
 
-use crate::{cursor::Index, entries::Entries, id::GenesisId};
+use crate::{cursor::Index, entries::Entries, id::GenesisId, limits};
 
 /// How a peer's groups use memory. By default they keep their whole logs, within fixed limits.
 #[derive(Clone, Copy, Hash, Debug, Default)]
@@ -17,6 +17,13 @@ impl MemoryPolicy {
     /// Returns the bytes of entries that a group keeps in memory for others.
     pub(crate) fn pinned_log_bytes(self) -> u64 {
         self.limit.map_or(u64::MAX, |limit| limit / 8)
+    }
+
+    /// Returns how many segments a leader keeps after it has read them for followers. A decoded
+    /// segment takes about 8 MiB, so they get a sixteenth of the memory.
+    pub(crate) fn cached_segments(self) -> usize {
+        let affordable = self.limit.map_or(u64::MAX, |limit| limit / (128 << 20));
+        affordable.clamp(1, limits::CACHED_SEGMENTS) as usize
     }
 
     /// Returns the bytes of a group's pending commands, and also those of its staged entries.
@@ -37,6 +44,8 @@ pub enum MemoryInput {
         after: Index,
         /// The entries, or `None` if the disk has not returned them.
         entries: Option<Entries>,
+        /// About how many bytes of the state have changed after `after`, if that is known.
+        changed_bytes: Option<u64>,
     },
     /// The driver's readers need the evicted entries after this index, or none.
     Reading(Option<Index>),

@@ -10,6 +10,7 @@ pub use crate::group::view::{
 use crate::id::Member;
 pub use crate::invariant::BrokenInvariant;
 pub use crate::memory::{MemoryInput, MemoryPolicy};
+pub use crate::outage::LONGEST_OUTAGE_TTLS;
 use crate::peer::{LogFetchLimiter, Peer};
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
 pub use crate::selection::{Comparison, Query, is_itemize};

@@ -15,6 +15,7 @@
 
 #[doc(hidden)]
 pub mod access;
+mod change_sample;
 mod changes;
 pub mod clients;
 pub mod collections;

@@ -30,6 +30,7 @@ use quorate_core::{
 use self::blocking_job::BlockingJobs;
 use crate::{
     access::{self, Records},
+    change_sample::ChangeSample,
     changes::PackedChanges,
     clients::{self, ClientLimits, WriteBehind},
     known_map::KnownMap,
@@ -81,6 +82,8 @@ pub struct Replica {
     has_unannounced_garbage: bool,
     /// Changes since they were last taken, if anybody watches.
     changes: Option<PackedChanges>,
+    /// A sample of the changes that were taken.
+    pub(crate) change_sample: ChangeSample,
     /// A range removal reports individual keys until the command has this many changes.
     removal_limit: u64,
     /// Whether the machine has panicked. If so, all operations are ignored until the next `Begin`.
@@ -112,6 +115,7 @@ impl Clone for Replica {
             drop_queue: DropQueue::default(),
             has_unannounced_garbage: false,
             changes: self.changes.clone(),
+            change_sample: self.change_sample.clone(),
             removal_limit: self.removal_limit,
             failed: self.failed,
             planted: self.planted,
@@ -143,6 +147,7 @@ impl Replica {
             drop_queue: DropQueue::default(),
             has_unannounced_garbage: false,
             changes: None,
+            change_sample: ChangeSample::default(),
             removal_limit: limits::REPORTED_REMOVALS,
             failed: false,
             planted: Planted::default(),
@@ -251,7 +256,9 @@ impl Replica {
     /// As [`Self::take_changes`], without allocating for each change.
     pub fn take_packed_changes(&mut self) -> PackedChanges {
         let changes = self.changes.as_mut();
-        changes.map(PackedChanges::take).unwrap_or_default()
+        let changes = changes.map(PackedChanges::take).unwrap_or_default();
+        self.change_sample.record(&changes, self.state.bytes());
+        changes
     }
 
     /// Executes one operation; returns its answer, if it has one.
@@ -356,6 +363,7 @@ impl Replica {
         self.epoch = space::epoch(&tree);
         self.records = Records::copy_of(&tree);
         self.known_map.clear();
+        self.change_sample = ChangeSample::default();
         let before = std::mem::replace(&mut self.state, WriteBehind::new(tree));
         self.drop_queue.defer_drop(before.into_machines());
     }

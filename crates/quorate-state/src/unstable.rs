@@ -6,7 +6,7 @@ pub mod guard;
 
 use std::io;
 
-use quorate_core::GenesisId;
+use quorate_core::{GenesisId, Index};
 
 pub use crate::tree::section::owned::{OwnedSection, OwnedSections};
 use crate::{
@@ -40,6 +40,12 @@ pub fn awaits_guards(replica: &Replica) -> bool {
 /// above its quota, has used up the reserve for leases.
 pub fn exceeds_lease_reserve(replica: &Replica, command: &[u8], excess: u64) -> bool {
     replica.exceeds_lease_reserve(command, excess)
+}
+
+/// Returns about how many bytes of items have changed after `after`, according to the changes that
+/// were taken from the replica. Returns `None` if there were none.
+pub fn changed_bytes(replica: &Replica, after: Index) -> Option<u64> {
+    replica.change_sample.bytes_after(after)
 }
 
 /// Iterates over the live leases that were granted to a token that is now revoked; O(log n) for

@@ -351,9 +351,6 @@ pub(crate) const THROTTLED_FORK_BYTES: u64 = 4 << 20;
 pub(crate) const LOG_READ_BACKOFF: Range<Duration> =
     Duration::from_millis(100)..Duration::from_secs(4);
 
-/// Bytes of evicted entries that are read at once to rebuild a state: two segments.
-pub(crate) const REBUILD_BYTES: usize = 8 << 20;
-
 /// Requests of other peers for which evicted entries are read at once. Each takes a segment.
 pub(crate) const SERVED_LOG_READS: usize = 4;
 

@@ -249,6 +249,7 @@ impl Group {
             return;
         };
         raft.install_snapshot(restored.anchor, restored.configuration.clone(), out);
+        self.state_sync.install_acked_by = now.time.after(raft.profile().election_max);
         self.on_checkpoint_durable(now, restored.anchor, out);
         if let Some(meta) = meta {
             self.on_restored_digest(restored.anchor, meta.digest, out);
@@ -314,7 +315,11 @@ impl Group {
             StatePresence::Present
         };
         raft.note_presence(now.time, presence);
-        if let Some(behind) = raft.take_behind() {
+        // A second restore would displace the replay. A leader that wants one repeats `Behind`.
+        let is_just_installed = now.time < self.state_sync.install_acked_by;
+        let next = raft.log().last().index.next();
+        let behind = raft.take_behind();
+        if let Some(behind) = behind.filter(|behind| !is_just_installed || behind.first > next) {
             self.on_behind(now, behind.first, out);
         } else if begins_late && !awaits_checkpoint && !leads {
             // The restored snapshot may predate the upgrade that this binary needs.

@@ -387,6 +387,8 @@ impl Group {
         // No requester waits for the markers up to this index any more.
         let commit = raft.commit();
         self.state_sync.started_at(commit);
+        // The cost is not stored. Without it, the replay after a restart would rewrite the state.
+        self.checkpoints.cost = restored.bytes;
         self.on_checkpoint_durable(now, anchor, out);
         self.stand_at(now, *restored, out);
     }
@@ -399,7 +401,6 @@ impl Group {
         }
         let applied = self.applier.applied;
         let pins = !self.planted.has(Canary::TailPruned);
-        let oldest_anchor = self.state_sync.oldest_anchor().filter(|_| pins);
         let most = if self.profile.keep_log {
             let trusted = self.planted.has(Canary::LatestCheckpointTrusted);
             self.checkpoints.kept[usize::from(trusted)].index
@@ -414,6 +415,8 @@ impl Group {
             return;
         };
         raft.limit_retention(retained, pinned, self.checkpoints.compaction.target);
+        let oldest_anchor = self.state_sync.oldest_anchor(raft.readable_base().index);
+        let oldest_anchor = oldest_anchor.filter(|_| pins);
         raft.compact_log(applied, oldest_anchor, most, out);
         let base = raft.log().base().index;
         let first = self.markers.first_key_value();

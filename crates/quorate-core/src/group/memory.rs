@@ -2,7 +2,8 @@
 //!
 //! A state that has lost its progress, as after a panic of the machine, starts again at a
 //! checkpoint. The entries after that may be evicted. The driver then reads them back for the
-//! applier, one slice at a time, and they never return to the log.
+//! applier, one slice at a time, and they never return to the log. A leader reads for its followers
+//! in the same way.
 //!
 //! If the disk fails such a read, the group does without its evicted entries. A state that needs
 //! them restores a snapshot, and a full compaction removes the damage before a restart meets it.
@@ -16,7 +17,7 @@ use crate::{
     limits,
     memory::MemoryInput,
     outbox::Outbox,
-    raft::{Raft, compaction::eviction::EvictionBounds},
+    raft::{Raft, compaction::eviction::EvictionBounds, replication::disk_replay::Segment},
     time::{Now, Time},
 };
 
@@ -31,9 +32,10 @@ impl Group {
             return;
         }
         let shares = self.pinned_log_budget().min(self.memory.pinned_log_bytes());
+        let base = self.raft.as_ref().map(|raft| raft.log().base().index);
         let bounds = EvictionBounds {
             applied: self.applier.applied.index,
-            oldest_anchor: self.state_sync.oldest_anchor(),
+            oldest_anchor: base.and_then(|base| self.state_sync.oldest_anchor(base)),
             pinned_bytes: shares.min(limits::PINNED_BYTES),
             checkpoints: self.checkpoints.indexes(),
         };
@@ -57,8 +59,13 @@ impl Group {
             && !self.is_poisoned()
     }
 
-    /// Returns the index after which the applier waits for evicted entries.
+    /// Returns the index after which the applier or a follower waits for evicted entries.
     pub(super) fn wanted_entries(&self) -> Option<Index> {
+        self.wanted_by_applier()
+            .or_else(|| self.raft.as_ref()?.wanted_by_followers())
+    }
+
+    fn wanted_by_applier(&self) -> Option<Index> {
         let raft = self.raft.as_ref()?;
         let after = self.applier.handed().index;
         let is_evicted = (raft.readable_base().index..raft.log().base().index).contains(&after);
@@ -72,9 +79,10 @@ impl Group {
                 genesis,
                 after,
                 entries,
+                changed_bytes,
             } => {
                 if self.genesis == Some(genesis) {
-                    self.on_read(after, entries, out);
+                    self.on_read(after, entries, changed_bytes, out);
                 }
             }
             MemoryInput::Reading(after) => {
@@ -88,12 +96,22 @@ impl Group {
         self.follow_up(now, out);
     }
 
-    fn on_read(&mut self, after: Index, entries: Option<Entries>, out: &mut Outbox) {
-        let is_wanted = self.wanted_entries() == Some(after);
+    fn on_read(
+        &mut self,
+        after: Index,
+        entries: Option<Entries>,
+        changed_bytes: Option<u64>,
+        out: &mut Outbox,
+    ) {
+        let is_wanted = self.wanted_by_applier() == Some(after);
         match (entries, &mut self.raft) {
             (Some(entries), _) if is_wanted => {
                 out.mark("log.evicted_entries_applied");
                 self.applier.take_evicted_entries(entries);
+            }
+            (Some(entries), Some(raft)) => {
+                let segment = Segment::new(after, entries, changed_bytes);
+                raft.on_segment_read(segment, self.memory.cached_segments(), out);
             }
             // A read of earlier entries has only come too late for their files.
             (None, Some(raft)) if after >= raft.readable_base().index => {

@@ -37,6 +37,8 @@ pub(crate) struct StateSync {
     /// more.
     started_commit: Index,
     pub(super) was_leader: bool,
+    /// Until when a `Behind` may predate the ack of the latest install.
+    pub(super) install_acked_by: Time,
     /// Whether this peer holds a members' secret that its admission policy does not name yet.
     has_stale_policy: bool,
     /// The components' outputs, until the group turns them into its own effects.
@@ -53,6 +55,7 @@ impl StateSync {
             comparison: DigestComparison::default(),
             started_commit: Index(0),
             was_leader: false,
+            install_acked_by: Time(0),
             has_stale_policy: false,
             effects: Vec::new(),
         }
@@ -97,9 +100,10 @@ impl StateSync {
         self.phase().is_some_and(|phase| phase != Phase::Following)
     }
 
-    /// Returns the index of the oldest live snapshot here.
-    pub(crate) fn oldest_anchor(&self) -> Option<Index> {
-        self.provider.oldest_anchor().map(|anchor| anchor.index)
+    /// Returns the index of the oldest live snapshot that a log after `base` continues.
+    pub(crate) fn oldest_anchor(&self, base: Index) -> Option<Index> {
+        let indexes = self.provider.anchors().map(|anchor| anchor.index);
+        indexes.filter(|index| *index >= base).min()
     }
 
     /// Returns the anchors of the live snapshots.
@@ -327,7 +331,7 @@ impl Group {
         authorize(
             from,
             (session, anchor),
-            raft.log().term_at(anchor.index),
+            raft.stored_term_at(anchor.index),
             raft.commit(),
             leading,
             &mut self.state_sync.effects,

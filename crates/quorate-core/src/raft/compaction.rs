@@ -25,6 +25,12 @@ pub(super) struct Compaction {
     evicted: Evicted,
 }
 
+impl Compaction {
+    pub(super) fn evicted(&self) -> &Evicted {
+        &self.evicted
+    }
+}
+
 /// The limits that the free disk space puts on the log.
 #[derive(Clone, Copy, Hash, Debug)]
 struct Retention {
@@ -89,7 +95,7 @@ impl Raft {
         most: Index,
         out: &mut Outbox,
     ) {
-        self.compact_evicted(most, out);
+        self.compact_evicted(most, oldest_anchor, out);
         let base = self.log.base().index;
         if most <= base || self.has_evicted() {
             return;
@@ -127,7 +133,7 @@ impl Raft {
         };
         let needed = oldest_anchor
             .into_iter()
-            .chain(self.needed_by_followers())
+            .chain(self.needed_by_followers(Index(0)))
             .min();
         if let Some(needed) = needed {
             let pinned = self.within_bytes(limits::PINNED_BYTES.min(retention.pinned_bytes), most);
@@ -196,7 +202,7 @@ impl Raft {
     /// Returns the index up to which the entries are applied, durable and not pinned.
     fn unpinned(&self, applied: Cursor, oldest_anchor: Option<Index>) -> Index {
         let held = self.compaction.retention.hold.map(|(after, _)| after);
-        let pins = [oldest_anchor, self.needed_by_followers(), held];
+        let pins = [oldest_anchor, self.needed_by_followers(Index(0)), held];
         let last = applied.index.min(self.log.durable().index());
         pins.into_iter().flatten().fold(last, Index::min)
     }
@@ -216,7 +222,8 @@ impl Raft {
     }
 
     /// Returns the index before the first entry that a responsive follower or a child still needs.
-    fn needed_by_followers(&self) -> Option<Index> {
+    /// Followers that need entries up to `base` do not count.
+    fn needed_by_followers(&self, base: Index) -> Option<Index> {
         let Some(leader) = self.role.leader() else {
             return self.received_by_children();
         };
@@ -225,6 +232,7 @@ impl Raft {
             .values()
             .filter_map(|progress| progress.needs())
             .map(Index::previous)
+            .filter(|after| *after >= base)
             .min()
     }
 }

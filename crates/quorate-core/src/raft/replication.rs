@@ -1,8 +1,10 @@
 //! Log replication (Raft, sections 5.3 and 7): AppendEntries, commit and InstallSnapshot.
 
 pub(crate) mod append_entries;
+pub(crate) mod backlog;
 pub(crate) mod commit;
 pub(crate) mod delegate;
+pub(crate) mod disk_replay;
 pub(crate) mod follower;
 pub(crate) mod heartbeat;
 pub(crate) mod inflights;

@@ -111,6 +111,8 @@ impl World {
                 done
             }),
         };
+        // The replica samples the changes as they are taken.
+        hosted.state.replica_mut().take_packed_changes();
         // Every simulated operation has a turn of its own.
         hosted.state.begin_turn();
         if let Some(step) = step {

@@ -24,7 +24,9 @@ mod loaded_join;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_core::{GenesisId, GroupView, Member, Role, wire::entry_size};
+use quorate_core::{
+    GenesisId, GroupView, Member, Role, unstable::LONGEST_OUTAGE_TTLS, wire::entry_size,
+};
 
 use super::World;
 use crate::{
@@ -467,6 +469,13 @@ impl World {
     pub fn stand_idle(&mut self) {
         let profile = self.scenario.profile.clone();
         self.run_for(profile.snapshot_ttl * 2 + Duration::from_secs(1));
+        if self.marks().contains_key("provider.ttl_extended") {
+            let have_expired = |world: &Self| {
+                let mut views = (0..world.peers()).filter_map(|peer| world.view(peer));
+                views.all(|view| view.snapshots().len() == 0)
+            };
+            self.run_until(profile.snapshot_ttl * 2 * LONGEST_OUTAGE_TTLS, have_expired);
+        }
         for number in 0..self.peers() {
             self.checkers.rest(number, &profile);
         }

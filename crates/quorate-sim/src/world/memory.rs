@@ -4,6 +4,7 @@ use quorate_core::{
     PeerInput, PeerOutput,
     unstable::{MemoryInput, MemoryPolicy, wanted_entries},
 };
+use quorate_state::unstable::changed_bytes;
 
 use super::World;
 
@@ -23,6 +24,12 @@ impl World {
         });
     }
 
+    /// Makes the reads of a peer's log fail, or work again. The method has no stable API.
+    #[doc(hidden)]
+    pub fn fail_reads(&mut self, peer: usize, fail: bool) {
+        self.nodes[peer].disk.set_unreadable(fail);
+    }
+
     /// Reads one segment for each group that waits for evicted entries.
     pub(super) fn read_evicted(&mut self, number: usize, process: u64, output: &mut PeerOutput) {
         for place in 0..=self.beside.len() {
@@ -34,7 +41,8 @@ impl World {
 
     fn read_wanted(&self, number: usize, place: usize) -> Option<PeerInput> {
         let (node, group) = (&self.nodes[number], self.group_at(place));
-        let view = node.process.as_ref()?.peer.view(group)?;
+        let process = node.process.as_ref()?;
+        let view = process.peer.view(group)?;
         let (after, genesis) = (wanted_entries(&view)?, view.genesis?);
         let stored = node.disk.read_entries(group, after);
         let found = stored.as_ref().and_then(|stored| stored.after(after));
@@ -46,6 +54,7 @@ impl World {
                 genesis,
                 after,
                 entries,
+                changed_bytes: changed_bytes(process.hosted[place].replica(), after),
             }),
         ))
     }

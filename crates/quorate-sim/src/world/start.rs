@@ -107,7 +107,8 @@ impl World {
     fn new_hosts(&self, failures: &Failures, versions: Versions) -> Vec<Hosted> {
         let (limits, bug) = (self.scenario.client_limits, self.planted);
         let (tested, built_in) = (self.tested.as_ref(), self.checkers.built_in);
-        let first = machine::replica_of_peer(tested, built_in, limits, bug, failures);
+        let mut first = machine::replica_of_peer(tested, built_in, limits, bug, failures);
+        first.watch(self.has_checkpoints() && tested.is_none());
         let first = StateHost::new(first).with_max_version(versions.last());
         let others = self.beside.iter();
         let others = others.map(|_| StateHost::new(machine::replica(None, limits, bug)));

@@ -8,6 +8,7 @@ mod checkpoints;
 mod clients;
 mod copied;
 mod disaster;
+mod disk_replay;
 mod disks;
 mod divergence;
 mod expected_peers;

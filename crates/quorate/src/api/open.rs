@@ -353,7 +353,7 @@ impl<M> GroupBuilder<M> {
     /// Sets how many applied entries, and how many bytes of them, the log retains for lagging
     /// followers. A follower that needs an entry that was compacted gets a snapshot instead.
     ///
-    /// A peer with checkpoints keeps more entries on disk, but followers get only those `bytes`.
+    /// A peer with checkpoints keeps those `bytes` in memory, and reads older entries from disk.
     pub fn log_retention(mut self, entries: u64, bytes: u64) -> Self {
         self.profile.reserve_entries = entries;
         self.profile.reserve_bytes = bytes;

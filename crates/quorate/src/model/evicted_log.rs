@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use quorate_core::{Cursor, Entry, GenesisId, Index, Term};
+use quorate_core::{Cursor, Entries, Entry, GenesisId, Index, Term};
 use quorate_store::unstable::{StoredEntries, StoredLog};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -75,6 +75,19 @@ impl EvictedLog {
 
     pub(crate) fn take_failure(&self) -> Option<(GenesisId, Index)> {
         self.readers().failure.take()
+    }
+
+    /// Reads the evicted entries from `after` to the end of their segment.
+    pub(crate) fn read_segment(
+        &self,
+        after: Index,
+    ) -> impl Future<Output = Option<Entries>> + use<> {
+        let reader = self.reader(after);
+        async move {
+            let mut reader = reader?;
+            let (_, entries) = reader.read(after).await?;
+            Some(entries.to_vec().into())
+        }
     }
 
     pub(super) fn reader(&self, after: Index) -> Option<EvictedReader> {

@@ -4,13 +4,12 @@
 //! window. Entries are resent only after the follower has reported a gap, or on a new link. A
 //! response counts only in its own [`Stream`], and never beyond the end of the leader's log.
 //!
-//! A follower is told to restore a snapshot if the entries that it needs are compacted, or if the
-//! committed ones are larger than the whole state. Uncommitted entries are always sent, because no
-//! state contains them and their commit may depend on this follower.
+//! A follower is told to restore a snapshot if the entries that it needs are compacted, or if that
+//! [costs less](super::backlog).
 
 use std::time::Duration;
 
-use super::{Stream, inflights::timeout_for, progress::Progress};
+use super::{Stream, disk_replay::ReadCache, inflights::timeout_for, progress::Progress};
 use crate::{
     canary::{Canary, PartBug, Planted},
     cursor::{Cursor, Index, Term},
@@ -18,10 +17,10 @@ use crate::{
     id::Member,
     limits,
     outbox::Outbox,
-    raft::{Raft, log::Log, role::Cause},
+    raft::{Raft, compaction::eviction::Evicted, log::Log, role::Cause},
     time::Time,
     versions::Versions,
-    wire::{Append, Message, Replication, entry_size},
+    wire::{Append, Message, Replication},
 };
 
 /// A successful AppendEntries response; the fields are those of [`Message::Ack`].
@@ -49,6 +48,9 @@ impl Raft {
         let last = self.log.last().index;
         let while_away = self.profile.snapshot_ttl;
         for (member, progress) in leader.followers.iter_mut() {
+            if let Some(backlog) = &mut progress.backlog {
+                has_timed_out |= backlog.expire(now, while_away);
+            }
             // No answer can come sooner than a round trip, and a timeout halves the window.
             let on_its_way = self.timeouts.round_trip_to(*member).as_nanos() as u64;
             if progress.timed_out(Time(now.0.saturating_sub(on_its_way))) {
@@ -76,17 +78,20 @@ impl Raft {
 
     /// Sends entries to every member whose window has room.
     pub(in crate::raft) fn send_appends(&mut self, now: Time, out: &mut Outbox) {
+        let append_timeout = self.append_timeout();
+        let Some(leader) = self.role.leader_mut() else {
+            return;
+        };
         let send_appends = AppendSender {
             now,
             term: self.hard_state.term(),
             commit: self.commit.index(),
             read: self.reads.sequence(),
-            append_timeout: self.append_timeout(),
+            append_timeout,
             log: &self.log,
+            evicted: self.compaction.evicted(),
+            read_cache: &leader.read_cache,
             planted: self.planted,
-        };
-        let Some(leader) = self.role.leader_mut() else {
-            return;
         };
         for (member, progress) in leader.followers.iter_mut() {
             send_appends.send(*member, progress, out);
@@ -134,7 +139,7 @@ impl Raft {
         let Ack { matched, read, .. } = ack;
         let from = self.answer_of(from);
         let last = self.log.last().index;
-        let base = self.log.base().index;
+        let base = self.readable_base().index;
         let sequence = self.reads.sequence();
         let append_timeout = self.append_timeout();
         let commit = self.commit.index();
@@ -160,55 +165,20 @@ impl Raft {
         if let Some(leader) = self.role.leader_mut() {
             leader.furthest = leader.furthest.max(reached);
         }
-        if found && self.state_is_cheaper(matched) {
-            self.leave_behind(from, out);
+        // A follower that has loaded its own checkpoint looks as if it had restored.
+        let reads_disk = restored && matched < self.log.base().index;
+        if (found || reads_disk) && self.state_is_cheaper(from, matched) {
+            self.leave_behind(now, from, out);
         } else if found {
             self.consider_delegating(from);
         }
+        self.track_backlog(now, from);
+        if self.difference_is_faster(now, from) {
+            out.mark("raft.difference_is_faster");
+            self.leave_behind(now, from, out);
+        }
         self.advance_commit(now, out);
         self.confirm_reads(out);
-    }
-
-    /// Returns true if the committed entries after `matched` are larger than the whole state.
-    fn state_is_cheaper(&self, matched: Index) -> bool {
-        let Some(state_bytes) = self
-            .health
-            .state_bytes()
-            .filter(|_| !self.profile.needs_whole_log())
-        else {
-            return false;
-        };
-        // A marker, offers and an install cost something too: short gaps are always replayed.
-        let budget = state_bytes.max(REPLAY_ALWAYS_BYTES);
-        // Only entries that the local state contains count, because a leader may have lost its
-        // state.
-        let held = self.commit.index().min(self.active_version.upto());
-        let place = |index: Index| usize::try_from(index.since(self.log.base().index)).ok();
-        let (Some(first), Some(end)) = (place(matched), place(held)) else {
-            return false;
-        };
-        let mut missing = self
-            .log
-            .entries()
-            .iter_from(first)
-            .take(end.saturating_sub(first));
-        let mut bytes = 0_u64;
-        missing.any(|entry| {
-            bytes += entry_size(entry) as u64;
-            bytes > budget
-        })
-    }
-
-    /// Tells a follower to restore a snapshot, although the log has the entries that it needs.
-    fn leave_behind(&mut self, member: Member, out: &mut Outbox) {
-        let last = self.log.last().index;
-        let Some(progress) = self.role.progress_mut(member) else {
-            return;
-        };
-        out.mark("raft.restore_is_cheaper");
-        progress.fall_behind(last);
-        let stream_id = progress.stream_id();
-        self.say_behind(member, stream_id, out);
     }
 
     /// Resumes replication to a follower that was told to restore, but whose state is as recent as
@@ -228,7 +198,7 @@ impl Raft {
     /// Sends `Behind` to a follower.
     pub(in crate::raft) fn say_behind(&self, to: Member, stream_id: u64, out: &mut Outbox) {
         let term = self.hard_state.term();
-        let first = self.log.first();
+        let first = self.readable_base().index.next();
         let commit = self.commit.index();
         out.send(
             to,
@@ -274,8 +244,8 @@ impl Raft {
             let next = common.max(progress.matched()).next();
             progress.probe(next);
             // A probe would carry entries, whose arrival makes the follower end its restore.
-            if self.state_is_cheaper(next.previous()) {
-                self.leave_behind(from, out);
+            if self.state_is_cheaper(from, next.previous()) {
+                self.leave_behind(now, from, out);
             }
         } else {
             out.mark("raft.late_reject");
@@ -289,8 +259,10 @@ impl Raft {
             .index
             .min(previous.index.previous())
             .min(self.log.last().index);
-        while index > self.log.base().index
-            && self.log.term_at(index).is_some_and(|term| term > hint.term)
+        while index > self.readable_base().index
+            && self
+                .stored_term_at(index)
+                .is_some_and(|term| term > hint.term)
         {
             index = index.previous();
         }
@@ -306,10 +278,29 @@ struct AppendSender<'a> {
     read: u64,
     append_timeout: Duration,
     log: &'a Log,
+    evicted: &'a Evicted,
+    read_cache: &'a ReadCache,
     planted: Planted,
 }
 
 impl AppendSender<'_> {
+    /// Returns the entries of the next append, or `None` if the append waits for the disk.
+    fn entries_after(&self, before: Index, progress: &Progress) -> Option<Entries> {
+        let bytes = progress.append();
+        let entries = if before >= self.log.base().index {
+            self.log.slice(before.next(), limits::APPEND_ENTRIES, bytes)
+        } else if progress.may_be_empty() {
+            Entries::default()
+        } else {
+            self.read_cache.slice(before, bytes)?
+        };
+        if progress.may_carry(entries.bytes()) {
+            Some(entries)
+        } else {
+            Some(Entries::default())
+        }
+    }
+
     /// Sends appends to one member until its window is full.
     fn send(&self, member: Member, progress: &mut Progress, out: &mut Outbox) {
         let term = self.term;
@@ -323,10 +314,10 @@ impl AppendSender<'_> {
                 && progress.may_carry(self.log.bytes() as usize));
         while progress.is_due(last) || (ignores_window && progress.next() <= last) {
             let before = progress.next().previous().min(last);
-            let Some(before_term) = self.log.term_at(before) else {
+            let Some(before_term) = self.evicted.term_at(self.log, before) else {
                 progress.fall_behind(last);
                 let stream_id = progress.stream_id();
-                let first = self.log.first();
+                let first = self.evicted.readable_base(self.log).index.next();
                 out.mark("raft.follower_behind");
                 out.send(
                     member,
@@ -340,11 +331,9 @@ impl AppendSender<'_> {
                 break;
             };
             let previous = Cursor::new(before_term, before);
-            let (most, bytes) = (limits::APPEND_ENTRIES, progress.append());
-            let mut entries = self.log.slice(before.next(), most, bytes);
-            if !progress.may_carry(entries.bytes()) {
-                entries = Entries::default();
-            }
+            let Some(entries) = self.entries_after(before, progress) else {
+                break;
+            };
             let bytes = entries.bytes();
             let upto = Index(before.0 + entries.len() as u64);
             progress.note_previous(previous);
@@ -365,6 +354,3 @@ impl AppendSender<'_> {
         }
     }
 }
-
-/// Bytes of entries that are always replayed, however small the state is.
-const REPLAY_ALWAYS_BYTES: u64 = 1 << 20;

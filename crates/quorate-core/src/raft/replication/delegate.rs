@@ -81,6 +81,13 @@ impl Raft {
         let Some(progress) = leader.followers.get_mut(&member) else {
             return;
         };
+        if progress.matched() < self.log.base().index {
+            // The other members have evicted these entries too.
+            if !progress.is_replaying() {
+                progress.start_replay();
+            }
+            return;
+        }
         let gap = self
             .log
             .bytes_between(progress.matched(), self.commit.index());

@@ -64,7 +64,7 @@ impl Raft {
         let commit = self.commit.index();
         let read = self.reads.sequence();
         let behind_every = self.profile.heartbeat * 4;
-        let first = self.log.first();
+        let first = self.readable_base().index.next();
         let last = self.log.last().index;
         let Some(leader) = self.role.leader_mut() else {
             return;

@@ -309,7 +309,7 @@ impl Raft {
         }
         // A new leader may not know yet that the anchor is committed. The follower checks that
         // separately.
-        let good = self.log.matches(anchor);
+        let good = self.stores(anchor);
         let Some(progress) = self.role.progress_mut(from) else {
             return;
         };

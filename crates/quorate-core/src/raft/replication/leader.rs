@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, ops::Deref};
 
-use super::{heartbeat::aligned, progress::Progress};
+use super::{disk_replay::ReadCache, heartbeat::aligned, progress::Progress};
 use crate::{
     canary::{Canary, PartBug},
     cursor::Index,
@@ -42,6 +42,7 @@ pub(crate) struct Leader {
     /// Bytes of entries that are not committed.
     uncommitted: usize,
     // Each of these belongs to the module of its type.
+    pub(super) read_cache: ReadCache,
     pub(in crate::raft) membership: LeaderMembership,
     pub(in crate::raft) reads: ReadRounds,
     pub(in crate::raft) idle: IdleCounter,
@@ -84,6 +85,7 @@ impl Leader {
             heartbeat_at: Time(0),
             notice_at: Time::NEVER,
             uncommitted: 0,
+            read_cache: ReadCache::default(),
             membership: LeaderMembership::new(is_transfer),
             reads: ReadRounds::default(),
             idle: IdleCounter::default(),
@@ -210,6 +212,7 @@ impl Raft {
             return;
         }
         self.check_for_loss(now, out);
+        self.tick_disk_replay(now, out);
         self.broadcast_heartbeat(now, out);
         self.judge_members(now, out);
         self.tick_connectivity(now, out);

@@ -26,7 +26,7 @@
 
 use std::time::Duration;
 
-use super::{append_entries::Ack, inflights::Inflights};
+use super::{append_entries::Ack, backlog::Backlog, inflights::Inflights};
 use crate::{
     cursor::{Cursor, Index},
     id::Member,
@@ -79,6 +79,7 @@ pub(crate) struct Progress {
     outrun: Option<(Outrun, Index)>,
     inflights: Inflights,
     // Each of these belongs to the module of its type.
+    pub(super) backlog: Option<Backlog>,
     pub(in crate::raft) links: FollowerLinks,
     pub(in crate::raft) announced: Announced,
     pub(in crate::raft) branch: Branch,
@@ -169,6 +170,7 @@ impl Progress {
             replays: Replays::default(),
             outrun: None,
             inflights: Inflights::new(now),
+            backlog: None,
             links: FollowerLinks::default(),
             announced: Announced::default(),
             branch: Branch::default(),
@@ -296,6 +298,11 @@ impl Progress {
             Mode::Probe { .. } => PROBE_BYTES,
             _ => self.inflights.append(),
         }
+    }
+
+    /// Returns true if the next append is a probe or a check, which needs no entries.
+    pub(super) fn may_be_empty(&self) -> bool {
+        self.check_due || self.is_probing()
     }
 
     /// Returns true if the next append may carry `bytes` of entries. A check carries none, and a
@@ -490,14 +497,25 @@ impl Progress {
         if delegates {
             self.mode = Mode::Delegate(upto);
             self.replays.delegated_upto = upto;
-            self.inflights.reset_timeout();
-            // The first window can be seconds of a thin link. Its appends would time out and be
-            // sent twice, and a change of the leader would waste them all.
-            self.inflights.start_small();
-            // The first probe was at the log's end, which makes the whole gap look sent before.
-            self.inflights.sample_after(self.next.previous());
+            self.start_replay();
         }
         delegates
+    }
+
+    /// Prepares the window for a large gap.
+    pub(super) fn start_replay(&mut self) {
+        self.replays.is_running = true;
+        self.inflights.reset_timeout();
+        // The first window can be seconds of a thin link. Its appends would time out and be
+        // sent twice, and a change of the leader would waste them all.
+        self.inflights.start_small();
+        // The first probe was at the log's end, which makes the whole gap look sent before.
+        self.inflights.sample_after(self.next.previous());
+    }
+
+    /// Returns true if a large gap was found on this link, and is not closed yet.
+    pub(super) fn is_replaying(&self) -> bool {
+        self.replays.is_running
     }
 
     /// Returns the end of the delegated gap, if another delegated append may be sent now.
@@ -621,7 +639,10 @@ impl Progress {
         match self.mode {
             Mode::Replicate | Mode::Delegate(_) => Some(self.matched.next()),
             Mode::Stage(staged) => Some(staged.upto.next()),
-            Mode::Probe { is_slow, .. } => is_slow.then(|| self.matched.next()),
+            Mode::Probe { is_slow, .. } => {
+                let replayed = self.backlog.as_ref().and_then(Backlog::needs);
+                replayed.or(is_slow.then(|| self.matched.next()))
+            }
             Mode::Behind { .. } => None,
         }
     }

@@ -317,7 +317,7 @@ impl Host {
             Outcome::Ran(job) => self.finish_job(job),
             Outcome::Cost { .. } | Outcome::Served(_) => None,
             Outcome::Read(_) => {
-                self.evicted.is_rebuilding = false;
+                self.evicted.is_reading = false;
                 None
             }
             Outcome::NeedsSpace => {

@@ -1,18 +1,15 @@
 //! Connects the readers of a group's evicted entries with the core.
 
 use quorate_core::{
-    GenesisId, GroupView, Index,
+    GroupView, Index,
     unstable::{MemoryInput, readable_base, wanted_entries},
 };
+use quorate_state::unstable::changed_bytes;
 
 use super::Host;
 use crate::{
     driver::{checkpoint::task::Outcome, log::Log},
-    limits::REBUILD_BYTES,
-    model::{
-        evicted_log::EvictedLog,
-        log_segment::{ReadLimit, Segment},
-    },
+    model::{evicted_log::EvictedLog, log_segment::Segment},
 };
 
 /// The host's state for the evicted entries.
@@ -21,8 +18,8 @@ pub(super) struct EvictedReads {
     pub(super) log: EvictedLog,
     /// The readers' position, as the core knows it.
     needed_after: Option<Index>,
-    /// Whether entries are being read for the group's own state.
-    pub(super) is_rebuilding: bool,
+    /// Whether entries are being read for the core.
+    pub(super) is_reading: bool,
 }
 
 impl Host {
@@ -41,10 +38,18 @@ impl Host {
         {
             self.evicted.log.set_files(files);
         }
-        if let Some(after) = wanted_entries(view).filter(|_| !self.evicted.is_rebuilding) {
-            self.evicted.is_rebuilding = true;
-            let segment = self.log_after(view, after).until(view.base);
-            self.jobs.report(read_for_state(segment, genesis, after));
+        if let Some(after) = wanted_entries(view).filter(|_| !self.evicted.is_reading) {
+            self.evicted.is_reading = true;
+            let entries = self.evicted.log.read_segment(after);
+            let changed_bytes = changed_bytes(self.state.replica(), after);
+            self.jobs.report(async move {
+                Outcome::Read(Box::new(MemoryInput::Read {
+                    genesis,
+                    after,
+                    entries: entries.await,
+                    changed_bytes,
+                }))
+            });
         }
     }
 
@@ -55,6 +60,7 @@ impl Host {
                 genesis,
                 after,
                 entries: None,
+                changed_bytes: None,
             });
         }
         let needed_after = self.evicted.log.needed_after();
@@ -66,20 +72,4 @@ impl Host {
     pub(in crate::driver) fn report(&self, work: impl Future<Output = Outcome> + Send + 'static) {
         self.jobs.report(work);
     }
-}
-
-async fn read_for_state(mut segment: Segment, genesis: GenesisId, after: Index) -> Outcome {
-    let limit = ReadLimit {
-        entries: u64::MAX,
-        bytes: REBUILD_BYTES,
-    };
-    let entries = segment
-        .read(after, limit)
-        .await
-        .map(|slice| slice.entries.into());
-    Outcome::Read(Box::new(MemoryInput::Read {
-        genesis,
-        after,
-        entries,
-    }))
 }

@@ -1,0 +1,176 @@
+//! A returning follower gets evicted entries from the leader's disk, unless a snapshot costs less.
+
+use std::time::Duration;
+
+use quorate_core::{Bootstrap, CheckpointPolicy, Index};
+use quorate_sim::{Action, Storage, World};
+
+use crate::cluster::{Load, restores, settle, wait, world, write};
+
+const KEYS: u32 = 1_000;
+const VALUE: u32 = 10_000;
+const TAIL_BYTES: u64 = 100_000;
+
+/// Three voters with 10 MB of state, of which `late` has been killed.
+struct Outage {
+    world: World,
+    leader: usize,
+    late: usize,
+    /// The end of the late voter's log.
+    reached: Index,
+}
+
+fn three_voters() -> World {
+    let mut world = world(1, &[Bootstrap::Expect(3); 3], |scenario| {
+        scenario.storage = Storage::Disk;
+        scenario.profile.keep_log = true;
+        scenario.profile.reserve_bytes = TAIL_BYTES;
+        scenario.profile.checkpoints = Some(CheckpointPolicy {
+            entries: Some(700),
+            ..CheckpointPolicy::default()
+        });
+    });
+    settle(&mut world);
+    write(&mut world, 0, 0..KEYS, VALUE);
+    settle(&mut world);
+    world
+}
+
+impl Outage {
+    fn begin() -> Self {
+        let mut world = three_voters();
+        let leader = world.leader().unwrap();
+        let late = (leader + 1) % 3;
+        let reached = world.view(late).unwrap().last.index;
+        assert!(world.kill(late));
+        world.run_for(Duration::from_secs(2));
+        Self {
+            world,
+            leader,
+            late,
+            reached,
+        }
+    }
+
+    /// Overwrites `keys` keys `rounds` times, and starts the late voter.
+    fn end_after(&mut self, keys: u32, rounds: u32) {
+        for _ in 0..rounds {
+            write(&mut self.world, self.leader, 0..keys, VALUE);
+        }
+        wait(&mut self.world, 10, "eviction", |world| {
+            let view = world.view(self.leader).unwrap();
+            view.base.index > self.reached && view.log_bytes() < 2 * TAIL_BYTES
+        });
+        self.world.start(self.late);
+    }
+
+    fn has_mark(&self, mark: &str) -> bool {
+        self.world.marks().contains_key(mark)
+    }
+
+    fn restores_until_settled(&mut self) -> usize {
+        settle(&mut self.world);
+        restores(&self.world, self.late)
+    }
+}
+
+#[test]
+fn evicted_entries_arrive_once_and_need_no_snapshot() {
+    let mut outage = Outage::begin();
+    outage.end_after(300, 1);
+    outage
+        .world
+        .set_bandwidth(outage.late, None, Some(10_000_000));
+    let before = outage.world.traffic(outage.late).1;
+    assert_eq!(outage.restores_until_settled(), 0);
+    assert!(outage.has_mark("log.evicted_entries_replayed"));
+    let received = outage.world.traffic(outage.late).1 - before;
+    assert!((3_000_000..3_400_000).contains(&received), "{received}");
+}
+
+#[test]
+fn a_former_leader_drops_its_uncommitted_entries_for_evicted_ones_of_several_terms() {
+    let mut world = three_voters();
+    let former = world.leader().unwrap();
+    let ways = world.ways_of(former);
+    world.cut(&ways);
+    for key in 0..20 {
+        world.ask(
+            former,
+            Action::Insert { key, size: 8 },
+            Duration::from_secs(1),
+        );
+    }
+    world.run_for(Duration::from_secs(2));
+    assert!(world.kill(former));
+    for step in [1, 2, 1] {
+        let next = (former + step) % 3;
+        world.transfer(next, Some(next), Duration::from_secs(5));
+        wait(&mut world, 10, "leader", |world| {
+            world.leader() == Some(next)
+        });
+        world.run_for(Duration::from_secs(1));
+        write(&mut world, next, 0..50, VALUE);
+    }
+    world.mend(&ways);
+    world.start(former);
+    settle(&mut world);
+    assert_eq!(restores(&world, former), 0);
+    assert!(world.marks().contains_key("raft.truncated"));
+    assert!(world.marks().contains_key("log.evicted_entries_replayed"));
+}
+
+#[test]
+fn a_failed_read_falls_back_to_a_snapshot() {
+    let mut outage = Outage::begin();
+    outage.world.fail_reads(outage.leader, true);
+    outage.end_after(300, 1);
+    assert_eq!(outage.restores_until_settled(), 1);
+    assert!(outage.has_mark("log.evicted_entries_unreadable"));
+}
+
+#[test]
+fn a_gap_of_more_than_half_the_state_is_not_read() {
+    let mut outage = Outage::begin();
+    outage.end_after(600, 1);
+    assert_eq!(outage.restores_until_settled(), 1);
+    assert!(outage.has_mark("raft.restore_is_cheaper"));
+    assert!(!outage.has_mark("log.evicted_entries_replayed"));
+}
+
+#[test]
+fn only_hot_keys_on_a_thin_link_end_a_replay_for_a_snapshot() {
+    let thin = Some(200_000);
+    for (keys, downlink, restores) in [(5, thin, 1), (5, None, 0), (400, thin, 0)] {
+        let mut outage = Outage::begin();
+        outage.world.set_bandwidth(outage.late, None, downlink);
+        outage.end_after(keys, 400 / keys);
+        assert_eq!(
+            outage.restores_until_settled(),
+            restores,
+            "{keys} keys, {downlink:?}"
+        );
+        assert_eq!(outage.has_mark("raft.difference_is_faster"), restores == 1);
+    }
+}
+
+#[test]
+fn a_slow_replay_keeps_its_entries_on_the_disk_and_not_in_memory() {
+    let mut outage = Outage::begin();
+    let Outage { leader, late, .. } = outage;
+    outage.world.set_bandwidth(late, None, Some(400_000));
+    outage.end_after(300, 1);
+    let missed = outage.world.view(leader).unwrap().last.index;
+    let mut load = Load::new(&[leader]);
+    load.until(&mut outage.world, 60, "replay", |world| {
+        assert!(world.view(leader).unwrap().log_bytes() < 2 * TAIL_BYTES);
+        world
+            .view(late)
+            .is_some_and(|view| view.last.index >= missed)
+    });
+    assert!(
+        load.written(&outage.world) > 3 * 700,
+        "fewer than three checkpoints"
+    );
+    assert_eq!(outage.restores_until_settled(), 0);
+}
