@@ -32,6 +32,7 @@
 //! | interval between markers | leader | a heartbeat, at least 100 ms |
 //! | wait for a marker to be applied | leader | the longest election timeout |
 //! | lifetime of an unused snapshot | provider | `snapshot_ttl`, from its offer or last use |
+//! | the same after an outage | provider | four times the longest outage, up to 360 TTLs |
 //! | renewal of the snapshot in use | session | a fifth of `snapshot_ttl` |
 //! | retry of a snapshot request | session | `request_timeout`, or a new link to the leader |
 //! | retry of an `Authorize` request | session | the longest election timeout |
@@ -61,7 +62,8 @@
 //!   progress renews its snapshot at each of them.
 //! - **A snapshot has expired all the same.** The fetch is refused. The session asks other
 //!   providers, and requests a new snapshot if none is left. Everything received so far counts as
-//!   local data then, and the ranges that were never fetched come first.
+//!   local data then, and the ranges that were never fetched come first. The providers keep the
+//!   next snapshot through outages of that length.
 //! - **The local state has most of the snapshot.** Outlines find the leaves that differ, and only
 //!   their changed items are fetched.
 //! - **A provider is slow, silent or gone.** Others take over its ranges, and it goes into backoff.

@@ -63,21 +63,28 @@ impl Group {
         }
     }
 
-    /// Returns the newest snapshot in use that can serve `requester`.
+    /// Returns the snapshot that `requester` has begun before a restart, or else the newest one in
+    /// use that can serve it.
     fn anchor_for(&self, now: Time, requester: Requester) -> Option<Cursor> {
         let raft = self.raft.as_ref()?;
         let follower = raft.followed(requester.member);
         let follower = follower.filter(|it| it.restoring)?;
-        let mut shareable = self.state_sync.provider.shareable(now, requester);
+        let provider = &self.state_sync.provider;
+        let is_useful = |anchor: &Cursor| {
+            anchor.index > requester.have.index && anchor.index >= follower.matched
+        };
+        let shareable = || provider.shareable(now, requester).filter(is_useful);
         let affordable = (self.applier.bytes)
             .max(self.profile.reserve_bytes)
             .max(limits::APPEND_BYTES as u64)
             .min(limits::STAGED_BYTES as u64 / 2);
-        shareable.find(|anchor| {
-            anchor.index > requester.have.index
-                && anchor.index >= follower.matched
-                && raft.log().matches(*anchor)
-                && raft.log().bytes_between(anchor.index, raft.commit()) as u64 <= affordable
-        })
+        let begun = provider.unfinished(requester.member);
+        let is_affordable = |anchor: &Cursor| {
+            raft.stores(*anchor)
+                && raft.stored_bytes_between(anchor.index, raft.commit()) <= affordable
+        };
+        shareable()
+            .find(|anchor| Some(*anchor) == begun)
+            .or_else(|| shareable().find(is_affordable))
     }
 }

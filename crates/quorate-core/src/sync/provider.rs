@@ -4,7 +4,8 @@
 //!
 //! - A snapshot is taken exactly at the requested cursor.
 //! - A fetch extends a snapshot's TTL only if it returns a chunk. A session that restores the
-//!   snapshot extends it too. The TTL uses the local monotonic clock.
+//!   snapshot extends it too. The TTL uses the local monotonic clock, and is longer for a peer
+//!   whose link keeps failing.
 //! - A snapshot in use is never evicted.
 //! - Every fetch gets a chunk within the limits or a refusal with a reason. No fetch causes a
 //!   panic.
@@ -13,6 +14,7 @@
 
 mod fetches;
 mod pinned;
+mod restorers;
 mod sharing;
 
 use std::{
@@ -23,6 +25,7 @@ use std::{
 use self::{
     fetches::{Job, refuse},
     pinned::Weighing,
+    restorers::Restorer,
 };
 use super::{Leading, SyncOut, rate_limiter::RateLimiters};
 use crate::{
@@ -97,6 +100,7 @@ pub struct Provider {
     /// How many bytes all snapshots together may pin.
     most_pinned: u64,
     weighing: Weighing,
+    restorers: BTreeMap<Member, Restorer>,
 }
 
 #[derive(Clone, Hash, Debug)]
@@ -154,6 +158,7 @@ impl Provider {
             restoring: None,
             most_pinned: profile.pinned_bytes,
             weighing: Weighing::default(),
+            restorers: BTreeMap::new(),
         }
     }
 
@@ -204,6 +209,9 @@ impl Provider {
     /// Drops the snapshots that were offered only to `requesters` that have passed them. A catch-up
     /// in rounds would otherwise pin a copy of the state for each round of the last TTL.
     fn forget_installed(&mut self, requesters: &[Requester], out: &mut Vec<SyncOut>) {
+        for requester in requesters {
+            self.note_finished(requester.member, requester.have);
+        }
         let mut installed = Vec::new();
         for (anchor, snapshot) in &mut self.kept {
             let before = snapshot.offered.len();
@@ -419,12 +427,12 @@ impl Provider {
         true
     }
 
-    /// Returns the least recently used idle snapshot, if any.
+    /// Returns the least recently used idle snapshot, preferably one that no peer returns for.
     fn oldest_idle(&self, now: Time) -> Option<Cursor> {
         self.kept
             .iter()
             .filter(|(anchor, _)| !self.is_in_use(now, **anchor))
-            .min_by_key(|(_, snapshot)| snapshot.used)
+            .min_by_key(|(anchor, snapshot)| (self.awaited_until(**anchor) > now, snapshot.used))
             .map(|(anchor, _)| *anchor)
     }
 
@@ -440,7 +448,14 @@ impl Provider {
     fn expires(&self, anchor: Cursor) -> Option<Time> {
         let snapshot = self.kept.get(&anchor)?;
         let idle = snapshot.digest.is_some() && !self.is_wanted(anchor);
-        idle.then(|| snapshot.used.after(self.ttl))
+        idle.then(|| self.end_of_ttl(anchor, snapshot))
+    }
+
+    fn end_of_ttl(&self, anchor: Cursor, snapshot: &Snapshot) -> Time {
+        snapshot
+            .used
+            .after(self.ttl)
+            .max(self.awaited_until(anchor))
     }
 
     /// Returns true if a fetch of the snapshot is queued or being read.

@@ -39,8 +39,8 @@ const SKETCH_ITEMS: u64 = 5;
 const SKETCH_CREDIT: u64 = 3 * limits::FETCHES_IN_FLIGHT as u64 * SKETCH_ITEMS;
 
 impl Sketching {
-    /// Uses sketches for as long as they save bytes. On a link that keeps failing, a restore ends
-    /// only once all repairs fit into one working period.
+    /// Uses sketches for as long as they save bytes. A provider that answers no queries also
+    /// drops its snapshot in each outage, so all repairs must fit into one working period.
     pub(super) fn save_bytes(&mut self) {
         self.credit = Some(SKETCH_CREDIT);
     }

@@ -125,6 +125,9 @@ pub struct Session {
     /// Whether the link is thin and has failed during this session, or the session resumes
     /// the work of an earlier process.
     has_fragile_link: bool,
+    /// Whether the session has lost a snapshot or resumes one. The providers then keep the current
+    /// one through outages.
+    is_awaited: bool,
     next_fetch: u64,
     /// When to repeat the snapshot request, or `None` if no request is pending.
     ask_at: Option<Time>,
@@ -162,6 +165,7 @@ impl Session {
             brought: false,
             is_itemized: false,
             has_fragile_link: false,
+            is_awaited: false,
             next_fetch: 0,
             ask_at: None,
             progressed_at: now,
@@ -383,6 +387,7 @@ impl Session {
         // Without a state, the first local data can only be chunks that were stored.
         let is_first = self.next_fetch == 0 && self.start.have == Cursor::ZERO;
         self.has_fragile_link |= any && is_first;
+        self.is_awaited |= any && is_first;
         let any = any || self.is_itemized;
         self.own = if any {
             LocalData::Hashed

@@ -125,7 +125,7 @@ const DIAL_BACKOFF: Duration = Duration::from_secs(2);
 const SETUP_ROUND_TRIPS: u32 = 12;
 
 /// The size of a key with its prefix and its lengths.
-const KEY_BYTES: u64 = 16;
+pub(crate) const KEY_BYTES: u64 = 16;
 
 /// The bytes of the frame and the packet that carry a single entry, and of its commit notice.
 const ENTRY_HEADER: u64 = 270;

@@ -104,6 +104,7 @@ impl Provider {
     ) {
         match self.check(now, request) {
             Ok(request) => {
+                self.note_use(now, request.from, request.anchor, out);
                 self.queue.push_back(Job { request, query });
                 self.read(now, out);
             }
@@ -174,10 +175,9 @@ impl Provider {
 
     /// Validates a fetch and clamps it to the limits.
     fn check(&self, now: Time, request: FetchRequest) -> Result<FetchRequest, Refusal> {
-        let snapshot = self
-            .kept
-            .get(&request.anchor)
-            .filter(|snapshot| snapshot.digest.is_some() && now < snapshot.used.after(self.ttl));
+        let snapshot = self.kept.get(&request.anchor).filter(|snapshot| {
+            snapshot.digest.is_some() && now < self.end_of_ttl(request.anchor, snapshot)
+        });
         let whole = snapshot.and_then(|kept| kept.size).map(|size| size.items);
         let partial = self.restoring.filter(|(at, _)| *at == request.anchor);
         let len = whole.or(partial.map(|(_, len)| len));

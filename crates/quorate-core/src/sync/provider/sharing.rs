@@ -26,7 +26,7 @@ impl Provider {
             return;
         };
         if snapshot.size.is_some_and(|size| ranks == [(0, size.items)]) {
-            return;
+            return self.note_finished(from, anchor);
         }
         snapshot.used = now;
         let is_new = !snapshot.told.contains(&from) && snapshot.told.len() < limits::PEERS;
@@ -34,15 +34,19 @@ impl Provider {
             snapshot.swarm.push(from);
             self.offer(now, anchor, None, out);
         }
+        self.note_use(now, from, anchor, out);
     }
 
     /// Returns the anchors of the snapshots in use that all members have taken and that the
-    /// requester's session was not offered, newest first.
+    /// requester's session was not offered, newest first. Peers whose links keep failing also share
+    /// the snapshots that wait for one of them, or they would compete for the places.
     pub(crate) fn shareable(&self, now: Time, to: Requester) -> impl Iterator<Item = Cursor> {
         let kept = self.kept.iter().rev();
         kept.filter(move |(anchor, snapshot)| {
+            let is_awaited = self.awaited_until(**anchor) > now;
+            let own = self.unfinished(to.member);
             snapshot.origin == SnapshotOrigin::Marker
-                && self.is_in_use(now, **anchor)
+                && (self.is_in_use(now, **anchor) || (is_awaited && own.is_some()))
                 && snapshot.offered.get(&to.member) != Some(&to.session)
         })
         .map(|(anchor, _)| *anchor)

@@ -619,3 +619,41 @@ fn a_snapshot_is_dropped_once_all_who_were_offered_it_ask_for_a_later_one() {
     assert_eq!(anchors_after(40, 9, at(19)), [at(20), at(30), at(40)]);
     assert_eq!(anchors_after(50, 9, at(20)), [at(30), at(40), at(50)]);
 }
+
+/// Returns a provider whose first snapshot has expired during an outage of 30 s, and whose second
+/// was fetched at its end.
+fn after_an_outage() -> Peer {
+    let mut peer = Peer::new();
+    for (now, index) in [(ms(0), 5), (ms(30_000), 6)] {
+        peer.provider.tick(now, &mut peer.out);
+        assert!(peer.provider.is_idle() && peer.keep(now, index, 100));
+        peer.fetch(now, fetch(index, 0, 10)).unwrap();
+        peer.answer(now, Some(b"chunk"));
+    }
+    peer
+}
+
+#[test]
+fn a_snapshot_waits_four_outages_for_a_peer_that_has_returned_once() {
+    let mut peer = after_an_outage();
+    assert_eq!(peer.provider.deadline(), Some(ms(150_000)));
+    assert!(peer.fetch(ms(149_000), fetch(6, 10, 20)).is_ok());
+}
+
+#[test]
+fn a_snapshot_does_not_wait_for_a_peer_that_has_all_of_it() {
+    let mut peer = after_an_outage();
+    let snapshot = (at(6), digest(1));
+    (peer.provider).on_holds(ms(31_000), member(9), snapshot, &[(0, 100)], &mut peer.out);
+    assert_eq!(peer.provider.deadline(), Some(ms(40_000)));
+}
+
+#[test]
+fn an_awaited_snapshot_is_evicted_after_the_other_idle_ones() {
+    let mut peer = after_an_outage();
+    for index in 7..10 {
+        assert!(peer.keep(ms(31_000), index, 100));
+    }
+    assert!(peer.keep(ms(39_000), 10, 100));
+    assert!(peer.provider.has(at(6)) && !peer.provider.has(at(7)));
+}

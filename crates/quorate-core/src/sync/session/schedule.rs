@@ -94,6 +94,7 @@ impl Session {
         self.renew_at = self.now.after(self.profile.snapshot_ttl / RENEWALS);
         let mut restore = Restore::new(self.now, anchor, meta, confirmed);
         if let Some(earlier) = &self.restore {
+            self.is_awaited |= earlier.anchor != anchor;
             restore.continue_after(earlier);
             self.offers.forget_older(anchor);
         }
@@ -170,13 +171,18 @@ impl Session {
             return;
         };
         self.renew_at = self.now.after(self.profile.snapshot_ttl / RENEWALS);
-        if !self.has_expired() {
-            let providers = self.offers.providers_of(restore.anchor, restore.meta);
-            out.extend(providers.map(|to| SyncOut::Send {
-                to,
-                message: restore.holds(),
-            }));
+        if !self.is_stalled() {
+            self.tell_providers(restore.holds(), out);
         }
+    }
+
+    fn tell_providers(&self, message: Message, out: &mut Vec<SyncOut>) {
+        let Some(restore) = &self.restore else { return };
+        let providers = self.offers.providers_of(restore.anchor, restore.meta);
+        out.extend(providers.map(|to| SyncOut::Send {
+            to,
+            message: message.clone(),
+        }));
     }
 
     /// Returns true if a swarm can help: the snapshot exceeds one fetch and is identical on all
@@ -218,6 +224,10 @@ impl Session {
     /// Returns true if nothing has arrived for so long that the providers have probably dropped the
     /// snapshot. Asking each of them would cost round trips that a brief connection does not have.
     pub(super) fn has_expired(&self) -> bool {
+        !self.is_awaited && self.is_stalled()
+    }
+
+    fn is_stalled(&self) -> bool {
         let (ttl, timeout) = (self.profile.snapshot_ttl, self.profile.fetch_timeout);
         self.now.since(self.progressed_at) > ttl.max(timeout.saturating_mul(2))
     }
@@ -243,6 +253,13 @@ impl Session {
             return;
         };
         if restore.is_complete() {
+            // The providers need not keep the snapshot for this peer any longer.
+            let finished = Message::Holds {
+                anchor: restore.anchor,
+                digest: restore.meta.digest,
+                ranks: vec![(0, restore.meta.items)],
+            };
+            self.tell_providers(finished, out);
             self.enter(Phase::Installing);
             return out.push(SyncOut::State(StateOp::Install {
                 session: self.start.session,

@@ -11,7 +11,7 @@ use super::families::{add_named, bootstrap_together, brisk, millis};
 use crate::{
     scenario::{
         Scenario, Storage,
-        loaded_join::{LoadedJoin, Outage},
+        loaded_join::{KEY_BYTES, LoadedJoin, Outage},
         member_op::OperatorRequest,
         operation::{Action, Operation},
     },
@@ -26,6 +26,9 @@ const JOINED: Duration = Duration::from_secs(6);
 
 /// 256 kbit/s and 1 Gbit/s, in bytes per second.
 const RATES: (u64, u64) = (32_000, 125_000_000);
+
+/// The most keys of a loaded join. Each takes a simulated write.
+const MOST_KEYS: u64 = 60_000;
 
 const FAULTS: [&str; 6] = [
     "crash",
@@ -89,13 +92,23 @@ pub(super) fn loaded_joiner(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario 
     let (rate, value) = if has_large_values {
         (rng.scaled(32_000, 300_000), rng.between(100_000, 1_000_000))
     } else {
-        (rng.scaled(100_000, 300_000), rng.scaled(1_000, 100_000))
+        let value = rng.scaled(1, 100_000);
+        // A thinner link keeps the number of small items affordable. A change of the leader wastes
+        // more than such a link carries.
+        let is_thin = value < 100 && outage != Outage::Transfer;
+        let (least, most) = if is_thin {
+            (32_000, 64_000)
+        } else {
+            (100_000, 300_000)
+        };
+        (rng.scaled(least, most), value)
     };
+    let keys = (rate * rng.between(8, 32)).div_ceil(value + KEY_BYTES);
     let mut plan = LoadedJoin {
         rate,
         up: Duration::ZERO,
         down: Duration::ZERO,
-        keys: (rate * rng.between(8, 24)).div_ceil(value).max(4) as u32,
+        keys: keys.clamp(4, MOST_KEYS) as u32,
         value: value as u32,
         writes: 0,
         outage,
@@ -105,6 +118,12 @@ pub(super) fn loaded_joiner(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario 
         // The log still has the missed entries, so the catch-up is a replay.
         plan.missed = Some(plan.keys / 2);
         scenario.profile.reserve_entries = 100_000;
+        if let Some(policy) = scenario.profile.checkpoints.as_mut().filter(|_| rng.coin()) {
+            // The leader reads them from its disk.
+            policy.entries = Some(plan.keys.into());
+            scenario.profile.reserve_bytes = 64 << 10;
+            plan.missed = Some(plan.keys / 3);
+        }
     }
     let setup = plan.setup_time(&scenario);
     plan.up = Duration::from_millis(setup.as_millis() as u64) + millis(rng, 4_000, 12_000);

@@ -11,7 +11,10 @@
 //! - `outrun-is-reported`: if the writes are faster than the link, the peer and its leader say so
 //!   within half a minute.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use quorate_core::{
     GroupView, Index,
@@ -25,6 +28,7 @@ use crate::{
         operation::Action,
     },
     util::rng::Rng,
+    workload::machine,
     world::World,
 };
 
@@ -51,6 +55,7 @@ struct Trial {
     plan: LoadedJoin,
     joiner: usize,
     keys: Rng,
+    values: Values,
     began: Duration,
     writes: u64,
     periods: u32,
@@ -61,14 +66,46 @@ struct Trial {
     commits: VecDeque<Index>,
 }
 
+/// Makes the writes of a plan. The checkers need all of them to differ.
+struct Values {
+    size: u32,
+    /// The number of writes to each key, if the values are short.
+    writes: BTreeMap<u32, u64>,
+}
+
+impl Values {
+    fn new(plan: LoadedJoin) -> Self {
+        Self {
+            size: plan.value,
+            writes: BTreeMap::new(),
+        }
+    }
+
+    fn insert(&mut self, key: u32) -> Action {
+        let size = self.size;
+        // An `Insert` pads its value to hold the operation's number.
+        if size as usize >= size_of::<u64>() {
+            return Action::Insert { key, size };
+        }
+        let writes = self.writes.entry(key).or_default();
+        *writes += 1;
+        let name = format!("short{key:05}");
+        Action::Command {
+            hex: machine::insert(name.as_bytes(), &writes.to_le_bytes()[..size as usize]),
+            text: format!("insert {size} bytes at {name}"),
+        }
+    }
+}
+
 impl World {
     /// Runs the scenario's [`LoadedJoin`], if it has one.
     pub(super) fn join_under_load(&mut self) {
         let Some((joiner, plan)) = self.loaded_join.take() else {
             return;
         };
+        let mut values = Values::new(plan);
         if plan.missed.is_some() {
-            self.store_keys(joiner, plan.keys, plan.value);
+            self.store_keys(joiner, plan.keys, &mut values);
         }
         if !self.run_until(PATIENCE * 10, |world| world.divided().is_none()) {
             return self.missing("convergence before a join", PATIENCE * 10);
@@ -77,7 +114,7 @@ impl World {
         self.amplification = None;
         let ways = self.ways_of(joiner);
         self.cut(&ways);
-        self.store_state(joiner, plan);
+        self.store_state(joiner, plan, &mut values);
         self.mend(&ways);
         if let Some(leader) = self.leader().filter(|_| plan.outage == Outage::Tunnel) {
             self.cut(&[(leader, joiner), (joiner, leader)]);
@@ -88,6 +125,7 @@ impl World {
             plan,
             joiner,
             keys: Rng::new(self.scenario.seed, "keys of a loaded join", 0),
+            values,
             began: self.now(),
             writes: 0,
             periods: 1,
@@ -113,21 +151,21 @@ impl World {
     }
 
     /// Writes what the joiner misses while it is cut off, and limits the members' logs.
-    fn store_state(&mut self, joiner: usize, plan: LoadedJoin) {
+    fn store_state(&mut self, joiner: usize, plan: LoadedJoin, values: &mut Values) {
         // The links must time out, or they would deliver the state's entries later.
         self.run_for(Duration::from_nanos(self.scenario.network.idle.high) * 2);
         if self.scenario.storage == Storage::Disk && plan.missed.is_none() {
             self.limit_logs((plan.state_bytes() / 2).max(1 << 20));
         }
-        self.store_keys(joiner, plan.missed.unwrap_or(plan.keys), plan.value);
+        self.store_keys(joiner, plan.missed.unwrap_or(plan.keys), values);
     }
 
-    fn store_keys(&mut self, joiner: usize, keys: u32, size: u32) {
+    fn store_keys(&mut self, joiner: usize, keys: u32, values: &mut Values) {
         let member = (joiner + 1) % self.peers();
-        let batch = (200_000 / size).clamp(1, 1_000);
+        let batch = (200_000 / values.size).clamp(1, 1_000);
         for first in (0..keys).step_by(batch as usize) {
             let asked: Vec<usize> = (first..keys.min(first + batch))
-                .filter_map(|key| self.ask(member, Action::Insert { key, size }, PATIENCE))
+                .filter_map(|key| self.ask(member, values.insert(key), PATIENCE))
                 .collect();
             let is_done = |world: &Self| asked.iter().all(|op| world.client_result(*op).is_some());
             self.run_until(PATIENCE, is_done);
@@ -207,8 +245,8 @@ impl World {
         let elapsed = (self.now() - trial.began).as_millis() as u64;
         let member = (joiner + 1) % self.peers();
         while (trial.writes + 1) * plan.entry_bytes() * 1_000 <= plan.writes * elapsed {
-            let (key, size) = (trial.keys.below(plan.keys.into()) as u32, plan.value);
-            self.ask(member, Action::Insert { key, size }, PATIENCE);
+            let key = trial.keys.below(plan.keys.into()) as u32;
+            self.ask(member, trial.values.insert(key), PATIENCE);
             trial.writes += 1;
         }
         let period = (plan.up + plan.down).as_millis() as u64;

@@ -64,6 +64,17 @@ fn a_joiner_that_stops_near_the_end_fetches_only_the_rest_and_the_changes() {
 }
 
 #[test]
+fn a_restore_of_small_values_ends_although_no_working_period_can_carry_its_repairs() {
+    for outage in ["cut", "restart"] {
+        let link = "rate=10000 up=7000 down=12000";
+        let plan = format!("{link} keys=40000 value=4 writes=1400 outage={outage}");
+        let world = join(&plan, GroupProfile::wan());
+        assert!(world.marks().contains_key("liveness: a join under load"));
+        assert!(world.marks().contains_key("provider.ttl_extended"));
+    }
+}
+
+#[test]
 fn working_periods_that_cannot_carry_a_leaf_carry_its_items() {
     let plan = "rate=32000 up=7000 down=6000 keys=60 value=10000 writes=1000 outage=cut";
     let world = join(plan, GroupProfile::lan());
