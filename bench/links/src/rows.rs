@@ -8,6 +8,7 @@ mod heavy_writes;
 mod large_group;
 mod outages;
 mod received;
+mod returning;
 mod thin_uplink;
 mod wire_time;
 
@@ -41,6 +42,10 @@ pub(crate) enum Row {
     Reconnect,
     /// Copies of 10 MB received over a link that is up for 10 s and down for 12 s
     Flapping,
+    /// 60,000 values of 4 bytes over a link that keeps failing, relative to a steady one
+    SmallValues,
+    /// The CPU time and the disk writes of a follower that has missed 12 MB
+    Returning,
     /// Copies received after a joiner was stopped at 90 % for 15 s
     #[value(name = "resume-15s")]
     Resume15s,
@@ -134,6 +139,8 @@ impl Row {
             Self::ThinUplink => thin_uplink::measure(options),
             Self::Reconnect => outages::reconnect(options),
             Self::Flapping => outages::flapping(options),
+            Self::SmallValues => outages::small_values(options),
+            Self::Returning => return returning::measure(options),
             Self::Resume15s => outages::resume(options, Duration::from_secs(15)),
             Self::Resume5min => outages::resume(options, Duration::from_secs(300)),
             Self::HeavyWrites => heavy_writes::measure(options),

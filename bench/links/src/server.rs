@@ -78,6 +78,24 @@ impl Server {
         Ok(kibibytes.context("the process has ended")?.parse::<u64>()? >> 10)
     }
 
+    /// Returns the CPU time of all threads since the process started.
+    pub(crate) fn cpu_seconds(&self) -> anyhow::Result<f64> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.process().id()))?;
+        let (_, fields) = stat.rsplit_once(')').context("the process has ended")?;
+        // The user time and the system time, in hundredths of a second.
+        let times = fields.split_whitespace().skip(11).take(2);
+        Ok(times.map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
+    }
+
+    /// Returns the bytes that the process has written to the disk.
+    pub(crate) fn written_bytes(&self) -> anyhow::Result<u64> {
+        let io = fs::read_to_string(format!("/proc/{}/io", self.process().id()))?;
+        let bytes = io
+            .lines()
+            .find_map(|line| line.strip_prefix("write_bytes: "));
+        Ok(bytes.context("the kernel counts no writes")?.parse()?)
+    }
+
     /// Returns the body of the response. Any status other than 2xx is an error.
     pub(crate) fn request(
         &self,

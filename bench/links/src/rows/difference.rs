@@ -16,7 +16,7 @@ use crate::{
 
 const MEMBERS: usize = 3;
 const KEYS: usize = 200_000;
-const VALUE_BYTES: usize = 100;
+pub(super) const VALUE_BYTES: usize = 100;
 const SHAPE: Shape = Shape::clean(100_000, 20);
 
 /// One key in this many changes, so every leaf has changes.
@@ -78,13 +78,13 @@ pub(super) fn measure(options: &Options) -> anyhow::Result<Line> {
     })
 }
 
-fn overwrite(group: &Group, keys: &[String], random: &mut Rng) -> anyhow::Result<()> {
+pub(super) fn overwrite(group: &Group, keys: &[String], random: &mut Rng) -> anyhow::Result<()> {
     let values = Vec::from_iter(keys.iter().map(|_| random_bytes(random, VALUE_BYTES)));
     group.import(iter::zip(keys, &values).map(|(key, value)| (key.clone(), &value[..])))
 }
 
 /// Waits until `joiner` has applied every earlier write. Each call needs a new `marker`.
-fn wait_for_writes(group: &Group, joiner: &Peer, marker: &str) -> anyhow::Result<()> {
+pub(super) fn wait_for_writes(group: &Group, joiner: &Peer, marker: &str) -> anyhow::Result<()> {
     group.put(LAST_KEY, marker.as_bytes())?;
     let has_marker = || joiner.read_local(LAST_KEY).as_deref() == Some(marker.as_bytes());
     joiner.0.wait_for("last write", has_marker)

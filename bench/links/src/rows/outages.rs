@@ -26,6 +26,9 @@ const SHAPE: Shape = Shape::clean(4_000, 50);
 /// The rate of light writes in bytes per second: ten values, or 2 % of the link.
 const LIGHT_WRITES: usize = 10_000;
 
+/// The rate of the writes to small values: 100 values a second.
+const SMALL_WRITES: usize = 400;
+
 /// The progress at which a joiner is stopped, in percent of the items.
 const STOP_PERCENT: u64 = 90;
 
@@ -44,16 +47,7 @@ pub(super) fn flapping(options: &Options) -> anyhow::Result<Line> {
     let setup = Setup::new(options, options.quorate().on_wan(), KEYS)?;
     let Setup { link, group, state } = &setup;
     let (term, began) = (group.term()?, Instant::now());
-    let is_finished = Writer::during(group, state, LIGHT_WRITES, |writer| {
-        let joiner = group.start_joiner(&link.far)?;
-        while began.elapsed() < JOIN {
-            if wait::until(Instant::now() + up, || writer.has_reached(&joiner))? {
-                return Ok(true);
-            }
-            link.fail_for(down)?;
-        }
-        Ok(false)
-    })?;
+    let is_finished = setup.join(LIGHT_WRITES, up, down)?;
     let copies = figure(state.copies(link.delivered()?.total()), is_finished);
     Ok(Line {
         what: format!(
@@ -65,6 +59,37 @@ pub(super) fn flapping(options: &Options) -> anyhow::Result<Line> {
         etcd: None,
         target: "at most 1.5",
         elections: group.term()? - term,
+    })
+}
+
+/// Compares a join of small values over a failing link with one over a steady link of the same
+/// average rate.
+pub(super) fn small_values(options: &Options) -> anyhow::Result<Line> {
+    let keys = options.scaled(60_000);
+    let (up, down) = (Duration::from_secs(6), Duration::from_secs(12));
+    let mut elections = 0;
+    let mut join = |kbit, up| {
+        let state = State::random_values(keys, 4);
+        let shape = Shape::clean(kbit, 20);
+        let setup = Setup::with_state(options, options.quorate().on_wan(), state, shape)?;
+        let (term, began) = (setup.group.term()?, Instant::now());
+        let is_finished = setup.join(SMALL_WRITES, up, down)?;
+        elections += setup.group.term()? - term;
+        anyhow::Ok((began.elapsed().as_secs_f64(), is_finished))
+    };
+    let (steady, is_finished) = join(85, JOIN)?;
+    ensure!(is_finished, "the steady join took more than {JOIN:?}");
+    let (flapping, is_finished) = join(256, up)?;
+    let ratio = figure(flapping / steady, is_finished);
+    Ok(Line {
+        what: format!(
+            "Time for {keys} values of 4 bytes over 256 kbit/s, up for {up:?} and down for \
+             {down:?}, relative to a steady 85 kbit/s"
+        ),
+        quorate: format!("{ratio} ({flapping:.0} s against {steady:.0} s)"),
+        etcd: None,
+        target: "at most 2.5",
+        elections,
     })
 }
 
@@ -156,10 +181,34 @@ struct Setup {
 impl Setup {
     fn new(options: &Options, program: Program, keys: usize) -> anyhow::Result<Self> {
         let state = State::random(options.scaled(keys));
-        let link = Link::new(options.shape(SHAPE))?;
+        Self::with_state(options, program, state, options.shape(SHAPE))
+    }
+
+    fn with_state(
+        options: &Options,
+        program: Program,
+        state: State,
+        shape: Shape,
+    ) -> anyhow::Result<Self> {
+        let link = Link::new(shape)?;
         let hosts = iter::repeat_n(&link.near, options.members(MEMBERS));
         let group = Group::start(program, Storage::Disk, hosts)?;
         group.load(&state)?;
         Ok(Self { link, group, state })
+    }
+
+    /// Returns whether a joiner becomes current within [`JOIN`], beside `writes` bytes a second.
+    fn join(&self, writes: usize, up: Duration, down: Duration) -> anyhow::Result<bool> {
+        let began = Instant::now();
+        Writer::during(&self.group, &self.state, writes, |writer| {
+            let joiner = self.group.start_joiner(&self.link.far)?;
+            while began.elapsed() < JOIN {
+                if wait::until(Instant::now() + up, || writer.has_reached(&joiner))? {
+                    return Ok(true);
+                }
+                self.link.fail_for(down)?;
+            }
+            Ok(false)
+        })
     }
 }
