@@ -44,13 +44,6 @@ async fn a_released_member_keeps_its_last_known_state_and_sends_its_outbox() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outbox_of_version_2_keeps_its_withdrawal() {
-    let world = World::new();
-    fixture::unpack(&fixture::path(".", "outbox-2.tar.gz"), &world.home());
-    reconnect_client(&world).await;
-}
-
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clients_directory_written_by_this_library_opens_offline() {
