@@ -4,6 +4,7 @@
 mod checkpoints;
 mod full_disk;
 mod load;
+mod lost_files;
 #[cfg(target_os = "linux")]
 mod memory;
 mod restarts;

@@ -34,7 +34,7 @@ mod memory;
 pub(crate) mod presence;
 pub(crate) mod quiescence;
 pub(crate) mod snapshot_sharing;
-mod state;
+pub(crate) mod state;
 pub(crate) mod state_sync;
 pub(crate) mod tunnel;
 pub(crate) mod view;

@@ -16,6 +16,7 @@ use crate::{
     id::{GroupId, GroupKey, LinkId, PeerId},
     membership::{ChangeRequest, MemberProfile},
     profile::GroupProfile,
+    scrub::Scrub,
     state_op::StateDone,
     time::Time,
     versions::Versions,
@@ -178,6 +179,12 @@ pub enum PeerInput {
         /// The progress of the stored admission.
         saved: Progress,
     },
+    /// The log's files are no longer in the data directory. The input has no stable API.
+    #[doc(hidden)]
+    FilesLost,
+    /// News from the verification of a group's checkpoints. The input has no stable API.
+    #[doc(hidden)]
+    Scrub(GroupId, Scrub),
 }
 
 impl From<Input> for PeerInput {

@@ -57,6 +57,7 @@ pub mod profile;
 mod raft;
 pub mod random;
 mod scratch;
+mod scrub;
 mod selection;
 pub mod state_op;
 pub mod sync;

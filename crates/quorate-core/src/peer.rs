@@ -40,7 +40,11 @@ use crate::{
     disk_op::{DiskError, DiskId, Recovered, RecoveredGroup},
     effect::{CloseCode, Effect, Effects, PeerOutput},
     event::Event,
-    group::{Group, Owner, quiescence::QuiescentSets},
+    group::{
+        Group, Owner,
+        quiescence::QuiescentSets,
+        state::{FILES_LOST, LOG_FAILED},
+    },
     id::{GroupId, LinkId, Member, NetworkId, PeerId},
     input::{Bootstrap, Input, OpenGroup, PeerInput},
     invariant::BrokenInvariant,
@@ -273,6 +277,10 @@ impl Peer {
             PeerInput::Memory(id, input) => self.with_group(now, id, effects, |group, out| {
                 group.on_memory(now, *input, out);
             }),
+            PeerInput::FilesLost => self.on_disk_lost(now, FILES_LOST, effects),
+            PeerInput::Scrub(id, scrub) => {
+                self.with_group(now, id, effects, |group, out| group.on_scrub(scrub, out));
+            }
             PeerInput::CheckpointCost { group, bytes } => {
                 self.with_group(now, group, effects, |group, _| {
                     group.note_checkpoint_cost(bytes)
@@ -582,9 +590,15 @@ impl Peer {
         }
         if result.is_err() {
             // All groups share the WAL, so a failed write leaves the contents unknown for each.
-            for id in self.groups.keys().copied().collect::<Vec<_>>() {
-                self.with_group(now, id, effects, |group, out| group.on_disk_lost(out));
-            }
+            self.on_disk_lost(now, LOG_FAILED, effects);
+        }
+    }
+
+    fn on_disk_lost(&mut self, now: Now, reason: &'static str, effects: &mut Effects) {
+        for id in self.groups.keys().copied().collect::<Vec<_>>() {
+            self.with_group(now, id, effects, |group, out| {
+                group.on_disk_lost(reason, out)
+            });
         }
     }
 

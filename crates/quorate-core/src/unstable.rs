@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 pub use crate::canary::part::PartBug;
+pub use crate::group::state::FILES_LOST;
 pub use crate::group::view::{
     are_writes_blocked, has_slow_writes, has_unchecked_entries, is_lagging, leader_commit,
     outrun_member, parent, readable_base, stuck_members, tunnel, unlinked_voters, wanted_entries,
@@ -13,6 +14,7 @@ pub use crate::memory::{MemoryInput, MemoryPolicy};
 pub use crate::outage::LONGEST_OUTAGE_TTLS;
 use crate::peer::{LogFetchLimiter, Peer};
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
+pub use crate::scrub::Scrub;
 pub use crate::selection::{Comparison, Query, is_itemize};
 use crate::wire::{
     Address, Append, Encoder, EntriesFrame, Extension, Fragment, Malformed, decode_entries_frame,

@@ -14,7 +14,7 @@
 //! deletions until an operator intervenes would be safe too, but would fill the disk of an
 //! unattended peer. The damaged catalog is deleted once the restored list has been stored twice.
 
-use std::{collections::BTreeMap, mem, path::Path};
+use std::{collections::BTreeMap, mem, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use object_store::{Error, PutMode};
@@ -28,6 +28,7 @@ use crate::{
     limits,
     local::{self, DirLock},
     objects::Name,
+    platform::unstable::unblock,
     rebuild,
     vault::Vault,
 };
@@ -49,7 +50,7 @@ pub struct Checkpointer {
     pub(crate) flight: Flight,
     pub(crate) prepared: Option<Prepared>,
     pub(crate) loadable: Vec<String>,
-    lock: Option<DirLock>,
+    lock: Option<Arc<DirLock>>,
 }
 
 /// The result of opening a vault for writing.
@@ -74,17 +75,19 @@ pub struct Opened {
 impl Checkpointer {
     /// Opens and locks the vault in a directory, and creates the directory if it is missing.
     ///
-    /// Blocks briefly to take the lock and to scan the directory.
-    ///
     /// # Errors
     /// See [`VaultError`]. [`VaultError::Locked`] means that the vault has another writer.
     pub async fn open_local(dir: &Path) -> Result<(Self, Opened), VaultError> {
-        local::enter(dir)?;
-        local::make_directory(dir)?;
-        let lock = local::lock(dir)?;
-        let staged = local::sweep_staged(dir)?;
-        let opening = Self::new(local::vault(dir)?, Some(lock)).start();
-        let (checkpointer, mut opened) = opening.await?;
+        let dir = dir.to_owned();
+        let open = move || -> Result<_, VaultError> {
+            local::enter(&dir)?;
+            local::make_directory(&dir)?;
+            let lock = local::lock(&dir)?;
+            let staged = local::sweep_staged(&dir)?;
+            Ok((Self::new(local::vault(&dir)?, Some(lock)), staged))
+        };
+        let (checkpointer, staged) = unblock(open).await?;
+        let (checkpointer, mut opened) = checkpointer.start().await?;
         opened.leftovers += staged.removed;
         opened.failed_deletes += staged.failed;
         Ok((checkpointer, opened))
@@ -99,7 +102,7 @@ impl Checkpointer {
     }
 
     pub(crate) fn new(vault: Vault, lock: Option<DirLock>) -> Self {
-        Self {
+        let mut checkpointer = Self {
             vault,
             catalog: Catalog::default(),
             catalogs: BTreeMap::new(),
@@ -107,7 +110,18 @@ impl Checkpointer {
             flight: Flight::default(),
             prepared: None,
             loadable: Vec::new(),
-            lock,
+            lock: None,
+        };
+        if let Some(lock) = lock {
+            checkpointer.hold(lock);
+        }
+        checkpointer
+    }
+
+    pub(crate) fn hold(&mut self, lock: DirLock) {
+        let lock = self.lock.insert(Arc::new(lock));
+        if let Some(directory) = &self.vault.objects.directory {
+            directory.set_lock(lock);
         }
     }
 
@@ -217,8 +231,8 @@ impl Checkpointer {
     /// Frees the few blocks that no checkpoint needs: the previous catalog and the text of the lock
     /// file. On a full volume they are room for [`Checkpointer::duplicate_latest`]. Cancel-safe.
     pub async fn release_spare_space(&mut self) {
-        if let Some(lock) = &self.lock {
-            lock.clear();
+        if let Some(lock) = self.lock.clone() {
+            unblock(move || lock.clear()).await;
         }
         // While the newest catalog is unknown, an older one may be the current one.
         if self.settle().await.is_ok() {

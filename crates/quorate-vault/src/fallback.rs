@@ -52,7 +52,7 @@ pub(crate) fn list(vault: &Path, below: &str) -> io::Result<BTreeMap<Name, u64>>
 /// a clear meaning. If the retry fails too, the first error is returned.
 ///
 /// The existence check and the rename are not atomic. The vault's lock excludes other processes,
-/// and this function blocks its caller, so it cannot outlive that lock.
+/// and the caller holds that lock until this function has returned.
 pub(crate) fn create(vault: &Path, name: Name, bytes: &[u8], error: Error) -> Result<(), Error> {
     if matches!(error, Error::AlreadyExists { .. }) || is_out_of_space(&error) {
         return Err(error);

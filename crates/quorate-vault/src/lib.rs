@@ -14,6 +14,7 @@
 //! manifest/<hash>         the parts of one checkpoint
 //! chunk/<hash>            one part
 //! lock                    in a directory: locked by the writer
+//! damage-found            in a directory: a reader asks the writer to verify all objects
 //! ```
 //!
 //! Catalogs and manifests are JSON. Other objects in the store are left alone.
@@ -51,6 +52,8 @@ mod objects;
 #[doc(hidden)]
 pub mod platform;
 mod rebuild;
+#[doc(hidden)]
+pub mod unstable;
 mod value;
 mod vault;
 mod verify;

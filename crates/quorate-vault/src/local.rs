@@ -8,8 +8,8 @@
 use std::{
     fs::{self, File},
     io::{self, ErrorKind},
-    path::Path,
-    sync::Arc,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError, Weak},
 };
 
 use object_store::local::LocalFileSystem;
@@ -18,12 +18,12 @@ use quorate_env::unstable as env;
 use crate::{
     error::{Unusable, VaultError},
     objects::{CATALOG, CHUNK, MANIFEST, Name, Objects},
-    platform::{self, LockError, sync_directory},
+    platform::{self, LockError, sync_directory, unstable::unblock},
     vault::Vault,
 };
 
 /// The file that is locked.
-const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 
 /// Fails if this user may not read `dir`. The error names the directory that denies access, which
 /// may be an ancestor.
@@ -50,6 +50,46 @@ pub(crate) fn vault(dir: &Path) -> Result<Vault, VaultError> {
     Ok(Vault {
         objects: objects.in_directory(dir),
     })
+}
+
+/// The directory of a local vault.
+#[derive(Debug)]
+pub(crate) struct LocalDir {
+    path: PathBuf,
+    /// The writer's lock. Handles for reading must not keep it.
+    lock: Mutex<Weak<DirLock>>,
+}
+
+impl LocalDir {
+    pub(crate) fn new(path: &Path) -> Self {
+        Self {
+            path: std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
+            lock: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn set_lock(&self, lock: &Arc<DirLock>) {
+        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(lock);
+    }
+
+    /// Runs `work` on a blocking thread. The directory stays locked until the work has ended, even
+    /// if the writer is dropped.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> T + Send + 'static,
+    ) -> T {
+        let path = self.path.clone();
+        let lock = self
+            .lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .upgrade();
+        unblock(move || {
+            let _lock = lock;
+            work(&path)
+        })
+        .await
+    }
 }
 
 fn failed(path: &Path, doing: &'static str) -> impl FnOnce(io::Error) -> VaultError {

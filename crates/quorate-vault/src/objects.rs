@@ -25,7 +25,7 @@ use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use quorate_env::unstable as env;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{error::Unusable, fallback, hash::Digest, limits, platform};
+use crate::{error::Unusable, fallback, hash::Digest, limits, local::LocalDir, platform};
 
 /// The directories of a vault.
 pub(crate) const CATALOG: &str = "catalog";
@@ -77,7 +77,7 @@ pub(crate) struct Objects {
     /// The store's name in messages.
     place: Arc<str>,
     /// The directory of a local store, for the fallbacks.
-    directory: Option<Arc<std::path::Path>>,
+    pub(crate) directory: Option<Arc<LocalDir>>,
     /// The objects that a reader has found bad. The writer does not reuse them.
     ///
     /// The set holds bad chunks, and the manifests of checkpoints that failed to load. A reader
@@ -97,8 +97,7 @@ impl Objects {
 
     /// Records that the store is this local directory.
     pub(crate) fn in_directory(mut self, directory: &std::path::Path) -> Self {
-        let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
-        self.directory = Some(absolute.into());
+        self.directory = Some(Arc::new(LocalDir::new(directory)));
         self
     }
 
@@ -117,13 +116,16 @@ impl Objects {
     }
 
     /// Lists the vault objects in one directory, with their lengths.
-    pub(crate) async fn list(&self, directory: &str) -> Result<BTreeMap<Name, u64>, Unusable> {
+    pub(crate) async fn list(
+        &self,
+        directory: &'static str,
+    ) -> Result<BTreeMap<Name, u64>, Unusable> {
         // `list` would also recurse into foreign subdirectories.
         let path = Path::from(directory);
         let listed = self.store.list_with_delimiter(Some(&path)).await;
         if listed.is_err()
             && let Some(vault) = &self.directory
-            && let Ok(objects) = fallback::list(vault, directory)
+            && let Ok(objects) = vault.run(move |path| fallback::list(path, directory)).await
         {
             return Ok(objects);
         }
@@ -225,25 +227,36 @@ impl Objects {
         // and no sooner.
         let syncs = !platform::BACKEND_SYNCS_DIRECTORIES && matches!(name, Name::Catalog(_));
         Box::pin(async move {
-            let sync = |below: &[&str]| match &directory {
-                Some(vault) if syncs => fallback::sync_names(vault, below),
-                _ => Ok(()),
-            };
             env::check_disk().map_err(|error| Error::Generic {
                 store: "simulated disk",
                 source: error.into(),
             })?;
-            sync(&[CHUNK, MANIFEST])?;
-            let (path, creates) = (name.path(), mode == PutMode::Create);
+            let synced = directory.as_ref().filter(|_| syncs);
+            if let Some(vault) = synced {
+                vault
+                    .run(|path| fallback::sync_names(path, &[CHUNK, MANIFEST]))
+                    .await?;
+            }
+            let retry = match mode {
+                PutMode::Create => fallback::create,
+                _ => fallback::overwrite,
+            };
+            let path = name.path();
             let put = store.put_opts(&path, bytes.clone().into(), mode.into());
             match (put.await, &directory) {
-                (Err(error), Some(vault)) if creates => {
-                    fallback::create(vault, name, &bytes, error)
+                (Err(error), Some(vault)) => {
+                    vault
+                        .run(move |path| retry(path, name, &bytes, error))
+                        .await
                 }
-                (Err(error), Some(vault)) => fallback::overwrite(vault, name, &bytes, error),
                 (put, _) => put.map(|_| ()),
             }?;
-            sync(&[CATALOG])
+            if let Some(vault) = synced {
+                vault
+                    .run(|path| fallback::sync_names(path, &[CATALOG]))
+                    .await?;
+            }
+            Ok(())
         })
     }
 

@@ -16,6 +16,7 @@ use crate::{
     local,
     manifest::Manifest,
     objects::{Name, Objects},
+    platform::unstable::unblock,
     vault::Vault,
 };
 
@@ -48,8 +49,9 @@ pub struct Rebuilt {
 /// # Errors
 /// See [`VaultError`].
 pub async fn rebuild_catalog_local(dir: &Path) -> Result<Rebuilt, VaultError> {
-    let vault = local::vault(dir)?;
-    let lock = local::lock(dir)?;
+    let dir = dir.to_owned();
+    let open = move || Ok::<_, VaultError>((local::vault(&dir)?, local::lock(&dir)?));
+    let (vault, lock) = unblock(open).await?;
     rebuild(Checkpointer::new(vault, Some(lock))).await
 }
 

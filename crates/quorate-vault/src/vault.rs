@@ -1,8 +1,8 @@
 //! Read-only access to a vault.
 //!
-//! Readers take no lock and write nothing, so a command can inspect the vault of a running peer. A
-//! checkpoint was complete when it was listed. If it is removed during a read, its parts appear as
-//! missing.
+//! Readers take no lock and change no object, so a command can inspect the vault of a running peer.
+//! A checkpoint was complete when it was listed. If it is removed during a read, its parts appear
+//! as missing.
 
 use std::{path::Path, sync::Arc};
 

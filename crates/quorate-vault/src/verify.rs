@@ -13,6 +13,7 @@ use crate::{
     manifest::Manifest,
     objects::{CHUNK, Name, read_all},
     rebuild::restore,
+    unstable::report_damage,
     vault::Vault,
 };
 
@@ -64,6 +65,9 @@ impl Vault {
     ///
     /// Problems that affect only checkpoints removed during the check are not reported.
     ///
+    /// If a damaged directory has a writer, the check leaves the empty file `damage-found` there. A
+    /// running peer then repairs the damage from its state.
+    ///
     /// # Errors
     /// The catalog cannot be read; see [`VaultError`].
     pub async fn verify(&self, depth: Depth) -> Result<Vec<Problem>, VaultError> {
@@ -96,10 +100,7 @@ impl Vault {
                 hurts: Vec::new(),
             }));
         }
-        let uses = self
-            .verify_manifests(&catalog.checkpoints, &mut problems)
-            .await;
-        self.verify_parts(&uses, depth, &mut problems).await?;
+        problems.extend(self.verify_listed(&catalog.checkpoints, depth).await?);
         if !is_lost && problems.iter().any(|problem| !problem.hurts.is_empty()) {
             let listed = self.list().await?.checkpoints;
             problems.retain_mut(|problem| {
@@ -109,6 +110,21 @@ impl Vault {
                 !hurt_some || !problem.hurts.is_empty()
             });
         }
+        if !problems.is_empty() {
+            report_damage(self).await;
+        }
+        Ok(problems)
+    }
+
+    /// Checks the manifests and the parts of `checkpoints`.
+    pub(crate) async fn verify_listed(
+        &self,
+        checkpoints: &[ListedCheckpoint],
+        depth: Depth,
+    ) -> Result<Vec<Problem>, VaultError> {
+        let mut problems = Vec::new();
+        let uses = self.verify_manifests(checkpoints, &mut problems).await;
+        self.verify_parts(&uses, depth, &mut problems).await?;
         Ok(problems)
     }
 

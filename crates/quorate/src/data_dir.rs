@@ -42,6 +42,7 @@ mod held;
 mod history_error;
 mod identity;
 mod inspection;
+pub(crate) mod inventory;
 mod io;
 mod new_history;
 mod offline_log;
@@ -65,9 +66,10 @@ use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
     limits::IDENTITY_TIME,
-    platform::{self, LockError},
+    platform::{self, LockError, unstable::unblock},
 };
 use identity::Identity;
+use inventory::RESCUED;
 use volume::Volume;
 
 pub(crate) use address_book::AddressBook;
@@ -275,11 +277,17 @@ impl DataDir {
         network: &str,
         secret: impl FnOnce() -> [u8; 32],
     ) -> Result<Self, DataDirError> {
-        if is_unfinished(path) {
+        let owned = path.to_owned();
+        if unblock(move || is_unfinished(&owned)).await {
             let path = path.to_owned();
             return Err(DataDirError::Unfinished { path });
         }
-        Self::open_unfinished(path, network, secret).await
+        let secret = secret();
+        wait_for_lock(|| {
+            let (path, network) = (path.to_owned(), network.to_owned());
+            unblock(move || Self::try_open(&path, &network, secret))
+        })
+        .await
     }
 
     /// Locks the directory of a stopped peer, whatever its network. Creates nothing.
@@ -301,15 +309,12 @@ impl DataDir {
         })
     }
 
-    /// As [`Self::open`], but also accepts a directory that [`NewHistory`] has not finished.
-    async fn open_unfinished(
-        path: &Path,
-        network: &str,
-        secret: impl FnOnce() -> [u8; 32],
-    ) -> Result<Self, DataDirError> {
+    /// Makes one attempt to open a directory, even one that [`NewHistory`] has not finished.
+    /// Blocks.
+    fn try_open(path: &Path, network: &str, secret: [u8; 32]) -> Result<Self, DataDirError> {
         refuse_foreign(path)?;
         io::make_directory(path).map_err(|error| DataDirError::io(path, "create", error))?;
-        let lock = lock(path).await?;
+        let lock = try_lock(path, "")?;
         let mut initialized = false;
         let identity = match Identity::read(path)? {
             Some((identity, bad)) => {
@@ -338,7 +343,7 @@ impl DataDir {
                 }
                 identity
             }
-            None => begin(path, Identity::new(network, secret()))?,
+            None => begin(path, Identity::new(network, secret))?,
         };
         let path = path.to_owned();
         Ok(Self {
@@ -501,7 +506,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         let identifies = identity::NAMES.contains(&&*name);
         known |= identifies;
         let own = [LOCK, LOG, CHECKPOINTS, STAGING, UNFINISHED, volume::BALLAST];
-        foreign |= !identifies && !own.contains(&&*name);
+        foreign |= !identifies && !own.contains(&&*name) && !name.starts_with(RESCUED);
     }
     // Users may add their own files to a directory that has an identity or a log.
     let begun = || path.join(LOG).join(superblock::NAMES[0]).exists();
@@ -545,11 +550,14 @@ fn has_checkpoints(path: &Path) -> bool {
     vaults(path).is_ok_and(|kept| !kept.is_empty())
 }
 
-/// Locks a directory. Waits briefly for another process to release the lock.
-async fn lock(path: &Path) -> Result<DirLock, DataDirError> {
+/// Repeats `open` briefly while another process holds the lock.
+async fn wait_for_lock<F>(open: impl Fn() -> F) -> Result<DataDir, DataDirError>
+where
+    F: Future<Output = Result<DataDir, DataDirError>>,
+{
     let until = Instant::now() + IDENTITY_TIME;
     loop {
-        match try_lock(path, "") {
+        match open().await {
             Err(DataDirError::Locked { .. }) if Instant::now() < until => {
                 tokio::time::sleep(LOCK_LOOK).await;
             }

@@ -61,6 +61,7 @@ use crate::{
         broadcast::{Broadcast, Limit},
         clock::Clock,
     },
+    data_dir::applied::{AppliedFiles, Records},
     limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
     mailbox::{call::CallError, request::Request, shared::Shared},
     model::{
@@ -165,6 +166,8 @@ pub(crate) struct Parts {
     pub(crate) shared: Arc<Shared>,
     pub(crate) peer: Peer,
     pub(crate) log: Log,
+    /// The stored records of the last known states, if there is a data directory.
+    pub(crate) applied: Option<(AppliedFiles, Records)>,
     pub(crate) transport: AnyTransport,
     pub(crate) events: quorate_net::Events,
     pub(crate) discovery: DiscoveryParts,
@@ -184,7 +187,7 @@ impl Driver {
             now,
             done: discovery.take_inputs().collect(),
             admissions: access::AdmissionStore::start(&parts.shared),
-            applied: applied::AppliedStore::start(&parts.shared),
+            applied: applied::AppliedStore::start(&parts.shared, parts.applied),
             redemptions: redemption::Redemptions::default(),
             shared: parts.shared,
             peer: with_memory(parts.peer, policy),

@@ -280,6 +280,15 @@ pub const SUBMITTED_COMMANDS: usize = 4_096;
 /// written. A process may be limited to a few hundred file descriptors, and sockets need them too.
 pub const OPEN_SEGMENTS: usize = 16;
 
+/// The interval at which a peer checks that its files are still in its data directory. It can
+/// acknowledge writes to deleted files for about twice as long.
+pub(crate) const INVENTORY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The closed segments, and the vaults, that one such check covers in turn. The log's writes wait
+/// for the check, which thus takes about a millisecond at most.
+pub(crate) const INVENTORY_FILES: usize = 256;
+pub(crate) const INVENTORY_VAULTS: usize = 64;
+
 /// Messages in each direction between the driver and its disk thread. The store has at most one
 /// batch and one superblock rewrite in flight, plus segment removals.
 pub const DISK_MESSAGES: usize = 64;

@@ -26,6 +26,8 @@ pub use crate::api::procedure::unstable as procedure;
 pub use crate::api::queue::turn::Turn;
 pub use crate::base::json;
 pub use crate::base::memory::{Memory, Pressure};
+pub use crate::data_dir::inventory::RESCUED;
+pub use quorate_core::unstable::FILES_LOST;
 
 /// The fields of a [`crate::GroupStatus`] that the server reads in every request.
 #[derive(Clone, Copy, Debug)]

@@ -43,6 +43,7 @@ mod restart;
 mod restoring_peer;
 mod safeguards;
 mod scripted_peer;
+mod scrubbing;
 #[cfg(feature = "networks")]
 mod shared_endpoint;
 mod stall;

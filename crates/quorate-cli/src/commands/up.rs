@@ -5,9 +5,9 @@
 //! the rendezvous directory, and bootstrap the group by themselves. The peer's id and addresses go
 //! to stdout at the start. Its events, and what it waits for, go to stderr.
 //!
-//! Ctrl-C and SIGTERM stop the peer gracefully within two seconds. A second Ctrl-C stops it at
-//! once. A blocked stdout or stderr stops neither the peer nor its shutdown: see
-//! [`output::background`].
+//! Ctrl-C and SIGTERM stop the peer gracefully within two seconds, unless a [`rescue`] is
+//! unfinished. A second Ctrl-C stops it at once. A blocked stdout or stderr stops neither the peer
+//! nor its shutdown: see [`output::background`].
 
 mod backup;
 mod banner;
@@ -22,6 +22,7 @@ mod options;
 mod policy;
 mod read_only;
 mod recovery;
+mod rescue;
 mod role;
 mod safeguards;
 mod start_slot;
@@ -56,6 +57,7 @@ use crate::{
 use discovery::JoinPolicy;
 use event_log::EventLog;
 pub(crate) use options::UpArgs;
+use rescue::Rescue;
 use start_slot::StartSlot;
 
 const RESTART: &str =
@@ -120,6 +122,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     app.backup_warning = backup::check_omitted(&args, &network)?;
     (app.backup, app.capacity) = (backup, capacity);
     let app = Arc::new(app);
+    let rescue = Rescue::start(&app, &network, &group, secret);
     let service = http::service(Arc::clone(&app), Some(group.clone()), guard);
     let grace = STOP_TIME / 2;
     let by_key = OptionFuture::from(http::serve_by_key(Arc::clone(&app), Arc::clone(&service)));
@@ -151,7 +154,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
         }),
     }
     let stopping = Box::pin(shut_down(stop, server, &app, &network));
-    log.line(wait_for_stop(stopping, signals.next_stop()).await);
+    log.line(wait_for_stop(rescue.finish(), stopping, signals.next_stop()).await);
     log.failure.map_or_else(|| check_end(&network), Err)
 }
 
@@ -243,10 +246,19 @@ async fn shut_down(
     network.close().await;
 }
 
-/// Waits for `stopping`, but no longer than [`STOP_TIME`] or until `signal`. Returns the log line.
-async fn wait_for_stop(stopping: impl Future, signal: impl Future) -> &'static str {
+/// Waits for `saving`, and then up to [`STOP_TIME`] for `stopping`. `signal` ends both waits.
+/// Returns the log line.
+async fn wait_for_stop(
+    saving: impl Future,
+    stopping: impl Future,
+    signal: impl Future,
+) -> &'static str {
+    let stopped = async {
+        saving.await;
+        timeout(STOP_TIME, stopping).await
+    };
     tokio::select! {
-        _ = timeout(STOP_TIME, stopping) => "stopped",
+        _ = stopped => "stopped",
         _ = signal => "stopped immediately",
     }
 }
@@ -384,7 +396,7 @@ mod tests {
             (60_000, 500, ("stopped immediately", 500)),
         ] {
             let began = Instant::now();
-            let line = wait_for_stop(after(shutdown_ms), after(signal_ms)).await;
+            let line = wait_for_stop(async {}, after(shutdown_ms), after(signal_ms)).await;
             assert_eq!((line, began.elapsed().as_millis()), expected);
         }
     }

@@ -16,7 +16,7 @@ impl Volume {
     /// Mounts a volume of `mebibytes`. Returns `None` if mounting is not allowed.
     pub(crate) fn mount(world: &World, mebibytes: u32) -> Option<Self> {
         let path = world.path("volume");
-        fs::create_dir(&path).unwrap();
+        fs::create_dir_all(&path).unwrap();
         let options = format!("size={mebibytes}m,mode=700");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &options, "tmpfs"]);

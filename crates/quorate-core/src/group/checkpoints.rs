@@ -21,6 +21,8 @@
 //!
 //! - A write fails, usually for lack of space. The log keeps growing, and the write is retried
 //!   later.
+//! - The driver finds damage. Checkpoints share their files, so none counts any more, and the log
+//!   stays until new ones cover it. The first is written at once, whatever the policy.
 //! - A crash during a write leaves the earlier checkpoints intact.
 //! - A checkpoint is ahead of the log at a start, because the state may apply committed entries
 //!   before they are durable locally. The log then starts after that checkpoint.
@@ -37,6 +39,7 @@ use crate::{
     outbox::Outbox,
     profile::CheckpointPolicy,
     raft::Raft,
+    scrub::Scrub,
     state_op::{Restored, StateOp},
     time::{Now, Time},
 };
@@ -72,7 +75,17 @@ pub(crate) struct Checkpoints {
     /// checkpoint is corrupt or has failed, or if the log pins shared disk space and is too large
     /// to rewrite.
     wanted: Option<Index>,
+    /// Whether requests wait for the driver's verification.
+    is_scrubbing: bool,
+    repair: Option<Repair>,
     pub(super) compaction: Compaction,
+}
+
+/// The stage of the checkpoint that replaces damaged ones.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Repair {
+    Due,
+    Writing,
 }
 
 /// A client that waits for a checkpoint.
@@ -141,9 +154,14 @@ impl Checkpoints {
         let wanted = reaches && !policy.only_restored;
         !self.asked.is_empty()
             || wanted
+            || self.repair.is_some()
             || reached(policy.entries, entries)
             || reached(policy.bytes, bytes)
             || policy.interval.is_some_and(late)
+    }
+
+    fn are_trusted(&self) -> bool {
+        !self.is_scrubbing && self.repair.is_none()
     }
 
     /// Clears `wanted` if the checkpoint at `index`, durable or in progress, satisfies it.
@@ -153,6 +171,9 @@ impl Checkpoints {
 
     /// Answers the requests that the checkpoint at `anchor` covers, with its success or failure.
     fn answer(&mut self, kept: bool, anchor: Cursor, out: &mut Outbox) {
+        if kept && !self.are_trusted() {
+            return;
+        }
         self.asked.retain(|asked| {
             let answered = asked.applied <= anchor.index;
             if answered {
@@ -186,8 +207,11 @@ impl Group {
         if policy.is_none_or(|policy| policy.only_restored) {
             return out.reply(request, Reply::Unavailable);
         }
+        if self.is_poisoned() {
+            return out.reply(request, Reply::Closed);
+        }
         self.compact_on_request(out);
-        if anchor.index >= applied {
+        if anchor.index >= applied && self.checkpoints.are_trusted() {
             out.reply(request, Reply::Checkpointed { anchor });
         } else if self.checkpoints.asked.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
@@ -199,6 +223,21 @@ impl Group {
                 deadline,
                 applied,
             });
+        }
+    }
+
+    pub(crate) fn on_scrub(&mut self, scrub: Scrub, out: &mut Outbox) {
+        let checkpoints = &mut self.checkpoints;
+        match scrub {
+            Scrub::Started => checkpoints.is_scrubbing = true,
+            Scrub::FoundDamage => {
+                checkpoints.kept = [Cursor::ZERO; 2];
+                checkpoints.repair = Some(Repair::Due);
+            }
+            Scrub::Finished => {
+                checkpoints.is_scrubbing = false;
+                checkpoints.answer(true, checkpoints.kept[1], out);
+            }
         }
     }
 
@@ -254,6 +293,7 @@ impl Group {
             return;
         }
         self.checkpoints.writing = Some(anchor);
+        self.checkpoints.repair = self.checkpoints.repair.and(Some(Repair::Writing));
         self.checkpoints.reach(anchor.index);
         self.checkpoints.since = (now.time, bytes);
         out.state.push(StateOp::Checkpoint { anchor });
@@ -268,13 +308,15 @@ impl Group {
             kept,
             writing,
             retry_at,
+            repair,
             ..
         } = &self.checkpoints;
         let handed = self.applier.handed();
+        let may_repeat = self.is_compacting() || (repair.is_some() && handed > Cursor::ZERO);
         self.begun
             && writing.is_none()
             && retry_at.is_none()
-            && (handed.index > kept[1].index || (handed == kept[1] && self.is_compacting()))
+            && (handed.index > kept[1].index || (handed == kept[1] && may_repeat))
             && !self.state_sync.is_installing()
             && !self.is_diverged()
             && !self.is_poisoned()
@@ -322,10 +364,15 @@ impl Group {
     ) {
         let is_automatic = self.checkpoints_automatically();
         let checkpoints = &mut self.checkpoints;
-        if kept && anchor == checkpoints.kept[1] && checkpoints.writing != Some(anchor) {
+        let is_repair = checkpoints.repair == Some(Repair::Writing);
+        if kept
+            && (anchor == checkpoints.kept[1] || is_repair)
+            && checkpoints.writing != Some(anchor)
+        {
             // The driver found no space for a new checkpoint and has duplicated the latest one.
             out.mark("checkpoint.duplicated");
-            checkpoints.kept[0] = anchor;
+            checkpoints.kept = [anchor; 2];
+            checkpoints.repair = None;
             checkpoints.given_up = 0;
             checkpoints.compaction.target = checkpoints.compaction.target.max(anchor.index);
             return self.compact_log(out);
@@ -335,8 +382,13 @@ impl Group {
             return;
         }
         checkpoints.writing = None;
+        if kept && checkpoints.repair == Some(Repair::Due) {
+            // This checkpoint began before the damage was found, and may share it.
+            return;
+        }
         if kept {
             out.mark("checkpoint.kept");
+            checkpoints.repair = None;
             checkpoints.kept = [checkpoints.kept[1], anchor];
             checkpoints.given_up = 0;
             out.event(GroupEvent::Checkpointed { anchor });
@@ -364,6 +416,7 @@ impl Group {
             let checkpoints = &mut self.checkpoints;
             checkpoints.writing = None;
             checkpoints.kept = [Cursor::ZERO, anchor];
+            checkpoints.repair = checkpoints.repair.and(Some(Repair::Due));
             checkpoints.compaction = Compaction::default();
             checkpoints.reach(anchor.index);
             checkpoints.since = (now.time, self.applier.bytes_handed());

@@ -3,6 +3,7 @@
 //! | Failure | Still intact | Result, on this peer only |
 //! |---|---|---|
 //! | a write of the log or the hard state | nothing for certain | poisoned |
+//! | the log's files are deleted or replaced | the state in memory | poisoned |
 //! | the state machine panics at an entry | log and hard state | the state is rebuilt |
 //! | it panics again before it has passed that entry | log and hard state | poisoned |
 //!
@@ -33,7 +34,10 @@ use crate::{
 };
 
 /// The poison reason after a failed log write.
-const LOG: &str = "a write to the log failed, so its contents are unknown";
+pub(crate) const LOG_FAILED: &str = "a write to the log failed, so its contents are unknown";
+
+/// The poison reason of a peer whose state is intact, but would not survive a restart.
+pub const FILES_LOST: &str = "files in its data directory were deleted, moved or replaced";
 
 /// The poison reason after a repeated state machine failure.
 const MACHINE: &str = "the state machine failed again before it was rebuilt past the first failure";
@@ -84,9 +88,9 @@ impl Group {
     }
 
     /// Poisons the group, because the contents of the durable log are unknown.
-    pub(crate) fn on_disk_lost(&mut self, out: &mut Outbox) {
+    pub(crate) fn on_disk_lost(&mut self, reason: &'static str, out: &mut Outbox) {
         if let Some(raft) = &mut self.raft {
-            raft.poison(LOG, out);
+            raft.poison(reason, out);
         }
     }
 

@@ -161,11 +161,18 @@ impl ApiError {
 
     /// This peer has stopped participating in its group.
     pub(crate) fn poisoned(reason: &str) -> Self {
+        let hint = match reason {
+            quorate::unstable::FILES_LOST => {
+                "use another peer; read this one's status before you restart it, because its \
+                 memory may hold the only copy of the state"
+            }
+            _ => "use another peer; fix the cause, then restart this one",
+        };
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "poisoned",
             format!("this peer stopped participating: {reason}; nothing was changed"),
-            "use another peer; fix the cause, then restart this one",
+            hint,
         )
     }
 

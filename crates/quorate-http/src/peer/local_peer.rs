@@ -46,6 +46,8 @@ pub struct LocalPeer {
     pub backup: Option<Arc<Backup>>,
     /// Set if this peer has had a backup and was started without one.
     pub backup_warning: Option<String>,
+    /// What has become of the state since the data directory was lost.
+    pub rescue: watch::Sender<Option<String>>,
     /// The limits on connections and watches.
     pub capacity: Capacity,
     /// The collections whose types the program has exposed.
@@ -77,6 +79,7 @@ impl LocalPeer {
             join_reason: None,
             backup: None,
             backup_warning: None,
+            rescue: watch::Sender::default(),
             capacity: Capacity::default(),
             exposed: Exposed::new(),
             procedures: None,

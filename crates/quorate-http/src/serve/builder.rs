@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use quorate::{Group, Named, Network, NetworkBuilder, backup::Backup};
+use quorate::{Group, Named, Network, NetworkBuilder, backup::Backup, platform::unstable::unblock};
 use quorate_api::connection_string::ConnectionString;
 use quorate_env::unstable as env;
 use serde::{Serialize, de::DeserializeOwned};
@@ -324,14 +324,15 @@ impl Builder {
             trusted_proxy(&proxy).map_err(|reason| Error::InvalidProxy { proxy, reason })
         });
         let proxies = proxies.collect::<Result<_, _>>()?;
-        let tls = self.tls.map(|(cert, key)| Tls::load(cert, key));
+        let files = self.tls;
+        let tls = unblock(move || files.map(|(cert, key)| Tls::load(cert, key))).await;
         let tls = tls.transpose().map_err(|failure| Error::Tls {
             reason: format!("{}: {}", failure.message, failure.hint),
         })?;
-        let audit = self
-            .audit_log
-            .map(|path| Audit::open(&path).map_err(|source| Error::AuditLog { path, source }));
-        let audit = audit.transpose()?;
+        let open =
+            |path: PathBuf| Audit::open(&path).map_err(|source| Error::AuditLog { path, source });
+        let audit_log = self.audit_log;
+        let audit = unblock(move || audit_log.map(open)).await.transpose()?;
         let failed = |source| Error::Bind { address, source };
         let (socket, address) = Socket::bind(address, tls.is_some()).map_err(failed)?;
         Ok(Listener {

@@ -3,12 +3,36 @@
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write as _},
+    panic::resume_unwind,
     path::Path,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use quorate_env::unstable as env;
+use tokio::runtime::Handle;
 
 use super::{sync_all, sync_directory};
+
+/// Runs file operations on a blocking thread, so that a disk that hangs stops no other task.
+///
+/// The work runs in place outside a tokio runtime, and on a simulated host, whose only blocking
+/// thread may be the caller's. Dropping the future does not stop the work.
+pub async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let Some(runtime) = Handle::try_current().ok().filter(|_| !env::is_simulated()) else {
+        return work();
+    };
+    // A runtime that shuts down drops its queued jobs, but still waits for a caller in `block_on`.
+    let work = Arc::new(Mutex::new(Some(work)));
+    let run = move || {
+        let work = work.lock().unwrap_or_else(PoisonError::into_inner).take();
+        work.expect("the work runs once")()
+    };
+    match runtime.spawn_blocking(run.clone()).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+        Err(_) => run(),
+    }
+}
 
 /// Creates or replaces the file at `path`, atomically and durably.
 ///

@@ -284,6 +284,9 @@ impl<M> Group<M> {
     /// The state is forked at once and written in the background, so writes continue. Dropping the
     /// future does not cancel the checkpoint.
     ///
+    /// The peer first reads all its stored checkpoints, and writes damaged parts again. The call
+    /// therefore costs O(state size) even if nothing has changed.
+    ///
     /// # Errors
     /// See [`CheckpointError`]. The state is unchanged.
     pub fn checkpoint(&self) -> AdminRequest<CheckpointError, Cursor> {

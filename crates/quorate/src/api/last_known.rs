@@ -38,6 +38,9 @@ impl<M> Group<M> {
     /// After [`crate::Network::close`], that state has everything that the peer had applied. After
     /// a crash it can lack about the last second. It never has an uncommitted write.
     ///
+    /// A peer that has lost the files of its data directory still answers this call, so that
+    /// [`crate::data_dir::NewHistory`] can save the state.
+    ///
     /// Costs O(1), except that the first call after a restart without a quorum applies the log
     /// since the latest checkpoint. Cancel-safe: the next call continues that work.
     ///

@@ -28,8 +28,14 @@ use quorate_store::{
 
 use crate::{
     limits::OPEN_SEGMENTS,
-    platform::{Directory, is_out_of_files, private, read_at, reserve, sync_data, write_all_at},
+    platform::{
+        Directory, is_out_of_files, is_same_file, private, read_at, reserve, sync_data,
+        write_all_at,
+    },
 };
+
+/// The bytes at the start of a write that are read back to see whether the write is still there.
+const PROBE_BYTES: usize = 32;
 
 /// The files of one log directory.
 #[derive(Debug)]
@@ -53,6 +59,10 @@ struct Known {
     used: u64,
     /// Whether it was written since it was last synced.
     unsynced: bool,
+    /// The offset of the latest write, and that offset as of the previous check. A write after the
+    /// file was overwritten must not hide the loss.
+    written_at: Option<u64>,
+    checked_at: Option<u64>,
 }
 
 impl RealFiles {
@@ -94,6 +104,14 @@ impl RealFiles {
         failure.filter(|(_, error)| kind_of(error) == kind)
     }
 
+    /// Returns an open file that another program has deleted, moved, replaced or overwritten.
+    pub(super) fn find_lost(&mut self) -> Option<PathBuf> {
+        self.files.values_mut().find_map(|known| {
+            let is_lost = known.is_lost().unwrap_or_else(|error| is_gone(&error));
+            is_lost.then(|| known.path.clone())
+        })
+    }
+
     /// Returns the path of the file that `op` acts on, or else the path of the directory.
     fn subject(&self, op: &FileOp) -> PathBuf {
         match op {
@@ -133,11 +151,7 @@ impl RealFiles {
                 file,
                 offset,
                 bytes,
-            } => {
-                let known = self.use_file(*file)?;
-                known.unsynced = true;
-                write_all_at(known.opened()?, bytes, *offset)?;
-            }
+            } => self.use_file(*file)?.write(bytes, *offset)?,
             FileOp::Sync { file } => {
                 let known = self.use_file(*file)?;
                 sync_data(known.opened()?)?;
@@ -156,6 +170,8 @@ impl RealFiles {
             FileOp::Truncate { file, length } => {
                 let known = self.use_file(*file)?;
                 known.unsynced = true;
+                known.written_at = None;
+                known.checked_at = None;
                 known.opened()?.set_len(*length)?;
             }
             FileOp::Rename { from, to } => fs::rename(self.path(from)?, self.path(to)?)?,
@@ -180,6 +196,8 @@ impl RealFiles {
             file: Some(file),
             used: 0,
             unsynced: create,
+            written_at: None,
+            checked_at: None,
         };
         self.files.insert(id, known);
         self.use_file(id).map(drop)
@@ -255,9 +273,48 @@ impl RealFiles {
 }
 
 impl Known {
+    fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.unsynced = true;
+        write_all_at(self.opened()?, bytes, offset)?;
+        if !is_blank(bytes) {
+            self.written_at = Some(offset);
+        }
+        Ok(())
+    }
+
+    fn is_lost(&mut self) -> io::Result<bool> {
+        let Some(file) = &self.file else {
+            return Ok(false);
+        };
+        if !is_same_file(&file.metadata()?, &self.path.metadata()?) {
+            return Ok(true);
+        }
+        // `cp` overwrites a file in place. An older copy has zeros where the later records were.
+        let earlier = std::mem::replace(&mut self.checked_at, self.written_at);
+        for offset in earlier.into_iter().chain(self.written_at) {
+            if is_blank(&read_range(file, offset, PROBE_BYTES as u64)?) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     fn opened(&self) -> io::Result<&File> {
         Ok(self.file.as_ref().ok_or(ErrorKind::NotFound)?)
     }
+}
+
+fn is_blank(bytes: &[u8]) -> bool {
+    bytes.iter().take(PROBE_BYTES).all(|byte| *byte == 0)
+}
+
+/// Returns true if `error` proves that a file is gone. Any other error may pass.
+pub(super) fn is_gone(error: &io::Error) -> bool {
+    use ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
+    matches!(
+        error.kind(),
+        NotFound | NotADirectory | StaleNetworkFileHandle
+    )
 }
 
 fn open(path: &Path, create: bool) -> io::Result<File> {

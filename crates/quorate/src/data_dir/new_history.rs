@@ -19,6 +19,7 @@
 
 use std::{
     fs,
+    future::ready,
     ops::ControlFlow,
     path::{Path, PathBuf},
 };
@@ -36,7 +37,7 @@ use super::{
     history_error::run_blocking,
     inspect, io,
     offline_log::{entropy, random, store_options},
-    refuse_foreign, retired,
+    refuse_foreign, retired, wait_for_lock,
 };
 use crate::base::clock;
 use crate::platform::sync_directory;
@@ -110,7 +111,7 @@ impl NewHistory {
     pub async fn create(self, path: &Path) -> Result<Bootstrapped, HistoryError> {
         run_blocking(path, move |path, runtime| {
             mark_if_new(path)?;
-            let open = DataDir::open_unfinished(path, &self.network, entropy);
+            let open = wait_for_lock(|| ready(DataDir::try_open(path, &self.network, entropy())));
             let directory = runtime.block_on(open)?;
             self.write(directory, runtime)
         })

@@ -33,8 +33,8 @@ struct Writer {
 }
 
 impl AppliedStore {
-    pub(super) fn start(shared: &Shared) -> Self {
-        let (files, records) = shared.data_dir().map(AppliedFiles::load).unzip();
+    pub(super) fn start(shared: &Shared, stored: Option<(AppliedFiles, Records)>) -> Self {
+        let (files, records) = stored.unzip();
         let (latest, mut changes) = watch::channel(records.unwrap_or_default());
         let is_durable = files.is_some();
         let writer = Writer {
@@ -56,6 +56,12 @@ impl AppliedStore {
             writer,
             saver,
         }
+    }
+
+    /// Starts no further write, because the directory is no longer this peer's.
+    pub(super) fn stop_saving(&mut self) {
+        self.saver.abort();
+        self.is_durable = false;
     }
 
     /// Makes the last write.

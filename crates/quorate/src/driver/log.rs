@@ -27,7 +27,11 @@ use quorate_store::{
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    data_dir::{DirLock, LOG, RealFiles, volume::Volume},
+    data_dir::{
+        DirLock, LOG, RealFiles,
+        inventory::{DirWatch, Inventory},
+        volume::Volume,
+    },
     limits::DISK_MESSAGES,
     model::evicted_log::LogFiles,
 };
@@ -56,6 +60,8 @@ pub(crate) struct DiskLog {
     timer: StoreTimer,
     /// Whether a disk failure has been logged.
     failed: bool,
+    watch: Arc<DirWatch>,
+    has_reported_loss: bool,
     /// The free bytes on the volume, as the disk thread has last measured them.
     free: watch::Receiver<Option<u64>>,
     /// The value that the core was last told.
@@ -131,6 +137,22 @@ impl Log {
     pub(super) fn work(&mut self, now: Time, done: &mut Vec<DiskCompletion>) {
         if let Self::Disk(log) = self {
             log.work(now, done);
+        }
+    }
+
+    /// Returns true once, after the log's files have left the data directory.
+    pub(super) fn take_loss(&mut self) -> bool {
+        let Self::Disk(log) = self else {
+            return false;
+        };
+        log.watch.is_lost() && !std::mem::replace(&mut log.has_reported_loss, true)
+    }
+
+    /// Returns the watch on the data directory, which reports nothing in memory mode.
+    pub(super) fn watch(&self) -> Arc<DirWatch> {
+        match self {
+            Self::Memory => Arc::default(),
+            Self::Disk(log) => Arc::clone(&log.watch),
         }
     }
 
@@ -219,7 +241,7 @@ impl Log {
 }
 
 impl DiskLog {
-    /// Starts the thread that executes the requests of `store` on `files`.
+    /// Starts the thread that executes the requests of `store` on `files`. Blocks.
     pub(crate) fn start(
         path: PathBuf,
         store: Store,
@@ -229,6 +251,8 @@ impl DiskLog {
     ) -> std::io::Result<Self> {
         let (told, results) = mpsc::channel(DISK_MESSAGES);
         let (monitor, free) = SpaceMonitor::new(volume);
+        let files = Inventory::new(&path, files)?;
+        let watch = Arc::clone(files.watch());
         let worker = Worker {
             files,
             monitor,
@@ -244,6 +268,8 @@ impl DiskLog {
             first: None,
             timer: StoreTimer::default(),
             failed: false,
+            watch,
+            has_reported_loss: false,
             free,
             reported_free: None,
         })
@@ -283,7 +309,8 @@ impl DiskLog {
             self.effects.files = requests.try_send(files);
         }
         self.timer.update(now, &self.store);
-        if self.store.failure().is_some() && !std::mem::replace(&mut self.failed, true) {
+        let has_failed = self.store.failure().is_some() && !self.watch.is_lost();
+        if has_failed && !std::mem::replace(&mut self.failed, true) {
             let path = self.path.display();
             tracing::error!(
                 target: "quorate::disk",

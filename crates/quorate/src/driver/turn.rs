@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
     GroupId, Input, Now, OpenGroup, PeerInput, Reply, RequestId, Role, StateOp, Time,
-    unstable::readable_base,
+    unstable::{Scrub, readable_base},
 };
 use quorate_net::AnyBatch;
 use quorate_state::Machine;
@@ -109,6 +109,9 @@ impl Driver {
             let now = self.shared.clock.now();
             return self.step(now, PeerInput::CheckpointCost { group, bytes });
         }
+        if let Outcome::Scrub(scrub) = outcome {
+            return self.step(self.shared.clock.now(), PeerInput::Scrub(group, scrub));
+        }
         if let Outcome::Served(served) = outcome {
             return self.finish_serving(*served);
         }
@@ -145,6 +148,12 @@ impl Driver {
         let mut any = self.take_access_changes();
         self.done.extend(self.discovery.take_inputs());
         self.take_written();
+        // The loss comes before the failed writes, because the first reason is the one that stays.
+        if self.log.take_loss() {
+            any = true;
+            self.applied.stop_saving();
+            self.step(now, PeerInput::FilesLost);
+        }
         for _ in 0..self.done.len() {
             if let Some(input) = self.done.pop_front() {
                 any = true;
@@ -386,6 +395,9 @@ impl Driver {
             Request::Submit(feed) => self.take_unchecked(now, Unchecked::Submit(feed)),
             Request::Read(read) => self.take_read(now, read),
             Request::Admin { group, op, reply } => {
+                if matches!(*op, ClientOp::Checkpoint { .. }) {
+                    self.start_scrub(now, group);
+                }
                 self.admin(now, group, *op, Waiter::Told(reply));
             }
             Request::Access(request) => self.take_access_request(*request),
@@ -425,6 +437,16 @@ impl Driver {
             }
             Request::Leave { deadline, done } => self.leave(now, deadline, done),
             watch => self.take_watch(watch),
+        }
+    }
+
+    /// Verifies a group's checkpoints, which a requested one may reuse in part or as a whole.
+    fn start_scrub(&mut self, now: Now, group: GroupId) {
+        let shared = self.hosts.get(&group).map(Host::group_shared);
+        if let Some(checkpoints) = shared.as_ref().and_then(|group| group.checkpoints.as_ref()) {
+            // A full queue already holds a request.
+            checkpoints.scrubs.try_send(()).unwrap_or_default();
+            self.step(now, PeerInput::Scrub(group, Scrub::Started));
         }
     }
 
@@ -668,6 +690,7 @@ impl Driver {
                 policy,
                 choices,
                 opaque: machine.opaque(),
+                watch: self.log.watch(),
                 memory: Arc::clone(&self.shared.memory),
             };
             let told = self.outcomes.0.clone();

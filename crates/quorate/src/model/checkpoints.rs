@@ -122,6 +122,8 @@ pub(crate) struct CheckpointHandle {
     pub(crate) shown: watch::Receiver<Checkpoints>,
     /// The queue of naming requests.
     pub(crate) names: mpsc::Sender<Naming>,
+    /// The requests to verify the stored checkpoints.
+    pub(crate) scrubs: mpsc::Sender<()>,
 }
 
 /// A name for a checkpoint.

@@ -8,7 +8,7 @@ use std::{fmt, path::PathBuf};
 use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
     Bootstrap, CloseCode, Cursor, DivergenceState, GenesisId, PeerId, Role, Versions,
-    limits::LEARNERS, membership::StuckReason,
+    limits::LEARNERS, membership::StuckReason, unstable::FILES_LOST,
 };
 
 use quorate_net::Address;
@@ -463,6 +463,9 @@ impl Stall {
             StallReason::SlowWrites => "write through another peer, or check this peer's uplink",
             StallReason::Closed => "open the network again",
             StallReason::Left => "restart this peer to rejoin as a new member",
+            StallReason::Poisoned(FILES_LOST) => {
+                "do not restart this peer before its state is saved, unless other members have it"
+            }
             StallReason::Poisoned(_) => {
                 "restart this peer: it rejoins as a new member and fetches the state"
             }

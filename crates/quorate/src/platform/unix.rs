@@ -99,3 +99,8 @@ pub(crate) fn lock_staging(staging: &Path) -> Result<File, std::fs::TryLockError
     let file = File::create(staging.join("lock")).map_err(std::fs::TryLockError::Error)?;
     file.try_lock().map(|()| file)
 }
+
+/// Returns true if an open file and a file that was found by its name are the same.
+pub(crate) fn is_same_file(open: &std::fs::Metadata, named: &std::fs::Metadata) -> bool {
+    (open.dev(), open.ino()) == (named.dev(), named.ino())
+}

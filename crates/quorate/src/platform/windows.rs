@@ -77,3 +77,9 @@ pub(crate) fn lock_staging(staging: &Path) -> Result<File, std::fs::TryLockError
         _ => TryLockError::Error(error),
     })
 }
+
+/// Returns true if an open file and a file that was found by its name seem to be the same. Stable
+/// Rust does not tell a file's id here, but a copy usually has another creation time.
+pub(crate) fn is_same_file(open: &Metadata, named: &Metadata) -> bool {
+    open.created().ok() == named.created().ok()
+}

@@ -161,6 +161,11 @@ pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
     }
     let directory = args.directory.display();
     let hint = match lost {
+        _ if data_dir::is_in_use(&args.directory) && !data_dir::is_held(&args.directory) => {
+            "keep the peer running, because it repairs the damage from its memory: `quorate \
+             checkpoint create` waits for that. A pinned one stays until `quorate checkpoint unpin`"
+                .to_owned()
+        }
         true => rebuild(&args.directory),
         false => "start or restart the peer: it skips damaged checkpoints and recovers from its \
             log and the other peers. A pinned one stays until `quorate checkpoint unpin`"

@@ -324,6 +324,9 @@ impl EventLog {
                 "the split brain has ended: no peer of history {} is reachable",
                 words::id(&other.to_string(), self.words.full_ids),
             )),
+            GroupEvent::Poisoned { reason } if reason == quorate::unstable::FILES_LOST => {
+                self.line(format!("ALARM: this peer stopped participating: {reason}"));
+            }
             GroupEvent::Poisoned { reason } => self.line(format!(
                 "ALARM: this peer stopped participating ({reason}): fix the cause and restart it"
             )),

@@ -204,7 +204,10 @@ pub(crate) async fn create(
     let kept = app.group.checkpoint().timeout(timeout).await;
     let cursor = kept.map_err(|error| match error {
         CheckpointError::Busy => ApiError::busy(&error),
-        CheckpointError::Closed => ApiError::stopping(),
+        CheckpointError::Closed => app
+            .check_participating()
+            .err()
+            .unwrap_or_else(ApiError::stopping),
         _ => not_written(&before, app.group.checkpoints()),
     })?;
     caller.check()?;

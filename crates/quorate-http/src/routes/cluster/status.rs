@@ -127,7 +127,10 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
             .map(|(peer, at)| format!("peer {peer} has a different state at cursor {at}")),
         session: status.progress.as_ref().map(session_body),
         disk: status_text::disk(&status).map(str::to_owned),
-        poisoned: status.poisoned.map(str::to_owned),
+        poisoned: status.poisoned.map(|reason| match &*app.rescue.borrow() {
+            Some(rescue) => format!("{reason}; {rescue}"),
+            None => reason.to_owned(),
+        }),
     }
 }
 

@@ -25,8 +25,9 @@ use crate::{
     base::memory::Memory,
     base::{blocking, clock::Clock, host_port::HostPort, ticket::Ticket},
     data_dir::{
-        AddressBook, CHECKPOINTS, DataDir, DataDirError, DiscoveryOptions,
+        AddressBook, CHECKPOINTS, DataDir, DataDirError, DiscoveryOptions, RecoveredLog,
         access::{self, Admissions},
+        applied::{AppliedFiles, Records},
     },
     driver::{
         self, Driver, Parts, Sources,
@@ -35,6 +36,7 @@ use crate::{
     limits::{HOSTS, IDENTITY_TIME, NETWORK_NAME, OPERATION_TIMEOUT},
     mailbox::{queue::Mailbox, shared::Shared},
     model::recovery::RecoveryReport,
+    platform::unstable::unblock,
 };
 
 /// Configures and starts a peer. Created by [`Network::builder`].
@@ -383,7 +385,10 @@ impl NetworkBuilder {
                 // A key that stayed attached could never start again.
                 return started.inspect_err(|_| transport.crash());
             }
-            let saved = self.data_dir.as_deref().map(DiscoveryOptions::load);
+            let saved = match self.data_dir.clone() {
+                Some(path) => Some(unblock(move || DiscoveryOptions::load(&path)).await),
+                None => None,
+            };
             let restored = saved.clone().map(|saved| self.restore(saved));
             let quic = (&self.tuning, self.controller);
             let binding = endpoint::bind(&self.options, self.relay_token.take(), quic, &key);
@@ -502,9 +507,9 @@ impl NetworkBuilder {
                 }));
             }
             (Discovery::Default, _) => None,
-            (Discovery::In(directory), _) => Some(directory.as_path()),
+            (Discovery::In(directory), _) => Some(directory.clone()),
         };
-        let rendezvous = Rendezvous::open(root, network)?;
+        let rendezvous = unblock(move || Rendezvous::open(root.as_deref(), network)).await?;
         let me = transport.peer();
         let mut record = self.notes.iter().fold(
             PeerRecord::here(transport.addresses()),
@@ -515,7 +520,8 @@ impl NetworkBuilder {
         }
         let until = Instant::now() + IDENTITY_TIME;
         let registration = loop {
-            match rendezvous.register(me, &record) {
+            let (rendezvous, record) = (rendezvous.clone(), record.clone());
+            match unblock(move || rendezvous.register(me, &record)).await {
                 // The previous peer with this id may still be shutting down.
                 Err(RendezvousError::Taken { .. }) if Instant::now() < until => {
                     tokio::time::sleep(IDENTITY_LOOK).await;
@@ -575,6 +581,7 @@ impl NetworkBuilder {
             shared: Arc::clone(&shared),
             peer: new_peer(config, started.recovered, self.compresses),
             log: started.log,
+            applied: started.applied,
             transport: transport.clone(),
             events,
             discovery: driver::DiscoveryParts {
@@ -632,6 +639,7 @@ struct Started {
     log: Log,
     book: AddressBook,
     admissions: Admissions,
+    applied: Option<(AppliedFiles, Records)>,
     recovered: Recovered,
     report: Option<RecoveryReport>,
 }
@@ -648,13 +656,15 @@ async fn start_log(
             log: Log::Memory,
             book: AddressBook::default(),
             admissions: Admissions::new(),
+            applied: None,
             recovered,
             report: None,
         });
     };
     let began = Instant::now();
     let path = directory.path().to_owned();
-    let admissions = access::load(&path)?;
+    let owned = path.clone();
+    let admissions = unblock(move || access::load(&owned)).await?;
     let recovering = blocking::spawn(move |runtime| directory.recover(options, runtime));
     let panicked = |_| DataDirError::Damaged {
         path: path.clone(),
@@ -663,6 +673,16 @@ async fn start_log(
     let found = recovering.await.map_err(panicked)??;
     let report = RecoveryReport::new(&path, &found, began.elapsed());
     report.trace();
+    unblock(move || start_recovered(found, report, admissions)).await
+}
+
+/// Reads the remaining files of a data directory, and starts its disk thread. Blocks.
+fn start_recovered(
+    found: RecoveredLog,
+    report: RecoveryReport,
+    admissions: Admissions,
+) -> Result<Started, DataDirError> {
+    let path = report.path.clone();
     let lock = Arc::new(found.lock);
     let Opened {
         store, recovered, ..
@@ -674,6 +694,7 @@ async fn start_log(
         log: Log::Disk(Box::new(log)),
         book,
         admissions,
+        applied: Some(AppliedFiles::load(&path)),
         recovered,
         report: Some(report),
     })

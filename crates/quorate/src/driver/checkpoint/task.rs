@@ -29,7 +29,8 @@ use std::{
 };
 
 use quorate_core::{
-    CheckpointPolicy, Cursor, Digest, GenesisId, GroupId, Index, unstable::MemoryInput,
+    CheckpointPolicy, Cursor, Digest, GenesisId, GroupId, Index,
+    unstable::{MemoryInput, Scrub},
 };
 use quorate_net::with_causes;
 use quorate_state::{
@@ -50,6 +51,7 @@ use tokio::{
 mod error;
 mod parts;
 mod prepare;
+mod scrub;
 mod space;
 mod spawn;
 
@@ -57,11 +59,12 @@ use self::{
     error::{CheckpointTaskError, GONE, NoneUsable, is_foreign, is_transient, text},
     parts::ForkParts,
     prepare::{Prefix, Preparation},
+    scrub::Scrubbing,
 };
 use super::background::Pace;
 use crate::{
     base::{clock, memory::Memory, stored_tree},
-    data_dir::{STAGING, volume},
+    data_dir::{STAGING, inventory::DirWatch, volume},
     driver::{
         group::{jobs::written, staging},
         log_fetch::Served,
@@ -74,6 +77,7 @@ use crate::{
         },
         meter::CheckpointMeter,
     },
+    platform::unstable::unblock,
 };
 
 /// How long the task waits for its predecessor to unlock a vault, and how often it polls.
@@ -102,6 +106,7 @@ pub(in crate::driver) struct CheckpointOptions {
     /// How the machine's opaque state is read, if it has one.
     pub(in crate::driver) opaque: Option<OpaqueKind>,
     pub(in crate::driver) memory: Arc<Memory>,
+    pub(in crate::driver) watch: Arc<DirWatch>,
 }
 
 /// A request to the task.
@@ -142,6 +147,8 @@ pub(in crate::driver) enum Outcome {
     Cost { bytes: u64 },
     /// The checkpoint of an installed snapshot does not fit beside the snapshot's staged chunks.
     NeedsSpace,
+    /// The stored checkpoints were verified.
+    Scrub(Scrub),
     /// A blocking job has finished. Jobs share the queue of the checkpoint task.
     Ran(BlockingJob),
     /// A burst of writes has ended.
@@ -165,6 +172,7 @@ impl CheckpointTask {
         let (jobs, asked) = mpsc::channel(CHECKPOINT_JOBS);
         let (names, to_name) = mpsc::channel(CHECKPOINT_JOBS);
         let (prefixes, to_prepare) = mpsc::channel(CHECKPOINT_JOBS);
+        let (scrubs, to_scrub) = mpsc::channel(1);
         let (shown, status) = watch::channel(Checkpoints::of(options.policy));
         let generation = Arc::new(AtomicU64::new(0));
         let pace = Arc::new(Pace::new(Arc::clone(&options.memory)));
@@ -175,18 +183,20 @@ impl CheckpointTask {
             generation: Generation {
                 now: Arc::clone(&generation),
                 job: 0,
+                watch: Arc::clone(&options.watch),
             },
             options,
             pace: Arc::clone(&pace),
             vault: None,
             history: None,
             duplicated: None,
+            scrubbing: Scrubbing::default(),
             preparation: Preparation::default(),
             meter,
             shown,
             told,
         };
-        let task = tokio::spawn(work.run(asked, to_name, to_prepare));
+        let task = tokio::spawn(work.run(asked, to_name, to_prepare, to_scrub));
         let checkpoint_task = Self {
             jobs,
             prefixes,
@@ -198,6 +208,7 @@ impl CheckpointTask {
         let checkpoint_handle = CheckpointHandle {
             shown: status,
             names,
+            scrubs,
         };
         (checkpoint_task, checkpoint_handle)
     }
@@ -249,6 +260,7 @@ struct CheckpointWorker {
     history: Option<GenesisId>,
     /// The cursor of the checkpoint that was last duplicated for lack of space.
     duplicated: Option<Cursor>,
+    scrubbing: Scrubbing,
     preparation: Preparation,
     meter: CheckpointMeter,
     shown: watch::Sender<Checkpoints>,
@@ -261,6 +273,7 @@ impl CheckpointWorker {
         mut asked: mpsc::Receiver<(u64, Job)>,
         mut to_name: mpsc::Receiver<Naming>,
         mut to_prepare: mpsc::Receiver<Prefix>,
+        mut to_scrub: mpsc::Receiver<()>,
     ) {
         loop {
             let (generation, job) = tokio::select! {
@@ -275,6 +288,14 @@ impl CheckpointWorker {
                 }
                 Some(prefix) = to_prepare.recv() => {
                     self = self.prepare(prefix).await;
+                    continue;
+                }
+                Some(()) = to_scrub.recv() => {
+                    self.scrub_on_request().await;
+                    continue;
+                }
+                () = self.scrubbing.changed.notified() => {
+                    self.scrub_after_change().await;
                     continue;
                 }
             };
@@ -299,6 +320,9 @@ impl CheckpointWorker {
                 }
                 Job::Write { state, required } => {
                     let anchor = state.fork.anchor;
+                    if to_scrub.try_recv().is_ok() {
+                        self.scrub_on_request().await;
+                    }
                     let kept;
                     (self, kept) = self.spawn_write(state, required).await;
                     Outcome::Written { anchor, kept }
@@ -335,13 +359,15 @@ impl CheckpointWorker {
         self.vault = None;
         self.history = Some(genesis);
         self.duplicated = None;
+        self.scrubbing = Scrubbing::default();
         self.preparation.end();
         self.shown
             .send_modify(|shown| *shown = Checkpoints::of(shown.policy));
         self.meter.show(&[]);
         let path = self.path(genesis);
         // A path that cannot be checked is assumed to exist.
-        if matches!(path.try_exists(), Ok(false)) {
+        let checked = path.clone();
+        if matches!(unblock(move || checked.try_exists()).await, Ok(false)) {
             return Some(None);
         }
         let until = Instant::now() + UNLOCK_TIMEOUT;
@@ -375,6 +401,7 @@ impl CheckpointWorker {
     ) -> Result<Option<Counted>, CheckpointTaskError> {
         let began = Instant::now();
         let vault = self.open(path).await?.vault().clone();
+        self.scrubbing.distrusted = self.newest();
         let fingerprints = stored_tree::fingerprints(&self.machine);
         let wanted = Wanted {
             fingerprint: &fingerprints[0],
@@ -404,6 +431,10 @@ impl CheckpointWorker {
                 false => Err(NoneUsable(latest.skipped).into()),
             };
         };
+        // The core already replaces a skipped checkpoint, once the state has reached its cursor.
+        if skipped.is_empty() {
+            self.scrubbing.distrusted = None;
+        }
         let from = StartedFrom {
             cursor: checkpoint.about.cursor,
             bytes: checkpoint.bytes,
@@ -453,6 +484,7 @@ impl CheckpointWorker {
             );
             vault.set_loadable(stored_tree::fingerprints(&self.machine).into());
             self.vault = Some(vault);
+            self.scrubbing.changed = self.options.watch.watch_vault(path);
             self.show_list();
             let bytes = opened.bytes_in_use;
             self.shown.send_modify(|shown| shown.bytes = bytes);
@@ -495,6 +527,8 @@ impl CheckpointWorker {
             });
             match self.write(state).await {
                 Ok(()) => {
+                    // The collection must not take a damaged checkpoint for an intact one.
+                    self.scrub_if_reported().await;
                     self.show(Activity::Idle);
                     self.collect().await;
                     return true;
@@ -507,7 +541,7 @@ impl CheckpointWorker {
                 Err(error) => {
                     let full = is_out_of_space(&*error);
                     let has_room =
-                        full && std::mem::take(&mut may_use_ballast) && self.delete_ballast();
+                        full && std::mem::take(&mut may_use_ballast) && self.delete_ballast().await;
                     if has_room && spare.is_some() {
                         continue;
                     }
@@ -553,7 +587,7 @@ impl CheckpointWorker {
             digest: [0; 32],
             created: clock::today(),
         };
-        let own_files = space::needs_own_files(self, anchor, tree.bytes());
+        let own_files = space::needs_own_files(self, anchor, tree.bytes()).await;
         let parts = ForkParts::new(tree, own_files, Arc::clone(&self.pace));
         let of = parts.total();
         let (path, generation) = (self.path(genesis), self.generation.clone());
@@ -589,7 +623,8 @@ impl CheckpointWorker {
         let Some(vault) = &mut self.vault else { return };
         self.preparation.has_parts = false;
         let collected = vault.gc(&[]).await;
-        if volume::is_exhausted(&self.directory) {
+        let directory = self.directory.clone();
+        if unblock(move || volume::is_exhausted(&directory)).await {
             // The record that shortens the log needs a block too.
             vault.release_spare_space().await;
         }
@@ -623,16 +658,18 @@ impl CheckpointWorker {
     }
 }
 
-/// The current generation and that of a job. The job is cancelled once they differ.
+/// The current generation and that of a job. The job is cancelled once they differ, or once the
+/// data directory is lost.
 #[derive(Clone)]
 struct Generation {
     now: Arc<AtomicU64>,
     job: u64,
+    watch: Arc<DirWatch>,
 }
 
 impl Generation {
     fn is_cancelled(&self) -> bool {
-        self.now.load(Ordering::Acquire) > self.job
+        self.now.load(Ordering::Acquire) > self.job || self.watch.is_lost()
     }
 }
 

@@ -315,7 +315,7 @@ impl Host {
             }
             Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
             Outcome::Ran(job) => self.finish_job(job),
-            Outcome::Cost { .. } | Outcome::Served(_) => None,
+            Outcome::Cost { .. } | Outcome::Served(_) | Outcome::Scrub(_) => None,
             Outcome::Read(_) => {
                 self.evicted.is_reading = false;
                 None

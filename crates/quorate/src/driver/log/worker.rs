@@ -19,7 +19,7 @@ use tokio::{
 
 use super::monitor::SpaceMonitor;
 use crate::{
-    data_dir::{DirLock, RealFiles},
+    data_dir::{DirLock, inventory::Inventory},
     limits::DISK_MESSAGES,
 };
 
@@ -75,7 +75,7 @@ impl InFlight {
 
 /// The files of one data directory.
 pub(super) struct Worker {
-    pub(super) files: RealFiles,
+    pub(super) files: Inventory,
     pub(super) monitor: SpaceMonitor,
     pub(super) _lock: Arc<DirLock>,
 }
@@ -134,6 +134,11 @@ impl Worker {
         }
     }
 
+    /// Returns true if the free space has changed. A lost directory must not get a new ballast.
+    fn measure(&mut self) -> bool {
+        !self.files.watch().is_lost() && self.monitor.update()
+    }
+
     /// Executes requests in order, and passes on their results after each fsync and at the end.
     fn execute(&mut self, requests: Vec<FileRequest>, mut tell: impl FnMut(Results)) {
         let mut results = Vec::with_capacity(requests.len());
@@ -145,12 +150,12 @@ impl Worker {
             results.push((id, result));
             if synced {
                 // The space that a write took must be known when the write is reported.
-                self.monitor.update();
+                self.measure();
                 tell(std::mem::take(&mut results));
             }
         }
-        // An empty message wakes the driver for a new measurement.
-        if self.monitor.update() || !results.is_empty() {
+        // An empty message wakes the driver for a loss, or for a new measurement.
+        if self.files.update() || self.measure() || !results.is_empty() {
             tell(results);
         }
     }

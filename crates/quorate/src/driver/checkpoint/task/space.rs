@@ -14,19 +14,28 @@ use quorate_core::Cursor;
 use quorate_vault::{Checkpointer, Part};
 
 use super::{CheckpointWorker, Outcome, text};
-use crate::data_dir::volume;
+use crate::{data_dir::volume, platform::unstable::unblock};
 
 /// The largest state that is stored twice. Consecutive checkpoints of a larger state share most of
 /// their parts anyway.
 const SEPARATE_BYTES: u64 = 16 << 20;
 
 /// Returns true if a checkpoint at `cursor` repeats the latest one and should get its own files.
-pub(super) fn needs_own_files(work: &CheckpointWorker, cursor: Cursor, state_bytes: u64) -> bool {
+pub(super) async fn needs_own_files(
+    work: &CheckpointWorker,
+    cursor: Cursor,
+    state_bytes: u64,
+) -> bool {
     let latest = work.vault.as_ref().and_then(|vault| vault.list().last());
     let fits = |space: volume::Space| space.free >= 4 * state_bytes + (1 << 20);
-    latest.is_some_and(|latest| latest.about.cursor == cursor)
+    let directory = work.directory.clone();
+    // A repair writes the same files again, which also repairs the checkpoints that share them.
+    work.newest() > work.scrubbing.distrusted
+        && latest.is_some_and(|latest| latest.about.cursor == cursor)
         && state_bytes <= SEPARATE_BYTES
-        && volume::space(&work.directory).is_none_or(fits)
+        && unblock(move || volume::space(&directory))
+            .await
+            .is_none_or(fits)
 }
 
 /// Cuts an encoded section into two parts. A reader joins all parts, so a part may end anywhere.
@@ -37,14 +46,16 @@ pub(super) fn halves(mut section: Bytes) -> [Part<'static>; 2] {
 
 impl CheckpointWorker {
     /// Returns true if the checkpoint of a state with this size may need the ballast's space.
-    pub(super) fn may_lack_space(&self, state_bytes: u64) -> bool {
-        let space = self.directory.parent().and_then(volume::space);
+    pub(super) async fn may_lack_space(&self, state_bytes: u64) -> bool {
+        let vaults = self.directory.clone();
+        let space = unblock(move || vaults.parent().and_then(volume::space)).await;
         space.is_some_and(|space| space.free < 2 * state_bytes + SEPARATE_BYTES)
     }
 
     /// Deletes the ballast of the data directory. Returns true if there was one.
-    pub(super) fn delete_ballast(&self) -> bool {
-        self.directory.parent().is_some_and(volume::delete_ballast)
+    pub(super) async fn delete_ballast(&self) -> bool {
+        let vaults = self.directory.clone();
+        unblock(move || vaults.parent().is_some_and(volume::delete_ballast)).await
     }
 
     /// Frees what can be freed after the checkpoint at `anchor` has found no space. Returns true if

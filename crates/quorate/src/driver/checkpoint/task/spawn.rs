@@ -47,7 +47,7 @@ impl CheckpointWorker {
 
     async fn write_and_free(mut self, state: Counted, required: bool) -> (Self, bool) {
         // A write frees the fork as it goes, unless the fork is kept for another attempt.
-        let may_retry = required || self.may_lack_space(state.fork.tree.bytes());
+        let may_retry = required || self.may_lack_space(state.fork.tree.bytes()).await;
         let spare = may_retry.then(|| state.clone());
         let kept = self
             .write_with_retries(state, spare.as_ref(), required)
@@ -73,6 +73,7 @@ impl CheckpointWorker {
             history: self.history,
             duplicated: self.duplicated,
             preparation: self.preparation.clone(),
+            scrubbing: self.scrubbing.clone(),
             meter: self.meter.clone(),
             shown: self.shown.clone(),
             told: self.told.clone(),

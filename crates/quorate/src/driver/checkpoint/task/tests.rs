@@ -39,6 +39,7 @@ async fn start(
             is_default_policy,
         },
         opaque: None,
+        watch: Arc::default(),
         memory: Arc::default(),
     };
     let meter = CheckpointMeter::new(&Meters::default(), "test");

@@ -33,7 +33,10 @@ use std::{
 use quorate_core::{Cursor, Digest, Entries, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
 use quorate_state::{Fork, Machine};
-use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
+use quorate_vault::{
+    CheckpointId, ListedCheckpoint, Unusable, Vault, platform::unstable::unblock,
+    unstable::report_damage,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     task::{JoinSet, spawn_blocking},
@@ -503,10 +506,18 @@ pub(crate) async fn load(
     genesis: GenesisId,
     checkpoint: &ListedCheckpoint,
 ) -> Result<Replayer, Box<dyn std::error::Error + Send + Sync>> {
-    let vault = Vault::local(vault)?;
-    let parts = vault.parts(checkpoint).await?;
+    let path = vault.to_owned();
+    let vault = unblock(move || Vault::local(&path)).await?;
     let (anchor, digest) = (checkpoint.about.cursor, Digest(checkpoint.about.digest));
-    let tree = stored_tree::load_checkpoint(genesis, digest, parts, || false).await?;
+    let loaded = match vault.parts(checkpoint).await {
+        Ok(parts) => stored_tree::load_checkpoint(genesis, digest, parts, || false).await,
+        Err(why) => Err(why),
+    };
+    // A missing file was probably collected, and the checkpoint task notices any other.
+    if let Err(Unusable::Damaged { .. } | Unusable::Unread { .. }) = loaded {
+        report_damage(&vault).await;
+    }
+    let tree = loaded?;
     let replayer = Replayer::new(machine, genesis, Some(Fork { anchor, tree }));
     Ok(replayer.ok_or("the checkpoint does not hold a group's state")?)
 }

@@ -14,7 +14,7 @@ use std::{future::ready, sync::Arc};
 use futures::FutureExt as _;
 use quorate_core::{
     Cursor, GenesisId, GroupId, GroupView, Member, MemberView, Now, Reply, Time, limits,
-    unstable::readable_base,
+    unstable::{FILES_LOST, readable_base},
 };
 use quorate_state::{Fork, Machine};
 use tokio::{sync::watch, task::spawn_blocking};
@@ -163,8 +163,14 @@ impl Host {
     }
 
     fn known(&mut self, view: &GroupView<'_>, now: Now) -> Result<Known, ReadError> {
+        let replica = self.replica();
+        let is_intact = !replica.has_failed()
+            && !self.state.is_outvoted()
+            && replica.version() <= *replica.machine().versions().end();
         match self.state.read_refusal() {
             None => {}
+            // This state may be the only copy, so the application must be able to save it.
+            Some(_) if is_intact && view.poisoned == Some(FILES_LOST) => {}
             Some(Reply::Closed) => return Err(ReadError::Closed),
             Some(Reply::TooOld) => return Err(ReadError::TooOld),
             Some(_) => return Err(ReadError::Unavailable),

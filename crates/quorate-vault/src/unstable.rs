@@ -1,0 +1,87 @@
+//! Scrubbing: the writer's own check of its vault. This module has no stable API.
+//!
+//! Only the writer can repair damage, but a reader in another process may be the one that finds it.
+//! Such a reader leaves an empty file in the directory, which needs no address and no credentials.
+
+use std::{
+    fs::{self, File},
+    path::Path,
+    time::SystemTime,
+};
+
+use crate::{
+    catalog::Catalog,
+    checkpointer::Checkpointer,
+    error::VaultError,
+    local::{self, DirLock, LOCK},
+    objects::{CATALOG, CHUNK, MANIFEST},
+    platform::is_locked,
+    vault::Vault,
+    verify::{Depth, Problem},
+};
+
+const DAMAGE_FOUND: &str = "damage-found";
+
+/// The modification times of a vault's directories, which change when a file comes or goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Modified([Option<SystemTime>; 4]);
+
+impl Modified {
+    /// Reads the times of the vault at `path`. Blocks.
+    pub fn read(path: &Path) -> Self {
+        let time = |below| path.join(below).metadata().ok()?.modified().ok();
+        Self(["", CATALOG, MANIFEST, CHUNK].map(time))
+    }
+}
+
+/// Asks the writer of a local vault for a deep scrub, if there is a writer.
+pub async fn report_damage(vault: &Vault) {
+    let report = |path: &Path| {
+        if is_locked(&path.join(LOCK)) {
+            // The file may exist already, and a reader need not have the right to write.
+            drop(File::create_new(path.join(DAMAGE_FOUND)));
+        }
+    };
+    if let Some(directory) = &vault.objects.directory {
+        directory.run(report).await;
+    }
+}
+
+/// Returns true if a reader has reported damage since the last call.
+pub async fn take_damage_report(vault: &Vault) -> bool {
+    let take = |path: &Path| fs::remove_file(path.join(DAMAGE_FOUND)).is_ok();
+    match &vault.objects.directory {
+        Some(directory) => directory.run(take).await,
+        None => false,
+    }
+}
+
+/// Replaces a lost lock file or catalog, and returns the problems of the writer's checkpoints. The
+/// next checkpoint reuses no object with a problem.
+///
+/// # Errors
+/// The directory cannot be listed or written.
+pub async fn scrub(writer: &mut Checkpointer, depth: Depth) -> Result<Vec<Problem>, VaultError> {
+    let vault = writer.vault.clone();
+    if let Some(directory) = &vault.objects.directory
+        && let Some(lock) = directory.run(replace_missing_lock).await?
+    {
+        writer.hold(lock);
+    }
+    writer.settle().await?;
+    let problems = vault.verify_listed(writer.list(), depth).await?;
+    if let Err(why) = Catalog::read(&vault.objects, writer.catalog.generation).await {
+        tracing::warn!(target: "quorate::vault", %why, "writing the checkpoint catalog again");
+        writer.commit(writer.catalog.clone()).await?;
+    }
+    writer.replace_bad_catalogs().await?;
+    Ok(problems)
+}
+
+fn replace_missing_lock(path: &Path) -> Result<Option<DirLock>, VaultError> {
+    if !matches!(path.join(LOCK).try_exists(), Ok(false)) {
+        return Ok(None);
+    }
+    local::make_directory(path)?;
+    local::lock(path).map(Some)
+}
