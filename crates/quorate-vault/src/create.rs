@@ -167,7 +167,7 @@ impl Draft {
 }
 
 impl Checkpointer {
-    /// Writes parts ahead of a checkpoint with this fingerprint, and returns when they are durable.
+    /// Writes parts ahead of a checkpoint with this fingerprint, and returns when they are written.
     /// The next [`Self::create`] reuses them, unless a garbage collection has removed them.
     ///
     /// # Errors

@@ -16,6 +16,8 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    fs::{self, File},
+    io::Write as _,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -215,6 +217,8 @@ impl Objects {
     }
 
     /// Writes an object. The future does not borrow `self`.
+    ///
+    /// In a directory, the name of a part is durable only once the next manifest is written.
     pub(crate) fn put(
         &self,
         name: Name,
@@ -231,6 +235,23 @@ impl Objects {
                 store: "simulated disk",
                 source: error.into(),
             })?;
+            match (name, &directory) {
+                (Name::Chunk(_), Some(vault)) => {
+                    let bytes = bytes.clone();
+                    if vault
+                        .run(move |path| write_part(path, name, &bytes))
+                        .await?
+                    {
+                        return Ok(());
+                    }
+                }
+                (Name::Manifest(_), Some(vault)) => {
+                    vault
+                        .run(|path| fallback::sync_names(path, &[CHUNK]))
+                        .await?;
+                }
+                _ => {}
+            }
             let synced = directory.as_ref().filter(|_| syncs);
             if let Some(vault) = synced {
                 vault
@@ -295,6 +316,30 @@ impl Objects {
             _ => Err(self.damaged(name, "it has no format version")),
         }
     }
+}
+
+/// Writes and syncs a part, but not its directory, which the backend would sync for each part.
+///
+/// Returns false if the file cannot be created. The backend then creates the directory, or names
+/// the cause.
+fn write_part(vault: &std::path::Path, name: Name, bytes: &[u8]) -> object_store::Result<bool> {
+    // The next opening sweeps this name like the backend's temporary files.
+    let temporary = vault.join(format!("{name}#0"));
+    let Ok(mut file) = File::create_new(&temporary) else {
+        return Ok(false);
+    };
+    let synced = file
+        .write_all(bytes)
+        .and_then(|()| platform::sync_all(&file));
+    drop(file);
+    let renamed = synced.and_then(|()| fs::rename(&temporary, vault.join(name.to_string())));
+    renamed.map(|()| true).map_err(|error| {
+        fs::remove_file(&temporary).unwrap_or_default();
+        Error::Generic {
+            store: "directory",
+            source: error.into(),
+        }
+    })
 }
 
 /// Runs reads with bounded concurrency, and returns their results in order.
