@@ -112,7 +112,7 @@ pub const HASH_SLICE: usize = 256 << 10;
 /// and cannot be cancelled, but each further job waits for a turn of the driver.
 pub(crate) const JOB_SLICES: usize = 32;
 
-/// Bytes of leaves up to which a read of a snapshot needs no worker: at most about 100
+/// Bytes of leaves up to which a query or an outline needs no worker: at most about 100
 /// microseconds, for their fingerprints.
 pub(crate) const SHORT_READ: usize = 32 << 10;
 

@@ -128,7 +128,9 @@ impl ReadRequest {
             }
             (None, Part::Piece { .. }) => return true,
         };
-        tree.leaves_fit(start..end, limits::SHORT_READ)
+        // A plain range is only copied, as a piece is.
+        let limit = self.range().map_or(limits::SHORT_READ, |_| limits::PIECE);
+        tree.leaves_fit(start..end, limit)
     }
 
     /// Returns the range that is wanted with its proof, if the request is for one.
