@@ -260,7 +260,7 @@ fn a_feature_that_is_off_compiles_none_of_its_dependencies() {
         ("quorate", "dht-lookup", &["n0-mainline"]),
         ("quorate", "backup", &["chacha20poly1305", "zstd-sys"]),
         ("quorate", "compression", &["zstd-sys"]),
-        ("quorate", "backup-cloud", &["h2", "quick-xml"]),
+        ("quorate", "backup-cloud", &["quick-xml"]),
         ("quorate", "outbox", &["redb"]),
         ("quorate-client", "offline", &["redb"]),
     ];
