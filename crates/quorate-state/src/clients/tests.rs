@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use quorate_core::{Remembered, Term};
 
-use super::*;
+use super::{
+    command::{Acknowledgement, Detail},
+    *,
+};
 use crate::tree::Salt;
 
 /// Limits so small that the tests reach all of them often.
@@ -13,8 +16,8 @@ const LIMITS: ClientLimits = ClientLimits {
     clients: 5,
     window: 6,
     numbers: 12,
-    bytes: 40,
-    client_bytes: 24,
+    bytes: 400,
+    client_bytes: 240,
     idle_entries: 8,
     idle_time: 100,
     step: 30,
@@ -28,6 +31,23 @@ struct Known {
     clock: u64,
     open: u64,
     numbers: BTreeMap<u64, u64>,
+    acknowledges: bool,
+    /// The outcomes that must not be evicted, by number.
+    awaited: BTreeMap<u64, Remembered>,
+}
+
+fn is_large(outcome: &Bytes) -> bool {
+    outcome.len() > 128
+}
+
+impl Known {
+    fn awaited_bytes(&self) -> u64 {
+        let outcomes = self.awaited.values().map(|kept| &kept.outcome);
+        outcomes
+            .filter(|outcome| is_large(outcome))
+            .map(|outcome| outcome.len() as u64)
+            .sum()
+    }
 }
 
 /// A reference implementation of the rules, with lists and searches.
@@ -56,7 +76,8 @@ impl Model {
                 return;
             }
             let known = self.clients.get_mut(&client).expect("it was found");
-            if let Some((_, index)) = known.numbers.pop_first() {
+            if let Some((number, index)) = known.numbers.pop_first() {
+                known.awaited.remove(&number);
                 self.answers.retain(|(at, ..)| *at != index);
             } else {
                 self.clients.remove(&client);
@@ -68,7 +89,7 @@ impl Model {
         index - known.used >= LIMITS.idle_entries && self.clock - known.clock >= LIMITS.idle_time
     }
 
-    fn register(&mut self, cursor: Cursor, at: u64) -> Applied {
+    fn register(&mut self, cursor: Cursor, at: u64, acknowledges: bool) -> Applied {
         self.stamped(cursor, at);
         if self.clients.len() as u64 == LIMITS.clients {
             return Applied::Full;
@@ -78,25 +99,26 @@ impl Model {
             clock: self.clock,
             open: 0,
             numbers: BTreeMap::new(),
+            acknowledges,
+            awaited: BTreeMap::new(),
         };
         self.clients.insert(cursor.index.0, known);
         Applied::Registered
     }
 
-    fn command(&mut self, cursor: Cursor, name: ClientSequence, at: u64, says: &Bytes) -> Applied {
+    /// Closes the numbers below `name.open`. Returns false if the client has expired.
+    fn touch(&mut self, cursor: Cursor, name: ClientSequence, at: u64) -> bool {
         self.stamped(cursor, at);
-        let numbers: u64 = self.clients.values().map(|c| c.numbers.len() as u64).sum();
         let live = self
             .clients
             .get(&name.client.0)
             .is_some_and(|known| !self.idle(known, cursor.index.0));
         if !live {
-            return Applied::Expired;
+            return false;
         }
         let clock = self.clock;
         let known = self.clients.get_mut(&name.client.0).expect("it is live");
         (known.used, known.clock) = (cursor.index.0, clock);
-        let before = known.numbers.len() as u64;
         known.open = known.open.max(name.open);
         let open = known.open;
         let gone: BTreeSet<u64> = known
@@ -105,8 +127,59 @@ impl Model {
             .map(|(_, index)| *index)
             .collect();
         known.numbers.retain(|number, _| *number >= open);
-        let numbers = numbers - before + known.numbers.len() as u64;
+        known.awaited.retain(|number, _| *number >= open);
         self.answers.retain(|(index, ..)| !gone.contains(index));
+        true
+    }
+
+    fn acknowledge(&mut self, cursor: Cursor, at: u64, told: &Acknowledgement) {
+        let is_open = |number: &u64| *number > told.last || told.open.contains(number);
+        let lowest = told
+            .open
+            .iter()
+            .fold(told.last + 1, |lowest, number| lowest.min(*number));
+        if self.touch(cursor, named(told.client.0, 0, lowest), at) {
+            let known = self.clients.get_mut(&told.client.0).expect("it is live");
+            known.acknowledges = true;
+            known
+                .awaited
+                .retain(|number, kept| is_open(number) || !is_large(&kept.outcome));
+        }
+    }
+
+    fn awaited_bytes(&self) -> u64 {
+        self.clients.values().map(Known::awaited_bytes).sum()
+    }
+
+    fn has_room(&self, name: ClientSequence) -> bool {
+        let known = &self.clients[&name.client.0];
+        let free = (2 * LIMITS.bytes).saturating_sub(self.awaited_bytes());
+        let has_share = 2 * known.awaited_bytes() <= free || name.sequence == known.open;
+        !known.acknowledges || (free > 0 && has_share)
+    }
+
+    fn discard_abandoned(&mut self) {
+        let holders = self
+            .clients
+            .values_mut()
+            .filter(|known| known.awaited_bytes() > 0);
+        if let Some(known) = holders.min_by_key(|known| known.used)
+            && self.clock - known.clock >= 2 * LIMITS.step
+        {
+            known.awaited.retain(|_, kept| !is_large(&kept.outcome));
+        }
+    }
+
+    fn command(&mut self, cursor: Cursor, name: ClientSequence, at: u64, says: &Bytes) -> Applied {
+        if !self.touch(cursor, name, at) {
+            return Applied::Expired;
+        }
+        let numbers: u64 = self.clients.values().map(|c| c.numbers.len() as u64).sum();
+        let known = &self.clients[&name.client.0];
+        let open = known.open;
+        if let Some(kept) = known.awaited.get(&name.sequence) {
+            return Applied::Repeated(Box::new(kept.clone()));
+        }
         if name.sequence < open {
             return Applied::Dropped;
         }
@@ -120,11 +193,22 @@ impl Model {
         if name.sequence - open >= LIMITS.window || numbers >= LIMITS.numbers {
             return Applied::Full;
         }
+        if !self.has_room(name) && self.awaited_bytes() >= LIMITS.bytes {
+            self.discard_abandoned();
+        }
+        if !self.has_room(name) && is_large(says) {
+            return Applied::Full;
+        }
+        let known = self.clients.get_mut(&name.client.0).expect("it is live");
         known.numbers.insert(name.sequence, cursor.index.0);
         let (outcome, owner) = (says.clone(), name.client.0);
         if outcome.len() as u64 <= LIMITS.client_bytes {
             let remembered = Remembered { cursor, outcome };
-            self.answers.push((cursor.index.0, owner, remembered));
+            if known.acknowledges {
+                known.awaited.insert(name.sequence, remembered);
+            } else {
+                self.answers.push((cursor.index.0, owner, remembered));
+            }
             self.evict(LIMITS.client_bytes, |answer| answer.1 == owner);
             self.evict(LIMITS.bytes, |_| true);
         }
@@ -154,6 +238,9 @@ impl Model {
             _ if name.client.0 > applied => Recalled::NotSeen,
             None => Recalled::Expired,
             Some(known) if name.sequence < known.open => Recalled::Dropped,
+            Some(known) if known.awaited.contains_key(&name.sequence) => {
+                Recalled::Applied(known.awaited[&name.sequence].clone())
+            }
             Some(known) => match known.numbers.get(&name.sequence) {
                 None => Recalled::NotSeen,
                 Some(index) => match self.answers.iter().find(|(at, ..)| at == index) {
@@ -168,7 +255,14 @@ impl Model {
 /// One entry.
 #[derive(Clone, Debug)]
 enum Act {
-    Register,
+    Register {
+        acknowledges: bool,
+    },
+    Acknowledge {
+        client: prop::sample::Index,
+        last: u64,
+        open: BTreeSet<u64>,
+    },
     Other,
     Command {
         /// Which of the clients registered so far.
@@ -184,10 +278,17 @@ fn act() -> impl Strategy<Value = Act> {
         any::<prop::sample::Index>(),
         prop_oneof![8 => 0_u64..14, 1 => Just(u64::MAX)],
         prop_oneof![6 => 0_u64..5, 2 => 0_u64..14, 1 => Just(u64::MAX)],
-        0_usize..28,
+        (0_usize..28).prop_map(|tens| 10 * tens),
     );
+    let open = prop::collection::btree_set(0_u64..8, 0..5);
+    let acknowledgement = (any::<prop::sample::Index>(), 0_u64..8, open);
     prop_oneof![
-        2 => Just(Act::Register),
+        2 => any::<bool>().prop_map(|acknowledges| Act::Register { acknowledges }),
+        2 => acknowledgement.prop_map(|(client, last, open)| Act::Acknowledge {
+            client,
+            last,
+            open,
+        }),
         2 => Just(Act::Other),
         16 => command.prop_map(|(client, sequence, open, size)| Act::Command {
             client,
@@ -224,9 +325,23 @@ fn audit(table: &WriteBehind, model: &Model) {
         answers.map(|answer| answer.2.outcome.len() as u64).sum()
     };
     assert_eq!(totals.bytes, bytes(None));
-    for client in model.clients.keys() {
+    assert_eq!(
+        totals.awaited.unwrap_or_default().bytes,
+        model.awaited_bytes()
+    );
+    for (client, known) in &model.clients {
         let record = table.record(Index(*client)).expect("the model has it");
         assert_eq!(record.bytes, bytes(Some(*client)));
+        let awaited = known.acknowledges.then(|| known.awaited_bytes());
+        assert_eq!(record.awaited.map(|own| own.bytes), awaited);
+    }
+}
+
+fn register(table: &mut WriteBehind, cursor: Cursor, at: u64, acknowledges: bool) -> Applied {
+    if acknowledges {
+        LIMITS.register_acknowledging(table, cursor, Wall(at), None, Detail::Whole)
+    } else {
+        LIMITS.register(table, cursor, Wall(at), None)
     }
 }
 
@@ -240,6 +355,10 @@ fn apply(
 ) -> Applied {
     match LIMITS.admit(table, cursor, name, Wall(at)) {
         Admission::Refused(applied) => applied,
+        Admission::Apply(admitted) if admitted.accept(&[], says.clone(), 0).is_none() => {
+            admitted.leave_unused(table, name.client);
+            Applied::Full
+        }
         Admission::Apply(admitted) => {
             LIMITS.remember(table, admitted, cursor, name, (says, false));
             Applied::Outcome(says.clone())
@@ -272,10 +391,17 @@ proptest! {
             let cursor = Cursor::new(Term(term), Index(index));
             match act {
                 Act::Other => {}
-                Act::Register => {
-                    let done = LIMITS.register(&mut table, cursor, Wall(at), None);
-                    prop_assert_eq!(&done, &model.register(cursor, at));
-                    LIMITS.register(&mut at_once, cursor, Wall(at), None);
+                Act::Acknowledge { client, last, open } => {
+                    let client = Index(*client.get(&registered));
+                    let told = Acknowledgement { client, detail: Detail::Whole, last, open };
+                    LIMITS.acknowledge(&mut table, cursor, Wall(at), &told);
+                    LIMITS.acknowledge(&mut at_once, cursor, Wall(at), &told);
+                    model.acknowledge(cursor, at, &told);
+                }
+                Act::Register { acknowledges } => {
+                    let done = register(&mut table, cursor, at, acknowledges);
+                    prop_assert_eq!(&done, &model.register(cursor, at, acknowledges));
+                    register(&mut at_once, cursor, at, acknowledges);
                     // The id of a refused registration is used too.
                     registered.push(index);
                 }
@@ -376,6 +502,34 @@ fn a_client_in_use_never_expires_and_one_of_a_standing_group_neither() {
         );
         assert_eq!(done, Applied::Outcome(Bytes::new()), "number {sequence}");
     }
+}
+
+#[test]
+fn a_silent_client_keeps_its_outcomes_for_two_steps_of_the_clock() {
+    let mut table = empty();
+    let mut cursors = (1..).map(|index| Cursor::new(Term(1), Index(index)));
+    for cursor in cursors.by_ref().take(2) {
+        register(&mut table, cursor, 0, true);
+    }
+    let says = Bytes::from(vec![1; 240]);
+    let mut send = |client, number, at| {
+        apply(
+            &mut table,
+            cursors.next().unwrap(),
+            named(client, number, 1),
+            at,
+            &says,
+        )
+    };
+    let applied = Applied::Outcome(says.clone());
+    for (client, number) in [(1, 1), (1, 2), (2, 1)] {
+        assert_eq!(send(client, number, 0), applied);
+    }
+    // A jump of the clock counts as one step.
+    assert_eq!(send(2, 2, 9_000), Applied::Full);
+    assert_eq!(send(2, 2, 9_000 + LIMITS.step - 1), Applied::Full);
+    assert_eq!(send(2, 2, 9_000 + LIMITS.step), applied);
+    assert_eq!(send(1, 1, 9_000 + LIMITS.step), Applied::Dropped);
 }
 
 #[test]
