@@ -262,21 +262,23 @@ impl World {
                 vec![step]
             }
             Step::Applied(_) | Step::Confirmed(_) => Vec::new(),
-            Step::Admit(joiner) => {
-                let view = self.view(job.peer)?;
-                let known = view.configuration.all_voters().into_iter().chain([view.me]);
-                let admission = self
-                    .admission(job.peer)?
-                    .unless_revoked(self.nodes[joiner].peer, known.map(|it| it.peer));
-                let Some(admission) = admission else {
-                    self.mark("access: a joiner is revoked before the reply");
-                    return None;
-                };
-                self.mark("access: a joiner is admitted");
-                self.restart_with(joiner, admission);
-                Vec::new()
-            }
+            Step::Admit(joiner) => self.admit_joiner(job, joiner)?,
         })
+    }
+
+    fn admit_joiner(&mut self, job: &Job, joiner: usize) -> Option<Vec<Step>> {
+        let view = self.view(job.peer)?;
+        let known = view.configuration.all_voters().into_iter().chain([view.me]);
+        let admission = self
+            .admission(job.peer)?
+            .unless_revoked(self.nodes[joiner].peer, known.map(|it| it.peer));
+        let Some(admission) = admission else {
+            self.mark("access: a joiner is revoked before the reply");
+            return None;
+        };
+        self.mark("access: a joiner is admitted");
+        self.restart_with(joiner, admission);
+        Some(Vec::new())
     }
 
     fn submit(&mut self, number: u64, job: &Job, op: ClientOp) {

@@ -270,7 +270,7 @@ fn a_poisoned_peer_serves_nobody() {
         let mut out = Outbox::default();
         let mut group = opened(&holder, None, &mut out);
         if poisoned {
-            group.on_disk_lost(&mut out);
+            group.on_disk_lost(crate::group::state::LOG_FAILED, &mut out);
         }
         let mut out = Outbox::default();
         let address = Address {
