@@ -24,7 +24,7 @@ use std::{
     io::{self, BufReader, BufWriter, Write},
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc::{Receiver, SyncSender, sync_channel},
     },
@@ -59,7 +59,7 @@ pub(in crate::driver) struct Staging {
 /// The driver's end of the thread that writes one file.
 #[derive(Debug)]
 struct Writing {
-    queue: StagingQueue,
+    queue: Arc<SyncSender<Record>>,
     shared: Arc<WriterState>,
     began: Instant,
     /// The bytes of the chunks received since `began`.
@@ -78,9 +78,10 @@ struct WriterState {
     linked: AtomicU64,
 }
 
-/// The queue of the thread that writes one file. The thread ends with the last clone.
+/// The queue of the thread that writes one file. A handle must not keep that thread running,
+/// because a deleted file takes its space for as long as it is open.
 #[derive(Clone, Debug)]
-pub(in crate::driver) struct StagingQueue(SyncSender<Record>);
+pub(in crate::driver) struct StagingQueue(Weak<SyncSender<Record>>);
 
 #[derive(Debug)]
 enum Record {
@@ -91,7 +92,9 @@ enum Record {
 impl StagingQueue {
     /// Queues parts to be linked. If the queue is full, the restore goes back to staging chunks.
     pub(in crate::driver) fn link(&self, parts: PreparedParts) {
-        self.0.try_send(Record::Parts(parts)).unwrap_or_default();
+        if let Some(queue) = self.0.upgrade() {
+            queue.try_send(Record::Parts(parts)).unwrap_or_default();
+        }
     }
 }
 
@@ -146,7 +149,7 @@ impl Staging {
         let (sender, records) = sync_channel(STAGED_CHUNKS);
         let (shared, began) = (Arc::<WriterState>::default(), Instant::now());
         self.writing = Some(Writing {
-            queue: StagingQueue(sender),
+            queue: Arc::new(sender),
             shared: Arc::clone(&shared),
             began,
             received: 0,
@@ -176,7 +179,7 @@ impl Staging {
 
     /// Returns the queue of the newest file, while that is being written.
     pub(in crate::driver) fn queue(&self) -> Option<StagingQueue> {
-        Some(self.writing.as_ref()?.queue.clone())
+        Some(StagingQueue(Arc::downgrade(&self.writing.as_ref()?.queue)))
     }
 
     /// Queues a new chunk for writing, unless the queue is full or a crash would lose little.
@@ -196,7 +199,6 @@ impl Staging {
             // A dropped chunk is fetched again after a restart, if it is still needed.
             writing
                 .queue
-                .0
                 .try_send(Record::Chunk(chunk))
                 .unwrap_or_default();
         }
