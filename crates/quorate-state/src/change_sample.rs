@@ -19,6 +19,9 @@ const SAMPLES: usize = 4 * SAMPLES_PER_STATE as usize;
 /// The fewest bytes per sample, so that a small group keeps few.
 const LEAST_THRESHOLD: u64 = 16 << 10;
 
+/// The longest key that a sample keeps.
+const KEY_BYTES: usize = 256;
+
 /// The bytes that a changed item costs beside its key and its value.
 const ITEM_OVERHEAD: u64 = 32;
 
@@ -30,8 +33,12 @@ pub(crate) struct ChangeSample {
     latest: Index,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Sample {
+    /// The key, unless it is too long to keep.
+    key: Option<Box<[u8]>>,
+    /// The size of the item as it was written.
+    size: u64,
     index: Index,
     /// The bytes of all changes that this one stands for.
     bytes: u64,
@@ -46,11 +53,21 @@ impl ChangeSample {
         for position in 0..changes.len() {
             let index = changes.cursor(position).index;
             let size = changes.size(position) as u64 + ITEM_OVERHEAD;
-            let hash = hash(changes.key(position));
+            let key = changes.key(position);
+            let hash = hash(key);
             self.latest = index;
             if hash & (threshold - 1) < size {
                 let bytes = size.max(threshold);
-                self.samples.insert(hash, Sample { index, bytes });
+                let key = (key.len() <= KEY_BYTES).then(|| key.into());
+                self.samples.insert(
+                    hash,
+                    Sample {
+                        key,
+                        size,
+                        index,
+                        bytes,
+                    },
+                );
             }
         }
         if self.samples.len() > SAMPLES {
@@ -61,10 +78,22 @@ impl ChangeSample {
     }
 
     /// Returns about how many bytes the items that changed after `after` have. Returns `None` if
-    /// there was no change, which is always so for an opaque state.
-    pub(crate) fn bytes_after(&self, after: Index) -> Option<u64> {
+    /// there was no change, which is always so for an opaque state. `value_bytes` returns the
+    /// present size of a value, or 0 if its key is absent.
+    pub(crate) fn bytes_after(
+        &self,
+        after: Index,
+        value_bytes: impl Fn(&[u8]) -> usize,
+    ) -> Option<u64> {
+        // A later removal, of the key or of its range, is too small to replace the sample.
+        let remaining = |sample: &Sample| {
+            let size = sample.key.as_deref().map_or(sample.size, |key| {
+                (key.len() + value_bytes(key)) as u64 + ITEM_OVERHEAD
+            });
+            sample.bytes * size.min(sample.size) / sample.size
+        };
         let later = self.samples.values().filter(|sample| sample.index > after);
-        (self.latest > after).then(|| later.map(|sample| sample.bytes).sum())
+        (self.latest > after).then(|| later.map(remaining).sum())
     }
 }
 
@@ -103,13 +132,15 @@ mod tests {
                 sample.record(&vec![change].into(), 0);
             }
             let exact = keys.min(6_000) * (8 + size as u64 + ITEM_OVERHEAD);
-            let estimate = sample.bytes_after(Index(14_000)).unwrap();
+            let estimate = sample.bytes_after(Index(14_000), |_| size).unwrap();
             assert!(
                 estimate.abs_diff(exact) < exact / 4,
                 "{estimate} for {exact}"
             );
             assert!(sample.samples.len() <= SAMPLES);
-            assert_eq!(sample.bytes_after(Index(20_000)), None);
+            assert_eq!(sample.bytes_after(Index(20_000), |_| size), None);
+            let after_removal = sample.bytes_after(Index(14_000), |_| 0).unwrap();
+            assert!(after_removal < exact / 8, "{after_removal} for {exact}");
         }
     }
 }

@@ -45,7 +45,9 @@ pub fn exceeds_lease_reserve(replica: &Replica, command: &[u8], excess: u64) -> 
 /// Returns about how many bytes of items have changed after `after`, according to the changes that
 /// were taken from the replica. Returns `None` if there were none.
 pub fn changed_bytes(replica: &Replica, after: Index) -> Option<u64> {
-    replica.change_sample.bytes_after(after)
+    let state = replica.view();
+    let value_bytes = |key: &[u8]| state.get(key).map_or(0, |value| value.len() as usize);
+    replica.change_sample.bytes_after(after, value_bytes)
 }
 
 /// Iterates over the live leases that were granted to a token that is now revoked; O(log n) for

@@ -174,3 +174,20 @@ fn a_slow_replay_keeps_its_entries_on_the_disk_and_not_in_memory() {
     );
     assert_eq!(outage.restores_until_settled(), 0);
 }
+
+#[test]
+fn items_that_have_come_and_gone_are_not_replayed_over_a_thin_link() {
+    let mut outage = Outage::begin();
+    let Outage { leader, late, .. } = outage;
+    outage.world.set_bandwidth(late, None, Some(200_000));
+    let jobs = KEYS..KEYS + 400;
+    write(&mut outage.world, leader, jobs.clone(), VALUE);
+    for key in jobs {
+        outage
+            .world
+            .ask(leader, Action::Remove { key }, Duration::from_secs(5));
+    }
+    outage.end_after(1, 1);
+    assert_eq!(outage.restores_until_settled(), 1);
+    assert!(outage.has_mark("raft.difference_is_faster"));
+}
