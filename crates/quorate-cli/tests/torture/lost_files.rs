@@ -152,6 +152,21 @@ fn a_stop_waits_until_the_state_of_a_closed_group_can_be_saved() {
 }
 
 #[test]
+fn a_saved_state_that_is_deleted_too_is_saved_again_before_a_stop() {
+    let world = World::new();
+    let mut peer = alone(&world, "data");
+    assert_eq!(put(peer.http, "key", "v"), 200);
+    shell(&world, "mv data gone");
+    let first = rescued(&peer);
+    fs::remove_dir_all(&first).unwrap();
+    peer.signal("TERM");
+    let line = peer.wait_line(|line| line.contains("is saved. ") && !line.contains(&first));
+    assert!(peer.wait_end().success());
+    let (_, second) = line.rsplit_once("--data-dir ").unwrap();
+    assert_eq!(get(&alone(&world, second), "key"), b"v");
+}
+
+#[test]
 fn a_group_goes_on_without_a_leader_that_has_lost_its_directory() {
     let (world, mut dice) = (World::new(), Dice::from_env());
     let mut peers = Vec::from(["0", "1", "2"].map(|name| start(&world, name, "--expect=3")));

@@ -21,7 +21,11 @@ use quorate::{
     with_causes,
 };
 use quorate_http::unstable::LocalPeer;
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::{
+    sync::watch,
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 
 use crate::{
     base::{
@@ -36,9 +40,13 @@ use crate::{
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const LONGEST_DELAY: Duration = Duration::from_secs(16);
 
+/// The time between two checks that the saved files still exist.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The task that waits for a loss, and then saves the state.
 pub(super) struct Rescue {
     group: Group,
+    stop: watch::Sender<bool>,
     task: Option<JoinHandle<()>>,
 }
 
@@ -64,15 +72,18 @@ impl Rescue {
             secret,
             data_dir: found.path.clone(),
         });
+        let (stop, stopping) = watch::channel(false);
         Self {
             group: group.clone(),
-            task: saver.map(|saver| tokio::spawn(saver.run())),
+            stop,
+            task: saver.map(|saver| tokio::spawn(saver.run(stopping))),
         }
     }
 
     /// Waits until the process can end without losing the state.
     pub(super) async fn finish(self) {
-        if let Some(task) = self.task.filter(|task| !task.is_finished())
+        self.stop.send_replace(true);
+        if let Some(task) = self.task
             && has_lost_files(&self.group.status())
         {
             event(
@@ -86,7 +97,7 @@ impl Rescue {
 }
 
 impl Saver {
-    async fn run(self) {
+    async fn run(self, mut stopping: watch::Receiver<bool>) {
         let data_dir = self.data_dir.clone();
         for path in unblock(move || earlier_rescues(&data_dir)).await {
             let text = format!(
@@ -99,13 +110,32 @@ impl Saver {
         if self.group.when().holds(has_lost_files).await.is_err() {
             return;
         }
+        // The cleanup that has deleted the directory may delete the saved state too.
+        while let Some(files) = self.save_with_retries().await {
+            let files = Arc::new(files);
+            loop {
+                let stop = stopping.wait_for(|is_stopping| *is_stopping);
+                let is_stopping = timeout(CHECK_INTERVAL, stop).await.is_ok();
+                let files = Arc::clone(&files);
+                if !unblock(move || files.iter().all(|file| file.exists())).await {
+                    break;
+                }
+                if is_stopping {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Returns the paths of the saved files, or `None` if there is no state to save.
+    async fn save_with_retries(&self) -> Option<Vec<PathBuf>> {
         self.report("saving its state: do not kill this peer".to_owned());
         let name = format!("{RESCUED}{}", chrono::Utc::now().format("%Y%m%dT%H%M%SZ"));
         let mut delay = FIRST_DELAY;
         loop {
             sleep(delay).await;
             match self.save(name.clone()).await {
-                Ok(result) => return self.report(result),
+                Ok(files) => return files,
                 Err(error) => self.report(format!(
                     "cannot save its state yet ({error}): do not kill this peer, and make {} a \
                      writable directory with free space",
@@ -116,14 +146,17 @@ impl Saver {
         }
     }
 
-    /// Describes the result, or an error after which another attempt can succeed.
-    async fn save(&self, name: String) -> Result<String, String> {
+    /// Makes one attempt, and reports its result. Another attempt can succeed after an error.
+    async fn save(&self, name: String) -> Result<Option<Vec<PathBuf>>, String> {
         let state = match self.group.last_known().await {
             Ok(known) => known.snapshot,
             Err(error @ (ReadError::Busy | ReadError::Unavailable)) => {
                 return Err(error.to_string());
             }
-            Err(_) => return Ok("it has no complete state to save".to_owned()),
+            Err(_) => {
+                self.report("it has no complete state to save".to_owned());
+                return Ok(None);
+            }
         };
         let index = state.cursor().index.0;
         let data_dir = self.data_dir.clone();
@@ -144,12 +177,15 @@ impl Saver {
         );
         let stored = unblock(move || secret_file::replace(&file, &text)).await;
         stored.map_err(|failure| failure.message)?;
-        Ok(format!(
+        let directory = path.clone();
+        let files = unblock(move || paths_under(directory)).await;
+        self.report(format!(
             "its state up to index {index} is saved. If the other members have a quorum, restart \
              this peer with an empty directory and --bootstrap join. Otherwise stop all members, \
              and start only the one with the highest index, with --data-dir {}",
             path.display()
-        ))
+        ));
+        Ok(Some(files))
     }
 
     fn report(&self, text: String) {
@@ -173,6 +209,13 @@ fn destination(data_dir: &Path, name: &str) -> PathBuf {
         return data_dir.join(name);
     }
     data_dir.with_file_name(sibling_name(data_dir, name))
+}
+
+/// Returns `path` and everything below it.
+fn paths_under(path: PathBuf) -> Vec<PathBuf> {
+    let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+    let below = entries.flat_map(|entry| paths_under(entry.path()));
+    below.chain([path]).collect()
 }
 
 fn sibling_name(data_dir: &Path, name: &str) -> String {
