@@ -54,13 +54,23 @@ impl FromStr for Lookup {
         let lookup = match (kind.trim().to_ascii_lowercase().as_str(), server) {
             ("dns", None) => Some(Self::Dns),
             ("dns", Some(domain)) if is_host(domain) => Some(Self::DnsDomain(domain.to_owned())),
-            ("dns", Some(url)) => http_url(url).map(|url| Self::PkarrServer(url.to_string())),
+            ("dns", Some(url)) => server_url(url).map(Self::PkarrServer),
             ("dht", None) => Some(Self::Dht),
             ("dht", Some(node)) if is_host_and_port(node) => Some(Self::DhtNode(node.to_owned())),
             _ => None,
         };
         lookup.ok_or_else(|| invalid(text))
     }
+}
+
+/// Normalizes a pkarr server's URL, without the slash that iroh adds to the path of a relay.
+fn server_url(text: &str) -> Option<String> {
+    let parsed = http_url(text)?;
+    let mut url = (*parsed).clone();
+    if !text.ends_with('/') {
+        url.set_path(parsed.path().trim_end_matches('/'));
+    }
+    Some(url.into())
 }
 
 fn invalid(text: &str) -> OptionError {

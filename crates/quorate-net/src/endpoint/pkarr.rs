@@ -48,12 +48,14 @@ impl AddressLookupBuilder for PkarrOptions {
 
 impl PkarrLookup {
     fn new_clients(&self) -> (PkarrPublisher, PkarrResolver) {
-        let server = || self.options.server.clone().into();
-        let publisher = PkarrPublisher::builder(server())
+        // A `RelayUrl` may end with a slash, and iroh adds another one before the key.
+        let mut server = (*self.options.server).clone();
+        server.set_path(self.options.server.path().trim_end_matches('/'));
+        let publisher = PkarrPublisher::builder(server.clone())
             .addr_filter(self.options.filter.clone())
             .dns_resolver(self.dns.clone())
             .build(self.key.clone(), self.tls.clone());
-        let resolver = PkarrResolver::builder(server())
+        let resolver = PkarrResolver::builder(server)
             .dns_resolver(self.dns.clone())
             .build(self.tls.clone());
         (publisher, resolver)
