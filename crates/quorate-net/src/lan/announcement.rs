@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn packets_survive_their_encoding_at_every_limit() {
-        let url = format!("https://relay.example/{}", "x".repeat(ADDRESS_TEXT - 22));
+        let url = format!("https://relay.example/{}/", "x".repeat(ADDRESS_TEXT - 23));
         let addresses = vec![url.parse().unwrap(); LAN_ADDRESSES + 1];
         let keys: Vec<_> = (0..LAN_KEYS as u8).flat_map(keys).collect();
         let largest = Announcement::new(PeerId([7; 32]), &addresses, network(), &keys);

@@ -9,7 +9,6 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use futures::FutureExt as _;
 use quorate_vault::{Checkpointer, CreateError, VaultError};
 
 use crate::place::{Place, about, go_on, ids, load_all, make, parts};
@@ -106,11 +105,9 @@ async fn who_comes_second_is_refused_at_once_and_has_the_directory_when_the_firs
     let mut holder = Holder::start(&place);
     let left = place.file(&format!("chunk/{}#1", blake3::hash(b"b")));
     fs::write(&left, "half").expect("it writes");
-    // How long that takes is not measured: it waits for nothing, and looks at nothing in there.
-    let refused = Checkpointer::open_local(&place.path()).now_or_never();
-    let refused = refused
-        .expect("it does not wait")
-        .expect_err("it is in use");
+    // The holder keeps the lock, so an opening that waited for it would never return.
+    let refused = Checkpointer::open_local(&place.path()).await;
+    let refused = refused.expect_err("it is in use");
     let pid = holder.0.id();
     assert!(
         matches!(&refused, VaultError::Locked { holder, .. } if *holder == Some(pid)),

@@ -51,7 +51,11 @@ async fn restores_after(change: fn(&Path)) -> bool {
 
     let late = start(2).await;
     assert_eq!(late.len().await, 500);
-    late.group.status().base.index.0 > 0
+    // The status is published after the read is answered.
+    let missed = last.cursor;
+    let when = late.group.when();
+    let status = soon(when.holds(move |status| status.applied >= missed)).await;
+    status.unwrap().base.index.0 > 0
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
