@@ -19,14 +19,15 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use chrono::{DateTime, Utc};
 use futures::FutureExt as _;
 use quorate_core::{
-    Bootstrap, Cursor, Event, GenesisId, GroupEvent, GroupId, GroupView, Index, MemberView, Now,
-    OpenGroup, Reply, RequestId, StateDone, StateOp,
+    Body, Bootstrap, Cursor, Event, GenesisId, GroupEvent, GroupId, GroupView, Index, MemberView,
+    Now, OpenGroup, Reply, RequestId, StateDone, StateOp,
 };
 use quorate_env::unstable as env;
 use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
 use quorate_state::{
     BlockingJob, HostEffect, Machine, Replica, StateHost,
     tree::{Assembly, Tree},
+    unstable::guard::ClientCommand,
 };
 use tokio::{
     runtime::Handle,
@@ -661,11 +662,14 @@ fn first_status(shared: &Shared, group: GroupId, form: Bootstrap) -> GroupStatus
     status
 }
 
-/// Returns the number of commands that `op` applies.
+/// Returns the number of commands that `op` applies, without those that only manage clients.
 fn commands_of(op: &StateOp) -> u64 {
     match op {
         StateOp::Apply { entries, .. } => {
-            let commands = entries.iter().filter(|entry| entry.body.is_command());
+            let commands = entries.iter().filter(|entry| match &entry.body {
+                Body::Named(named) => ClientCommand::decode(named).is_none(),
+                body => body.is_command(),
+            });
             commands.count() as u64
         }
         _ => 0,
