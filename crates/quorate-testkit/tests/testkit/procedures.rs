@@ -80,7 +80,7 @@ fn a_held_group_gains_procedures_with_its_upgrade() {
             let peer = peer.await?;
             let group = &peer.group;
             offer_hit(group);
-            let version = if is_held { 4 } else { 5 };
+            let version = if is_held { 4 } else { 6 };
             until(async || (group.status().version == version).then_some(())).await;
             let grants = vec![Grant::Call {
                 prefix: String::new(),
