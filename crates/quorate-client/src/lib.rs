@@ -62,3 +62,14 @@ pub use lease::Lease;
 pub use lock::Lock;
 pub use transaction::{Condition, Operation, Outcome, Transaction};
 pub use watch::{Change, Watch};
+
+/// A program can spawn a call and still has a quarter of the compiler's default recursion limit.
+///
+/// ```no_run
+/// #![recursion_limit = "96"]
+/// fn spawn(client: quorate_client::Client) {
+///     tokio::spawn(async move { client.call_procedure::<u8>("add", 1).await });
+/// }
+/// ```
+#[cfg(doctest)]
+struct ShallowFutures;

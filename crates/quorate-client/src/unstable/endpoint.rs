@@ -18,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode,
@@ -202,8 +203,8 @@ impl Endpoint {
     pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
         let escaped = self.escaped(&call).map(Box::new);
         if let Some(escaped) = &escaped {
-            let attempt = Box::pin(self.exchange_verbatim(escaped, true));
-            if let Some(result) = Box::pin(self.try_escaped(escaped, attempt)).await {
+            let attempt = self.exchange_verbatim(escaped, true).boxed();
+            if let Some(result) = self.try_escaped(escaped, attempt).boxed().await {
                 return result;
             }
         }
@@ -215,13 +216,14 @@ impl Endpoint {
         call: &ApiRequest,
         may_batch: bool,
     ) -> Result<Answer, CallError> {
-        // The boxes keep the future of a batched attempt small.
+        // The boxes keep the future of a batched attempt small. They also erase the types, whose
+        // depth counts toward the recursion limit of each crate that spawns a call.
         let answer = match &self.pool {
             Some(pool) if may_batch => batcher::send(pool, self, call).await?,
-            Some(pool) => Box::pin(pool.send(self, call, None)).await?,
+            Some(pool) => pool.send(self, call, None).boxed().await?,
             None => {
-                let response = Box::pin(self.send(call)).await?;
-                Box::pin(self.read(response, call)).await?
+                let response = self.send(call).boxed().await?;
+                self.read(response, call).boxed().await?
             }
         };
         match answer.status.is_success() {
@@ -233,12 +235,12 @@ impl Endpoint {
     /// Sends a request, and returns the head of a successful response.
     pub async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, CallError> {
         if let Some(escaped) = self.escaped(&call) {
-            let attempt = Box::pin(self.open_verbatim(&escaped));
-            if let Some(result) = Box::pin(self.try_escaped(&escaped, attempt)).await {
+            let attempt = self.open_verbatim(&escaped).boxed();
+            if let Some(result) = self.try_escaped(&escaped, attempt).boxed().await {
                 return result;
             }
         }
-        self.open_verbatim(&call).await
+        self.open_verbatim(&call).boxed().await
     }
 
     async fn open_verbatim(&self, call: &ApiRequest) -> Result<Response<Incoming>, CallError> {

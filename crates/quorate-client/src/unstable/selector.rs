@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use quorate_api::{
     escape,
     failure::{Code, Failure},
@@ -57,12 +57,12 @@ pub struct Selector {
 impl Selector {
     /// Chooses a peer. Fails if that would mean choosing between two histories.
     pub async fn peer(&self) -> Result<Peer, Failure> {
-        self.choose(None, Err).await
+        self.choose(None, Err).boxed().await
     }
 
     /// Like [`Self::peer`], but prefers another peer of the same history to one that has `failed`.
     pub async fn peer_after(&self, failed: &Peer) -> Result<Peer, Failure> {
-        self.choose(Some(failed), Err).await
+        self.choose(Some(failed), Err).boxed().await
     }
 
     /// Chooses a peer. `on_conflict` decides whether two histories are an error.

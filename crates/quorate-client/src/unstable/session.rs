@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use hyper::StatusCode;
 use quorate_api::{
     failure::{Code, Failure},
@@ -187,7 +188,7 @@ impl Session {
             };
             sleep_until(next).await;
             if is_error(&failure, "no_such_procedure") && attempt.peer.origin().is_some() {
-                Box::pin(attempt.peer.move_at_random()).await;
+                attempt.peer.move_at_random().boxed().await;
             } else {
                 other_history = Box::pin(self.replace(&attempt.peer)).await;
             }

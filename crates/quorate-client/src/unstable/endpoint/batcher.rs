@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use hyper::Method;
 use quorate_api::{
     batch,
@@ -104,7 +105,7 @@ pub(super) async fn send(
             }
         },
     };
-    Box::pin(pool.send(endpoint, call, None)).await
+    pool.send(endpoint, call, None).boxed().await
 }
 
 impl State {
