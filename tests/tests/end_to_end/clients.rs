@@ -251,3 +251,18 @@ async fn idle_clients_leave_no_large_results_behind() {
             .unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn writes_with_a_programs_own_keys_never_wait_for_acknowledgements() {
+    let cluster = soon(Cluster::memory(1)).await.unwrap();
+    let group = &cluster.peer(0).group;
+    let map = group.map::<u64, String>("items");
+    soon(map.insert(0, String::new())).await.unwrap();
+    let client = soon(group.client()).await.unwrap().id();
+    for sequence in 1..=24 {
+        let write = map.insert(0, "v".repeat(1_000_000));
+        soon(write.idempotency_key(key_of(client, sequence, 1)))
+            .await
+            .unwrap();
+    }
+}

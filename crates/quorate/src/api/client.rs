@@ -56,8 +56,8 @@ use crate::{
 /// A client session, whose writes are applied at most once. Created by [`crate::Group::client`].
 /// Clones share the session and its sequence numbers.
 ///
-/// With the built-in collections, the group keeps each result until the client has received it.
-/// While there is no room for more, writes with large results wait.
+/// With the built-in collections, the group keeps each result of [`Client::write`] until the client
+/// has received it. While there is no room for more, writes with large results wait.
 ///
 /// A session expires once it has been idle for both 15 minutes and 10,000 log entries. Its writes
 /// then fail with [`WriteError::Expired`], and the application must register a new client.
@@ -205,7 +205,11 @@ impl ClientError {
     }
 }
 
-/// Registers a client, which acknowledges its results if it names a `detail`.
+/// Registers a client, which acknowledges its results from the start if it names a `detail`.
+///
+/// Any other client begins with its first own write. A program may instead make its own keys from
+/// [`Client::id`], and nothing would acknowledge those. A plain registration also leaves an empty
+/// history free to dissolve.
 pub(crate) fn register(
     shared: &Arc<Shared>,
     group_shared: &Arc<GroupShared>,
@@ -372,7 +376,10 @@ impl<I, O> ClientWrite<I, O> {
         let Some(attempts) = &mut self.attempts else {
             return;
         };
-        attempts.pause = None;
+        if attempts.pause.take().is_some() {
+            self.client
+                .begin_acknowledging(&mut lock(&self.client.numbers));
+        }
         let mut payload = attempts.payload.clone();
         payload.name(attempts.number.name(self.client.id));
         let rest = attempts.until.saturating_duration_since(Instant::now());

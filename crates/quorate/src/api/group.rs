@@ -8,7 +8,6 @@ use std::{
 };
 
 use quorate_core::{ClientOp, Cursor, Digest, GroupId, PeerId};
-use quorate_state::unstable::guard::Detail;
 use quorate_state::{Collections, Machine};
 use tokio::sync::{oneshot, watch};
 
@@ -175,7 +174,7 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`ClientError`].
     pub fn client(&self) -> impl Future<Output = Result<Client, ClientError>> + Send + use<M> {
-        register(&self.shared, &self.group_shared, None, Some(Detail::Whole))
+        register(&self.shared, &self.group_shared, None, None)
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`.

@@ -72,7 +72,7 @@ impl Client {
         }
     }
 
-    /// Makes the group keep the results of a client that has registered before the upgrade.
+    /// Makes the group keep the results of this client's later writes.
     pub(super) fn begin_acknowledging(&self, numbers: &mut Numbers) {
         let is_upgraded = || {
             self.group_shared
@@ -82,11 +82,24 @@ impl Client {
         if numbers.acknowledging.has_begun || !is_upgraded() {
             return;
         }
+        let Some(command) = self.acknowledgement(numbers) else {
+            return;
+        };
+        // One poll queues the command before the next write.
+        let mut call = change_table(&self.shared, self.group, command);
+        if let Some(answer) = unconstrained(&mut call).now_or_never() {
+            numbers.acknowledging.has_begun = matches!(answer, Ok(Reply::Expired));
+            return;
+        }
         numbers.acknowledging.has_begun = true;
-        if let Some(command) = self.acknowledgement(numbers) {
-            // One poll queues the command before the next write. If it is lost, the next
-            // acknowledgement has the same effect.
-            unconstrained(change_table(&self.shared, self.group, command)).now_or_never();
+        if let Ok(runtime) = Handle::try_current() {
+            let numbers = Arc::clone(&self.numbers);
+            runtime.spawn(async move {
+                if !matches!(call.await, Ok(Reply::Expired)) {
+                    // The next attempt of any write sends the command again.
+                    lock(&numbers).acknowledging.has_begun = false;
+                }
+            });
         }
     }
 
