@@ -193,10 +193,8 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Returns the object that holds the prepared part with this key, relative to the vault. The
-    /// method has no stable API.
-    #[doc(hidden)]
-    pub fn prepared_object(&self, key: [u8; 32]) -> Option<String> {
+    /// Returns the object that holds the prepared part with this key, relative to the vault.
+    pub(crate) fn prepared_object(&self, key: [u8; 32]) -> Option<String> {
         let entry = self
             .prepared
             .as_ref()?

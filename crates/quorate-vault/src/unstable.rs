@@ -1,4 +1,4 @@
-//! Scrubbing: the writer's own check of its vault. This module has no stable API.
+//! The runtime's access to a vault's files, mostly for scrubbing. This module has no stable API.
 //!
 //! Only the writer can repair damage, but a reader in another process may be the one that finds it.
 //! Such a reader leaves an empty file in the directory, which needs no address and no credentials.
@@ -76,6 +76,11 @@ pub async fn scrub(writer: &mut Checkpointer, depth: Depth) -> Result<Vec<Proble
     }
     writer.replace_bad_catalogs().await?;
     Ok(problems)
+}
+
+/// Returns the object that holds the prepared part with this key, relative to the vault.
+pub fn prepared_object(writer: &Checkpointer, key: [u8; 32]) -> Option<String> {
+    writer.prepared_object(key)
 }
 
 fn replace_missing_lock(path: &Path) -> Result<Option<DirLock>, VaultError> {

@@ -12,7 +12,7 @@ use quorate_state::{
     replica::salt,
     tree::{Section, Tree},
 };
-use quorate_vault::Part;
+use quorate_vault::{Part, unstable::prepared_object};
 
 use super::{CheckpointTask, CheckpointTaskError, CheckpointWorker, free, text};
 use crate::{
@@ -166,7 +166,9 @@ impl CheckpointWorker {
         let fingerprint = stored_tree::fingerprint(&self.machine, prefix);
         vault.prepare(&fingerprint, parts.into_iter()).await?;
         self.preparation.next = Some(next);
-        let objects = keys.into_iter().map_while(|key| vault.prepared_object(key));
+        let objects = keys
+            .into_iter()
+            .map_while(|key| prepared_object(vault, key));
         Ok(PreparedParts {
             first: from.number,
             files: objects.map(|object| path.join(object)).collect(),
