@@ -53,7 +53,8 @@ pub enum WriteError<I> {
     #[error(
         "too many writes are in progress (limits: {} writes or {} MiB uncommitted per group, less \
          with little memory; {} requests or {} MiB queued per peer; {} writes of one client since \
-         its oldest unfinished one): the write was not applied, try again later",
+         its oldest unfinished one), or clients have not yet acknowledged large results: the write \
+         was not applied, try again later",
         quorate_core::limits::WAITING,
         quorate_core::limits::UNCOMMITTED_BYTES >> 20,
         crate::limits::MAILBOX_REQUESTS,

@@ -584,7 +584,7 @@ impl Stall {
                     "stalled for {ago}: the end of the log is damaged, and no other voter is known"
                 )
             }
-            StallReason::NoState => write!(f, "this peer has had no state for {ago}"),
+            StallReason::NoState => write!(f, "this peer has waited for its state for {ago}"),
             StallReason::StuckVoters => {
                 write!(f, "no quorum for writes for {ago}{}", self.stuck_voters())
             }
