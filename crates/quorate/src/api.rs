@@ -16,6 +16,7 @@ pub(crate) mod last_known;
 pub(crate) mod lease;
 pub(crate) mod list;
 pub(crate) mod lock;
+pub(crate) mod lost_files;
 pub(crate) mod machine;
 pub(crate) mod map;
 pub(crate) mod members;

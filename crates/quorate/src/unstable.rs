@@ -21,6 +21,7 @@ use crate::api::{
 };
 
 pub use crate::api::client::{acknowledge_results, register_client, release_client};
+pub use crate::api::lost_files::{LostFiles, find_lost_files};
 pub use crate::api::network::DATA_DIR_NOTE;
 pub use crate::api::procedure::unstable as procedure;
 pub use crate::api::queue::turn::Turn;

@@ -145,10 +145,45 @@ fn a_stop_waits_until_the_state_of_a_closed_group_can_be_saved() {
     let directory = rescued(&peer);
     assert!(peer.wait_end().success());
 
-    let restarted = start(&world, "parent/data", "--bootstrap=join");
-    restarted.wait_line(|line| line.contains(&directory));
+    let restarted = start(&world, "parent/data", "--bootstrap=alone");
+    restarted.wait_line(|line| line.contains("waiting to join") && line.contains(&directory));
+    assert!(restarted.status()["genesis"].is_null());
     drop(restarted);
     assert_eq!(get(&alone(&world, &directory), "key"), b"v");
+}
+
+/// Lets the peer learn of an accident and of its stop at the same moment.
+fn stop_after(world: &World, peer: &Up, script: &str) {
+    peer.signal("STOP");
+    shell(world, script);
+    peer.signal("TERM");
+    peer.signal("CONT");
+}
+
+#[test]
+fn a_stop_just_after_the_loss_of_the_directory_saves_the_state() {
+    let world = World::new();
+    let mut peer = alone(&world, "data");
+    assert_eq!(put(peer.http, "key", "v"), 200);
+    stop_after(&world, &peer, "rm -r data");
+    let directory = rescued(&peer);
+    assert!(peer.wait_end().success());
+    assert_eq!(get(&alone(&world, &directory), "key"), b"v");
+}
+
+#[test]
+fn a_stop_just_after_the_loss_of_the_checkpoints_replaces_them() {
+    for files in ["checkpoints", "checkpoints/*/chunk/*"] {
+        let world = World::new();
+        let mut peer = alone(&world, "data");
+        for key in ["a", "b", "c"] {
+            assert_eq!(put(peer.http, key, "v"), 200);
+            assert_eq!(checkpoint(&peer), 200);
+        }
+        stop_after(&world, &peer, &format!("rm -r data/{files}"));
+        assert!(peer.wait_end().success());
+        assert_eq!(get(&alone(&world, "data"), "a"), b"v");
+    }
 }
 
 #[test]

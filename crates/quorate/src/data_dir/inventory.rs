@@ -26,7 +26,10 @@ use std::{
 use quorate_env::unstable as env;
 use quorate_store::{FileError, FileOp, FileOpId, FileRequest, FileResult, segment_number};
 use quorate_vault::unstable::Modified;
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::Instant,
+};
 
 use super::{LOG, RealFiles, files::is_gone, identity};
 use crate::limits::{INVENTORY_FILES, INVENTORY_INTERVAL, INVENTORY_VAULTS};
@@ -49,6 +52,8 @@ pub(crate) struct Inventory {
 #[derive(Debug, Default)]
 pub(crate) struct DirWatch {
     is_lost: AtomicBool,
+    /// The callers that wait for a check of all segments.
+    requests: Mutex<Vec<oneshot::Sender<bool>>>,
     /// In the order of their next check.
     vaults: Mutex<VecDeque<WatchedVault>>,
 }
@@ -104,18 +109,26 @@ impl Inventory {
         match result {
             Ok(_) => self.segments.extend(created),
             // The loss must be known first, or it would be reported as a failed write.
-            Err(_) => self.check_log(),
+            Err(_) => self.check_log(INVENTORY_FILES),
         }
         (id, result)
     }
 
-    /// Checks the files if that is due. Returns true if this call has found the log lost.
+    /// Checks the files if that is due or requested. Returns true if the check finds the log lost.
     pub(crate) fn update(&mut self) -> bool {
+        let requests = std::mem::take(&mut *self.watch.requests());
+        if !requests.is_empty() {
+            self.check_log(usize::MAX);
+            for reply in requests {
+                reply.send(self.watch.is_lost()).unwrap_or_default();
+            }
+            return self.watch.is_lost();
+        }
         if self.watch.is_lost() || self.checked_at.elapsed() < INVENTORY_INTERVAL {
             return false;
         }
         self.checked_at = Instant::now();
-        self.check_log();
+        self.check_log(INVENTORY_FILES);
         // Real modification times would keep a simulation from repeating exactly.
         if !self.watch.is_lost() && !env::is_simulated() {
             self.watch.check_vaults();
@@ -123,19 +136,23 @@ impl Inventory {
         self.watch.is_lost()
     }
 
-    fn check_log(&mut self) {
-        if let Some(file) = self.files.find_lost().or_else(|| self.find_missing()) {
+    fn check_log(&mut self, segments: usize) {
+        if let Some(file) = self
+            .files
+            .find_lost()
+            .or_else(|| self.find_missing(segments))
+        {
             self.lose(&file);
         }
     }
 
-    fn find_missing(&mut self) -> Option<PathBuf> {
+    fn find_missing(&mut self, segments: usize) -> Option<PathBuf> {
         let is_missing = |path: &PathBuf| path.metadata().is_err_and(|error| is_gone(&error));
         let [first, second] = identity::NAMES.map(|name| self.directory.join(name));
         if is_missing(&first) && is_missing(&second) {
             return Some(first);
         }
-        let count = self.segments.len().min(INVENTORY_FILES);
+        let count = self.segments.len().min(segments);
         self.segments.rotate_left(count);
         let log = self.directory.join(LOG);
         let due = self.segments.iter().rev().take(count);
@@ -159,6 +176,11 @@ impl DirWatch {
         self.is_lost.load(Ordering::Acquire)
     }
 
+    /// Makes the next [`Inventory::update`] check all segments, and reply whether the log is lost.
+    pub(crate) fn request_check(&self, reply: oneshot::Sender<bool>) {
+        self.requests().push(reply);
+    }
+
     /// Returns a signal for each time that files of a vault have come or gone. Dropping the signal
     /// ends the watch.
     pub(crate) fn watch_vault(&self, path: &Path) -> Arc<Notify> {
@@ -178,6 +200,10 @@ impl DirWatch {
         let mut due = Vec::from_iter(self.vaults().drain(..count));
         due.retain_mut(WatchedVault::check);
         self.vaults().extend(due);
+    }
+
+    fn requests(&self) -> MutexGuard<'_, Vec<oneshot::Sender<bool>>> {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn vaults(&self) -> MutexGuard<'_, VecDeque<WatchedVault>> {

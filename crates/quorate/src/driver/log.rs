@@ -24,7 +24,7 @@ use quorate_core::{Boot, Cursor, DiskOp, GenesisId, GroupId, Member, Time};
 use quorate_store::{
     DiskCompletion, Store, StoreEffects, StoreTimer, limits::segment_bytes, unstable::StoredLog,
 };
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     data_dir::{
@@ -146,6 +146,17 @@ impl Log {
             return false;
         };
         log.watch.is_lost() && !std::mem::replace(&mut log.has_reported_loss, true)
+    }
+
+    /// Makes the disk thread look for all files now. In memory mode, `reply` is dropped.
+    pub(super) fn check_files(&self, reply: oneshot::Sender<bool>) {
+        if let Self::Disk(log) = self
+            && let Some(requests) = &log.requests
+        {
+            log.watch.request_check(reply);
+            // An empty batch wakes the thread. With a full queue, the thread is awake already.
+            requests.try_send(Vec::new());
+        }
     }
 
     /// Returns the watch on the data directory, which reports nothing in memory mode.

@@ -453,6 +453,7 @@ impl Driver {
     /// Handles a request that is no input of the core.
     fn take_watch(&mut self, request: Request) {
         match request {
+            Request::CheckFiles(reply) => self.log.check_files(reply),
             Request::FetchLog(fetch) => self.fetch_log(*fetch),
             Request::LastKnown(group, reply) => {
                 if let Some(host) = self.hosts.get_mut(&group) {

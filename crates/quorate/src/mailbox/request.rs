@@ -80,6 +80,8 @@ pub(crate) enum Request {
     /// Read a group's log or state for a backup.
     #[cfg(feature = "backup")]
     Tap(GroupId, Box<super::tap::TapRequest>),
+    /// Look for all files of the log now. The reply is true if one is lost.
+    CheckFiles(oneshot::Sender<bool>),
     /// Leave all groups. `done` is dropped once every attempt has ended.
     Leave {
         deadline: Time,

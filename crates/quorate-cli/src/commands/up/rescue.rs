@@ -17,7 +17,7 @@ use quorate::{
     Group, GroupStatus, Network, ReadError,
     data_dir::NewHistory,
     platform::unstable::unblock,
-    unstable::{FILES_LOST, RESCUED},
+    unstable::{FILES_LOST, LostFiles, RESCUED, find_lost_files},
     with_causes,
 };
 use quorate_http::unstable::LocalPeer;
@@ -29,6 +29,7 @@ use tokio::{
 
 use crate::{
     base::{
+        limits::STOP_TIME,
         output::log::{Level, event},
         secret_file,
     },
@@ -46,6 +47,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The task that waits for a loss, and then saves the state.
 pub(super) struct Rescue {
     group: Group,
+    /// Set at a stop that has found a loss.
     stop: watch::Sender<bool>,
     task: Option<JoinHandle<()>>,
 }
@@ -82,14 +84,28 @@ impl Rescue {
 
     /// Waits until the process can end without losing the state.
     pub(super) async fn finish(self) {
-        self.stop.send_replace(true);
-        if let Some(task) = self.task
-            && has_lost_files(&self.group.status())
+        let Some(task) = self.task else { return };
+        let lost = if has_lost_files(&self.group.status()) {
+            Some(LostFiles::Log)
+        } else {
+            // A hung disk must not prevent the stop.
+            let found = timeout(STOP_TIME, find_lost_files(&self.group)).await;
+            found.unwrap_or_default()
+        };
+        let Some(lost) = lost else { return };
+        event(
+            Level::Warn,
+            "waiting until the state is saved; another signal discards it",
+        );
+        if lost == LostFiles::Checkpoint
+            && let Err(error) = self.group.checkpoint().timeout(Duration::MAX).await
         {
-            event(
-                Level::Warn,
-                "waiting until the state is saved; another signal discards it",
-            );
+            let text = format!("cannot replace the lost checkpoint: {error}");
+            event(Level::Warn, &text);
+        }
+        // A deletion that began with the checkpoints may have reached the log meanwhile.
+        if lost == LostFiles::Log || find_lost_files(&self.group).await.is_some() {
+            self.stop.send_replace(true);
             // A task that has panicked has ended too.
             task.await.unwrap_or_default();
         }
@@ -107,7 +123,11 @@ impl Saver {
             );
             event(Level::Warn, &text);
         }
-        if self.group.when().holds(has_lost_files).await.is_err() {
+        let is_lost = tokio::select! {
+            poisoned = self.group.when().holds(has_lost_files) => poisoned.is_ok(),
+            stop = stopping.wait_for(|is_stopping| *is_stopping) => stop.is_ok(),
+        };
+        if !is_lost {
             return;
         }
         // The cleanup that has deleted the directory may delete the saved state too.
@@ -225,7 +245,8 @@ fn sibling_name(data_dir: &Path, name: &str) -> String {
     )
 }
 
-fn earlier_rescues(data_dir: &Path) -> Vec<PathBuf> {
+/// Returns the saved states that belong to `data_dir`. Blocks.
+pub(super) fn earlier_rescues(data_dir: &Path) -> Vec<PathBuf> {
     let list = |directory: &Path, prefix: &str| -> Vec<PathBuf> {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
         let rescues =

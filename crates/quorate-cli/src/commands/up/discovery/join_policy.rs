@@ -23,7 +23,7 @@ use quorate_http::unstable::GROUP_NOTE;
 
 use crate::{
     base::secret_file,
-    commands::up::{UpArgs, default_dir},
+    commands::up::{UpArgs, default_dir, rescue::earlier_rescues},
 };
 
 const PREFIX: &str = "history-";
@@ -62,6 +62,14 @@ impl JoinPolicy {
         let is_stored = network
             .recovery()
             .is_some_and(|it| it.groups.contains(&group));
+        // This rule overrides `--bootstrap`, because a supervisor repeats that flag by itself.
+        if !is_stored && let Some(reason) = saved_state(network) {
+            return Self {
+                record,
+                mode: Some(Bootstrap::Join),
+                reason: Some(reason),
+            };
+        }
         if let Some(record) = &record
             && args.bootstrap() == Some(Bootstrap::Alone)
             && !is_stored
@@ -114,6 +122,19 @@ impl JoinPolicy {
         secret_file::sync_directory(directory);
         Ok(())
     }
+}
+
+/// Returns the reason to wait, if this data directory has lost its files and its state was saved.
+fn saved_state(network: &Network) -> Option<String> {
+    let saved = earlier_rescues(&network.recovery()?.path)
+        .into_iter()
+        .max()?;
+    Some(format!(
+        "waiting to join the group, because this data directory has lost its files: if no other \
+         member is left, start the saved state with --data-dir {}; to start a new, empty group \
+         instead, first move that directory elsewhere",
+        saved.display()
+    ))
 }
 
 fn has_record(place: &Path) -> bool {
