@@ -14,7 +14,7 @@ use data_encoding::BASE64;
 use serde_json::Value;
 
 use crate::{
-    limits::{IMPORT_BYTES, JOIN, SETTLE},
+    limits::{IMPORT_BYTES, IMPORT_KEYS, JOIN, SETTLE},
     namespace::Host,
     server::Server,
     state::{LAST_KEY, State},
@@ -247,11 +247,11 @@ impl Group {
         &self,
         entries: impl Iterator<Item = (String, &'a [u8])>,
     ) -> anyhow::Result<()> {
-        let (mut entries, mut body) = (entries.peekable(), String::new());
-        while let Some((key, value)) = entries.next() {
+        let (mut entries, mut body) = ((1..).zip(entries).peekable(), String::new());
+        while let Some((count, (key, value))) = entries.next() {
             let value = BASE64.encode(value);
             body += &format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n");
-            if body.len() >= IMPORT_BYTES || entries.peek().is_none() {
+            if body.len() >= IMPORT_BYTES || count % IMPORT_KEYS == 0 || entries.peek().is_none() {
                 let content = Some(("application/x-ndjson", body.as_bytes()));
                 wait::retry("import the state", || {
                     self.members[0].0.request("POST", "/v1/import", content)

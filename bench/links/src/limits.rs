@@ -20,5 +20,8 @@ pub(crate) const SETTLE: Duration = Duration::from_secs(3);
 /// The size at which an import's body is sent, well below the server's limit of 2 MiB.
 pub(crate) const IMPORT_BYTES: usize = 320 << 10;
 
+/// The most keys that the server takes in one import.
+pub(crate) const IMPORT_KEYS: usize = 4096;
+
 /// The lines of a server's log that an error shows.
 pub(crate) const LOG_LINES: usize = 10;
