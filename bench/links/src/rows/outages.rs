@@ -29,6 +29,9 @@ const LIGHT_WRITES: usize = 10_000;
 /// The rate of the writes to small values: 100 values a second.
 const SMALL_WRITES: usize = 400;
 
+/// The limit of a join of small values, whose writes leave it about 50 kbit/s.
+const THIN_JOIN: Duration = Duration::from_secs(900);
+
 /// The progress at which a joiner is stopped, in percent of the items.
 const STOP_PERCENT: u64 = 90;
 
@@ -47,7 +50,7 @@ pub(super) fn flapping(options: &Options) -> anyhow::Result<Line> {
     let setup = Setup::new(options, options.quorate().on_wan(), KEYS)?;
     let Setup { link, group, state } = &setup;
     let (term, began) = (group.term()?, Instant::now());
-    let is_finished = setup.join(LIGHT_WRITES, up, down)?;
+    let is_finished = setup.join(LIGHT_WRITES, up, down, JOIN)?;
     let copies = figure(state.copies(link.delivered()?.total()), is_finished);
     Ok(Line {
         what: format!(
@@ -73,12 +76,12 @@ pub(super) fn small_values(options: &Options) -> anyhow::Result<Line> {
         let shape = Shape::clean(kbit, 20);
         let setup = Setup::with_state(options, options.quorate().on_wan(), state, shape)?;
         let (term, began) = (setup.group.term()?, Instant::now());
-        let is_finished = setup.join(SMALL_WRITES, up, down)?;
+        let is_finished = setup.join(SMALL_WRITES, up, down, THIN_JOIN)?;
         elections += setup.group.term()? - term;
         anyhow::Ok((began.elapsed().as_secs_f64(), is_finished))
     };
-    let (steady, is_finished) = join(85, JOIN)?;
-    ensure!(is_finished, "the steady join took more than {JOIN:?}");
+    let (steady, is_finished) = join(85, THIN_JOIN)?;
+    ensure!(is_finished, "the steady join took more than {THIN_JOIN:?}");
     let (flapping, is_finished) = join(256, up)?;
     let ratio = figure(flapping / steady, is_finished);
     Ok(Line {
@@ -197,12 +200,18 @@ impl Setup {
         Ok(Self { link, group, state })
     }
 
-    /// Returns whether a joiner becomes current within [`JOIN`], beside `writes` bytes a second.
-    fn join(&self, writes: usize, up: Duration, down: Duration) -> anyhow::Result<bool> {
+    /// Returns whether a joiner becomes current within `limit`, beside `writes` bytes a second.
+    fn join(
+        &self,
+        writes: usize,
+        up: Duration,
+        down: Duration,
+        limit: Duration,
+    ) -> anyhow::Result<bool> {
         let began = Instant::now();
         Writer::during(&self.group, &self.state, writes, |writer| {
             let joiner = self.group.start_joiner(&self.link.far)?;
-            while began.elapsed() < JOIN {
+            while began.elapsed() < limit {
                 if wait::until(Instant::now() + up, || writer.has_reached(&joiner))? {
                     return Ok(true);
                 }
