@@ -333,7 +333,7 @@ pub enum StuckReason {
     Restoring,
     /// The member has lost its state.
     NoState,
-    /// The member stores entries too slowly or not at all.
+    /// The member receives or stores entries too slowly or not at all.
     Lagging,
 }
 
@@ -343,7 +343,7 @@ impl fmt::Display for StuckReason {
             Self::FullDisk => "has a full disk",
             Self::Restoring => "is restoring a snapshot",
             Self::NoState => "has lost its state",
-            Self::Lagging => "stores entries too slowly",
+            Self::Lagging => "receives or stores entries too slowly",
         })
     }
 }

@@ -286,7 +286,11 @@ struct AppendSender<'a> {
 impl AppendSender<'_> {
     /// Returns the entries of the next append, or `None` if the append waits for the disk.
     fn entries_after(&self, before: Index, progress: &Progress) -> Option<Entries> {
-        let bytes = progress.append();
+        let bytes = if before < self.commit {
+            progress.backlog_append()
+        } else {
+            progress.append()
+        };
         let entries = if before >= self.log.base().index {
             self.log.slice(before.next(), limits::APPEND_ENTRIES, bytes)
         } else if progress.may_be_empty() {

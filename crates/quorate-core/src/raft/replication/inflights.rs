@@ -33,6 +33,9 @@ const EPOCH: Duration = Duration::from_secs(10);
 /// The least append timeout of a stream that has a backlog.
 const BACKLOG_TIMEOUT: Duration = Duration::from_millis(600);
 
+/// The size of a backlog's first appends on a link: a quarter of a second at 256 kbit/s.
+const FIRST_BACKLOG_APPEND: usize = 8 << 10;
+
 /// Returns the append timeout of a stream, which also sets the delay that its window may cause.
 ///
 /// A stream has a *backlog* if committed entries are still unsent. No commit waits for such a
@@ -51,6 +54,8 @@ pub(in crate::raft) fn timeout_for(has_backlog: bool, append_timeout: Duration) 
 pub(crate) struct Inflights {
     flights: VecDeque<Inflight>,
     bytes: usize,
+    /// The bytes that were acknowledged on this link.
+    delivered: usize,
     /// The window: the bytes that may be in flight.
     size: usize,
     /// The window size above which growth is slow; TCP's slow-start threshold.
@@ -86,6 +91,7 @@ impl Inflights {
         Self {
             flights: VecDeque::new(),
             bytes: 0,
+            delivered: 0,
             size: limits::WINDOW_FIRST,
             threshold: limits::INFLIGHT_BYTES,
             highest: Index(0),
@@ -161,6 +167,15 @@ impl Inflights {
         (self.size / 4).min(limits::APPEND_BYTES)
     }
 
+    /// Returns the size limit of one append of committed entries.
+    ///
+    /// An outage loses the append that is arriving. With this limit, that is at most an eighth of
+    /// what the link has delivered, so a thin link that keeps failing still makes progress.
+    pub(crate) fn backlog_append(&self) -> usize {
+        let share = (self.delivered / 8).max(FIRST_BACKLOG_APPEND);
+        self.append().min(share)
+    }
+
     /// Records an append that ends at `last`. `least` is the minimum timeout.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, least: Duration) {
         let sent = (last > self.highest).then_some(now);
@@ -188,6 +203,7 @@ impl Inflights {
         if let Some(newest) = newest {
             self.resize(newest, bytes, now, least);
             self.bytes -= bytes;
+            self.delivered = self.delivered.saturating_add(bytes);
             self.adapt_timeout(now, least);
             self.resend_at = now.after(self.append_timeout);
         }

@@ -300,6 +300,14 @@ impl Progress {
         }
     }
 
+    /// As [`Self::append`], for committed entries that the leader sends itself.
+    pub(super) fn backlog_append(&self) -> usize {
+        match self.mode {
+            Mode::Probe { .. } => PROBE_BYTES,
+            _ => self.inflights.backlog_append(),
+        }
+    }
+
     /// Returns true if the next append is a probe or a check, which needs no entries.
     pub(super) fn may_be_empty(&self) -> bool {
         self.check_due || self.is_probing()

@@ -141,7 +141,8 @@ impl Raft {
         }
         while child.sent < upto && child.inflights.has_room() {
             let count = upto.since(child.sent).min(limits::APPEND_ENTRIES as u64) as usize;
-            let entries = (self.log).slice(child.sent.next(), count, child.inflights.append());
+            let limit = child.inflights.backlog_append();
+            let entries = self.log.slice(child.sent.next(), count, limit);
             let (before, bytes) = (child.sent, entries.bytes());
             child.sent = Index(before.0 + entries.len() as u64);
             (child.inflights).sent(child.sent, bytes, now, self.append_timeout());

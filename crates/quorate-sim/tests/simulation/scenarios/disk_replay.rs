@@ -191,3 +191,29 @@ fn items_that_have_come_and_gone_are_not_replayed_over_a_thin_link() {
     assert_eq!(outage.restores_until_settled(), 1);
     assert!(outage.has_mark("raft.difference_is_faster"));
 }
+
+#[test]
+fn each_short_period_of_a_thin_link_advances_a_replay_of_small_entries() {
+    let mut outage = Outage::begin();
+    write(&mut outage.world, outage.leader, 0..400, 500);
+    let (world, late) = (&mut outage.world, outage.late);
+    world.set_bandwidth(late, None, Some(12_000));
+    world.start(late);
+    let ways = world.ways_of(late);
+    let mut reached = outage.reached;
+    for period in 0..4 {
+        wait(world, 30, "contact", |world| {
+            world.view(late).is_some_and(|view| view.leader.is_some())
+        });
+        // The link carries 65 entries in this time, and a probe has 30 at most.
+        world.run_for(Duration::from_secs(3));
+        world.cut(&ways);
+        world.run_for(Duration::from_secs(40));
+        let last = world.view(late).unwrap().last.index;
+        let gained = last.since(reached);
+        assert!(gained >= 40, "{gained} entries in period {period}");
+        reached = last;
+        world.mend(&ways);
+    }
+    assert_eq!(outage.restores_until_settled(), 0);
+}
