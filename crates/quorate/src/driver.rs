@@ -69,7 +69,9 @@ use crate::{
         query::{Answer, Query},
     },
 };
-pub(crate) use discovery::{DiscoveryParts, LocalDiscovery, sources::Sources, tasks::resolve_all};
+pub(crate) use discovery::{
+    DiscoveryParts, LocalDiscovery, own_record::OwnRecord, sources::Sources, tasks::resolve_all,
+};
 use link_reports::LinkReports;
 use log::Log;
 use silence::Silence;

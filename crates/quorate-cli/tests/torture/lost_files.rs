@@ -288,10 +288,12 @@ fn the_async_thread_touches_no_file_during_a_restore_and_checkpoints() {
         assert_eq!(checkpoint(&peer), 200);
     }
     let all = fs::read_to_string(&trace).unwrap();
+    // The rendezvous directory, which has got a bootstrap guard, is below the same root.
+    let root = data.strip_suffix("traced").unwrap();
     let calls = Vec::from_iter(
         all[start.len()..]
             .lines()
-            .filter(|line| line.contains(data)),
+            .filter(|line| line.contains(root)),
     );
     assert!(calls.is_empty(), "{calls:#?}");
 }

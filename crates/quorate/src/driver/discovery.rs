@@ -10,6 +10,7 @@ pub(crate) mod addresses;
 pub(crate) mod bootstrap_guard;
 pub(crate) mod bootstrap_lock;
 pub(crate) mod catalog;
+pub(crate) mod own_record;
 pub(crate) mod peer_exchange;
 pub(crate) mod sources;
 mod status;
@@ -26,11 +27,12 @@ use quorate_core::{Event, GenesisId, GroupId, Input, LinkId, PeerId};
 use quorate_net::{
     Address, AnyTransport, Transport,
     limits::DIAL_TIME,
-    rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
+    rendezvous::{DiscoveryEvent, DiscoveryEvents, Rendezvous},
 };
 
 use self::{
     addresses::Addresses,
+    own_record::OwnRecord,
     peer_exchange::{PeerAddrs, PeerExchange},
     sources::Sources,
 };
@@ -48,9 +50,8 @@ const EXCHANGED: [Source; 3] = [Source::Announced, Source::Exchange, Source::Sto
 #[derive(Debug)]
 pub(crate) struct LocalDiscovery {
     pub(crate) events: DiscoveryEvents,
-    /// The rendezvous directory, with this peer's registration and record in it. `None` on an
-    /// in-process network.
-    pub(crate) place: Option<(Rendezvous, Registration, PeerRecord)>,
+    /// `None` on an in-process network.
+    pub(crate) record: Option<OwnRecord>,
 }
 
 /// What discovery starts with.
@@ -133,7 +134,9 @@ impl Discovery {
 
     /// Withdraws this peer's record and stops the sources, which hold the endpoint.
     pub(super) async fn stop(&mut self) {
-        self.local = None;
+        if let Some(record) = self.local.take().and_then(|local| local.record) {
+            record.withdraw().await;
+        }
         self.sources.stop().await;
     }
 
@@ -143,7 +146,11 @@ impl Discovery {
     }
 
     pub(super) fn rendezvous(&self) -> Option<&Rendezvous> {
-        Some(&self.local.as_ref()?.place.as_ref()?.0)
+        Some(&self.own_record()?.rendezvous)
+    }
+
+    fn own_record(&self) -> Option<&OwnRecord> {
+        self.local.as_ref()?.record.as_ref()
     }
 
     /// Returns true if `peer` holds the lock on its record in the rendezvous directory.
@@ -195,24 +202,9 @@ impl Discovery {
 
     /// Publishes this peer's addresses on this machine if they have changed, as they do when the
     /// machine moves to another network.
-    fn refresh_record(&mut self) {
-        let Some((_, registration, record)) = self.local.as_mut().and_then(|it| it.place.as_mut())
-        else {
-            return;
-        };
-        let addresses = self.transport.addresses();
-        let same = addresses.len() == record.addresses.len()
-            && addresses.iter().all(|one| record.addresses.contains(one));
-        if same || addresses.is_empty() {
-            return;
-        }
-        let mut new = record.clone();
-        new.addresses = addresses;
-        match registration.update(&new) {
-            Ok(()) => *record = new,
-            Err(error) => {
-                tracing::warn!(target: "quorate::net", %error, "cannot publish the new address");
-            }
+    fn refresh_record(&self) {
+        if let Some(record) = self.own_record() {
+            record.publish(self.transport.addresses());
         }
     }
 

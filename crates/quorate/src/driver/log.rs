@@ -26,6 +26,7 @@ use quorate_store::{
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::discovery::own_record::GuardWrite;
 use crate::{
     data_dir::{
         DirLock, LOG, RealFiles,
@@ -36,7 +37,7 @@ use crate::{
     model::evicted_log::LogFiles,
 };
 use monitor::SpaceMonitor;
-use worker::{Requests, Results, Worker};
+use worker::{Guards, Requests, Results, Worker};
 
 /// The peer's log.
 #[derive(Debug)]
@@ -62,6 +63,7 @@ pub(crate) struct DiskLog {
     failed: bool,
     watch: Arc<DirWatch>,
     has_reported_loss: bool,
+    guards: Guards,
     /// The free bytes on the volume, as the disk thread has last measured them.
     free: watch::Receiver<Option<u64>>,
     /// The value that the core was last told.
@@ -150,12 +152,19 @@ impl Log {
 
     /// Makes the disk thread look for all files now. In memory mode, `reply` is dropped.
     pub(super) fn check_files(&self, reply: oneshot::Sender<bool>) {
-        if let Self::Disk(log) = self
-            && let Some(requests) = &log.requests
-        {
+        if let Self::Disk(log) = self {
             log.watch.request_check(reply);
-            // An empty batch wakes the thread. With a full queue, the thread is awake already.
-            requests.try_send(Vec::new());
+            log.wake();
+        }
+    }
+
+    /// Makes the disk thread change a bootstrap guard before it executes any later operation.
+    pub(super) fn write_guard(&self, guard: Option<GuardWrite>) {
+        if let Self::Disk(log) = self
+            && let Some(guard) = guard
+        {
+            log.guards.push(guard);
+            log.wake();
         }
     }
 
@@ -264,7 +273,9 @@ impl DiskLog {
         let (monitor, free) = SpaceMonitor::new(volume);
         let files = Inventory::new(&path, files)?;
         let watch = Arc::clone(files.watch());
+        let guards = Guards::default();
         let worker = Worker {
+            guards: guards.clone(),
             files,
             monitor,
             _lock: lock,
@@ -281,9 +292,17 @@ impl DiskLog {
             failed: false,
             watch,
             has_reported_loss: false,
+            guards,
             free,
             reported_free: None,
         })
+    }
+
+    /// Wakes the disk thread with an empty batch. With a full queue, the thread is awake already.
+    fn wake(&self) {
+        if let Some(requests) = &self.requests {
+            requests.try_send(Vec::new());
+        }
     }
 
     fn work(&mut self, now: Time, done: &mut Vec<DiskCompletion>) {

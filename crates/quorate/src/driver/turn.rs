@@ -249,8 +249,9 @@ impl Driver {
             }
             // The operations of one step are collected into one write.
             Effect::Disk(op) => {
-                self.discovery
-                    .on_disk_op(&op, self.peer.view(op.group).as_ref());
+                let view = self.peer.view(op.group);
+                let guard = self.discovery.on_disk_op(&op, view.as_ref());
+                self.log.write_guard(guard);
                 self.disk.push(op);
             }
             Effect::Remember(boots) => self.log.remember(boots),
@@ -355,7 +356,7 @@ impl Driver {
             event: GroupEvent::Left,
         } = event
         {
-            self.discovery.set_guard(*group, None);
+            self.log.write_guard(self.discovery.set_guard(*group, None));
         }
         trace::link(event, news);
         if let Event::Group { group, .. } = event {
@@ -719,8 +720,9 @@ impl Driver {
         host.publish_access(self.peer.admission(group));
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));
-        self.discovery
-            .on_opened(group, self.peer.view(group).as_ref());
+        let view = self.peer.view(group);
+        let guard = self.discovery.on_opened(group, view.as_ref());
+        self.log.write_guard(guard);
         Some(group_shared)
     }
 

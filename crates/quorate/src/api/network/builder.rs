@@ -503,7 +503,7 @@ impl NetworkBuilder {
             (_, Some(memory)) => {
                 return Ok(Some(driver::LocalDiscovery {
                     events: memory.watch(network, transport.peer()),
-                    place: None,
+                    record: None,
                 }));
             }
             (Discovery::Default, _) => None,
@@ -531,7 +531,7 @@ impl NetworkBuilder {
         };
         Ok(Some(driver::LocalDiscovery {
             events: registration.watch(),
-            place: Some((rendezvous, registration, record)),
+            record: Some(driver::OwnRecord::new(rendezvous, registration, record)),
         }))
     }
 
@@ -548,7 +548,7 @@ impl NetworkBuilder {
         let started = start_log(directory, options).await?;
         let (peer, network) = (transport.peer(), NetworkId::from_name(&self.name));
         let discovery = self.meet(&transport, network).await?;
-        let meets = discovery.as_ref().is_some_and(|it| it.place.is_some());
+        let meets = discovery.as_ref().is_some_and(|it| it.record.is_some());
         let sources = Sources::start(&transport, network, &self.options, bound.advertised)?;
         let invited = self.options.names_peers();
         let known = [self.known, self.options.tickets].concat();

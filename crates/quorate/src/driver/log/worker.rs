@@ -3,7 +3,7 @@
 use std::{
     io,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         mpsc::{self as std_mpsc, RecvTimeoutError},
     },
     thread,
@@ -20,6 +20,7 @@ use tokio::{
 use super::monitor::SpaceMonitor;
 use crate::{
     data_dir::{DirLock, inventory::Inventory},
+    driver::discovery::own_record::GuardWrite,
     limits::DISK_MESSAGES,
 };
 
@@ -73,8 +74,31 @@ impl InFlight {
     }
 }
 
+/// The changes of bootstrap guards that precede the next requests: a few for each history.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Guards(Arc<Mutex<Vec<GuardWrite>>>);
+
+impl Guards {
+    pub(super) fn push(&self, guard: GuardWrite) {
+        self.lock().push(guard);
+    }
+
+    fn execute(&self) {
+        // The driver takes the lock too, so it is not held while the disk works.
+        let pending = std::mem::take(&mut *self.lock());
+        for guard in pending {
+            guard.execute();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<GuardWrite>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// The files of one data directory.
 pub(super) struct Worker {
+    pub(super) guards: Guards,
     pub(super) files: Inventory,
     pub(super) monitor: SpaceMonitor,
     pub(super) _lock: Arc<DirLock>,
@@ -141,6 +165,7 @@ impl Worker {
 
     /// Executes requests in order, and passes on their results after each fsync and at the end.
     fn execute(&mut self, requests: Vec<FileRequest>, mut tell: impl FnMut(Results)) {
+        self.guards.execute();
         let mut results = Vec::with_capacity(requests.len());
         for request in requests {
             let synced = matches!(request.op, FileOp::Sync { .. });

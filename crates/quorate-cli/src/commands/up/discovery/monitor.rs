@@ -58,7 +58,7 @@ async fn watch(network: Network, group: Group, policy: JoinPolicy) {
         let group = group.status();
         if let Some(genesis) = group.genesis.filter(|it| recorded != Some(*it))
             && network.recovery().is_some()
-            && has_remote_member(&network, &group, &status)
+            && has_remote_member(&network, &group, &status).await
         {
             recorded = Some(genesis);
             // Services and containers often have no writable home. The members' probes remain.
@@ -71,16 +71,27 @@ async fn watch(network: Network, group: Group, policy: JoinPolicy) {
     }
 }
 
-fn has_remote_member(network: &Network, group: &GroupStatus, status: &DiscoveryStatus) -> bool {
-    let mut remote = status.peers.iter().filter(|known| {
+async fn has_remote_member(
+    network: &Network,
+    group: &GroupStatus,
+    status: &DiscoveryStatus,
+) -> bool {
+    let announced = status.peers.iter().filter(|known| {
         let is_announced = known.addresses.iter().any(|it| it.1 == Source::Announced);
         is_announced && known.path.is_some() && group.configuration.life_of(known.peer).is_some()
     });
+    let announced = Vec::from_iter(announced.map(|known| known.peer));
+    if announced.is_empty() {
+        return false;
+    }
     // A local peer also announces itself if it connects before it has read this peer's record.
-    remote.any(|known| {
-        let local = rendezvous::live(network.name(), None);
-        local.is_ok_and(|local| local.iter().all(|(peer, _)| *peer != known.peer))
-    })
+    let name = network.name().to_owned();
+    let Ok(Ok(local)) = spawn_blocking(move || rendezvous::live(&name, None)).await else {
+        return false;
+    };
+    announced
+        .iter()
+        .any(|member| local.iter().all(|(peer, _)| peer != member))
 }
 
 /// The problems that were logged, with the time when each was last seen.
