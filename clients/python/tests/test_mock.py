@@ -131,10 +131,10 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         done, unknown = (200, {"existed": False}), error(404, "no_such_address")
         server = self.serve(done, done, unknown, done, unknown, done)
         with Client(server.url, timeout=PATIENCE) as group:
-            for key, value in [("a/b", ""), ("~//", ""), ("\0", ""), ("..", LARGE)]:
+            for key, value in [("a/b", ""), ("~#%", ""), ("\0", ""), ("..", LARGE)]:
                 group.kv.put(key, value)
         paths = [path.partition("?")[0].removeprefix("/v1/") for path in server.paths]
-        self.assertEqual(paths[:2], ["kv/a%2Fb", "escaped/kv/~7E~2F~2F"])
+        self.assertEqual(paths[:2], ["kv/a%2Fb", "escaped/kv/~7E~23~25"])
         self.assertEqual(paths[2:], ["escaped/kv/~00", "kv/%00", "escaped/kv/", "kv/%2E%2E"])
 
     def test_a_peer_that_is_behind_is_the_last_choice(self) -> None:

@@ -10,6 +10,7 @@ import type { Failure, Reply } from "./http.js";
 export const PROBE = "/v1/escaped/kv/";
 
 const ENCODED = /^\/v1\/(kv|locks|elections|collections|procedures)\/([^?%]*%[^?]*)(.*)/;
+const FRAGILE = /(^|\/)\.{0,2}(\/|$)|%([01]|2[0235]|3[BCEF]|5C|60|7F)/i;
 
 /** Returns the escaped form of a path and its query, if a proxy could change the path's meaning. */
 export function escapePath(target: string): string | undefined {
@@ -17,8 +18,7 @@ export function escapePath(target: string): string | undefined {
   if (!rest) return undefined;
   const decoded = rest.replace(/%2F/gi, "/").replace(/%2E/gi, ".");
   const isOneSegment = route === "collections" || route === "procedures";
-  const isFragile =
-    /(^|\/)\.{0,2}(\/|$)|%([01]|5C|7F)/i.test(decoded) || (isOneSegment && /%2F/i.test(rest));
+  const isFragile = FRAGILE.test(decoded) || (isOneSegment && /%2F/i.test(rest));
   if (!isFragile) return undefined;
   return `/v1/escaped/${route}/${rest.replace(/~/g, "%7E").replace(/%/g, "~")}${query}`;
 }

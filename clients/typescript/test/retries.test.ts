@@ -155,6 +155,7 @@ test("a fragile key is escaped, unless the peer lacks that form", async (context
   const { kv } = new Client([peer.url], PATIENT);
   const cases = [
     { key: "a/b", served: "kv/a%2Fb" },
+    { key: "k#%", served: "escaped/kv/k~23~25" },
     { key: "~//", served: "escaped/kv/~7E~2F~2F" },
     { key: "\0", unknown: "escaped/kv/~00", served: "kv/%00" },
     { key: "a/..", size: 9000, unknown: "escaped/kv/", served: "kv/a%2F.." },

@@ -22,6 +22,12 @@ const WILDCARDS: [&str; 3] = ["kv", "locks", "elections"];
 /// The routes whose name must be one segment.
 const NAMED: [&str; 2] = ["collections", "procedures"];
 
+/// Control characters, and the characters that end, change or break a path if a proxy forwards
+/// them decoded.
+const FRAGILE_BYTES: [&str; 13] = [
+    "%0", "%1", "%20", "%22", "%23", "%25", "%3B", "%3C", "%3E", "%3F", "%5C", "%60", "%7F",
+];
+
 /// Returns the escaped form of a path and its query, if a proxy could change the path's meaning.
 pub fn escape(target: &str) -> Option<String> {
     let (route, rest, query) = split(target.strip_prefix("/v1/")?)?;
@@ -33,9 +39,7 @@ pub fn escape(target: &str) -> Option<String> {
     let is_fragile = decoded
         .split('/')
         .any(|part| matches!(part, "" | "." | ".."))
-        || ["%0", "%1", "%5C", "%7F"]
-            .iter()
-            .any(|byte| upper.contains(byte))
+        || FRAGILE_BYTES.iter().any(|byte| upper.contains(byte))
         || (NAMED.contains(&route) && upper.contains("%2F"));
     is_fragile.then(|| {
         let rest = rest.replace('~', "%7E").replace('%', "~");
@@ -69,8 +73,8 @@ mod tests {
     #[test]
     fn only_fragile_paths_are_escaped_and_the_query_stays() {
         for plain in [
-            "/v1/kv/a%2Fb%20c.?x=%00",
-            "/v1/kv/%2500",
+            "/v1/kv/a%2Fb%3Ac.?x=%00",
+            "/v1/kv/%C3%A4",
             "/v1/access/tokens/%00",
         ] {
             assert_eq!(escape(plain), None, "{plain}");
@@ -79,6 +83,8 @@ mod tests {
             "/v1/kv/a%2F%2Fb/cas?x=%00~",
             "/v1/kv/%2E%2E",
             "/v1/kv/%2fa",
+            "/v1/kv/k%23z",
+            "/v1/kv/a%2541",
             "/v1/locks/a%2F..%2Fb",
             "/v1/elections/%00",
             "/v1/collections/map/a%2Fb/get",

@@ -11,7 +11,7 @@ import re
 PROBE = "/v1/escaped/kv/"
 
 _ENCODED = re.compile(r"/v1/(kv|locks|elections|collections|procedures)/([^?%]*%[^?]*)(.*)")
-_FRAGILE = re.compile(r"(^|/)\.{0,2}(/|$)|%([01]|5C|7F)")
+_FRAGILE = re.compile(r"(^|/)\.{0,2}(/|$)|%([01]|2[0235]|3[BCEF]|5C|60|7F)")
 
 
 def escape(target: str) -> str | None:

@@ -62,13 +62,16 @@ async fn keys_and_names_survive_a_proxy_that_normalizes_paths() {
             return error(400, "zero_byte");
         }
         let path = request.path.replace("%2F", "/").replace("%2E", ".");
+        let path = path.replace("%23", "#").replace("%25", "%");
         request.forward(&path.replace("//", "/").replace("/./", "/"), http)
     });
     let (far, near) = (
         client([proxy.http], PATIENCE),
         client([http], PATIENCE).kv(),
     );
-    let keys = ["/a", "a//b", "a/./b", "a\0", "~2F//", "..", "a/b"];
+    let keys = [
+        "/a", "a//b", "a/./b", "a\0", "~2F//", "..", "a/b", "k#z", "a%41",
+    ];
     // Most of these writes share a batch.
     try_join_all(keys.map(|key| near.put(key, "x".repeat(200))))
         .await
