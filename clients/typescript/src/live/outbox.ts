@@ -251,6 +251,8 @@ export class Outbox {
     const found = await this.#database.transact("outbox", mode, async (stored) => {
       const tables = full ? withoutPuts(stored) : stored;
       const [state = initialState()] = await tables.read<State>("state");
+      // An edit of the initial state would overwrite the queue of all tabs, and reuse its ids.
+      if (state.last === 0 && known.last > 0) throw outboxMissing();
       const storedDevice = state.device;
       await applyDeletions(state, tables);
       if (this.#unsaved) applyUnsaved(state, this.#unsaved);
@@ -336,6 +338,11 @@ function outboxFull(state: State): QuorateError {
     `the outbox has ${count} pending or refused writes of ${state.queuedBytes} bytes, and holds ` +
     `${QUEUE_WRITES} or ${QUEUE_BYTES >> 20} MiB; wait for a connection, or dismiss refused writes`;
   return new QuorateError("unavailable", message, "outbox_full");
+}
+
+function outboxMissing(): QuorateError {
+  const message = "the browser did not return the stored outbox; reload the page if this lasts";
+  return new QuorateError("other", message, "storage_failed");
 }
 
 /** Gives the first pending writes their receipts. */

@@ -80,6 +80,20 @@ worldTest("a newer release closes open tabs, and older code refuses its data", a
   await assert.rejects(world.openTab(), { code: "storage_newer" });
 });
 
+worldTest("a tab does not start an outbox again that the browser has lost", async (world) => {
+  world.network.setOffline(true);
+  const { live } = await world.openTab();
+  await live.call("post", { tag: 1 });
+  const request = indexedDB.open("test");
+  await new Promise((resolve) => (request.onsuccess = resolve));
+  const transaction = request.result.transaction("outbox", "readwrite");
+  transaction.objectStore("outbox").delete(["state", 0]);
+  await new Promise((resolve) => (transaction.oncomplete = resolve));
+  request.result.close();
+  await assert.rejects(live.call("post", { tag: 2 }), { code: "storage_failed" });
+  assert.equal(live.status.get().pending.length, 1);
+});
+
 worldTest("another program's database and a platform without one are refused", async (world) => {
   await createDatabase(1, { notes: [] });
   await assert.rejects(world.openTab(), /belongs to other code/);
