@@ -100,6 +100,7 @@ impl World {
         if !self.converges(limit) {
             return self.missing("convergence", limit);
         }
+        self.await_log_room(limit);
         self.await_steady_voters();
         self.await_steady_tree();
         self.serve(timeout * LEADER_TIMEOUTS + PATIENCE);
@@ -113,6 +114,25 @@ impl World {
         let took = Duration::from_nanos(self.at - healed);
         if took > timeout * LEADER_TIMEOUTS {
             self.mark("liveness: slow to come back");
+        }
+    }
+
+    /// Requires a new entry to reach every peer if the logs have a limit. A log at its limit takes
+    /// no entry until checkpoints have freed it, which can outlast a client's timeout.
+    fn await_log_room(&mut self, limit: Duration) {
+        let Some(leader) = self.leader().filter(|_| self.are_logs_limited()) else {
+            return;
+        };
+        let (began, [write, _]) = (self.now(), fresh());
+        let asked = self.ask(leader, write, limit);
+        let has_spread = |world: &Self| {
+            let result = asked.and_then(|write| world.client_result(write));
+            result.is_some() && world.divided().is_none()
+        };
+        if !self.run_until(limit, has_spread) {
+            self.missing("room in the logs", limit);
+        } else if self.now() - began > PATIENCE {
+            self.mark("liveness: a full log has waited for checkpoints");
         }
     }
 

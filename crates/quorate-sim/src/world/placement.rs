@@ -70,6 +70,10 @@ impl World {
         }
     }
 
+    pub(super) fn are_logs_limited(&self) -> bool {
+        self.placement.max_log_bytes.is_some()
+    }
+
     /// Gives a peer the limit of its log, once it has opened the group.
     pub(super) fn pass_log_limit(&mut self, number: usize, process: u64, output: &mut PeerOutput) {
         let (limit, group) = (self.placement.max_log_bytes, self.group);

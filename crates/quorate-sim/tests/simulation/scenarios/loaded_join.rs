@@ -142,3 +142,15 @@ fn the_family_of_loaded_joiners_has_no_violation() {
         assert!(report.violations.is_empty(), "{report}");
     }
 }
+
+#[test]
+fn a_joiner_whose_staged_entries_fill_its_log_continues_after_its_checkpoints() {
+    let report =
+        quorate_sim::run_scenario(AnyFamily::LoadedJoiner.draw(146, 5, 20), 20, Keep::Nothing);
+    assert!(report.violations.is_empty(), "{report}");
+    assert!(
+        report
+            .marks
+            .contains_key("liveness: a full log has waited for checkpoints")
+    );
+}
