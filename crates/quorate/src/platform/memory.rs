@@ -50,9 +50,18 @@ fn cgroup(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             // The text `max` means that there is no limit.
             let texts = files.iter().filter_map(limit);
             limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));
+            limits.extend(limit(&"memory.stat").as_deref().and_then(inherited_limit));
         }
     }
     limits.into_iter().min()
+}
+
+/// Returns the limit that version 1 reports for all ancestors, including those that a container
+/// cannot see.
+fn inherited_limit(statistics: &str) -> Option<u64> {
+    let mut lines = statistics.lines();
+    let limit = lines.find_map(|line| line.strip_prefix("hierarchical_memory_limit "))?;
+    limit.trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -77,6 +86,17 @@ mod tests {
         assert_eq!(limit(&service), Some(500));
         assert_eq!(limit(&service[..3]), Some(900));
         assert_eq!(limit(&service[..2]), None);
+    }
+
+    #[test]
+    fn the_limit_of_a_hidden_ancestor_counts() {
+        let statistics = "rss 1\nhierarchical_memory_limit 512\nhierarchical_memsw_limit 9\n";
+        let task = [
+            ("/proc/self/cgroup", "4:memory:/task/container\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9000\n"),
+            ("/sys/fs/cgroup/memory/memory.stat", statistics),
+        ];
+        assert_eq!(limit(&task), Some(512));
     }
 
     #[test]
