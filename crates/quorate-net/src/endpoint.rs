@@ -19,6 +19,7 @@ use iroh::{
 
 pub use self::{lookup::Lookup, relay::Relay};
 use crate::{
+    fixed_address,
     limits::PORT_ATTEMPTS,
     presets::{BindError, CongestionControl, Lan, Tuning, bind_with},
 };
@@ -114,7 +115,7 @@ impl EndpointOptions {
             Endpoint::builder(Lan { listen, tuning })
         };
         if self.listen.ip() != Ipv6Addr::UNSPECIFIED {
-            return Ok(on(self.listen));
+            return fixed_address::with_spare(on(self.listen), self.listen);
         }
         // A port that is taken in IPv6 is an error, but a kernel without IPv6 is not.
         let has_ipv6 = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();

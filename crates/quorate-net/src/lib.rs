@@ -35,6 +35,7 @@ mod compression;
 mod congestion;
 mod deframer;
 mod endpoint;
+mod fixed_address;
 mod idle;
 mod inbox;
 mod initial_rtt;

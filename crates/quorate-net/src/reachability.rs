@@ -5,7 +5,7 @@ use std::{fmt, net::SocketAddr, time::Duration};
 use futures::{StreamExt, stream::BoxStream};
 use iroh::{RelayUrl, Watcher};
 
-use crate::{address::Address, transport::Transport};
+use crate::{address::Address, fixed_address, transport::Transport};
 
 /// The state of an endpoint's connection to its relay.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,7 +33,9 @@ impl Transport {
     /// Returns a stream of this peer's addresses: the current list, and then every change.
     pub fn watch_addresses(&self) -> BoxStream<'static, Vec<Address>> {
         let changes = self.endpoint().watch_addr().stream();
-        changes.map(|addr| Address::of(&addr)).boxed()
+        changes
+            .map(fixed_address::announced(self.endpoint()))
+            .boxed()
     }
 
     /// Replaces the advertised addresses `old` with `new`. Not cancel-safe: a cancelled call may

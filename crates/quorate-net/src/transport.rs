@@ -42,6 +42,7 @@ use crate::{
     clients,
     codes::{self, Closing},
     congestion::stall,
+    fixed_address,
     inbox::{Event, Events, Inbox},
     initial_rtt, introduction,
     limits::{
@@ -181,7 +182,7 @@ impl Transport {
 
     /// Returns this peer's current addresses. Does not wait for a relay.
     pub fn addresses(&self) -> Vec<Address> {
-        Address::of(&self.inner.endpoint.addr())
+        fixed_address::announced(self.endpoint())(self.endpoint().addr())
     }
 
     /// Returns the endpoint.
@@ -191,14 +192,17 @@ impl Transport {
 
     /// Waits until the endpoint has closed, and returns the reason as text. Cancel-safe.
     ///
-    /// An endpoint closes permanently when its only listen address has been gone for a few seconds.
-    /// The future does not keep the endpoint alive.
+    /// An endpoint closes permanently when its only listen address has been gone for a few seconds,
+    /// unless [`crate::EndpointOptions`] has bound it. The future does not keep the endpoint alive.
     pub fn closed(&self) -> impl Future<Output = String> + Send + use<> {
         let endpoint = &self.inner.endpoint;
         let (closed, sockets) = (endpoint.closed(), endpoint.bound_sockets());
+        let fixed = fixed_address::fixed_address(endpoint);
         async move {
-            closed.await;
-            why_closed(&sockets)
+            tokio::select! {
+                () = closed => why_closed(&sockets),
+                why = fixed_address::abandoned(fixed) => why,
+            }
         }
     }
 

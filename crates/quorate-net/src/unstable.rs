@@ -1,6 +1,7 @@
 //! Items that only Quorate's other crates use. This module has no stable API.
 
 use crate::Transport;
+pub use crate::fixed_address::{fixed_address, lost_address};
 pub use crate::memory::simulated_network;
 
 /// Reports whether every group of this peer has a leader. A dial then makes only one attempt.

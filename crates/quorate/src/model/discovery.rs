@@ -188,6 +188,12 @@ pub enum Problem {
         /// The system's error on one interface.
         reason: String,
     },
+    /// This peer listens on one address, and no interface has that address now.
+    #[non_exhaustive]
+    AddressLost {
+        /// The address.
+        address: SocketAddr,
+    },
 }
 
 impl fmt::Display for Problem {
@@ -248,6 +254,13 @@ impl fmt::Display for Problem {
                 f,
                 "LAN discovery fails ({reason}); allow UDP port 5353 in the firewall and let other \
                  mDNS programs share it, or name the peers with --peer HOST:PORT"
+            ),
+            Self::AddressLost { address } => write!(
+                f,
+                "this machine no longer has the address {}; the peer continues when it returns, \
+                 and follows a new address only with --listen [::]:{}",
+                address.ip(),
+                address.port()
             ),
             Self::LoopbackOnly => f.write_str(
                 "this peer listens only on loopback, so it cannot reach its peers on other \

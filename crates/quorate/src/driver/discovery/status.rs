@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{CloseCode, PeerId};
-use quorate_net::{Address, LanDiscovery, RelayStatus};
+use quorate_net::{Address, LanDiscovery, RelayStatus, unstable::lost_address};
 
 use crate::{
     driver::discovery::Discovery,
@@ -49,10 +49,15 @@ impl Discovery {
 
     /// Returns the problems, with those first that may be the cause of others.
     fn problems(&self, status: &DiscoveryStatus) -> Vec<Problem> {
+        let transport = self.transport.transport();
+        let lost = transport.and_then(|transport| lost_address(transport.endpoint()));
+        if let Some(address) = lost {
+            // Every other problem would only follow from this one.
+            return vec![Problem::AddressLost { address }];
+        }
         let mut problems = Vec::new();
         let is_confined = is_confined_to_loopback(status);
         if is_confined {
-            let transport = self.transport.transport();
             let bound = transport.map(|it| it.endpoint().bound_sockets());
             let listens_on_all = bound.iter().flatten().any(|it| it.ip().is_unspecified());
             problems.push(if listens_on_all {
