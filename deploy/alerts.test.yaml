@@ -160,3 +160,20 @@ tests:
       - expr: count(ALERTS{alertname="QuorateAuditLogFailing", alertstate="firing"})
         eval_time: 11m
         exp_samples: [{ value: 2 }]
+
+  - interval: 1m
+    input_series:
+      - { series: quorate_disk_free_bytes, values: 10x9 9x19 }
+      - { series: quorate_disk_size_bytes, values: 100x29 }
+      - { series: quorate_memory_pressure, values: 0x4 2 0x3 1x6 0 2x11 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="QuorateDiskLow", alertstate="firing"})
+        eval_time: 14m
+      - expr: count(ALERTS{alertname="QuorateDiskLow", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ value: 1 }]
+      - expr: count(ALERTS{alertname="QuorateMemoryPressure", alertstate="firing"})
+        eval_time: 15m
+      - expr: count(ALERTS{alertname="QuorateMemoryPressure", alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{ value: 1 }]

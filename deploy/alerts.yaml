@@ -101,6 +101,22 @@ groups:
           summary: No peer backs up the group, although one did in the last day.
           description: Start a peer with `--backup`.
 
+      - alert: QuorateDiskLow
+        expr: quorate_disk_free_bytes < quorate_disk_size_bytes / 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Less than a tenth of the data directory's volume is free.
+          description: Enlarge the volume. A peer with a full one accepts no entries.
+
+      - alert: QuorateMemoryPressure
+        expr: quantile_over_time(0.5, quorate_memory_pressure[10m]) >= 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The peer interrupts work to stay within its memory.
+          description: Raise its memory limit. `quorate status` shows what uses the memory.
+
       - alert: QuorateAuditLogFailing
         expr: quorate_audit_failing == 1 or increase(quorate_audit_dropped_lines_total[15m]) > 0
         for: 1m

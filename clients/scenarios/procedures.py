@@ -32,13 +32,15 @@ await group.close();
 
 @contextlib.contextmanager
 def peer(command: list[str], home: str) -> Iterator[str]:
-    """Runs a peer, and yields the first URL that it prints."""
+    """Runs a peer, and yields its URL once it is ready."""
     variables = os.environ | {"HOME": home, "XDG_RUNTIME_DIR": home}
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with subprocess.Popen(command, env=variables, text=True, **pipes) as process:
         try:
-            urls = (re.search(r"http://[\d.]+:\d+", line) for line in process.stdout)
-            yield next(filter(None, urls))[0]
+            printed = ""
+            while not (url := re.search(r"http://[\d.]+:\d+", printed)) or "ready: " not in printed:
+                printed += next(process.stdout)
+            yield url[0]
         finally:
             process.kill()
 
@@ -84,7 +86,7 @@ async def reserve(urls: list[str], seat: int) -> None:
 booking, directory = sys.argv[1:]
 with (
     tempfile.TemporaryDirectory() as home,
-    peer([booking, f"{home}/one"], home) as service,
+    peer([booking, "--data-dir", f"{home}/one"], home) as service,
     without_procedures(service) as first,
     without_procedures(service) as second,
     Client(urls := [first, second, service], timeout=60) as group,

@@ -3,6 +3,8 @@
 #![forbid(unsafe_code)]
 #![allow(missing_docs, clippy::exhaustive_structs, clippy::unwrap_used)] // Only tests use it.
 
+#[cfg(unix)]
+mod booking;
 mod dice;
 pub mod http;
 #[cfg(unix)]
@@ -15,6 +17,8 @@ pub mod terminal;
 pub mod transcript;
 mod wait;
 
+#[cfg(unix)]
+pub use booking::with_booking;
 pub use dice::Dice;
 pub use http::{Request, Response, Stream};
 #[cfg(unix)]

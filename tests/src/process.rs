@@ -19,6 +19,8 @@ use crate::{PATIENCE, Request, eventually};
 #[derive(Debug)]
 pub struct World {
     directory: TempDir,
+    /// The program that runs in place of `quorate up`, if any.
+    server: Option<PathBuf>,
 }
 
 /// The exit code and output of a finished command.
@@ -58,7 +60,10 @@ impl World {
     #[expect(clippy::new_without_default, reason = "it creates directories")]
     pub fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let world = Self { directory };
+        let world = Self {
+            directory,
+            server: crate::booking::selected(),
+        };
         for path in [world.home(), world.runtime()] {
             std::fs::create_dir(&path).unwrap();
             mode(&path, 0o700);
@@ -89,7 +94,26 @@ impl World {
 
     /// Prepares a command in this world.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        self.command_of(program(), arguments)
+        match (&self.server, arguments) {
+            (Some(server), ["up", options @ ..]) => {
+                let mut command = self.command_of(server, options);
+                if crate::booking::uses_default_network(options) {
+                    // The test's other commands look for this network.
+                    command.env("QUORATE_UP_NETWORK", "default");
+                }
+                command
+            }
+            _ => self.command_of(program(), arguments),
+        }
+    }
+
+    /// Returns the path of the program that takes the argument `up`.
+    pub fn server(&self) -> String {
+        self.server
+            .clone()
+            .unwrap_or_else(program)
+            .display()
+            .to_string()
     }
 
     /// Prepares a command that `wrapper` runs, such as `strace -f`.
@@ -351,7 +375,7 @@ impl Output {
 }
 
 /// Returns the path of the command. Older versions of cargo name it only at compile time.
-fn program() -> PathBuf {
+pub(crate) fn program() -> PathBuf {
     let beside_tests = || {
         std::env::current_exe()
             .unwrap()

@@ -74,3 +74,8 @@ pub struct Consistency;
 #[doc = include_str!("../../book/src/offline.md")]
 #[derive(Debug)]
 pub struct Offline;
+
+/// The page on servers.
+#[doc = include_str!("../../book/src/server.md")]
+#[derive(Debug)]
+pub struct Server;

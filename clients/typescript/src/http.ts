@@ -163,7 +163,7 @@ function unreachable({ peer, transport }: Route, error: Error & { wasSent?: bool
     ["ECONNREFUSED", "UND_ERR_CONNECT_TIMEOUT"].includes(cause?.code ?? "");
   const why = cause
     ? cause.message || cause.code
-    : `${error.message} (a page of another origin needs \`quorate up --http-allow-origin\`)`;
+    : `${error.message} (a page of another origin needs the server's \`--http-allow-origin\`)`;
   const message = `${peer} is unreachable: ${why}`;
   return { error: new QuorateError("unavailable", message), mayBeApplied: !wasNotSent };
 }

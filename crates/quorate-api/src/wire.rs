@@ -44,8 +44,8 @@ pub use outbox::{
 };
 pub use procedures::{CallBody, CallResult};
 pub use status::{
-    CreatedBody, CursorBody, MemoryBody, PeerBody, SessionBody, SourceBody, StatusBody,
-    StatusSummary, WaitingBody,
+    AlarmBody, AlarmMember, CreatedBody, CursorBody, MemoryBody, PeerBody, SessionBody, SourceBody,
+    StatusBody, StatusSummary, WaitingBody,
 };
 pub use txn::{ConditionBody, Operation, OperationBody, ResultBody, TxnBody, TxnResultBody};
 pub use watch::{ChangeEvent, PositionEvent, RangeEvent};

@@ -187,7 +187,7 @@ impl StoreError {
             Self::NotEncrypted(_) => {
                 "omit `--backup-key-file`, or start an encrypted backup at a new location"
             }
-            Self::NoBackup(_) => "check the location; `quorate up --backup URL` starts a backup",
+            Self::NoBackup(_) => "check the location; a server's `--backup URL` starts a backup",
             Self::Lost {
                 cache: Some(cache), ..
             } => {

@@ -8,8 +8,5 @@ pub(crate) mod demo;
 pub(crate) mod history;
 pub(crate) mod log;
 pub(crate) mod mesh;
-pub(crate) mod recover;
-pub(crate) mod restore;
 pub(crate) mod simulate;
 pub(crate) mod ticket;
-pub(crate) mod up;

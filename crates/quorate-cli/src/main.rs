@@ -10,23 +10,17 @@
 
 mod base;
 mod commands;
-mod peer;
 mod platform;
 
-use std::{process::ExitCode, time::Instant};
+use std::{env, process::ExitCode, time::Instant};
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use quorate_server::unstable::{Replayer, UpArgs, peer, quorate_up, recover, restore};
 
 use base::{outcome, output, process};
 use commands::{
-    backup, checkpoint, client, completions, demo, history, log, mesh, recover, restore, simulate,
-    ticket, up,
+    backup, checkpoint, client, completions, demo, history, log, mesh, simulate, ticket,
 };
-
-// Frames and commands are allocated by one task and freed by another. The system's allocator spends
-// almost half of a busy peer's time on that pattern.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Run and use a replicated key-value store: Raft groups of peers, connected over QUIC.
 #[derive(Debug, Parser)]
@@ -48,7 +42,7 @@ Then, in a fourth terminal:
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a peer of a key-value group.
-    Up(Box<up::UpArgs>),
+    Up(Box<UpArgs>),
     /// Write a value.
     Put(client::PutArgs),
     /// Read a value.
@@ -143,31 +137,30 @@ fn main() -> ExitCode {
     platform::resources::with_large_stack(run)
 }
 
+fn up() -> ExitCode {
+    quorate_up(platform::process::reap_orphans).run()
+}
+
 fn run() -> ExitCode {
     let started = Instant::now();
+    output::log::use_stderr();
     if let Some(outcome) = process::supervisor::run_if_internal() {
         return outcome.report();
     }
-    if let Err(error) = platform::allocator::configure() {
-        output::say(format_args!(
-            "warning: cannot configure the allocator: {error}; set MIMALLOC_ALLOW_THP=0 and \
-             MIMALLOC_PURGE_DELAY=0"
-        ));
+    // The server parses its own options, which may also come from variables and a file.
+    if env::args_os().nth(1).is_some_and(|verb| verb == "up") {
+        return up();
     }
-    if let Err(error) = process::init::start() {
-        output::say(format_args!(
-            "warning: cannot handle signals as PID 1: {error}"
-        ));
-    }
+    process::init::start(platform::process::reap_orphans);
     if platform::HAS_WARNINGS {
         output::log::subscribe();
     }
-    let command = match up::config::parse_arguments::<Cli>() {
+    let command = match outcome::parse_arguments::<Cli>() {
         Ok(cli) => cli.command,
         Err(failure) => return outcome::Outcome::from(failure).report(),
     };
     let outcome = match command {
-        Command::Up(args) => up::run(*args),
+        Command::Up(_) => return up(),
         Command::Put(args) => client::put(args),
         Command::Get(args) => client::get(args),
         Command::Delete(args) => client::delete(args),
@@ -204,11 +197,11 @@ fn run() -> ExitCode {
         Command::Ticket(args) => ticket::run(&args),
         Command::Log(args) => log::run(&args),
         Command::Checkpoint(args) => checkpoint::run(args),
-        Command::Recover(args) => recover::recover(&args),
+        Command::Recover(args) => recover::recover(&args, Replayer::default()),
         Command::StepAside(args) => recover::step_aside(&args),
         Command::Backup(args) => backup::run(args),
         Command::History(args) => history::run(args),
-        Command::Restore(args) => restore::run(&args),
+        Command::Restore(args) => restore::run(&args, Replayer::default()),
         Command::Demo(args) => demo::run(args, started),
         Command::Simulate(args) => simulate::run(&args),
         Command::Completions(args) => completions::run(&args, Cli::command()),

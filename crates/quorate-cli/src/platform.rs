@@ -5,16 +5,11 @@
 //! This module prints nothing. Where a system cannot keep a promise, the caller gets an error or
 //! the text of a warning.
 
-pub(crate) mod allocator;
-pub(crate) mod directories;
 pub(crate) mod files;
-pub(crate) mod memory;
-pub(crate) mod permissions;
 pub(crate) mod process;
-pub(crate) mod resources;
-pub(crate) mod signals;
 pub(crate) mod supervisor;
-pub(crate) mod terminal;
+
+pub(crate) use quorate_server::unstable::platform::{directories, resources, signals, terminal};
 
 /// Whether the libraries may warn of a promise that this system cannot keep.
 pub(crate) const HAS_WARNINGS: bool = !cfg!(target_os = "linux");

@@ -1,6 +1,7 @@
 //! Tests of the commands and the HTTP API, against real processes.
 
 mod admission;
+mod application;
 mod backup_maintenance;
 mod backup_owners;
 #[cfg(feature = "backup-cloud")]
@@ -40,6 +41,7 @@ mod members;
 mod operating;
 mod peers;
 mod permissions;
+mod problems;
 mod quota;
 mod recover;
 mod restore;

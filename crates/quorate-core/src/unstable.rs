@@ -6,7 +6,8 @@ pub use crate::canary::part::PartBug;
 pub use crate::group::state::FILES_LOST;
 pub use crate::group::view::{
     are_writes_blocked, has_slow_writes, has_unchecked_entries, is_lagging, leader_commit,
-    outrun_member, parent, readable_base, stuck_members, tunnel, unlinked_voters, wanted_entries,
+    member_names, outrun_member, parent, readable_base, stuck_members, tunnel, unlinked_voters,
+    wanted_entries,
 };
 use crate::id::Member;
 pub use crate::invariant::BrokenInvariant;

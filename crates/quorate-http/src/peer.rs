@@ -1,6 +1,5 @@
 //! The state that routes share, and the one path by which they write.
 
-pub(crate) mod any_group;
 pub(crate) mod backlog;
 pub(crate) mod cursors;
 pub(crate) mod data_state;

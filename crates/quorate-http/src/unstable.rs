@@ -1,19 +1,13 @@
-//! The internals that the `quorate` command uses.
+//! The internals that `quorate-server` and the `quorate` command use.
 //!
-//! **Nothing here is stable.** Any release may change or remove these items, and the command
-//! requires exactly its own version of this crate.
+//! **Nothing here is stable.** Any release may change or remove these items, and those crates
+//! require exactly their own version of this crate.
 
 pub use crate::{
-    auth::{
-        admin_token::local_token,
-        audit::{AUDIT_TARGET, Audit},
-        authenticate::Guard,
-        proxy::TrustedProxy,
-    },
+    auth::{audit::Audit, authenticate::Guard, proxy::TrustedProxy},
     base::{
         blob::{Blob, KV},
         body::{json as read_json, take as read_body},
-        capacity::{Capacity, Wanted},
         connection::end_of_input,
         error::{ApiError, json},
         forwarded_stream::end_with_client,
@@ -25,14 +19,11 @@ pub use crate::{
         checkpoint::CheckpointBody,
         peers::{CatalogGroup, CatalogPeer, PeersBody},
         status::status_body,
-        warnings::{
-            clock_warning, digest_mismatch, lag_warning, quota_warning, stuck_warning, upgrade_hold,
-        },
     },
     serve::{
-        by_key::serve as serve_by_key,
+        builder::{Prepared, wanted_files},
         notice::{Notice, Notify, trace},
-        rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, LOCAL_TOKEN_NOTE, note_http},
+        rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, LOCAL_TOKEN_NOTE},
         service::{Service, service},
         tcp::{bind, serve},
         tls::{PemFile, Tls},
@@ -54,5 +45,5 @@ pub mod ui {
 
 /// Descriptions of a peer's status.
 pub mod words {
-    pub use crate::peer::status_text::{UNDISCOVERED, disk, durability, stall};
+    pub use crate::peer::status_text::{UNDISCOVERED, durability};
 }

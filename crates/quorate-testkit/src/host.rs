@@ -1,6 +1,8 @@
 //! [`Host`], a program's handle to the machine on which it runs.
 
 use std::{
+    ffi::OsString,
+    io::{self, Write as _},
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
@@ -54,6 +56,35 @@ impl Host {
             (BOOTSTRAP.., _) => Bootstrap::Join,
             (_, count) => Bootstrap::Expect(count.min(BOOTSTRAP) as _),
         }
+    }
+
+    /// Returns the options with which a `quorate_server::App` on this host forms one group with
+    /// the hosts that were added with it. The app serves HTTP on `port`, and `token` is the
+    /// administrator's. Its files are in [`Self::dir`].
+    ///
+    /// # Errors
+    /// The files with the token and the group's secret cannot be written.
+    pub fn app_options(&self, port: u16, token: &str) -> io::Result<Vec<OsString>> {
+        let bootstrap = match self.bootstrap() {
+            Bootstrap::Alone => "--bootstrap=alone".to_owned(),
+            Bootstrap::Expect(peers) => format!("--expect={peers}"),
+            _ => "--bootstrap=join".to_owned(),
+        };
+        let mut options: Vec<OsString> = vec![
+            bootstrap.into(),
+            format!("--name={}", self.name()).into(),
+            format!("--http={}", self.address(port)).into(),
+            "--data-dir".into(),
+            self.dir.join("data").into(),
+        ];
+        for (name, text) in [("key-file", &*"1".repeat(64)), ("http-token-file", token)] {
+            // Only its owner can read a temporary file, as the server requires.
+            let mut file = tempfile::NamedTempFile::new_in(&self.dir)?;
+            file.write_all(text.as_bytes())?;
+            file.persist(self.dir.join(name))?;
+            options.extend([format!("--{name}").into(), self.dir.join(name).into()]);
+        }
+        Ok(options)
     }
 
     /// Returns this host's address with a port, for a server to listen on.

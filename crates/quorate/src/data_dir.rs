@@ -47,7 +47,7 @@ mod io;
 mod new_history;
 mod offline_log;
 mod options;
-mod recovery;
+pub(crate) mod recovery;
 mod retired;
 mod step_aside;
 pub(crate) mod stray;

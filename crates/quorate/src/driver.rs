@@ -25,6 +25,7 @@ pub(crate) mod log;
 mod log_fetch;
 mod members;
 mod memory;
+mod monitor;
 mod pause_filter;
 mod quota;
 mod read_barrier;
@@ -229,6 +230,7 @@ impl Driver {
     pub(crate) async fn run(mut self) {
         let mut timer = Timer::new();
         discovery::watch_endpoint(&self.transport, &self.shared);
+        tokio::spawn(monitor::run(Arc::clone(&self.shared)));
         let mut delay = Duration::ZERO;
         let stopped = loop {
             let began = Instant::now();

@@ -1,3 +1,8 @@
-//! Types that describe the leader's judgement of a member's health.
+//! The problems of a peer, and the leader's judgement of a member's health.
 
 pub use quorate_core::membership::StuckReason;
+
+pub use crate::model::problem::{
+    Problem,
+    kind::{ProblemKind, Severity},
+};

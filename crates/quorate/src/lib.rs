@@ -150,6 +150,7 @@
 //! | Target | Subject |
 //! |---|---|
 //! | `quorate::group` | Bootstrap, elections and membership |
+//! | `quorate::group::problem` | The start and the end of [problems](Group::problems) |
 //! | `quorate::link` | Connections to peers |
 //! | `quorate::sync` | Snapshots and catch-up |
 //! | `quorate::disk` | Data directories |

@@ -341,8 +341,18 @@ pub(crate) const PRESSURE_PERCENT: [u64; 3] = [70, 80, 87];
 /// The time after which all memory that can be given up is free.
 pub(crate) const LASTING_PRESSURE: Duration = Duration::from_secs(10);
 
-/// The least time between two warnings about the memory.
-pub(crate) const PRESSURE_WARNING: Duration = Duration::from_secs(60);
+/// The time between two diagnoses for the log. A shorter problem may go unlogged.
+pub(crate) const PROBLEM_CHECK: Duration = Duration::from_millis(500);
+
+/// How long a problem must be gone before its end is logged: at first, and if it keeps returning.
+pub(crate) const PROBLEM_ABSENCE: Range<Duration> =
+    Duration::from_secs(1)..Duration::from_secs(300);
+
+/// The causes of one kind of problem that are logged before its end: more than a peer has hosts.
+pub(crate) const PROBLEM_CAUSES: usize = 256;
+
+/// The time between two measurements of the free disk space: less than a usual scrape interval.
+pub(crate) const DISK_SAMPLE: Duration = Duration::from_secs(10);
 
 /// The time between two measurements of the memory, each of which takes tens of microseconds.
 pub(crate) const MEMORY_CHECKS: Range<Duration> = Duration::from_millis(10)..Duration::from_secs(1);

@@ -7,6 +7,7 @@ pub(crate) mod group_shared;
 pub(crate) mod last_known;
 pub(crate) mod log_fetch;
 pub(crate) mod members;
+pub(crate) mod problems;
 pub(crate) mod queue;
 pub(crate) mod replay;
 pub(crate) mod request;

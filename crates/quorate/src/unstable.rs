@@ -22,12 +22,12 @@ use crate::api::{
 
 pub use crate::api::client::{acknowledge_results, register_client, release_client};
 pub use crate::api::lost_files::{LostFiles, find_lost_files};
-pub use crate::api::network::DATA_DIR_NOTE;
+pub use crate::api::network::{DATA_DIR_NOTE, observer::Observer};
 pub use crate::api::procedure::unstable as procedure;
 pub use crate::api::queue::turn::Turn;
 pub use crate::base::json;
 pub use crate::base::memory::{Memory, Pressure};
-pub use crate::data_dir::inventory::RESCUED;
+pub use crate::data_dir::{inventory::RESCUED, recovery::recover_with};
 pub use quorate_core::unstable::FILES_LOST;
 
 /// The fields of a [`crate::GroupStatus`] that the server reads in every request.
@@ -132,4 +132,29 @@ pub fn retire_devices(group: &Group, hashes: &[Device], before: u64) -> Write<()
         _ => Err(Undecoded::Foreign("the outcome is no count".into())),
     };
     Handle::new(group, "").write_under(devices::VERSION, Ok(command), (), decode)
+}
+
+/// What a source of problems and an output of them need.
+pub mod problems {
+    use std::sync::Arc;
+
+    pub use crate::model::problem::{
+        ProblemSource,
+        diagnosis::{CHOOSE_HISTORY, outrun},
+        kind::{Description, KINDS, describe},
+        log::PROBLEM_TARGET,
+        problem,
+    };
+
+    /// Includes the problems of `source` in those of `group`, while anything else holds `source`.
+    pub fn add_source<M>(group: &crate::Group<M>, source: Arc<dyn ProblemSource>) {
+        group.group_shared.problem_sources.add(source);
+    }
+}
+
+/// Returns a handle without the methods of the group's state machine. Code that takes this handle
+/// is compiled once, and not for each machine.
+pub fn untyped<M>(group: &Group<M>) -> Group<()> {
+    let (shared, runs) = (Arc::clone(&group.shared), Arc::clone(&group.runs.0));
+    Group::new(shared, Arc::clone(&group.group_shared), Arc::new(()), runs)
 }

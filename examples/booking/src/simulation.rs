@@ -2,21 +2,11 @@
 
 use std::time::Duration;
 
-use quorate::prelude::*;
 use quorate_testkit::{FaultKind, Host, Result};
 
 async fn server(host: Host) -> Result {
-    let net = Network::builder("booking").data_dir(host.dir());
-    let net = net.build().await?;
-    let group = net.group(GroupKey::named("kv"));
-    let group = group.bootstrap(host.bootstrap()).ready().await?;
-    super::rules::offer(&group);
-    let http = quorate_http::Server::builder().listen(host.address(80));
-    let server = http.token("secret").bind().await?.serve(&net, &group);
-    host.stop_requested().await;
-    server.shutdown().await;
-    net.close().await;
-    Ok(())
+    let options = host.app_options(80, "secret")?;
+    Ok(super::app().serve(options, host.stop_requested()).await?)
 }
 
 async fn customer(host: Host) -> Result {

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use quorate::prelude::*;
+use quorate_server::Context;
 
 /// The keys are the peers' URLs.
 pub(super) const PEERS: Named<Map<String, ()>> = Named::new("peers");
 
-/// Keeps `url` listed while this peer is in contact with the group. Never returns.
-pub(super) async fn stay_listed(group: &Group, url: &str) {
+/// Keeps this peer listed while it is in contact with the group. Never returns.
+pub(super) async fn stay_listed(server: Context) -> Result<(), quorate::Error> {
+    let (group, url) = (server.group(), server.url());
     loop {
         // These writes fail without a quorum, which the peer's own log reports.
         if let Ok(lease) = group.lease(Duration::from_secs(5)).await {

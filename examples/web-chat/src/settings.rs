@@ -1,6 +1,7 @@
 //! The command line, and the settings that a peer keeps for its next start.
 
 use std::{
+    ffi::OsString,
     fmt::Display,
     fs,
     io::{ErrorKind, Write as _},
@@ -12,21 +13,53 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use blake3::Hash;
 use quorate::Ticket;
+use quorate_server::App;
 
 /// Runs one peer of the chat. A restart needs only the directory.
 #[derive(clap::Parser)]
 pub(super) struct Settings {
     /// The directory for this peer's data
-    pub(super) directory: PathBuf,
+    directory: PathBuf,
     /// Join the chat that printed this ticket
     #[arg(long, value_name = "TICKET")]
     join: Option<Ticket>,
     /// The address at which browsers reach this peer [default: a free port of 127.0.0.1]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
+    /// Options of the server, such as --backup URL; `-- --help` lists them
+    #[arg(last = true)]
+    server_options: Vec<OsString>,
 }
 
 impl Settings {
+    /// Returns the app with this peer's defaults, and its options.
+    pub(super) fn configure(&self, app: App) -> Result<(App, Vec<OsString>)> {
+        let address = self.address()?;
+        // A peer that listens on every interface follows a change of the machine's address.
+        let peers_address = if address.ip().is_loopback() {
+            SocketAddr::new(address.ip(), 0)
+        } else {
+            SocketAddr::from(([0_u16; 8], 0))
+        };
+        let app = app
+            .default_option("listen", peers_address)
+            .default_option("log-level", "warn");
+        let mut options = vec![format!("--http={address}").into()];
+        for (flag, name) in [
+            ("--data-dir", "data"),
+            ("--key-file", "secret"),
+            ("--http-token-file", "admin-token"),
+        ] {
+            options.extend([flag.into(), self.directory.join(name).into()]);
+        }
+        options.extend(
+            self.ticket()?
+                .map(|ticket| format!("--peer={ticket}").into()),
+        );
+        options.extend_from_slice(&self.server_options);
+        Ok((app, options))
+    }
+
     pub(super) fn address(&self) -> Result<SocketAddr> {
         let address = self.listen.or(self.load("address")?);
         let address = address.unwrap_or(([127, 0, 0, 1], 0).into());

@@ -8,8 +8,8 @@ use tokio::time::sleep;
 use super::{
     accounts::{Accounts, Credentials},
     limits,
-    peers::{self, PEERS},
-    rules::{self, MESSAGES, Message, Post, ROOMS},
+    peers::PEERS,
+    rules::{MESSAGES, Message, Post, ROOMS},
     web,
 };
 
@@ -20,23 +20,17 @@ const MODERATOR_SECRET: &str = "the long secret of the chat's moderator";
 struct Peer {
     host: Host,
     group: Group,
-    server: quorate_http::Server,
 }
 
 impl Peer {
-    async fn start(host: Host, bootstrap: Bootstrap) -> Result<Self> {
-        let net = Network::builder("web-chat").data_dir(host.dir());
-        let net = net.build().await?;
-        let group = net.group(GroupKey::named("kv")).bootstrap(bootstrap);
-        let group = group.ready().await?;
-        rules::offer(&group);
-        let http = web::builder().listen(host.address(80)).token("admin");
-        let server = http.bind().await?.serve(&net, &group);
-        Ok(Self {
-            host,
-            group,
-            server,
-        })
+    async fn start(host: Host) -> Result<Self> {
+        let (opened, group) = tokio::sync::oneshot::channel();
+        let app = web::app(MODERATOR_SECRET).on_open(|group| drop(opened.send(group.clone())));
+        let options = host.app_options(80, "admin")?;
+        tokio::spawn(app.serve(options, std::future::pending::<()>()));
+        let group = group.await?;
+        group.when().caught_up().await?;
+        Ok(Self { host, group })
     }
 
     async fn sign_in_from(&self, address: &str, name: &str, secret: &str) -> Result<Client> {
@@ -83,7 +77,7 @@ fn with_peer(test: impl AsyncFn(&Peer) -> Result + Copy + Send + Sync + 'static)
     let report = quorate_testkit::run(0, move |sim| {
         sim.finish_within(limits::DAY);
         sim.client("peer", move |host| async move {
-            test(&Peer::start(host, Bootstrap::Alone).await?).await
+            test(&Peer::start(host).await?).await
         });
     });
     assert_eq!(report.failure(), None);
@@ -255,9 +249,8 @@ fn the_cleanup_removes_old_messages_and_silent_rooms() {
 fn messages_keep_their_order_and_peers_list_themselves_again_after_faults() {
     quorate_testkit::check(0..2, |sim| {
         sim.hosts("peer", 3, |host| async move {
-            let peer = Peer::start(host.clone(), host.bootstrap()).await?;
-            peers::stay_listed(&peer.group, peer.server.url()).await;
-            Ok(())
+            let (app, options) = (web::app(MODERATOR_SECRET), host.app_options(80, "admin")?);
+            Ok(app.serve(options, host.stop_requested()).await?)
         });
         sim.client("visitor", |host| async move {
             let client = Client::builder()

@@ -1,39 +1,41 @@
-//! What a peer serves to browsers.
+//! The chat's server, and what it serves to browsers.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use quorate_http::{Builder, Listener, Server};
+use quorate_server::App;
 
 use super::{
     accounts::Accounts,
     limits,
-    peers::PEERS,
-    rules::{MESSAGES, MUTED, ROOMS},
+    peers::{self, PEERS},
+    rules::{self, MESSAGES, MUTED, ROOMS},
 };
 
-pub(super) fn builder() -> Builder {
-    Server::builder()
+pub(super) fn app(moderator_secret: &str) -> App {
+    let moderator_hash = blake3::hash(moderator_secret.as_bytes());
+    let script = "text/javascript";
+    App::new("web-chat")
+        .default_option("max-state-bytes", limits::STATE_BYTES)
+        .network(|network| network.timeout(Duration::from_secs(15)))
+        .on_open(rules::offer)
+        .task(peers::stay_listed)
         .expose(ROOMS)
         .expose(MESSAGES)
         .expose(MUTED)
         .expose(PEERS)
         // A page may come from a peer that joins later.
-        .allow_origin("*")
-        .max_token_writes(limits::WRITES_PER_MINUTE)
-}
-
-pub(super) fn with_page(listener: Listener, accounts: Accounts) -> Listener {
-    let script = "text/javascript";
-    listener
-        .with_file("/", "text/html", include_str!("../assets/index.html"))
-        .with_file("/main.css", "text/css", include_str!("../assets/main.css"))
-        .with_file("/main.js", script, include_str!("../assets/main.js"))
-        .with_file("/worker.js", script, include_str!("../assets/worker.js"))
-        .with_public_route("/sign-in", move |visitor, address| {
-            let accounts = accounts.clone();
-            async move {
-                let token = accounts.sign_in(&visitor, address, SystemTime::now()).await;
-                token.map_err(|error| error.to_string())
-            }
+        .http(|http| http.allow_origin("*"))
+        .http(|http| http.max_token_writes(limits::WRITES_PER_MINUTE))
+        .file("/", "text/html", include_str!("../assets/index.html"))
+        .file("/main.css", "text/css", include_str!("../assets/main.css"))
+        .file("/main.js", script, include_str!("../assets/main.js"))
+        .file("/worker.js", script, include_str!("../assets/worker.js"))
+        .public_route("/sign-in", move |server, visitor, address| async move {
+            let accounts = Accounts {
+                group: server.group().clone(),
+                moderator_hash,
+            };
+            let token = accounts.sign_in(&visitor, address, SystemTime::now()).await;
+            token.map_err(|error| error.to_string())
         })
 }

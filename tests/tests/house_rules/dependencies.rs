@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::repository::{LOWER, files, report, root, text_of};
 
 /// The exact dependencies of each crate within the workspace.
-const LAYERS: [(&str, &[&str]); 18] = [
+const LAYERS: [(&str, &[&str]); 19] = [
     ("quorate-core", &[]),
     ("quorate-env", &[]),
     ("quorate-state", &["quorate-core"]),
@@ -76,12 +76,17 @@ const LAYERS: [(&str, &[&str]); 18] = [
         ],
     ),
     (
+        "quorate-server",
+        &["quorate", "quorate-api", "quorate-env", "quorate-http"],
+    ),
+    (
         "quorate-cli",
         &[
             "quorate",
             "quorate-api",
             "quorate-client",
             "quorate-http",
+            "quorate-server",
             "quorate-sim",
         ],
     ),
@@ -103,6 +108,7 @@ const LAYERS: [(&str, &[&str]); 18] = [
             "quorate",
             "quorate-client",
             "quorate-http",
+            "quorate-server",
             "quorate-sim",
             "quorate-state",
         ],
@@ -183,10 +189,11 @@ fn dependencies_point_one_way() {
             }
             None if workspace.is_example(name) => {
                 // An example uses either the simulator or the runtime.
-                let allowed: [&[&str]; 5] = [
+                let allowed: [&[&str]; 6] = [
                     &["quorate-sim", "quorate-state"],
                     &["quorate"],
                     &["quorate", "quorate-http"],
+                    &["quorate", "quorate-server"],
                     &["quorate-client"],
                     &["quorate", "quorate-client", "quorate-http"],
                 ];

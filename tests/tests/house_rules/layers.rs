@@ -7,8 +7,9 @@ use super::{
 
 /// The layered top-level modules of each crate, lowest first. A module that is not listed may be
 /// imported by all, and may import none of the listed ones.
-const LAYERS: [(&str, &[&str]); 5] = [
-    ("quorate-cli", &["base", "peer", "commands"]),
+const LAYERS: [(&str, &[&str]); 6] = [
+    ("quorate-cli", &["base", "commands"]),
+    ("quorate-server", &["base", "peer", "offline", "up", "app"]),
     ("quorate-core", &["raft", "sync", "group", "peer"]),
     ("quorate-http", &["base", "peer", "auth", "routes", "serve"]),
     (
@@ -20,6 +21,7 @@ const LAYERS: [(&str, &[&str]); 5] = [
             "mailbox",
             "driver",
             "api",
+            "health",
             "access",
             "offline",
             "outbox",
@@ -74,7 +76,7 @@ fn imports_within_a_crate_point_one_way() {
 }
 
 /// The modules in `commands` that other commands may import, lowest first.
-const SHARED_COMMANDS: [&str; 4] = ["client", "log", "backup", "restore"];
+const SHARED_COMMANDS: [&str; 3] = ["client", "log", "backup"];
 
 #[test]
 fn commands_import_each_other_one_way() {

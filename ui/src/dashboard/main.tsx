@@ -147,7 +147,7 @@ function Dashboard({ askForToken }: SessionProps): JSX.Element {
         )}
         {playground && <Controls playground={playground} act={act} />}
         <Failure error={failure ?? (error?.status ? error : undefined)} />
-        {status && !error && <Problems status={status} playground={playground} />}
+        {status && !error && <Problems status={status} />}
         {tab === "overview" && !waiting && (
           <Overview {...{ api, status, samples, marks, playground, act }} />
         )}

@@ -29,7 +29,7 @@ function BackupCard({ backup }: { backup?: Backup }): JSX.Element {
   if (!backup) {
     return (
       <Card title="Backup">
-        <Prose text="This peer has no backup. To add one, restart it with `quorate up --backup URL`." />
+        <Prose text="This peer has no backup. To add one, restart it with `--backup URL`." />
       </Card>
     );
   }

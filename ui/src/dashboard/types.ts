@@ -23,18 +23,14 @@ export interface Status {
   survivable_zones?: string[];
   critical_zones?: string[];
   peers: { peer: string; link: string; idle?: boolean }[];
-  problems: string[];
-  standstill: string | null;
-  conflict: string | null;
-  diverged: string | null;
-  disk: string | null;
-  poisoned: string | null;
+  alarms?: Alarm[];
   backup?: Backup;
-  backup_warning?: string;
-  quota_warning?: string;
-  lag_warning?: string;
-  stuck_warning?: string;
-  digest_mismatch?: string;
+}
+
+export interface Alarm {
+  title: string;
+  message: string;
+  next_step: string;
 }
 
 export interface Backup {

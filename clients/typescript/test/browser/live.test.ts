@@ -260,7 +260,7 @@ siteTest("each operation is predicted as a peer applies it", async (site) => {
 
 siteTest("procedures return results, and a refused call is rolled back", async (site) => {
   symlinkSync(EXAMPLES, join(site.home, "booking"));
-  await site.addPeer(join(site.home, "booking"), ["data"]);
+  await site.addPeer(join(site.home, "booking"), ["--data-dir", "data"]);
   const reserve = (draft: Draft) => draft.counter("guesses").add(1);
   const live = await Live.open(site.client(), { predict: { reserve } });
   const guesses = live.counter("guesses");

@@ -122,6 +122,12 @@ pub struct StatusBody {
     /// This peer's own addresses.
     #[serde(default)]
     pub addresses: Vec<String>,
+    /// Whether this server answers clients that dial by key. Absent before release 0.1.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub serves_by_key: Option<bool>,
+    /// All current problems of this peer and its group. Absent before release 0.1.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alarms: Option<Vec<AlarmBody>>,
     /// The problems of discovery, each with a next step.
     #[serde(default)]
     pub problems: Vec<String>,
@@ -149,6 +155,36 @@ pub struct StatusBody {
     pub disk: Option<String>,
     /// Why this peer stopped participating in the group, if it did.
     pub poisoned: Option<String>,
+}
+
+/// A current problem.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct AlarmBody {
+    /// The stable name of the kind, such as `full_disk`. Later releases may add kinds.
+    pub kind: String,
+    /// `info`, `warning` or `error`.
+    pub severity: String,
+    /// One word for the start of a line.
+    pub label: String,
+    /// A heading.
+    pub title: String,
+    /// The members that the message is about.
+    pub members: Vec<AlarmMember>,
+    /// What is wrong.
+    pub message: String,
+    /// What the operator should do.
+    pub next_step: String,
+}
+
+/// A member that a problem is about.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct AlarmMember {
+    /// The member's id.
+    pub peer: String,
+    /// The member's name, if this peer knows one.
+    pub name: Option<String>,
 }
 
 /// The version of a peer whose status has none.

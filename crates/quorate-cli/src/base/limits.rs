@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub(crate) use quorate_server::unstable::limits::STOP_TIME;
+
 /// The shortest TTL of `lock` and `elect` that leaves time to replace a peer that hangs.
 pub(crate) const LOCK_TTL_ADVISED: Duration = Duration::from_secs(2);
 
@@ -40,16 +42,6 @@ pub(crate) const EXPORT_NAMES: usize = 10;
 /// enough to commit within the default timeout on a slow link.
 pub(crate) const IMPORT_BYTES: usize = 256 << 10;
 
-/// How long a peer waits for a lock that another starting peer holds, such as while that peer
-/// chooses its data directory and reads the log.
-pub(crate) const TURN: Duration = Duration::from_secs(5);
-
-/// The interval between two attempts to take that lock.
-pub(crate) const TURN_LOOK: Duration = Duration::from_millis(10);
-
-/// How long an orderly stop may take in all.
-pub(crate) const STOP_TIME: Duration = Duration::from_secs(2);
-
 /// How long a command waits at its end until the members know that its connections have closed.
 pub(crate) const DISCONNECT_TIME: Duration = Duration::from_millis(100);
 
@@ -62,15 +54,6 @@ pub(crate) const PROXY_TIME: Duration = Duration::from_secs(3_600);
 
 /// How much longer than `timeout_ms` the proxy waits, so that the member's explanation arrives.
 pub(crate) const PROXY_ALLOWANCE: Duration = Duration::from_millis(750);
-
-/// Bytes that are read of a key file or a token file. A longer file is some other kind of file.
-pub(crate) const SECRET_FILE: usize = 4 << 10;
-
-/// Bytes of a configuration file: hundreds of tickets.
-pub(crate) const CONFIG_FILE: usize = 256 << 10;
-
-/// Characters of a network's or a group's name.
-pub(crate) const NAME: usize = 64;
 
 /// Bytes of one streamed reply of `quorate serve`. A longer line is sent in parts.
 pub(crate) const SERVED_LINE: usize = 64 << 10;
@@ -98,6 +81,3 @@ pub(crate) const BENCH_COUNT: u64 = 1_000_000_000;
 
 /// The longest `--duration` of `quorate bench`, and the longest latency that it records.
 pub(crate) const BENCH_DURATION: Duration = Duration::from_secs(24 * 3_600);
-
-/// How often a joiner checks whether discovery has found its inviter at a new address.
-pub(crate) const INVITER_LOOK: Duration = Duration::from_millis(100);

@@ -1,5 +1,5 @@
 //! Signals and child processes, as the commands use them.
 
-pub(crate) mod init;
-pub(crate) mod signals;
 pub(crate) mod supervisor;
+
+pub(crate) use quorate_server::unstable::process::{init, signals};

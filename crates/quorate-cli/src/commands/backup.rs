@@ -1,20 +1,15 @@
 //! `quorate backup`: commands that inspect and maintain a backup. They need no running peer.
 
-pub(crate) mod args;
 mod change;
 mod inspect;
 mod verify;
 
 use clap::{Args, Subcommand};
-use quorate::{
-    backup::store::{StoreConfig, StoreError},
-    with_causes,
-};
-use quorate_api::escape;
+pub(crate) use quorate_server::unstable::store::{self as args, failure};
 use serde::Serialize;
 
 use crate::base::{
-    outcome::{Code, Failure, Outcome},
+    outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
     runtime, stdout,
 };
@@ -73,26 +68,6 @@ pub(crate) fn run(args: BackupArgs) -> Outcome {
         BackupCommand::Pin(args) => runtime::run(change::pin(args)),
         BackupCommand::Unpin(args) => runtime::run(change::unpin(args)),
     }
-}
-
-/// Parses a backup's location. The store's notices go to stderr.
-pub(crate) fn parse(url: &str) -> Result<StoreConfig, Failure> {
-    let show = |text: &str| output::say(format_args!("note: {}", escape::inert(text)));
-    Ok(StoreConfig::parse(url).map_err(failure)?.on_notice(show))
-}
-
-/// Returns the message, hint and exit code for an error of a backup store.
-pub(crate) fn failure(error: StoreError) -> Failure {
-    let code = match &error {
-        _ if error.is_damage() => Code::Damaged,
-        StoreError::Format { .. } | StoreError::OtherGroup { .. } => Code::Damaged,
-        StoreError::Location { .. } | StoreError::Key(_) | StoreError::EncryptionUndecided(_) => {
-            Code::Usage
-        }
-        StoreError::Unknown(_) => Code::NotFound,
-        _ => Code::Failed,
-    };
-    Failure::new(code, escape::inert(&with_causes(&error)), error.hint())
 }
 
 /// Prints `value` as JSON, or `text` for people.

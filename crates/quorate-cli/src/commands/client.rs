@@ -13,7 +13,7 @@ mod connect;
 mod counter;
 mod device;
 mod export;
-mod find;
+pub(crate) mod find;
 mod import;
 mod input;
 mod job;

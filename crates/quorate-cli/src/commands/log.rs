@@ -13,7 +13,6 @@ use crate::base::{
     output::{self, Format, OutputArgs},
 };
 use report::Report;
-pub(crate) use report::describe;
 
 /// Options of `quorate log`.
 #[derive(Debug, Args)]

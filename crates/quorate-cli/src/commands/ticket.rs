@@ -17,12 +17,13 @@ use serde_json::json;
 use crate::{
     base::{
         data_dir,
-        names::{self, GROUP, NETWORK, name},
+        names::{GROUP, NETWORK, name},
         outcome::{Code, Failure, Outcome},
         output, secret_file,
         stdout::unprinted,
         words,
     },
+    commands::client::find::start_or_select,
     peer::{
         is_remote,
         secret_notes::{FILE_NOTE, HASH_NOTE, hash, member_directory, uses_access_control},
@@ -140,8 +141,8 @@ fn of_running_peer(args: &TicketArgs) -> Result<Ticket, Failure> {
             Code::Failed,
             format!("no peer of group {group} in network {network} is running on this machine"),
             format!(
-                "start one with `{}`, or name a stopped peer with --data-dir DIR",
-                names::up(network, group)
+                "{}, or name a stopped peer with --data-dir DIR",
+                start_or_select(network, group)
             ),
         ));
     }

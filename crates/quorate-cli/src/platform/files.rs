@@ -1,16 +1,6 @@
-//! Directory locks and the handle of stdin.
+//! The handle of stdin.
 
-use std::{fs::File, io, path::Path};
-
-/// Opens the file whose lock stands for a directory. Windows cannot lock the directory itself.
-pub(crate) fn open_directory_lock(directory: &Path) -> io::Result<File> {
-    if cfg!(windows) {
-        let mut options = File::options();
-        options.write(true).create(true).truncate(false);
-        return options.open(directory.join(".quorate-lock"));
-    }
-    File::open(directory)
-}
+use std::{fs::File, io};
 
 /// Returns a duplicate of stdin, which has no buffer and can seek in a regular file.
 pub(crate) fn stdin() -> io::Result<File> {

@@ -12,7 +12,6 @@ use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},
     io,
-    path::is_separator,
     process::ExitStatus,
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -93,17 +92,6 @@ pub(crate) fn command(words: &[OsString]) -> Command {
     }
     command.args(&words[1..]);
     command
-}
-
-/// Quotes a path for the system's shell, if it needs quotes.
-pub(crate) fn quoted(path: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || is_separator(c) || "._-+:,@".contains(c);
-    match path.chars().all(is_plain) {
-        true => path.to_owned(),
-        // A path has no double quote there, and a last backslash would escape the closing one.
-        false if cfg!(windows) => format!("\"{}\"", path.trim_end_matches('\\')),
-        false => format!("'{}'", path.replace('\'', r"'\''")),
-    }
 }
 
 /// Starts the command in a process group of its own, which Ctrl-C does not reach.

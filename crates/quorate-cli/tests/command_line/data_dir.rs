@@ -505,3 +505,10 @@ fn a_peer_writes_checkpoints_where_hard_links_fail() {
     let verified = world.run(&["checkpoint", "verify", "--deep", &data]);
     verified.code(0);
 }
+
+quorate_tests::also_against_booking!(
+    a_restarted_peer_keeps_its_identity_and_data,
+    a_peer_with_an_emptied_log_does_not_bootstrap,
+    by_default_each_peer_takes_a_free_directory_and_reuses_it,
+    a_damaged_secret_is_repaired_and_the_peer_keeps_its_directory,
+);

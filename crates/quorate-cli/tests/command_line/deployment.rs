@@ -70,7 +70,7 @@ fn the_systemd_unit_reads_its_credential_in_the_main_command() {
     let unit = read("deploy/quorate.service")
         .replace("\\\n", " ")
         .replace("$$", "$")
-        .replace("/usr/bin/quorate", PROGRAM)
+        .replace("/usr/bin/quorate", &world.server())
         .replace("/run/quorate", world.runtime().to_str().unwrap())
         .replace("/var/lib/quorate", world.home().to_str().unwrap());
     assert!(!unit.contains("%d") && !unit.contains("ExecStartPre"));
@@ -126,7 +126,7 @@ fn the_containers_start_with_secrets_that_others_can_read() {
         let script = between(&text, "[sh, -ec, '", "', sh]").next().unwrap();
         let script = inside(script)
             .replace("$$", "$")
-            .replace("exec quorate", &format!("exec {PROGRAM}"));
+            .replace("exec quorate", &format!("exec {}", world.server()));
         let mut command = world.command_of("sh", &["-ec", &script, "sh", "up"]);
         for option in between(&text, "- --", "\n") {
             command.arg(match option.split('=').next().unwrap() {
@@ -341,3 +341,8 @@ fn the_lag_of_a_backup_is_a_metric_in_both_units() {
         (has("seconds") && has("milliseconds")).then_some(())
     });
 }
+
+quorate_tests::also_against_booking!(
+    the_systemd_unit_reads_its_credential_in_the_main_command,
+    the_containers_start_with_secrets_that_others_can_read,
+);

@@ -9,7 +9,7 @@ use quorate_http::{Error, Listener, Server};
 use quorate_tests::{Request, World};
 
 /// A state machine that is not the built-in collections.
-struct Echo;
+pub(super) struct Echo;
 
 impl StateMachine for Echo {
     type Command = u64;
@@ -29,7 +29,7 @@ impl StateMachine for Echo {
 }
 
 /// Starts a peer that the commands of `world` find as the group `kv`, their default.
-async fn network(world: &World, http: &Listener) -> Network {
+pub(super) async fn network(world: &World, http: &Listener) -> Network {
     let builder = Network::builder("default").rendezvous(world.runtime().join("quorate"));
     let builder = builder.data_dir(world.path("program"));
     http.announce(builder, "kv").build().await.unwrap()
@@ -196,4 +196,76 @@ async fn the_command_calls_a_procedure_with_a_token_for_nothing_else() {
     run(&["procedure", "greet", "two"]).fails(2, "not JSON", "quote");
     run(&["procedure", "greet"]).fails(2, "expected i8", "argument type");
     run(&["put", "key", "value"]).fails(1, "lacks the right write", "token");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_listener_explains_its_wait_and_keeps_other_requests_for_the_program() {
+    let world = World::new();
+    let http = Server::builder().bind().await.unwrap();
+    let address = http.local_addr();
+    let get = move |path: &str| Request::get(path).send(address).unwrap();
+    let early = std::thread::spawn(move || get("/page"));
+    assert_eq!(get("/healthz").status, 503);
+
+    let net = network(&world, &http).await;
+    let group = net
+        .group(GroupKey::named("kv"))
+        .bootstrap(Bootstrap::Expect(3));
+    let group = group.open().await.unwrap();
+    let status = world.run(&["status", "--timeout-ms", "30s"]).code(0).out;
+    assert!(status.contains("1 of 3 peers"), "{status}");
+    for (path, code) in [
+        ("/healthz", 503),
+        ("/readyz", 503),
+        ("/metrics", 200),
+        ("/ui", 200),
+    ] {
+        assert_eq!(get(path).status, code, "{path}");
+    }
+
+    let _server = http
+        .with_file("/page", "text/plain", "hello")
+        .serve(&net, &group);
+    assert_eq!(early.join().unwrap().body, b"hello");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_listener_requires_its_token_and_frees_its_port_when_dropped() {
+    let world = World::new();
+    let http = Server::builder().token("secret").bind().await.unwrap();
+    let (net, address) = (network(&world, &http).await, http.local_addr());
+    let _group = net.group(GroupKey::named("kv")).ready().await.unwrap();
+    let code = |path: &str| {
+        Request::get(path)
+            .send(address)
+            .map(|response| response.status)
+    };
+    assert_eq!(
+        (code("/v1/status"), code("/readyz")),
+        (Some(401), Some(503))
+    );
+    drop(http);
+    assert_eq!(code("/readyz"), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_credential_is_issued_that_nothing_would_answer() {
+    let world = World::new();
+    let http = Server::builder().bind().await.unwrap();
+    let net = network(&world, &http).await;
+    let group = net.group(net.ticket([7; 32]).group_key("kv"));
+    let group = group.bootstrap(Bootstrap::Alone).ready().await.unwrap();
+    let mut server = http.serve(&net, &group);
+    let device = ["token", "create", "phone", "--read=", "--connection-string"];
+    world
+        .run(&["invite"])
+        .fails(1, "nobody would answer", "Access::admit");
+    world
+        .run(&device)
+        .fails(1, "no token was created", "serve_by_key");
+
+    group.access().admit([7; 32], |_, _| async { false });
+    server.serve_by_key().unwrap();
+    world.run(&["invite"]).code(0);
+    world.run(&device).code(0);
 }

@@ -187,7 +187,7 @@ fn a_peer_without_a_group_reports_what_it_waits_for() {
     world.run(&["get", "k", "--network", "none"]).fails(
         1,
         "in network none",
-        "`quorate up --network none`",
+        "use --network default",
     );
     let late = world.up(&["--bootstrap", "alone"]);
     late.wait_ready();
@@ -255,3 +255,8 @@ fn a_write_without_an_idempotency_key_survives_the_loss_of_the_leader() {
         assert_eq!(done.status, 200, "{:?}", done.json());
     }
 }
+
+quorate_tests::also_against_booking!(
+    a_second_interrupt_ends_a_peer_at_once,
+    a_group_stays_available_after_a_voter_leaves,
+);

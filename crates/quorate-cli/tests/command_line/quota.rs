@@ -150,16 +150,42 @@ fn a_limit_on_the_address_space_causes_a_warning() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn little_memory_adds_the_allocators_settings_to_those_of_the_user() {
+fn only_little_memory_turns_huge_pages_off_from_the_start() {
     let world = World::new();
-    let mut command = world.command(&["up", "--memory", "--max-memory", "600MiB"]);
-    command.env("MIMALLOC_PURGE_DELAY", "7");
-    command.env_remove("MIMALLOC_ALLOW_THP");
-    let up = Up::start(command);
+    let uses_huge_pages = |pid: u32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        status.contains("THP_enabled:\t1")
+    };
+    let is_ample = quorate::platform::memory_limit().is_some_and(|bytes| bytes > 2 << 30);
+    if !is_ample || !uses_huge_pages(std::process::id()) {
+        quorate_tests::skip(
+            "huge-pages",
+            "this machine has no huge pages, or little memory",
+        );
+        return;
+    }
+    for (memory, variable, expected) in [
+        ("600MiB", None, false),
+        ("600MiB", Some("1"), true),
+        ("16GiB", None, true),
+    ] {
+        let file = world.secret("up.toml", &format!("max-memory = \"{memory}\""));
+        let mut command = world.command(&["up", "--memory", "--bootstrap=join", "--config", &file]);
+        command.env_remove("MIMALLOC_ALLOW_THP");
+        command.envs(variable.map(|value| ("MIMALLOC_ALLOW_THP", value)));
+        let up = Up::start(command);
+        assert_eq!(
+            uses_huge_pages(up.pid()),
+            expected,
+            "{memory}, {variable:?}"
+        );
+    }
+}
+
+#[test]
+fn the_default_quota_follows_from_the_memory() {
+    let world = World::new();
+    let up = world.up(&["--max-memory", "600MiB"]);
     up.wait_ready();
     assert_eq!(up.status()["max_state_bytes"], 100 << 20);
-    let variables = std::fs::read(format!("/proc/{}/environ", up.pid())).unwrap();
-    let variables = String::from_utf8_lossy(&variables);
-    assert!(variables.contains("MIMALLOC_PURGE_DELAY=7\0"));
-    assert!(variables.contains("MIMALLOC_ALLOW_THP=0\0"));
 }

@@ -164,7 +164,7 @@ fn the_next_step_names_the_directorys_network() {
     put(&up, "colour", "teal");
     up.stop("TERM");
     let done = world.run(&["recover", &data, "--accept-data-loss"]).code(0);
-    let next = format!("`quorate up --network shop --data-dir {data}`");
+    let next = format!("`--network shop --data-dir {data}`");
     assert!(done.err.contains(&next), "{}", done.err);
 }
 

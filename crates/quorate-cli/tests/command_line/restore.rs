@@ -459,3 +459,9 @@ fn a_restore_and_a_stranded_device_both_ask_for_a_new_connection_string() {
     let get = site.world.run(&["get", "k", "--connect", string.trim()]);
     assert!(get.err.contains("another key has its address"), "{get:?}");
 }
+
+quorate_tests::also_against_booking!(
+    a_wiped_group_is_restored_from_a_directory,
+    a_paused_writer_is_replaced_and_fenced,
+    up_refuses_a_misconfigured_backup_and_serves_despite_a_failing_store,
+);

@@ -124,7 +124,7 @@ fn a_command_that_finds_no_peer_explains_how_to_start_one() {
         let gone = [command, &["--http", "127.0.0.1:1"]].concat();
         world
             .run(&gone)
-            .fails(1, "cannot connect to http://127.0.0.1:1", "quorate up");
+            .fails(1, "cannot connect to http://127.0.0.1:1", "start that peer");
     }
 }
 

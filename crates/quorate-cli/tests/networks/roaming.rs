@@ -1,9 +1,9 @@
-//! Clients that dial by key from behind NAT, and whose address changes.
+//! Clients that dial by key from behind NAT, and clients and peers whose addresses change.
 
 use quorate_tests::{Up, finish};
 
 use crate::{
-    lan::{Host, Lan, SERVER, ticket, wait_for_group},
+    lan::{Host, Lan, SERVER, assert_replicates, ticket, wait_for_group},
     nat::{RANDOM_PORTS, homes},
     servers::Servers,
 };
@@ -53,4 +53,27 @@ fn a_watch_misses_nothing_while_its_address_changes() {
         lines.len() == 3 && lines[1].contains("between"),
         "{lines:?}"
     );
+}
+
+#[test]
+fn a_peer_on_one_address_continues_when_that_address_returns() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let laptop = &lan.hosts[0];
+    laptop.set_address("10.77.0.50/24");
+    let peer = laptop.up("--bootstrap alone --listen 10.77.0.50:7000");
+    let join = format!("--listen 0.0.0.0:7000 --peer {}", ticket(&peer));
+    let _others = [1, 2].map(|host| lan.hosts[host].up(&join));
+    wait_for_group(&lan.hosts);
+    assert_eq!(
+        laptop.get("/v1/status")["addresses"].to_string(),
+        r#"["10.77.0.50:7000"]"#
+    );
+
+    laptop.namespace.run("ip addr flush dev eth0 scope global");
+    peer.wait_line(|line| line.contains("no longer has the address 10.77.0.50"));
+    // This line takes ten seconds, which an endpoint without a working socket does not survive.
+    peer.wait_line(|line| line.contains("does not reach voters"));
+    laptop.set_address("10.77.0.50/24");
+    wait_for_group(&lan.hosts);
+    assert_replicates(&lan.hosts, "after");
 }

@@ -177,7 +177,7 @@ impl Endpoint {
             }),
             _ => Err(Failure::usage(
                 format!("{address:?} is not a valid HTTP address"),
-                "use the address that `quorate up` printed, such as --http 127.0.0.1:8080",
+                "use the address that the server printed, such as --http 127.0.0.1:8080",
             )),
         }
     }
@@ -435,7 +435,7 @@ impl Endpoint {
         Failure::new(
             Code::Failed,
             format!("cannot connect to {self}: {why}"),
-            "start a peer with `quorate up`, or choose another with --http ADDRESS",
+            "start that peer, or choose another with --http ADDRESS",
         )
     }
 

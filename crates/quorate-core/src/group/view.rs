@@ -12,7 +12,7 @@ use crate::{
     fate::HistoryStatus,
     id::{GenesisId, Member, PeerId, SessionId},
     limits,
-    membership::{Hold, Membership, StuckReason},
+    membership::{Hold, MemberName, Membership, StuckReason},
     raft::{Raft, status::FollowerView},
     sync::DivergenceState,
     time::Time,
@@ -311,6 +311,14 @@ pub fn has_slow_writes(view: &GroupView<'_>) -> bool {
 /// On the leader: returns the rates of `member` if it cannot catch up with the writes.
 pub fn outrun_member(view: &GroupView<'_>, member: Member) -> Option<crate::membership::Outrun> {
     view.raft()?.outrun_member(member)
+}
+
+/// Returns the members that have announced a name.
+pub fn member_names<'a>(view: &GroupView<'a>) -> impl Iterator<Item = (PeerId, &'a MemberName)> {
+    let configuration = view.configuration;
+    let members = configuration.voters.iter().chain(&configuration.learners);
+    let profiles = view.group.profiles(members);
+    profiles.filter_map(|(peer, profile)| Some((peer, profile.name.as_ref()?)))
 }
 
 /// Returns the stuck members: all on the leader, and the voters elsewhere.

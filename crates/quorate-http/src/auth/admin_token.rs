@@ -11,7 +11,7 @@ use quorate_env::unstable as env;
 ///
 /// # Errors
 /// The file cannot be read or written.
-pub fn local_token(dir: &Path) -> io::Result<String> {
+pub(crate) fn local_token(dir: &Path) -> io::Result<String> {
     let path = dir.join("admin-token");
     match fs::read_to_string(&path) {
         Ok(text) if !text.trim().is_empty() => return Ok(text.trim().to_owned()),

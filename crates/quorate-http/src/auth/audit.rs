@@ -1,7 +1,7 @@
 //! The audit log's queue, which a thread empties, so that a slow disk or reader delays no request.
 //!
 //! A line that cannot be written waits and is tried again. Lines are lost only if the queue is full
-//! or the server stops. [`Health`] and `tracing` report a failure, because the log itself cannot.
+//! or the server stops. A failure is a problem of the peer, because the log cannot report it.
 
 pub(crate) mod record;
 pub(crate) mod refused_body;
@@ -17,11 +17,16 @@ use std::{
     time::Instant,
 };
 
+use quorate::{
+    health::{Problem, ProblemKind},
+    unstable::problems::{ProblemSource, problem},
+};
+
 use self::sink::Sink;
 use crate::base::limits::{AUDIT_BYTES, AUDIT_PIPE_RETRY, AUDIT_RETRY, AUDIT_STALL, SHUTDOWN_TIME};
 
 /// The target of the `tracing` events about the audit log.
-pub const AUDIT_TARGET: &str = "quorate::http::audit";
+const AUDIT_TARGET: &str = "quorate::http::audit";
 
 /// An open audit log. Dropping it waits up to 1 s for the queued lines to be written.
 pub struct Audit(Arc<Shared>);
@@ -49,8 +54,6 @@ struct Queue {
     in_flight: Option<(usize, Instant)>,
     /// The error of the last write.
     error: Option<String>,
-    /// Whether the last event has reported a failure.
-    is_reported: bool,
     is_closed: bool,
     has_ended: bool,
 }
@@ -82,6 +85,10 @@ impl Audit {
         Health(Arc::clone(&self.0))
     }
 
+    pub(crate) fn problem_source(&self) -> Arc<dyn ProblemSource> {
+        self.0.clone()
+    }
+
     /// Queues a line, or counts it as dropped if the queue is full.
     fn push(&self, line: &str) {
         let mut queue = self.0.lock();
@@ -92,7 +99,7 @@ impl Audit {
             queue.dropped += 1;
             queue.dropped_total += 1;
         }
-        self.0.report(queue);
+        drop(queue);
         if was_idle {
             self.0.changed.notify_all();
         }
@@ -100,14 +107,28 @@ impl Audit {
 }
 
 impl Health {
-    /// Describes the failure of the log, if there is one.
-    pub(crate) fn warning(&self) -> Option<String> {
-        self.0.warning(&self.0.lock())
+    pub(crate) fn is_failing(&self) -> bool {
+        self.0.lock().failure().is_some()
     }
 
     /// Returns the number of lines that were lost since the start.
     pub(crate) fn dropped_total(&self) -> usize {
         self.0.lock().dropped_total
+    }
+}
+
+impl ProblemSource for Shared {
+    fn report(&self, problems: &mut Vec<Problem>) {
+        if let Some(failure) = self.lock().failure() {
+            let message = format!(
+                "cannot write the audit log {}: {failure}; requests continue, and lines are lost \
+                 once {} MiB wait",
+                self.path.display(),
+                AUDIT_BYTES >> 20,
+            );
+            let next_step = "check its volume or its reader";
+            problems.push(problem(ProblemKind::AuditLog, message, next_step));
+        }
     }
 }
 
@@ -129,30 +150,6 @@ impl Queue {
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn warning(&self, queue: &Queue) -> Option<String> {
-        Some(format!(
-            "cannot write the audit log {path}: {}; requests continue, and lines are lost once {} \
-             MiB wait; check its volume or its reader",
-            queue.failure()?,
-            AUDIT_BYTES >> 20,
-            path = self.path.display(),
-        ))
-    }
-
-    /// Unlocks the queue, and emits an event if a failure has begun or ended.
-    fn report(&self, mut queue: MutexGuard<'_, Queue>) {
-        let is_failing = queue.failure().is_some();
-        if mem::replace(&mut queue.is_reported, is_failing) == is_failing {
-            return;
-        }
-        let (warning, dropped) = (self.warning(&queue), queue.dropped_total);
-        drop(queue);
-        match warning {
-            Some(warning) => tracing::warn!(target: AUDIT_TARGET, "{warning}"),
-            None => tracing::info!(target: AUDIT_TARGET, dropped, "the audit log works again"),
-        }
     }
 
     fn write_until_closed(&self, sink: &mut Sink) {
@@ -194,7 +191,7 @@ impl Shared {
                 }
             };
             let is_closed = queue.is_closed;
-            self.report(queue);
+            drop(queue);
             match pause {
                 // The thread must not outlive the log for a reader that never comes.
                 Some(_) if is_closed && self.lock().failure().is_some() => return false,
@@ -245,13 +242,19 @@ mod tests {
         let audit = Audit(Arc::default());
         let (health, line) = (audit.health(), "x".repeat(AUDIT_BYTES / 2 - 1) + "\n");
         (0..5).for_each(|_| audit.push(&line));
-        assert!(health.warning().unwrap().contains("too slow"));
+        assert!(warning(&health).unwrap().contains("too slow"));
         audit.0.lock().is_closed = true;
         audit.0.write_until_closed(&mut Sink::open(&path).unwrap());
-        assert_eq!((health.warning(), health.dropped_total()), (None, 3));
+        assert_eq!((warning(&health), health.dropped_total()), (None, 3));
         let text = std::fs::read_to_string(path).unwrap();
         let last: serde_json::Value = serde_json::from_str(text.lines().nth(2).unwrap()).unwrap();
         assert_eq!(last["action"], "dropped");
         assert_eq!(last["lines"], 3);
+    }
+
+    fn warning(health: &Health) -> Option<String> {
+        let mut problems = Vec::new();
+        health.0.report(&mut problems);
+        problems.first().map(Problem::to_string)
     }
 }

@@ -13,6 +13,7 @@
 //! Load balancers and orchestrators have no token. The probe routes answer them with a status code
 //! and nothing else. The dashboard's files need no token either, because the page asks for it.
 
+use std::sync::Arc;
 use std::{fmt, net::IpAddr};
 
 use axum::http::{HeaderMap, StatusCode, Uri, header};
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// The credentials that a request needs, and the log of its use of them.
-#[derive(Default)]
+#[derive(Clone, Default)]
 #[allow(clippy::exhaustive_structs, reason = "unstable")]
 pub struct Guard {
     /// The administrator's token. With it, every request needs a token.
@@ -37,7 +38,7 @@ pub struct Guard {
     /// The proxies whose `X-Forwarded-For` names the client.
     pub proxies: Vec<TrustedProxy>,
     /// The log that gets a line for every request.
-    pub audit: Option<Audit>,
+    pub audit: Option<Arc<Audit>>,
 }
 
 // This implementation leaves out the tokens.
@@ -232,7 +233,7 @@ fn local(host: &str) -> Result<(), ApiError> {
     }
     Err(forbidden(
         format!("the Host {host:?} is neither localhost nor an IP address"),
-        "use the address that `quorate up` printed; a peer that is started with \
+        "use the address that the server printed; a peer that is started with \
          --http-token-file accepts any name",
     ))
 }

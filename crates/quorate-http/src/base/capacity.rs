@@ -12,7 +12,7 @@ use crate::base::{
 
 /// The limits of one server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Capacity {
+pub(crate) struct Capacity {
     pub(crate) connections: usize,
     pub(crate) watches: usize,
     /// Bytes of events that the watches' connections have not taken yet.
@@ -43,17 +43,16 @@ impl Capacity {
 
 /// The limits that the operator has asked for.
 #[derive(Clone, Copy, Default, Debug)]
-#[allow(clippy::exhaustive_structs, reason = "unstable")]
-pub struct Wanted {
+pub(crate) struct Wanted {
     /// Open TCP connections.
-    pub connections: Option<usize>,
+    pub(crate) connections: Option<usize>,
     /// Open watches.
-    pub watches: Option<usize>,
+    pub(crate) watches: Option<usize>,
 }
 
 impl Wanted {
     /// Returns the number of open files that the process needs for these limits.
-    pub fn files(self) -> u64 {
+    pub(crate) fn files(self) -> u64 {
         (self.or_connections(CONNECTIONS) as u64).saturating_add((RESERVED_FILES + REFUSALS) as u64)
     }
 
@@ -61,7 +60,7 @@ impl Wanted {
     ///
     /// # Errors
     /// A limit cannot be reached. The text names the cause.
-    pub fn capacity(self, memory: Option<u64>) -> Result<Capacity, String> {
+    pub(crate) fn capacity(self, memory: Option<u64>) -> Result<Capacity, String> {
         self.within(open_files(), memory)
     }
 

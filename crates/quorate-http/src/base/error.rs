@@ -67,6 +67,11 @@ impl ApiError {
         self
     }
 
+    pub(crate) fn append_hint(mut self, more: &str) -> Self {
+        self.body.hint += &format!("; {more}");
+        self
+    }
+
     /// Puts the place in the input before the message.
     pub(crate) fn at(mut self, place: &str) -> Self {
         self.body.message = format!("{place}: {}", self.body.message);

@@ -9,6 +9,12 @@ const _: () = assert!(COMMAND == quorate::limits::COMMAND);
 const _: () = assert!(KEY_BYTES == quorate::limits::KEY_BYTES);
 const _: () = assert!(MAX_TTL.as_millis() == quorate::limits::MAX_TTL.as_millis());
 
+/// How long a probe waits for a program that is about to serve. Probes give up after a second.
+pub(crate) const STARTUP_PROBE_WAIT: Duration = Duration::from_millis(500);
+
+/// How much longer a request for the status waits while the peer has not even opened its group.
+pub(crate) const STARTUP_STATUS_WAIT: Duration = Duration::from_secs(3);
+
 /// How long a server that stops waits for the responses in flight.
 pub(crate) const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
 

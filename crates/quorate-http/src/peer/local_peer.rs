@@ -1,12 +1,20 @@
 //! The state that every route shares: the peer, and its group with any state machine.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use axum::{http::StatusCode, response::Response};
 use quorate::{
-    CollectionKind, Cursor, Group, GroupStatus, Network, Position, Read, ReadError, Snapshot,
-    StallReason, WriteError, access::Access, backup::Backup, discovery::DiscoveryStatus,
-    procedure::Procedures, unstable::Memory,
+    CollectionKind, Cursor, Group, Network, Position, Read, ReadError, Snapshot, StallReason,
+    WriteError,
+    access::Access,
+    backup::Backup,
+    health::{Problem, ProblemKind as Kind},
+    procedure::Procedures,
+    unstable::{self, Memory},
 };
 use serde::Serialize;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -19,7 +27,7 @@ use crate::{
         error::{ApiError, json},
         response::mark,
     },
-    peer::{any_group::AnyGroup, shared_read, status_text, write_limit::WriteLimit},
+    peer::{shared_read, write_limit::WriteLimit},
 };
 
 /// The first machine version whose writes record revisions.
@@ -33,23 +41,21 @@ pub struct LocalPeer {
     /// The name of the network.
     pub(crate) network: String,
     /// The group.
-    pub(crate) group: Box<dyn AnyGroup>,
+    pub(crate) group: Group<()>,
     /// The group's tokens and admissions.
     pub access: Access,
     /// Becomes true when the server stops, which ends watches and long polls.
     pub(crate) stopping: watch::Receiver<bool>,
     /// Notified once the peer has left the group.
-    pub left: Notify,
-    /// Why this peer only joins, if its options do not make that obvious.
-    pub join_reason: Option<String>,
+    pub(crate) left: Notify,
     /// The group's backup on this peer.
-    pub backup: Option<Arc<Backup>>,
-    /// Set if this peer has had a backup and was started without one.
-    pub backup_warning: Option<String>,
-    /// What has become of the state since the data directory was lost.
-    pub rescue: watch::Sender<Option<String>>,
+    pub(crate) backup: Option<Arc<Backup>>,
+    /// Whether clients can dial this server by key.
+    pub(crate) serves_by_key: AtomicBool,
+    /// Whether the program has yet to start serving.
+    pub(crate) is_starting: bool,
     /// The limits on connections and watches.
-    pub capacity: Capacity,
+    pub(crate) capacity: Capacity,
     /// The collections whose types the program has exposed.
     pub(crate) exposed: Exposed,
     /// The program's procedures, if the server offers them.
@@ -62,24 +68,27 @@ pub struct LocalPeer {
 
 pub(crate) type Exposed = BTreeMap<&'static str, (CollectionKind, Codec)>;
 
+/// Returns the text of the first problem that has one of these kinds.
+pub(crate) fn first_text(problems: &[Problem], kinds: &[Kind]) -> Option<String> {
+    let found = problems
+        .iter()
+        .find(|problem| kinds.contains(&problem.kind));
+    found.map(Problem::to_string)
+}
+
 impl LocalPeer {
     /// Returns the state for `group` of `net`, without a backup.
-    pub fn new<M: Send + Sync + 'static>(
-        net: Network,
-        group: Group<M>,
-        stopping: watch::Receiver<bool>,
-    ) -> Self {
+    pub fn new<M>(net: Network, group: Group<M>, stopping: watch::Receiver<bool>) -> Self {
         Self {
             network: net.name().to_owned(),
             net,
             access: group.access(),
-            group: Box::new(group),
+            group: unstable::untyped(&group),
             stopping,
             left: Notify::new(),
-            join_reason: None,
             backup: None,
-            backup_warning: None,
-            rescue: watch::Sender::default(),
+            serves_by_key: false.into(),
+            is_starting: false,
             capacity: Capacity::default(),
             exposed: Exposed::new(),
             procedures: None,
@@ -90,12 +99,12 @@ impl LocalPeer {
 
     /// Returns the memory budget that the peer and the server share.
     pub(crate) fn memory(&self) -> &Arc<Memory> {
-        quorate::unstable::memory(&self.net)
+        unstable::memory(&self.net)
     }
 
     /// Returns this peer's applied position, or `None` if it has not joined a history yet.
     pub(crate) fn position(&self) -> Option<Position> {
-        let applied = self.group.applied();
+        let applied = unstable::applied(&self.group);
         Some(Position {
             genesis: applied.genesis?,
             cursor: applied.cursor,
@@ -105,7 +114,7 @@ impl LocalPeer {
     /// Returns the position of `cursor`.
     pub(crate) fn place(&self, cursor: Cursor) -> Option<Position> {
         Some(Position {
-            genesis: self.group.applied().genesis?,
+            genesis: unstable::applied(&self.group).genesis?,
             cursor,
         })
     }
@@ -124,7 +133,7 @@ impl LocalPeer {
 
     /// Returns true if writes record revisions.
     pub(crate) fn has_revisions(&self) -> bool {
-        self.group.applied().version >= REVISIONS_VERSION
+        unstable::applied(&self.group).version >= REVISIONS_VERSION
     }
 
     /// Returns this peer's applied position.
@@ -147,9 +156,11 @@ impl LocalPeer {
 
     /// Says why requests through this peer do not complete, if the cause is known.
     pub(crate) fn why(&self) -> Option<String> {
-        let status = self.group.status();
-        let stall = self.stall(&status, None);
-        stall.or_else(|| status_text::behind(&status))
+        let problems = self.group.problems();
+        first_text(
+            &problems,
+            &[Kind::Unavailable, Kind::NotJoined, Kind::Behind],
+        )
     }
 
     /// Says why a watch should move to another peer, if it should.
@@ -158,23 +169,6 @@ impl LocalPeer {
             // This peer still has every change.
             StallReason::StuckVoters | StallReason::SlowWrites => None,
             _ => self.why(),
-        }
-    }
-
-    /// Says why the group is stalled, with the addresses and problems in `discovery`.
-    pub(crate) fn stall(
-        &self,
-        status: &GroupStatus,
-        discovery: Option<&DiscoveryStatus>,
-    ) -> Option<String> {
-        let has_problem = discovery.is_some_and(|it| !it.problems.is_empty());
-        let waits_to_join = status.stall().is_some_and(|stall| {
-            use StallReason::{NoGroup, NobodyInSight};
-            matches!(stall.cause, NobodyInSight | NoGroup { .. })
-        });
-        match &self.join_reason {
-            Some(reason) if waits_to_join && !has_problem => Some(reason.clone()),
-            _ => status_text::stall(status, discovery),
         }
     }
 

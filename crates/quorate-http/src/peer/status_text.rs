@@ -2,7 +2,7 @@
 
 use quorate::{
     Checkpoints, Cursor, GroupStatus, LearnerReason, LinkState, Network, PeerStatus, Role,
-    StallReason, checkpoints::Activity, discovery::DiscoveryStatus,
+    checkpoints::Activity,
 };
 
 /// The JSON value of a link to a peer that discovery does not report. Programs compare it.
@@ -55,32 +55,6 @@ pub(crate) fn role(status: &GroupStatus) -> &'static str {
         Role::Candidate => "candidate",
         Role::Leader => "leader",
     }
-}
-
-/// Says why a group is stalled, if it is: the missing peers, the duration and the next step.
-pub fn stall(status: &GroupStatus, discovery: Option<&DiscoveryStatus>) -> Option<String> {
-    let mut stall = status.stall()?;
-    if let Some(discovery) = discovery {
-        stall = stall.with_discovery(discovery);
-    }
-    (!is_local(&stall.cause)).then(|| stall.to_string())
-}
-
-/// Says why this peer is behind a group that is available, if it is.
-pub(crate) fn behind(status: &GroupStatus) -> Option<String> {
-    let stall = status.stall().filter(|stall| is_local(&stall.cause))?;
-    Some(stall.to_string())
-}
-
-fn is_local(cause: &StallReason) -> bool {
-    use StallReason::{CatchingUp, FullDisk, Lagging, SlowWrites};
-    matches!(cause, CatchingUp { .. } | FullDisk | Lagging | SlowWrites)
-}
-
-/// Says what is wrong with the disk of a peer's log, if anything is.
-pub fn disk(status: &GroupStatus) -> Option<&'static str> {
-    let text = "no space is left: this peer cannot lead or accept entries until space is freed";
-    status.lacks_space.then_some(text)
 }
 
 /// Describes the state of the link to a peer.

@@ -169,6 +169,15 @@ pub(crate) async fn invite(
     let caller = Caller::of(&request);
     let input: InviteBody = body::json(request, SMALL_BODY, shape).await?;
     let (net, ttl) = (app.net.clone(), ttl(input.ttl)?.unwrap_or(INVITATION_TTL));
+    if !quorate::access::unstable::admits_joiners(&app.access) {
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "refused",
+            "this peer's program does not admit joiners, so nobody would answer an invitation",
+            "invite through another member, or let the program call `Access::admit` or run as a \
+             `quorate_server::App`",
+        ));
+    }
     let invite = |access: Access| async move { access.invite(&net, ttl, input.reusable).await };
     let unknown = "run `quorate access status`, and revoke an invitation that nobody has received";
     let (invitation, info) = change(&app, &caller, deadline, unknown, invite).await?;

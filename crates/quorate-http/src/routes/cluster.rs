@@ -14,4 +14,3 @@ pub(crate) mod metrics;
 pub(crate) mod peers;
 pub(crate) mod status;
 pub(crate) mod transfer_leader;
-pub(crate) mod warnings;

@@ -2,7 +2,7 @@
 //!
 //! They are outside the router and have no caller, so none of them can reach a route of the API.
 
-use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc};
+use std::{collections::BTreeMap, fmt, net::IpAddr, panic::AssertUnwindSafe, sync::Arc};
 
 use axum::{
     extract::Request,
@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::base::{body, error::ApiError, limits::PUBLIC_BODY};
@@ -91,11 +91,25 @@ impl PublicRoute {
             }
             (Self::File(..), _) => ApiError::wrong_method("GET").into_response(),
             (Self::Handler(handler), &Method::POST) => {
-                handler(request, client).await.into_response()
+                let responded = AssertUnwindSafe(handler(request, client))
+                    .catch_unwind()
+                    .await;
+                responded
+                    .unwrap_or_else(|_| Err(panicked()))
+                    .into_response()
             }
             (Self::Handler(_), _) => ApiError::wrong_method("POST").into_response(),
         }
     }
+}
+
+fn panicked() -> ApiError {
+    ApiError::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "unexpected",
+        "the program's handler of this route has panicked",
+        "the server's log has the cause",
+    )
 }
 
 impl fmt::Debug for PublicRoutes {

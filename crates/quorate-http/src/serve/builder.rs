@@ -10,20 +10,25 @@ use std::{
     sync::Arc,
 };
 
-use quorate::{Group, Named, Network, NetworkBuilder, backup::Backup, platform::unstable::unblock};
+use quorate::{
+    Group, Named, Network, NetworkBuilder, backup::Backup, platform::unstable::unblock,
+    unstable::problems::add_source,
+};
 use quorate_api::connection_string::ConnectionString;
-use quorate_env::unstable as env;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinHandle,
+};
 
 use crate::{
     auth::{
-        admin_token::local_token, audit::Audit, authenticate::Guard, cors, proxy::trusted_proxy,
+        audit::Audit,
+        authenticate::Guard,
+        cors,
+        proxy::{TrustedProxy, trusted_proxy},
     },
-    base::{
-        capacity::{Capacity, Wanted},
-        limits::SHUTDOWN_TIME,
-    },
+    base::capacity::{Capacity, Wanted},
     peer::{
         local_peer::{Exposed, LocalPeer},
         write_limit::WriteLimit,
@@ -34,10 +39,11 @@ use crate::{
         public::{PublicRoute, PublicRoutes},
     },
     serve::{
-        by_key, notice,
+        by_key,
+        port::Port,
         rendezvous::{self, GROUP_NOTE},
         service::{self, Service},
-        simulated, tcp,
+        startup::{Startup, with_local_token},
         tls::{PemFile, Tls},
     },
 };
@@ -57,11 +63,17 @@ pub struct Builder {
     token_writes: Option<u32>,
 }
 
-/// A bound port that serves no group yet. Connections wait until [`Self::serve`] is called.
+/// A bound port that serves no group yet.
+///
+/// Until [`Self::serve`] is called, the probes answer 503. The status, the members, the metrics and
+/// the dashboard show the [announced](Self::announce) group once it is open, and other requests
+/// wait.
 #[must_use]
 pub struct Listener {
-    socket: Socket,
-    address: SocketAddr,
+    port: Port,
+    startup: Arc<Startup>,
+    connections: Arc<Semaphore>,
+    stop: watch::Sender<bool>,
     guard: Guard,
     tls: Option<Tls>,
     has_data_routes: bool,
@@ -79,7 +91,8 @@ pub struct Server {
     peer: Arc<LocalPeer>,
     stop: watch::Sender<bool>,
     service: Arc<Service>,
-    tasks: Vec<JoinHandle<()>>,
+    port: Port,
+    by_key: Option<JoinHandle<()>>,
 }
 
 /// The reason why [`Builder::bind`] or [`Server::serve_by_key`] failed.
@@ -157,24 +170,30 @@ impl From<Error> for quorate::Error {
     }
 }
 
-enum Socket {
-    Tcp(TcpListener),
-    Simulated(env::Listener),
+/// The options that `quorate-server` has already read or parsed.
+#[derive(Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "unstable")]
+pub struct Prepared {
+    /// Replaces [`Builder::tls`].
+    pub tls: Option<Tls>,
+    /// Adds to [`Builder::trust_proxy`].
+    pub proxies: Vec<TrustedProxy>,
+    /// The administrator's token of a peer without a data directory.
+    pub local_token: Option<String>,
+    /// The memory from which the default limits follow.
+    pub memory: Option<u64>,
 }
 
-impl Socket {
-    fn bind(address: SocketAddr, has_tls: bool) -> io::Result<(Self, SocketAddr)> {
-        let Some(host) = env::host() else {
-            let socket = tcp::bind(address)?;
-            return socket.local_addr().map(|bound| (Self::Tcp(socket), bound));
-        };
-        if has_tls {
-            return Err(io::Error::other("a simulation has no TLS; leave out `tls`"));
-        }
-        let socket = host.listen(address)?;
-        let bound = socket.address;
-        Ok((Self::Simulated(socket), bound))
+impl Prepared {
+    /// As [`Builder::bind`], with these options.
+    pub async fn bind(self, builder: Builder) -> Result<Listener, Error> {
+        builder.bind_with(self).await
     }
+}
+
+/// Returns the number of open files that the server of `builder` can need.
+pub fn wanted_files(builder: &Builder) -> u64 {
+    builder.limits.files()
 }
 
 impl Builder {
@@ -298,6 +317,10 @@ impl Builder {
     /// # Errors
     /// See the variants of [`Error`].
     pub async fn bind(self) -> Result<Listener, Error> {
+        self.bind_with(Prepared::default()).await
+    }
+
+    async fn bind_with(self, mut prepared: Prepared) -> Result<Listener, Error> {
         let address = self.address;
         match &self.token {
             None if !address.ip().is_loopback() => return Err(Error::TokenRequired { address }),
@@ -307,7 +330,7 @@ impl Builder {
             }
             _ => {}
         }
-        let capacity = self.limits.capacity(None);
+        let capacity = self.limits.capacity(prepared.memory);
         let capacity = capacity.map_err(|reason| Error::Limit { reason })?;
         let origins = self.origins.into_iter().map(|origin| {
             let checked = match (origin.as_str(), &self.token) {
@@ -320,10 +343,12 @@ impl Builder {
             checked.map_err(|reason| Error::InvalidOrigin { origin, reason })
         });
         let origins = origins.collect::<Result<_, _>>()?;
-        let proxies = self.proxies.into_iter().map(|proxy| {
-            trusted_proxy(&proxy).map_err(|reason| Error::InvalidProxy { proxy, reason })
-        });
-        let proxies = proxies.collect::<Result<_, _>>()?;
+        for proxy in self.proxies {
+            let parsed = trusted_proxy(&proxy);
+            prepared
+                .proxies
+                .push(parsed.map_err(|reason| Error::InvalidProxy { proxy, reason })?);
+        }
         let files = self.tls;
         let tls = unblock(move || files.map(|(cert, key)| Tls::load(cert, key))).await;
         let tls = tls.transpose().map_err(|failure| Error::Tls {
@@ -333,18 +358,25 @@ impl Builder {
             |path: PathBuf| Audit::open(&path).map_err(|source| Error::AuditLog { path, source });
         let audit_log = self.audit_log;
         let audit = unblock(move || audit_log.map(open)).await.transpose()?;
-        let failed = |source| Error::Bind { address, source };
-        let (socket, address) = Socket::bind(address, tls.is_some()).map_err(failed)?;
+        let guard = Guard {
+            token: self.token,
+            local_token: prepared.local_token,
+            origins,
+            proxies: prepared.proxies,
+            audit: audit.map(Arc::new),
+        };
+        let tls = prepared.tls.or(tls);
+        let (stop, stopping) = watch::channel(false);
+        let startup = Startup::new(guard.clone(), stopping.clone());
+        let service = Service::starting(Arc::clone(&startup), capacity);
+        let connections = Arc::clone(&service.connections);
+        let port = Port::serve(address, tls.clone(), service, stopping);
         Ok(Listener {
-            address,
-            socket,
-            guard: Guard {
-                token: self.token,
-                local_token: None,
-                origins,
-                proxies,
-                audit,
-            },
+            port: port.map_err(|source| Error::Bind { address, source })?,
+            startup,
+            connections,
+            stop,
+            guard,
             exposed: self.exposed,
             tls,
             has_data_routes: self.has_data_routes,
@@ -359,7 +391,7 @@ impl Builder {
 impl Listener {
     /// Returns the bound address.
     pub fn local_addr(&self) -> SocketAddr {
-        self.address
+        self.port.address
     }
 
     /// Adds this server to the rendezvous record of the peer that `network` builds, so that
@@ -371,8 +403,8 @@ impl Listener {
             network = network.note(rendezvous::LOCAL_TOKEN_NOTE, "yes");
         }
         rendezvous::note_http(
-            network.note(GROUP_NOTE, group),
-            self.address,
+            self.startup.observe(network, group).note(GROUP_NOTE, group),
+            self.port.address,
             self.tls.as_ref(),
         )
     }
@@ -426,26 +458,20 @@ impl Listener {
         self
     }
 
-    /// Serves `group`, which must be a group of `network`, on tasks of the current tokio runtime.
+    /// Serves `group`, which must be a group of `network`, on the runtime that has bound the port.
     ///
     /// Warnings go to `tracing`.
     ///
     /// # Panics
     /// Outside a tokio runtime.
-    pub fn serve<M: Send + Sync + 'static>(
-        mut self,
-        network: &Network,
-        group: &Group<M>,
-    ) -> Server {
-        if let (None, Some(directory)) = (&self.guard.token, network.recovery()) {
-            let token = local_token(&directory.path).inspect_err(|error| {
-                let path = directory.path.display();
-                tracing::warn!(target: "quorate::http", "cannot use {path}/admin-token: {error}");
-            });
-            self.guard.local_token = token.ok();
+    pub fn serve<M: Send + Sync + 'static>(self, network: &Network, group: &Group<M>) -> Server {
+        let guard = with_local_token(self.guard, network);
+        let audit = guard.audit.as_deref().map(Audit::problem_source);
+        let tls = self.tls.as_ref().map(Tls::problem_source);
+        for source in audit.into_iter().chain(tls) {
+            add_source(group, source);
         }
-        let (stop, stopping) = watch::channel(false);
-        let mut peer = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
+        let mut peer = LocalPeer::new(network.clone(), group.clone(), self.stop.subscribe());
         (peer.backup, peer.exposed) = (self.backup, self.exposed);
         peer.capacity = self.capacity.with_memory(peer.memory().limit());
         let collections = (group as &dyn Any).downcast_ref::<Group>();
@@ -453,23 +479,18 @@ impl Listener {
         peer.procedures = data.as_ref().map(Group::procedures);
         peer.write_limit = self.token_writes.map(WriteLimit::new);
         let peer = Arc::new(peer);
-        let service = service::with_public_routes(Arc::clone(&peer), data, self.guard, self.public);
+        let (public, connections) = (self.public, self.connections);
+        let service =
+            service::with_public_routes(Arc::clone(&peer), data, guard, public, connections);
+        self.startup.finish(Arc::clone(&service));
         let scheme = self.tls.as_ref().map_or("http", |_| "https");
-        let (socket, tls) = (self.socket, self.tls);
-        let routes = Arc::clone(&service);
-        let serving = match socket {
-            Socket::Tcp(socket) => {
-                let (grace, notify) = (SHUTDOWN_TIME, notice::trace);
-                tokio::spawn(tcp::serve(socket, tls, routes, stopping, grace, notify))
-            }
-            Socket::Simulated(socket) => tokio::spawn(simulated::serve(socket, routes, stopping)),
-        };
         Server {
-            url: format!("{scheme}://{}", rendezvous::reachable(self.address)),
+            url: format!("{scheme}://{}", rendezvous::reachable(self.port.address)),
             peer,
-            stop,
+            stop: self.stop,
             service,
-            tasks: vec![serving],
+            port: self.port,
+            by_key: None,
         }
     }
 }
@@ -509,7 +530,7 @@ impl Server {
     /// Outside a tokio runtime.
     pub fn serve_by_key(&mut self) -> Result<(), Error> {
         let serving = by_key::serve(Arc::clone(&self.peer), Arc::clone(&self.service));
-        self.tasks.push(tokio::spawn(serving.ok_or(Error::ByKey)?));
+        self.by_key = Some(tokio::spawn(serving.ok_or(Error::ByKey)?));
         Ok(())
     }
 
@@ -533,7 +554,7 @@ impl Server {
     /// this before [`Network::close`]. The server also stops if the future is dropped.
     pub async fn shutdown(self) {
         self.stop.send_replace(true);
-        for task in self.tasks {
+        for task in self.by_key.into_iter().chain([self.port.close()]) {
             // A task that has panicked has ended too.
             task.await.unwrap_or_default();
         }
@@ -552,7 +573,7 @@ impl fmt::Debug for Builder {
 impl fmt::Debug for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Listener")
-            .field("address", &self.address)
+            .field("address", &self.port.address)
             .finish_non_exhaustive()
     }
 }

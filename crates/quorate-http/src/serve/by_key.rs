@@ -37,11 +37,13 @@ const NO_TOKENS: &str = "the peer knows of no stored token: the group has none, 
 
 /// Returns the task that serves `service` by key until `peer` stops. Returns `None` if the peer has
 /// no endpoint, or is already served.
-pub fn serve(
+pub(super) fn serve(
     peer: Arc<LocalPeer>,
     service: Arc<Service>,
 ) -> Option<impl Future<Output = ()> + Send> {
     let mut incoming = peer.net.transport()?.accept_clients()?;
+    peer.serves_by_key
+        .store(true, std::sync::atomic::Ordering::Relaxed);
     Some(async move {
         let (mut stopping, mut clients) = (peer.stopping.clone(), JoinSet::new());
         let streams = Arc::new(Semaphore::new(KEY_STREAMS));

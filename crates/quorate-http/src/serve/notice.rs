@@ -2,8 +2,6 @@
 
 use std::{fmt, path::PathBuf};
 
-use quorate_api::failure::Failure;
-
 /// An event of the server.
 #[derive(Debug)]
 #[allow(clippy::exhaustive_enums, reason = "unstable")]
@@ -15,8 +13,6 @@ pub enum Notice {
     },
     /// The server has loaded a renewed certificate from this file.
     Renewed(PathBuf),
-    /// The changed certificate files are unusable.
-    NotRenewed(Failure),
 }
 
 /// Receives the notices of a server.
@@ -32,12 +28,6 @@ impl fmt::Display for Notice {
             Self::Renewed(path) => {
                 write!(f, "loaded a renewed certificate from {}", path.display())
             }
-            Self::NotRenewed(Failure { message, hint, .. }) => {
-                write!(
-                    f,
-                    "still serving the previous certificate: {message}; {hint}"
-                )
-            }
         }
     }
 }
@@ -46,6 +36,6 @@ impl fmt::Display for Notice {
 pub fn trace(notice: &Notice) {
     match notice {
         Notice::Renewed(_) => tracing::info!(target: "quorate::http", "{notice}"),
-        _ => tracing::warn!(target: "quorate::http", "{notice}"),
+        Notice::Refusing { .. } => tracing::warn!(target: "quorate::http", "{notice}"),
     }
 }

@@ -20,7 +20,11 @@ pub const LOCAL_TOKEN_NOTE: &str = "admin-token-in-directory";
 pub const CERTIFICATE_NOTE: &str = "http-certificate";
 
 /// Tells the clients on this machine where the peer serves HTTP, and with which certificate.
-pub fn note_http(builder: NetworkBuilder, http: SocketAddr, tls: Option<&Tls>) -> NetworkBuilder {
+pub(super) fn note_http(
+    builder: NetworkBuilder,
+    http: SocketAddr,
+    tls: Option<&Tls>,
+) -> NetworkBuilder {
     let http = reachable(http);
     match tls {
         Some(tls) => builder

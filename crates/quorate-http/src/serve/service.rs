@@ -50,7 +50,9 @@ use crate::{
         router::router,
         table::{GET_KEY, PUT_KEY},
     },
-    serve::{by_key::KeyStream, large_response::RequestMemory, run_queue::RunQueue},
+    serve::{
+        by_key::KeyStream, large_response::RequestMemory, run_queue::RunQueue, startup::Startup,
+    },
 };
 
 /// Routes behind a guard.
@@ -64,6 +66,9 @@ pub struct Service {
     peer: Option<Arc<LocalPeer>>,
     /// The state of the data routes, if they are served.
     app: Option<Arc<App>>,
+    /// Present in the service with which a listener begins.
+    startup: Option<Arc<Startup>>,
+    capacity: Capacity,
     bodies: Arc<Budget>,
     backlog: Arc<Backlog>,
     pub(super) run_queue: RunQueue,
@@ -73,54 +78,72 @@ pub struct Service {
 
 /// Returns the routes of `peer` behind `guard`. The data routes serve the collections of `data`.
 pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<Service> {
-    with_public_routes(peer, data, guard, PublicRoutes::default())
+    let connections = Arc::new(Semaphore::new(peer.capacity.connections));
+    with_public_routes(peer, data, guard, PublicRoutes::default(), connections)
 }
 
-/// As [`service`], with the program's own files and routes.
+/// As [`service`], with the program's own files and routes, and its listener's connections.
 pub(super) fn with_public_routes(
     peer: Arc<LocalPeer>,
     data: Option<Group>,
     guard: Guard,
     public: PublicRoutes,
+    connections: Arc<Semaphore>,
 ) -> Arc<Service> {
     let backlog = Backlog::new(peer.capacity.unsent_bytes);
     let app = data.map(|group| Arc::new(App::new(Arc::clone(&peer), group, Arc::clone(&backlog))));
     let routes = router(&peer, app.as_ref(), guard.token.is_some());
+    let plain = Service::without_peer(routes, guard, peer.capacity);
     Arc::new(Service {
-        routes: TowerToHyperService::new(routes),
         public,
-        guard,
-        attempts: Attempts::new(),
-        connections: Arc::new(Semaphore::new(peer.capacity.connections)),
+        connections,
         bodies: Budget::new(peer.capacity.body_bytes, Arc::clone(peer.memory())),
         backlog,
         peer: Some(peer),
         app,
-        run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
+        ..plain
     })
 }
 
 impl Service {
     /// Puts routes that belong to no peer behind `guard`.
     pub fn new(routes: Router, guard: Guard) -> Arc<Self> {
-        let routes = TowerToHyperService::new(routes);
-        let capacity = Capacity::default();
+        Arc::new(Self::without_peer(routes, guard, Capacity::default()))
+    }
+
+    /// Returns a service that passes all requests to `startup`.
+    pub(super) fn starting(startup: Arc<Startup>, capacity: Capacity) -> Arc<Self> {
         Arc::new(Self {
-            routes,
+            startup: Some(startup),
+            ..Self::without_peer(Router::new(), Guard::default(), capacity)
+        })
+    }
+
+    fn without_peer(routes: Router, guard: Guard, capacity: Capacity) -> Self {
+        Self {
+            routes: TowerToHyperService::new(routes),
             public: PublicRoutes::default(),
             guard,
             attempts: Attempts::new(),
             peer: None,
             app: None,
+            startup: None,
+            capacity,
             run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
             connections: Arc::new(Semaphore::new(capacity.connections)),
             bodies: Budget::new(capacity.body_bytes, Arc::default()),
             backlog: Backlog::new(capacity.unsent_bytes),
-        })
+        }
+    }
+
+    /// Returns the service for a new connection, which skips a finished startup.
+    pub(super) fn current(self: &Arc<Self>) -> Arc<Self> {
+        let started = self.startup.as_ref().and_then(|startup| startup.started());
+        started.unwrap_or_else(|| Arc::clone(self))
     }
 
     pub(super) fn capacity(&self) -> Capacity {
-        (self.peer.as_ref()).map_or_else(Capacity::default, |peer| peer.capacity)
+        self.capacity
     }
 
     /// Takes the place of a new TCP connection. Critical pressure leaves only a quarter of them.
@@ -141,6 +164,9 @@ impl Service {
 
     /// Returns the response to a request.
     pub async fn respond(self: &Arc<Self>, mut request: Request) -> Response {
+        if let Some(startup) = &self.startup {
+            return startup.respond(request).await;
+        }
         params::unescape(request.uri_mut());
         let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
         let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));

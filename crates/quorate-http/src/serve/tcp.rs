@@ -1,7 +1,14 @@
 //! Accepts HTTP connections, refuses those over the limit, and shuts down gracefully.
 
 use std::{
-    collections::VecDeque, convert::Infallible, io, net::SocketAddr, pin::Pin, sync::Arc,
+    collections::VecDeque,
+    convert::Infallible,
+    future::poll_fn,
+    io,
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
     time::Duration,
 };
 
@@ -17,7 +24,7 @@ use hyper_util::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpSocket},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
     task::{JoinHandle, JoinSet, spawn_blocking},
     time::{Instant, sleep, timeout},
@@ -59,6 +66,23 @@ pub async fn serve(
     listener: TcpListener,
     tls: Option<Tls>,
     service: Arc<Service>,
+    stopping: watch::Receiver<bool>,
+    grace: Duration,
+    notify: Notify,
+) {
+    let accept = move |context: &mut Context<'_>| listener.poll_accept(context);
+    serve_accepted(Box::new(accept), tls, service, stopping, grace, notify).await;
+}
+
+/// Polls for a connection.
+pub(super) type Accept =
+    Box<dyn Fn(&mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> + Send + Sync>;
+
+/// As [`serve`], for a port that the caller may own.
+pub(super) async fn serve_accepted(
+    accept: Accept,
+    tls: Option<Tls>,
+    service: Arc<Service>,
     mut stopping: watch::Receiver<bool>,
     grace: Duration,
     notify: Notify,
@@ -72,7 +96,7 @@ pub async fn serve(
     loop {
         let accepted = tokio::select! {
             _ = stopping.wait_for(|stopping| *stopping) => break,
-            accepted = listener.accept() => accepted,
+            accepted = poll_fn(&accept) => accepted,
         };
         let Ok((stream, _)) = accepted else {
             // The usual cause is a lack of file descriptors, so wait for connections to close.
@@ -80,6 +104,7 @@ pub async fn serve(
             continue;
         };
         let socket = Socket::new(stream, tls.is_some());
+        let service = service.current();
         let permit = match service.admit_connection() {
             Ok(permit) => permit,
             Err(error) => {
@@ -95,7 +120,7 @@ pub async fn serve(
             let routes = Arc::clone(&routes);
             async move { Ok::<_, Infallible>(routes.respond(request.map(Body::new)).await) }
         });
-        let (http, watcher, service) = (http.clone(), graceful.watcher(), Arc::clone(&service));
+        let (http, watcher) = (http.clone(), graceful.watcher());
         tokio::spawn(async move {
             match handshake.await {
                 Accepted::Ready(stream) => {
@@ -115,7 +140,7 @@ pub async fn serve(
             drop(permit);
         });
     }
-    drop(listener);
+    drop(accept);
     timeout(grace, graceful.shutdown())
         .await
         .unwrap_or_default();

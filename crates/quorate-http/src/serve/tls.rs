@@ -6,6 +6,10 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
+use quorate::{
+    health::{Problem, ProblemKind},
+    unstable::problems::{ProblemSource, problem},
+};
 use quorate_api::{failure::Failure, pem};
 use rustls::{
     Error, InconsistentKeys, ServerConfig,
@@ -51,6 +55,8 @@ struct Certificates {
     /// The certificate at the start, for [`pem::PINNED_NAME`].
     first: Arc<CertifiedKey>,
     current: RwLock<Arc<CertifiedKey>>,
+    /// Why the changed files are unusable.
+    failure: RwLock<Option<Failure>>,
 }
 
 /// A connection with or without TLS.
@@ -93,6 +99,7 @@ impl Tls {
             key: key.clone(),
             current: RwLock::new(Arc::clone(&first)),
             first,
+            failure: RwLock::default(),
         });
         let resolver = Arc::clone(&certificates);
         #[allow(deprecated, reason = "iroh already builds ring")]
@@ -111,19 +118,32 @@ impl Tls {
 
     /// Loads renewed files until the future is dropped.
     pub(crate) async fn follow_renewals(self, notify: Notify) {
-        let mut failures = 0_u64;
+        let mut has_failed = false;
         loop {
             sleep(CERTIFICATE_POLL).await;
             let certificates = Arc::clone(&self.certificates);
-            let Ok(Err(failure)) = spawn_blocking(move || certificates.renew(notify)).await else {
-                failures = 0;
-                continue;
-            };
-            failures += 1;
+            let renewed = spawn_blocking(move || certificates.renew(notify)).await;
+            let failure = renewed.ok().and_then(Result::err);
             // One failure is normal between the replacement of the two files.
-            if failures == 2 {
-                notify(&Notice::NotRenewed(failure));
-            }
+            let had_failed = std::mem::replace(&mut has_failed, failure.is_some());
+            let shown = self.certificates.failure.write();
+            *shown.unwrap_or_else(PoisonError::into_inner) = failure.filter(|_| had_failed);
+        }
+    }
+
+    pub(crate) fn problem_source(&self) -> Arc<dyn ProblemSource> {
+        self.certificates.clone()
+    }
+}
+
+impl ProblemSource for Certificates {
+    fn report(&self, problems: &mut Vec<Problem>) {
+        if let Some(failure) = &*self.failure.read().unwrap_or_else(PoisonError::into_inner) {
+            let message = format!(
+                "still serving the previous certificate: {}",
+                failure.message
+            );
+            problems.push(problem(ProblemKind::Certificate, message, &failure.hint));
         }
     }
 }

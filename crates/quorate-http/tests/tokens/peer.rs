@@ -38,6 +38,10 @@ pub(crate) async fn alone() -> (Cluster, Peer) {
 impl Peer {
     pub(crate) async fn serve(cluster: &Cluster, number: usize, builder: Builder) -> Self {
         let (handles, listener) = (cluster.peer(number).clone(), builder.bind().await.unwrap());
+        handles
+            .group
+            .access()
+            .admit([7; 32], |_, _| async { false });
         Self {
             address: listener.local_addr(),
             server: listener.serve(&handles.net, &handles.group),

@@ -23,6 +23,7 @@ use crate::{
     model::{
         checkpoints::{CheckpointError, Checkpoints, Naming, NamingError},
         event::{Events, EventsClosed},
+        problem::Problem,
         progress::SessionProgress,
         query::{ReadError, undecodable},
         snapshot::Snapshot,
@@ -94,6 +95,15 @@ impl<M> Group<M> {
     /// Returns the group's status on this peer, as of the driver's last turn. Does no I/O.
     pub fn status(&self) -> GroupStatus {
         self.group_shared.status.borrow().clone()
+    }
+
+    /// Returns the current problems of this peer and its group, including those of its server and
+    /// its backup. O(members), and contacts no peer.
+    ///
+    /// The peer logs the start and the end of each problem that lasts, under the `tracing` target
+    /// `quorate::group::problem`. The problems of discovery may be half a second old.
+    pub fn problems(&self) -> Vec<Problem> {
+        self.shared.problems(&self.group_shared)
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<GroupStatus> {

@@ -8,7 +8,10 @@ use quorate_net::AnyTransport;
 
 use crate::{
     mailbox::shared::Shared,
-    model::metrics::{Meters, OfLink, number},
+    model::{
+        metrics::{Meters, OfBuild, OfLink, OfProblem, number},
+        problem::kind::KINDS,
+    },
 };
 
 /// The metrics of one peer. Clones refer to the same metrics.
@@ -44,6 +47,10 @@ impl Metrics {
         ours.register(meters.procedure.clone());
         ours.register(meters.link.clone());
         ours.register(meters.driver.clone());
+        ours.register(meters.disk.clone());
+        ours.register(meters.build.clone());
+        let release = env!("CARGO_PKG_VERSION");
+        meters.build.info.get_or_create(&OfBuild { release }).set(1);
         #[cfg(feature = "backup")]
         ours.register(meters.backup.clone());
         if let Some(transport) = transport.transport() {
@@ -64,8 +71,28 @@ impl Metrics {
     /// Samples every link and queue. The other values are as of the driver's last turn.
     pub fn openmetrics(&self) -> String {
         self.look();
+        self.count_problems();
         let text = self.inner.registry.encode_openmetrics_to_string();
         text.expect("writing to a String cannot fail")
+    }
+
+    fn count_problems(&self) {
+        let Inner { meters, shared, .. } = &*self.inner;
+        for (group, _) in shared.groups() {
+            let problems = shared.problems(&group);
+            for description in KINDS {
+                let labels = OfProblem {
+                    group: group.log_label.clone(),
+                    kind: description.kind.name(),
+                    severity: description.severity.name(),
+                };
+                let found = problems
+                    .iter()
+                    .filter(|found| found.kind == description.kind);
+                let gauge = meters.group.problems.get_or_create(&labels);
+                gauge.set(number(found.count()));
+            }
+        }
     }
 
     /// Samples the links and the mailbox.

@@ -6,6 +6,7 @@ mod endpoint;
 mod error;
 #[cfg(feature = "mesh")]
 mod mesh;
+pub(crate) mod observer;
 
 use std::{
     collections::BTreeSet,

@@ -99,6 +99,7 @@ impl Backup {
             checked?;
         }
         let context = Arc::new(Context::new(group, machine.name(), options));
+        group.group_shared.problem_sources.add(context.clone());
         Ok(Self {
             task: tokio::spawn(coordinator::run(Arc::clone(&context))),
             context,

@@ -20,9 +20,7 @@ use quorate_env::unstable as env;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    limits::{
-        ALLOCATION_RATE, LASTING_PRESSURE, MEMORY_CHECKS, PRESSURE_PERCENT, PRESSURE_WARNING,
-    },
+    limits::{ALLOCATION_RATE, LASTING_PRESSURE, MEMORY_CHECKS, PRESSURE_PERCENT},
     platform::{memory_limit, resident_memory},
 };
 
@@ -56,7 +54,6 @@ struct Gauge {
     expires: Option<Instant>,
     /// The thresholds of high, critical and extreme pressure.
     thresholds: [Threshold; 3],
-    warned: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -155,19 +152,6 @@ impl Gauge {
             } else {
                 threshold.exceeded_since = None;
             }
-        }
-        let may_warn = self
-            .warned
-            .is_none_or(|warned| now - warned >= PRESSURE_WARNING);
-        if self.reported == Pressure::Critical && may_warn {
-            self.warned = Some(now);
-            tracing::warn!(
-                target: "quorate::memory",
-                "this process uses {} of {} MiB of memory, and may interrupt listings, exports \
-                 and catch-ups; raise its memory limit if that lasts",
-                used >> 20,
-                limit >> 20
-            );
         }
         let room = least[0].saturating_sub(used);
         Duration::from_millis(room / ALLOCATION_RATE).clamp(MEMORY_CHECKS.start, MEMORY_CHECKS.end)

@@ -86,6 +86,12 @@ pub struct Survivor {
     pub log_cut_short: bool,
 }
 
+/// As [`Recovery::machine`], but leaves the choice of the group as it is.
+pub fn recover_with(mut recovery: Recovery, machine: impl StateMachine) -> Recovery {
+    recovery.machine = Arc::new(Typed(Arc::new(machine)));
+    recovery
+}
+
 impl Recovery {
     /// Prepares to recover the only group in the data directory at `path`, which runs the built-in
     /// collections.

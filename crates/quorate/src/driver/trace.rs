@@ -2,7 +2,7 @@
 //!
 //! The crate's public documentation lists the targets. Only rare events that matter to an operator
 //! are logged at INFO or above. A repeating event, such as a peer that is refused at every dial, is
-//! logged at that level only once.
+//! logged at that level only once. The monitor logs the conditions that last.
 
 use quorate_core::{CloseCode, Event, GroupEvent, PeerId, Refusal};
 use tracing::{debug, error, info, trace, warn};
@@ -52,13 +52,6 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
             let what = "split brain resolved: discarding this empty history for another one";
             info!(target: GROUP, group = label, %genesis, %into, "{what}");
         }
-        GroupEvent::Conflict { other } => {
-            let what = "split brain: the group has two histories, which cannot be merged";
-            error!(target: GROUP, group = label, %other, "{what}");
-        }
-        GroupEvent::ConflictEnded { other } => {
-            info!(target: GROUP, group = label, %other, "the other history is no longer reachable");
-        }
         GroupEvent::LeaderChanged { term, leader } => match leader {
             Some(leader) => {
                 let leader = leader.peer.short();
@@ -102,11 +95,6 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
         GroupEvent::SnapshotWithheld { peer, version, .. } => {
             let what = "a peer's release cannot read this group's snapshots: upgrade that peer";
             warn!(target: GROUP, group = label, peer = peer.short(), version, "{what}");
-        }
-        GroupEvent::Poisoned { reason } => {
-            error!(target: GROUP, group = label, reason,
-                "this peer stopped participating in the group"
-            );
         }
         _ => sync(label, event),
     }
@@ -156,10 +144,6 @@ fn sync(label: &str, event: &GroupEvent) {
         GroupEvent::CaughtUp { session, applied } => {
             let session = session.0;
             info!(target: SYNC, group = label, session, %applied, "caught up");
-        }
-        GroupEvent::Diverged { anchor, peer } => {
-            let what = "state digests differ between two peers at the same cursor";
-            error!(target: SYNC, group = label, %anchor, peer = peer.short(), "{what}");
         }
         GroupEvent::InDoubt { anchor, doubt } => {
             error!(target: SYNC, group = label, %anchor, ?doubt,

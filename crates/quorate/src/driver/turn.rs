@@ -704,8 +704,10 @@ impl Driver {
         };
         let known = LastKnownState::new(&self.applied.latest, group, now);
         let shared = &self.shared;
+        let weak_machine = Arc::downgrade(&machine);
         let host = Host::new(shared, jobs, &open, &label, machine, checkpoint_task, known);
         let group_shared = host.group_shared();
+        shared.add_group(&group_shared, weak_machine);
         if let (Bootstrap::Auto { locked: true }, Some(rendezvous)) =
             (open.form, self.discovery.rendezvous())
         {

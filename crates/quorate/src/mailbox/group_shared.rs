@@ -26,7 +26,10 @@ pub(crate) struct GroupShared {
     /// Held during an edit of the access records. The released handles are unwind-safe, and a
     /// panic leaves no partial state in this lock or in the cell of the outbox.
     pub(crate) access_turn: AssertUnwindSafe<Mutex<()>>,
+    /// Whether the program answers the joiners that dial this peer.
+    pub(crate) admits_joiners: AtomicBool,
     pub(crate) leader_clock: LeaderClock,
+    pub(crate) problem_sources: super::problems::ProblemSources,
     pub(crate) published: Published,
     /// Present if the peer has a data directory.
     pub(crate) checkpoints: Option<CheckpointHandle>,

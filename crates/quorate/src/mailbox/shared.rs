@@ -3,21 +3,26 @@
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use quorate_core::{NetworkId, PeerId, Time};
-use tokio::sync::Semaphore;
+use quorate_state::Machine;
+use tokio::sync::{Semaphore, oneshot};
 
-use super::queue::Mailbox;
+use super::{
+    discovery::DiscoveryRequest, group_shared::GroupShared, queue::Mailbox, request::Request,
+};
 use crate::{
     base::{clock::Clock, memory::Memory},
     limits::TOKEN_CONTACT,
-    model::metrics::Meters,
+    model::{discovery::DiscoveryStatus, metrics::Meters},
 };
+
+type WeakGroup = (Weak<GroupShared>, Weak<dyn Machine>);
 
 /// The state that all handles of one network share with its driver.
 #[derive(Debug)]
@@ -53,9 +58,42 @@ pub(crate) struct Shared {
     pub(crate) endpoint_failure: OnceLock<String>,
     /// Closed once the driver has finished shutting down.
     pub(crate) finished: Semaphore,
+    /// The open groups. A group's files must be freed when its host and its handles are gone.
+    pub(crate) groups: Mutex<Vec<WeakGroup>>,
+    /// The last result of [`Self::discovery`].
+    pub(crate) last_discovery: Mutex<Option<Arc<DiscoveryStatus>>>,
 }
 
 impl Shared {
+    pub(crate) fn add_group(&self, group: &Arc<GroupShared>, machine: Weak<dyn Machine>) {
+        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        groups.push((Arc::downgrade(group), machine));
+    }
+
+    /// Returns the open groups with their state machines, the oldest first.
+    pub(crate) fn groups(&self) -> Vec<(Arc<GroupShared>, Arc<dyn Machine>)> {
+        let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let groups = groups.iter();
+        let open = groups.filter_map(|(group, machine)| group.upgrade().zip(machine.upgrade()));
+        open.collect()
+    }
+
+    /// Asks the driver for the status of discovery. Returns `None` if the network is closed.
+    pub(crate) async fn discovery(&self) -> Option<Arc<DiscoveryStatus>> {
+        let (reply, answer) = oneshot::channel();
+        let request = Request::Discovery(Box::new(DiscoveryRequest::Status(reply)));
+        self.mailbox.enter(request).ok()?;
+        let status = Arc::new(answer.await.ok()?);
+        let last = self.last_discovery.lock();
+        *last.unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&status));
+        Some(status)
+    }
+
+    pub(crate) fn last_discovery(&self) -> Option<Arc<DiscoveryStatus>> {
+        let last = self.last_discovery.lock();
+        last.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Returns true if the driver has not run for [`TOKEN_CONTACT`], as in a paused process or a
     /// suspended machine. A peer with links wakes far more often.
     pub(crate) fn was_paused(&self) -> bool {

@@ -19,6 +19,8 @@ pub(crate) struct Meters {
     pub(crate) checkpoint: Arc<CheckpointMetrics>,
     pub(crate) checkpoints: Arc<CheckpointsMetrics>,
     pub(crate) driver: Arc<DriverMetrics>,
+    pub(crate) disk: Arc<DiskMetrics>,
+    pub(crate) build: Arc<BuildMetrics>,
     pub(crate) link: Arc<LinkMetrics>,
     pub(crate) procedure: Arc<ProcedureMetrics>,
     #[cfg(feature = "backup")]
@@ -82,6 +84,44 @@ pub(crate) struct OfOutcome {
     pub(crate) outcome: &'static str,
 }
 
+/// The labels of a metric per group and kind of problem.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfProblem {
+    pub(crate) group: String,
+    pub(crate) kind: &'static str,
+    pub(crate) severity: &'static str,
+}
+
+/// The labels of a metric per volume.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfVolume {
+    pub(crate) volume: &'static str,
+}
+
+/// The labels that describe the build.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfBuild {
+    pub(crate) release: &'static str,
+}
+
+/// The metrics of the data directory's volume.
+#[derive(Debug, MetricsGroup)]
+#[metrics(default, name = "disk")]
+pub(crate) struct DiskMetrics {
+    /// Free space of the volume
+    pub(crate) free_bytes: Family<OfVolume, Gauge>,
+    /// Size of the volume
+    pub(crate) size_bytes: Family<OfVolume, Gauge>,
+}
+
+/// The metric that names the release.
+#[derive(Debug, MetricsGroup)]
+#[metrics(default, name = "build")]
+pub(crate) struct BuildMetrics {
+    /// Always 1, with the release of Quorate as a label
+    pub(crate) info: Family<OfBuild, Gauge>,
+}
+
 /// The metrics of procedures, timers and schedules.
 #[derive(Debug, MetricsGroup)]
 #[metrics(default, name = "procedure")]
@@ -99,6 +139,8 @@ pub(crate) struct ProcedureMetrics {
 #[derive(Debug, MetricsGroup)]
 #[metrics(default, name = "group")]
 pub(crate) struct GroupMetrics {
+    /// Current problems of this kind
+    pub(crate) problems: Family<OfProblem, Gauge>,
     /// 1 if this peer has this Raft role
     pub(crate) role: Family<OfRole, Gauge>,
     /// 1 if this peer is a voter

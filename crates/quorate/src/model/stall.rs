@@ -15,6 +15,7 @@ use quorate_net::Address;
 
 use super::{
     discovery::{DiscoveryStatus, Problem},
+    member_names::MemberNames,
     peers::{LinkState, PeerStatus},
     progress::{SessionPhase, SessionProgress},
     status::GroupStatus,
@@ -39,6 +40,7 @@ pub struct Stall {
     absent: Vec<(PeerId, Absence)>,
     /// The voters that are stuck.
     stuck: Vec<(PeerId, StuckReason)>,
+    names: MemberNames,
     is_learner: bool,
     /// The voters that this peer reaches, if it is a learner without a leader.
     silent: Vec<PeerId>,
@@ -402,6 +404,7 @@ impl Stall {
             absent: status.absent.clone(),
             stuck,
             silent,
+            names: status.names.clone(),
             is_learner: status.is_learner(),
             addresses: Vec::new(),
             problem: None,
@@ -428,7 +431,10 @@ impl Stall {
         let local = problems.clone().find(|it| {
             matches!(
                 it,
-                Problem::LoopbackOnly | Problem::NoNetwork | Problem::RelayNeeded { .. }
+                Problem::AddressLost { .. }
+                    | Problem::LoopbackOnly
+                    | Problem::NoNetwork
+                    | Problem::RelayNeeded { .. }
             )
         });
         self.problem = match self.cause {
@@ -519,8 +525,7 @@ impl Stall {
         if self.silent.is_empty() || !self.stuck.is_empty() {
             return self.stuck_voters();
         }
-        let silent = Vec::from_iter(self.silent.iter().map(PeerId::short));
-        format!(", and no heartbeat from {}", silent.join(", "))
+        format!(", and no heartbeat from {}", self.names.list(&self.silent))
     }
 
     fn election_help(&self) -> &'static str {
@@ -613,8 +618,9 @@ impl Stall {
         if self.stuck.is_empty() {
             return String::new();
         }
-        let describe =
-            |(peer, reason): &(PeerId, StuckReason)| format!("voter {} {reason}", peer.short());
+        let describe = |(peer, reason): &(PeerId, StuckReason)| {
+            format!("voter {} {reason}", self.names.describe(*peer))
+        };
         let voters = Vec::from_iter(self.stuck.iter().map(describe)).join(", ");
         format!(": {voters}")
     }
@@ -701,7 +707,7 @@ impl fmt::Display for Stall {
         self.describe(f, now)?;
         for (at, peer) in self.missing.iter().enumerate() {
             let before = if at == 0 { " (" } else { ", " };
-            write!(f, "{before}{}", peer.peer.short())?;
+            write!(f, "{before}{}", self.names.describe(peer.peer))?;
             if let Some((_, address)) = self.addresses.iter().find(|it| it.0 == peer.peer) {
                 write!(f, " at {address}")?;
             }

@@ -12,6 +12,7 @@ use quorate_env::unstable as env;
 use quorate_net::rendezvous::BootstrapGuard;
 
 use super::{
+    member_names::MemberNames,
     peers::{LinkState, PeerStatus},
     progress::SessionProgress,
     stall::{Absence, Stall, StallReason},
@@ -152,6 +153,7 @@ pub struct GroupStatus {
     /// Whether the network is closed on this peer.
     pub closed: bool,
     last_catch_up: Option<Arc<SessionProgress>>,
+    pub(super) names: MemberNames,
     /// The bytes of the entries in memory.
     pub(crate) entry_bytes: u64,
     /// Whether the leader has no room for this peer.
@@ -289,6 +291,7 @@ impl GroupStatus {
             elsewhere: None,
             closed: false,
             last_catch_up: None,
+            names: MemberNames::default(),
             log_caught_up: false,
             is_lagging: false,
             has_slow_writes: false,
@@ -481,6 +484,7 @@ impl GroupStatus {
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
             last_catch_up: shown.last_catch_up.cloned(),
+            names: self.names.updated(view),
             log_caught_up: view.is_log_caught_up(),
             is_lagging: quorate_core::unstable::is_lagging(view),
             has_slow_writes: quorate_core::unstable::has_slow_writes(view),

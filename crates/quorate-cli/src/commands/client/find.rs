@@ -67,29 +67,42 @@ pub(super) fn in_group(network: &str, group: &str) -> Result<Vec<LocalPeer>, Fai
         Code::Failed,
         format!("no peer of group {group} in network {network} is running on this machine"),
         format!(
-            "{}start a peer with `{}`, or use --http ADDRESS; discovery finds only peers with the \
-             same user and XDG_RUNTIME_DIR",
+            "{}{}, or use --http ADDRESS; discovery finds only peers with the same user and \
+             XDG_RUNTIME_DIR",
             other.unwrap_or_default(),
-            names::up(network, group)
+            start_or_select(network, group)
         ),
     ))
 }
 
+/// Returns the next step if no peer of a group runs. Each application has a network of its own.
+pub(crate) fn start_or_select(network: &str, group: &str) -> String {
+    let name = |record: PeerRecord| names::name(record.notes.get(names::NETWORK_NOTE)?).ok();
+    let running = all_records().into_iter().filter_map(name);
+    match running.filter(|other| other != network).min() {
+        Some(other) => format!("use --network {other} for a server that is running"),
+        None => format!("start a peer with {}", names::up(network, group)),
+    }
+}
+
 /// Returns the record of the running peer that serves HTTP at exactly `address`.
-///
-/// An address names no network, and [`rendezvous::live`] needs a name, so this function reads the
-/// records of all networks itself.
 pub(super) fn serving(address: SocketAddr) -> Option<PeerRecord> {
+    let mut records = all_records().into_iter();
+    records.find(|record| local_token::serves(record, address))
+}
+
+/// Returns the records of all networks. [`rendezvous::live`] needs a network's name.
+fn all_records() -> Vec<PeerRecord> {
     let root = rendezvous_root();
     // Another user's record could name any file of this user as the token.
     if !secret_file::is_trusted(&root) {
-        return None;
+        return Vec::new();
     }
     let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
     let entries = list(root).flat_map(|network| list(network.path()));
     let is_record = |it: &fs::DirEntry| {
         it.file_name().len() == 64 && it.file_type().is_ok_and(|it| it.is_file())
     };
-    let mut records = (entries.filter(is_record)).filter_map(|it| live_record(&it.path()));
-    records.find(|record| local_token::serves(record, address))
+    let records = (entries.filter(is_record)).filter_map(|it| live_record(&it.path()));
+    records.collect()
 }

@@ -129,8 +129,8 @@ fn change(verb: &str, args: &ChangeArgs) -> Outcome {
         ))?;
         if verb == "remove" && changed.reachable {
             output::say(
-                "note: the peer is running, so it rejoins and stays a learner; \
-                 `quorate leave` removes and stops a peer",
+                "note: the peer is running, so it rejoins and stays a learner until `quorate \
+                 member promote`; `quorate leave` removes and stops a peer",
             );
         }
         if voters.is_multiple_of(2) {

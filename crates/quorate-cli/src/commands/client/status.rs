@@ -3,9 +3,10 @@
 use std::{io::IsTerminal as _, time::Duration};
 
 use clap::Args;
+use quorate::unstable::problems::CHOOSE_HISTORY;
 use quorate_api::{
     escape,
-    wire::{MemoryBody, PeerBody, SessionBody, StatusBody},
+    wire::{AlarmBody, MemoryBody, PeerBody, SessionBody, StatusBody},
 };
 use quorate_client::unstable::{
     answer::refuses_token,
@@ -159,10 +160,8 @@ fn table(status: &StatusBody, full: bool) -> String {
     if status.version > quorate::Versions::BEGINNING {
         rows.push(("version", status.version.to_string()));
     }
-    rows.extend(status.upgrade_hold.clone().map(|it| ("hold", it)));
     rows.push(("durability", status.durability.clone()));
     rows.extend(status.backup.iter().map(|it| ("backup", it.describe())));
-    rows.extend(status.backup_warning.clone().map(|it| ("backup", it)));
     if let Some(checkpoint) = &status.checkpoint {
         rows.push(("checkpoint", checkpoint.clone()));
     }
@@ -277,44 +276,61 @@ fn lane(part: u64, whole: u64) -> String {
     format!("{}{}", "#".repeat(run), "-".repeat(WIDTH - run))
 }
 
-/// Returns the rows for the problems that need an operator's attention.
-fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
-    let mut rows = Vec::new();
-    if let Some(other) = &status.conflict {
-        let peers = status.conflict_peers.iter().map(|it| words::id(it, full));
-        let peers = match peers.collect::<Vec<_>>().join(", ") {
-            none if none.is_empty() => none,
-            some => format!(" on {some}"),
-        };
-        let other = words::id(other, full);
-        let text = format!(
-            "split brain: the group also has history {other}{peers}; {}",
-            words::CONFLICT
-        );
-        rows.push(("CONFLICT", text));
-    }
-    if let Some(what) = &status.diverged {
-        rows.push(("ALARM", format!("{what}: {}", words::DIVERGED)));
-    }
-    rows.extend(status.digest_mismatch.clone().map(|it| ("ALARM", it)));
-    rows.extend(status.quota_warning.clone().map(|it| ("QUOTA", it)));
-    rows.extend(status.lag_warning.clone().map(|it| ("LAG", it)));
-    rows.extend(status.stuck_warning.clone().map(|text| ("STUCK", text)));
-    rows.extend(status.audit_warning.clone().map(|it| ("AUDIT", it)));
-    rows.extend(status.clock_warning.clone().map(|it| ("CLOCK", it)));
-    let stall = status.standstill.as_deref().unwrap_or_default();
-    let problems = status.problems.iter().filter(|it| !stall.contains(*it));
-    rows.extend(problems.map(|problem| ("DISCOVERY", problem.clone())));
-    if let Some(what) = &status.disk {
-        rows.push(("DISK", what.clone()));
-    }
-    if let Some(reason) = &status.poisoned {
-        rows.push((
-            "ALARM",
-            format!("this peer stopped participating: {reason}"),
-        ));
-    }
+/// Returns a row for each problem that the row `available` does not give already.
+fn alarms(status: &StatusBody, full: bool) -> Vec<(&str, String)> {
+    let mut rows = match &status.alarms {
+        Some(alarms) => Vec::from_iter(alarms.iter().map(|alarm| alarm_row(alarm, full))),
+        None => released_alarms(status, full),
+    };
+    let shown = availability(status, full);
+    rows.retain(|(_, text)| !shown.contains(text));
     rows
+}
+
+fn alarm_row(alarm: &AlarmBody, full: bool) -> (&str, String) {
+    let mut text = format!("{}; {}", alarm.message, alarm.next_step);
+    for member in alarm.members.iter().filter(|_| full) {
+        text = text.replace(words::id(&member.peer, false), &member.peer);
+    }
+    (&alarm.label, text)
+}
+
+/// Returns the rows for a peer of release 0.1.4 or earlier, which has a field for each kind.
+fn released_alarms(status: &StatusBody, full: bool) -> Vec<(&str, String)> {
+    let conflict = status.conflict.as_ref().map(|other| {
+        let other = words::id(other, full);
+        format!("split brain: the group also has history {other}; {CHOOSE_HISTORY}")
+    });
+    let poisoned =
+        (status.poisoned.as_ref()).map(|why| format!("this peer stopped participating: {why}"));
+    let diverged = status.diverged.as_ref().map(|what| {
+        format!(
+            "{what}: a peer that differs from a majority of voters fetches their state \
+             automatically; check for a mismatched program or faulty memory"
+        )
+    });
+    let fields = [
+        ("ALARM", &poisoned),
+        ("CONFLICT", &conflict),
+        ("ALARM", &diverged),
+        ("ALARM", &status.digest_mismatch),
+        ("DISK", &status.disk),
+        ("QUOTA", &status.quota_warning),
+        ("LAG", &status.lag_warning),
+        ("STUCK", &status.stuck_warning),
+        ("CLOCK", &status.clock_warning),
+        ("HOLD", &status.upgrade_hold),
+        ("BACKUP", &status.backup_warning),
+        ("AUDIT", &status.audit_warning),
+    ];
+    let rows = fields
+        .into_iter()
+        .filter_map(|(label, text)| Some((label, text.clone()?)));
+    let discovery = status
+        .problems
+        .iter()
+        .map(|text| ("DISCOVERY", text.clone()));
+    rows.chain(discovery).collect()
 }
 
 /// Says whether writes and linearizable reads through the peer complete, and if not, why.

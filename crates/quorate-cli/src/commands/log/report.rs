@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate::data_dir::{Damage, GroupFound, Inspection};
+use quorate::data_dir::{GroupFound, Inspection};
 use serde::Serialize;
 
 use crate::{
@@ -163,25 +163,11 @@ fn damage(inspection: &Inspection) -> Vec<String> {
              index {last}; the peer fetches them from the other voters, if there are any"
         )
     });
-    log.damage.iter().map(describe).chain(lacking).collect()
-}
-
-/// Describes the location of damage, and the group that it affects.
-pub(crate) fn describe(damage: &Damage) -> String {
-    let place = damage.at.map(|at| {
-        let (segment, offset) = (at.segment, at.offset);
-        format!("segment {segment} at byte {offset}")
-    });
-    let whose = match (damage.group, damage.index) {
-        (Some(group), Some(index)) => Some(format!("group {group} from index {}", index.0)),
-        (Some(group), None) => Some(format!("group {group}")),
-        _ => None,
-    };
-    match (place, whose) {
-        (Some(place), Some(whose)) => format!("{place}: {whose}"),
-        (Some(one), None) | (None, Some(one)) => one,
-        (None, None) => "an unidentified part of the log".to_owned(),
-    }
+    log.damage
+        .iter()
+        .map(words::damage)
+        .chain(lacking)
+        .collect()
 }
 
 fn notes(directory: &Path, inspection: &Inspection) -> Vec<String> {

@@ -103,3 +103,5 @@ fn sighup_after_a_rotation_leaves_the_peer_running() {
     });
     assert!(peer.stop("TERM").0.success());
 }
+
+quorate_tests::also_against_booking!(sighup_after_a_rotation_leaves_the_peer_running,);

@@ -198,3 +198,9 @@ fn tickets_and_invitations_are_told_apart_and_never_repeated() {
         assert!(!error.contains(&ticket[30..60]) && !error.contains(&invitation[30..60]));
     }
 }
+
+quorate_tests::also_against_booking!(
+    an_invitation_admits_one_peer_which_restarts_without_the_inviter,
+    a_member_restarts_after_the_file_of_its_invitation_is_deleted,
+    a_peer_with_only_the_secret_reports_the_refusal_once_and_does_not_bootstrap,
+);

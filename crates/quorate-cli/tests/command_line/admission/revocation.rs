@@ -60,3 +60,5 @@ fn a_member_that_missed_a_rotation_follows_a_leader_that_it_has_never_seen() {
     wait_up_to_date(&world, &new);
     assert_eq!(access(&world, &away)["has_secret"], true);
 }
+
+quorate_tests::also_against_booking!(a_revoked_leader_is_replaced_and_gets_no_later_write,);

@@ -95,3 +95,5 @@ fn sigterm_ends_a_demo_that_cannot_print_its_result() {
     wait_for(err, "done: ");
     assert_eq!(demo.terminate().signal(), Some(Signal::TERM.as_raw()));
 }
+
+quorate_tests::also_against_booking!(a_peer_with_blocked_output_serves_and_stops_on_sigterm,);

@@ -8,7 +8,8 @@ use axum::{
     response::Response,
 };
 use quorate::{
-    Configuration, GroupStatus, Member, MemberStatus, Read, StallReason, unstable::is_replaying,
+    Configuration, GroupStatus, Member, MemberStatus, Read, StallReason, health::ProblemKind,
+    unstable::is_replaying,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -21,7 +22,7 @@ use crate::{
         params::Params,
         response::mark,
     },
-    peer::local_peer::LocalPeer,
+    peer::local_peer::{LocalPeer, first_text},
 };
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -29,6 +30,8 @@ struct ProbeBody {
     /// Whether the probe succeeded.
     ok: bool,
 }
+
+pub(crate) const STARTING: &str = "this peer is starting, and does not serve its group yet";
 
 /// Returns true if `path` is a route that needs no token.
 pub(crate) fn is_probe(path: &str) -> bool {
@@ -52,7 +55,8 @@ pub(crate) async fn healthz(
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
-    serve_read(&app, params.timeout()?).await
+    let read = serve_read(&app, params.timeout()?).await;
+    read.map_err(|error| with_problems(&app, error))
 }
 
 /// Responds with 200 if this peer serves and has its place in the group.
@@ -67,16 +71,39 @@ pub(crate) async fn readyz(
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms", "spare"])?;
     let (timeout, spare) = (params.timeout()?, params.flag("spare")?);
+    let ready = check_ready(&app, timeout, spare).await;
+    ready.map_err(|error| with_problems(&app, error))
+}
+
+/// Adds the kinds of all problems to the hint. Their messages are only for those who may read the
+/// status.
+fn with_problems(app: &LocalPeer, error: ApiError) -> ApiError {
+    let mut kinds = Vec::from_iter(app.group.problems().iter().map(|found| found.kind.name()));
+    kinds.dedup();
+    if kinds.is_empty() {
+        return error;
+    }
+    error.append_hint(&format!("this peer's problems: {}", kinds.join(", ")))
+}
+
+async fn check_ready(
+    app: &LocalPeer,
+    timeout: Duration,
+    spare: bool,
+) -> Result<Response, ApiError> {
     // Probes usually give up after a second, so a known stall is reported without waiting.
     let status = app.group.status();
-    let stall = || read_stall(&status);
+    let stall = || app.why().filter(|_| are_reads_stalled(&status));
     // Without a leader, the rates are old, and the stall says more.
-    let lag = status.leader.and(super::warnings::lag_warning(&status));
+    let problems = app.group.problems();
+    let lag = status
+        .leader
+        .and(first_text(&problems, &[ProblemKind::Outrun]));
     if let Some(why) = lag.or_else(stall) {
         return Err(not_ready(why));
     }
     // A linearizable read also proves that this peer has applied all that was committed.
-    let response = serve_read(&app, timeout).await.map_err(|error| {
+    let response = serve_read(app, timeout).await.map_err(|error| {
         let status = app.group.status();
         if status.leader.is_some() && is_replaying(&status) {
             not_ready("this peer still fetches the entries that it has missed")
@@ -138,16 +165,14 @@ fn awaited_place(members: &[MemberStatus]) -> String {
     why
 }
 
-/// Describes a stall that keeps this peer from serving current reads.
-fn read_stall(status: &GroupStatus) -> Option<String> {
-    let stall = status.stall()?;
-    let may_serve = match stall.cause {
+/// Returns true if a stall keeps this peer from serving current reads.
+fn are_reads_stalled(status: &GroupStatus) -> bool {
+    status.stall().is_some_and(|stall| match stall.cause {
         StallReason::StuckVoters | StallReason::FullDisk | StallReason::SlowWrites => {
-            !is_replaying(status)
+            is_replaying(status)
         }
-        _ => false,
-    };
-    (!may_serve).then(|| stall.to_string())
+        _ => true,
+    })
 }
 
 /// Says why the group cannot count on a voter, if it cannot.
@@ -170,6 +195,9 @@ fn tolerates_a_failure(configuration: &Configuration, healthy: impl Fn(Member) -
 }
 
 async fn serve_read(app: &LocalPeer, timeout: Duration) -> Result<Response, ApiError> {
+    if app.is_starting {
+        return Err(not_ready(app.why().as_deref().unwrap_or(STARTING)));
+    }
     let snapshot = app.read(Read::Linearizable, timeout).await?;
     let mut response = bare(StatusCode::OK);
     mark(&mut response, app.place(snapshot.cursor()));

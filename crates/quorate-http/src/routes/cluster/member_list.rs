@@ -7,10 +7,11 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
+use quorate::unstable::problems::outrun;
 use quorate::{Hold, MemberStatus};
 use quorate_api::wire::MembersBody;
 
-use super::{membership, status::status_body, warnings};
+use super::{membership, status::status_body};
 use crate::{
     base::{
         error::{ApiError, json},
@@ -49,7 +50,7 @@ pub(crate) async fn list(
         };
         line.name = member.name.as_ref().map(|name| name.as_str().to_owned());
         line.lag = member.lag;
-        line.lag_warning = (member.outrun).map(|rates| warnings::outrun(rates, "this member"));
+        line.lag_warning = (member.outrun).map(|rates| outrun(rates, "this member").to_string());
         if let Some(reason) = member.stuck {
             line.stuck = Some(reason.to_string());
         }

@@ -12,7 +12,7 @@ use axum::{
     response::Response,
 };
 use quorate::{
-    MemberError, MemberName, MemberRequest, Membership, PeerId, access::unstable::peer_name,
+    Group, MemberError, MemberName, MemberRequest, Membership, PeerId, access::unstable::peer_name,
 };
 use quorate_api::{
     limits::SMALL_BODY,
@@ -27,7 +27,7 @@ use crate::{
         parameter,
         params::Params,
     },
-    peer::{any_group::AnyGroup, local_peer::LocalPeer},
+    peer::local_peer::LocalPeer,
     routes::barrier,
 };
 
@@ -46,7 +46,7 @@ pub(crate) async fn remove(
     app: State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    change(&app, request, AnyGroup::remove_member).await
+    change(&app, request, Group::remove_member).await
 }
 
 /// Makes a learner a voter.
@@ -60,7 +60,7 @@ pub(crate) async fn promote(
     app: State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    change(&app, request, AnyGroup::promote_member).await
+    change(&app, request, Group::promote_member).await
 }
 
 /// Makes a voter a learner.
@@ -74,13 +74,13 @@ pub(crate) async fn demote(
     app: State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    change(&app, request, AnyGroup::demote_member).await
+    change(&app, request, Group::demote_member).await
 }
 
 async fn change(
     app: &LocalPeer,
     request: Request,
-    start: fn(&(dyn AnyGroup + 'static), PeerId) -> MemberRequest,
+    start: fn(&Group<()>, PeerId) -> MemberRequest,
 ) -> Result<Response, ApiError> {
     let timeout = Params::of(request.uri(), &["timeout_ms"])?.timeout()?;
     let shape = "send {\"member\":\"ID\"}, with an id or a name from `quorate members`";
@@ -93,9 +93,7 @@ async fn change(
     let member = member.ok_or_else(|| refusal(app, MemberError::NotMember))?;
     note_peer(&caller, member.member.peer);
     let timeout = barrier::confirm(app, &caller, timeout).await?;
-    let changed = start(&*app.group, member.member.peer)
-        .timeout(timeout)
-        .await;
+    let changed = start(&app.group, member.member.peer).timeout(timeout).await;
     changed.map_err(|error| refusal(app, error))?;
     let body = ChangedBody {
         peer: member.member.peer.to_string(),

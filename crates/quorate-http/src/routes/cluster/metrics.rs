@@ -71,7 +71,7 @@ fn usage_metrics(usage: Usage, capacity: Capacity) -> String {
 
 /// Both metrics are 0 without an audit log. The peer's registry is closed to other crates.
 fn audit_metrics(health: Option<&Health>) -> String {
-    let failing = u8::from(health.and_then(Health::warning).is_some());
+    let failing = u8::from(health.is_some_and(Health::is_failing));
     let dropped = health.map_or(0, Health::dropped_total);
     format!(
         "# HELP quorate_audit_failing 1 while the audit log cannot be written.\n\

@@ -1,6 +1,9 @@
 //! `GET /v1/status`: this peer's view of the group.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use axum::{
     extract::{Request, State},
@@ -11,18 +14,24 @@ use chrono::SecondsFormat;
 use quorate::{
     Cursor, GroupStatus, LearnerReason, Member, PeerId, PeerStatus, SessionPhase, SessionProgress,
     discovery::DiscoveryStatus,
+    health::{Problem, ProblemKind as Kind},
+    unstable::problems::describe,
 };
-use quorate_api::wire::{CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, WaitingBody};
+use quorate_api::wire::{
+    AlarmBody, AlarmMember, CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, WaitingBody,
+};
 
-use super::{backup::backup_body, memory::memory_body, warnings};
+use super::{backup::backup_body, memory::memory_body};
 use crate::{
-    auth::audit::Health,
     base::{
         error::{ApiError, json},
         params::Params,
         response::mark,
     },
-    peer::{local_peer::LocalPeer, status_text},
+    peer::{
+        local_peer::{LocalPeer, first_text},
+        status_text,
+    },
 };
 
 fn texts(items: &[impl fmt::Display]) -> Vec<String> {
@@ -69,6 +78,12 @@ pub(crate) fn session_body(progress: &SessionProgress) -> SessionBody {
 pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> StatusBody {
     let status = app.group.status();
     let checkpoints = app.group.checkpoints();
+    let backup = app.backup.as_ref().map(|backup| backup.status());
+    let problems = app.group.problems();
+    let of_kind = |kind| problems.iter().filter(move |problem| problem.kind == kind);
+    let text = |kind| first_text(&problems, &[kind]);
+    let poisoned = status.poisoned.zip(of_kind(Kind::Poisoned).next());
+    let peer = |peer| peer_body(peer, &status, discovery);
     let ids = |members: &[Member]| members.iter().map(|one| one.peer.to_string()).collect();
     StatusBody {
         peer: status.peer.to_string(),
@@ -83,26 +98,23 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
         applied: status.applied.index.0,
         base: status.base.index.0,
         durability: status_text::durability(&app.net).to_owned(),
-        backup: app
-            .backup
-            .as_ref()
-            .map(|backup| backup_body(backup.status())),
-        backup_warning: app.backup_warning.clone(),
+        backup: backup.map(backup_body),
+        backup_warning: text(Kind::BackupOff),
         checkpoint: checkpoints.and_then(|kept| status_text::checkpoint(&kept, &status)),
         version: status.version,
         items: status.items,
         bytes: status.bytes,
         max_state_bytes: status.max_state_bytes,
         enforces_quota: status.enforces_quota,
-        quota_warning: warnings::quota_warning(&status),
-        lag_warning: warnings::lag_warning(&status),
-        stuck_warning: warnings::stuck_warning(&status),
-        audit_warning: None,
+        quota_warning: text(Kind::Quota),
+        lag_warning: text(Kind::Outrun),
+        stuck_warning: text(Kind::StuckMember),
+        audit_warning: text(Kind::AuditLog),
         memory: None,
-        clock_warning: warnings::clock_warning(&app.access),
-        upgrade_hold: warnings::upgrade_hold(&status),
+        clock_warning: text(Kind::ClockSkew),
+        upgrade_hold: text(Kind::UpgradeHold),
         digests_compared: status.digests_compared.map(cursor_body),
-        digest_mismatch: warnings::digest_mismatch(&status),
+        digest_mismatch: text(Kind::DigestMismatch),
         voters: ids(&status.configuration.voters),
         learners: ids(&status.configuration.learners),
         tolerated_failures: status.tolerated_failures.map(|it| it as u64),
@@ -110,15 +122,13 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
         survivable_zones: status.survivable_zones.clone(),
         critical_zones: status.critical_zones.clone(),
         waiting: status.learners.iter().map(waiting_body).collect(),
-        peers: status
-            .peers
-            .iter()
-            .map(|peer| peer_body(peer, &status, discovery))
-            .collect(),
+        peers: status.peers.iter().map(peer).collect(),
         addresses: discovery.map(|it| texts(&it.addresses)).unwrap_or_default(),
-        problems: discovery.map(|it| texts(&it.problems)).unwrap_or_default(),
-        standstill: app.stall(&status, discovery),
-        behind: status_text::behind(&status),
+        serves_by_key: Some(app.serves_by_key.load(Relaxed)),
+        alarms: Some(problems.iter().map(alarm_body).collect()),
+        problems: of_kind(Kind::Discovery).map(Problem::to_string).collect(),
+        standstill: first_text(&problems, &[Kind::Unavailable, Kind::NotJoined]),
+        behind: text(Kind::Behind),
         conflict: status.conflict.map(|genesis| genesis.to_string()),
         conflict_peers: texts(&status.conflict_peers),
         epoch: status.epoch,
@@ -126,11 +136,24 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
             .diverged
             .map(|(peer, at)| format!("peer {peer} has a different state at cursor {at}")),
         session: status.progress.as_ref().map(session_body),
-        disk: status_text::disk(&status).map(str::to_owned),
-        poisoned: status.poisoned.map(|reason| match &*app.rescue.borrow() {
-            Some(rescue) => format!("{reason}; {rescue}"),
-            None => reason.to_owned(),
-        }),
+        disk: text(Kind::FullDisk),
+        poisoned: poisoned.map(|(reason, problem)| format!("{reason}; {}", problem.next_step)),
+    }
+}
+
+fn alarm_body(problem: &Problem) -> AlarmBody {
+    let members = problem.members.iter().map(|(peer, name)| AlarmMember {
+        peer: peer.to_string(),
+        name: name.as_ref().map(ToString::to_string),
+    });
+    AlarmBody {
+        kind: problem.kind.name().to_owned(),
+        severity: problem.severity.name().to_owned(),
+        label: describe(problem.kind).label.to_owned(),
+        title: describe(problem.kind).title.to_owned(),
+        members: members.collect(),
+        message: problem.message.clone(),
+        next_step: problem.next_step.clone(),
     }
 }
 
@@ -170,7 +193,6 @@ pub(crate) async fn status(
     Params::of(request.uri(), &[])?;
     let discovery = app.net.discovery().await;
     let body = StatusBody {
-        audit_warning: request.extensions().get().and_then(Health::warning),
         memory: request
             .extensions()
             .get()

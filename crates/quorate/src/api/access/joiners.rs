@@ -84,6 +84,7 @@ impl Access {
         let (queue, mut joiners) = mpsc::channel(JOINERS);
         let request = AccessRequest::Admit(self.group.label.clone(), queue);
         self.shared.send_access(request);
+        self.group.admits_joiners.store(true, Relaxed);
         let this = Arc::new((self.clone(), callback));
         let answer = move |joiner: Joiner| {
             let this = Arc::clone(&this);

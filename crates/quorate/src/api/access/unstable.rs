@@ -1,5 +1,7 @@
 //! The functions of [`Access`] that only `quorate-http` needs.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use chrono::TimeDelta;
 use quorate_core::{MemberName, PeerId};
 use quorate_state::access::hash;
@@ -21,9 +23,13 @@ pub fn peer_name(access: &Access, peer: PeerId) -> Option<MemberName> {
     access.view().records.peer_name(peer)?.parse().ok()
 }
 
+/// Returns true if the program has called [`Access::admit`].
+pub fn admits_joiners(access: &Access) -> bool {
+    access.group.admits_joiners.load(Relaxed)
+}
+
 /// Returns how far this peer's wall clock is ahead of its leader's, if they differ by a minute or
 /// more and the group has access records.
 pub fn clock_skew(access: &Access) -> Option<TimeDelta> {
-    let skew = access.group.leader_clock.skew();
-    skew.filter(|_| access.view().records.revision() > 0)
+    access.group.clock_skew()
 }

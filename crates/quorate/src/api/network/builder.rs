@@ -19,7 +19,7 @@ use quorate_net::{
 use quorate_store::{MemoryStore, Opened, StoreOptions};
 use tokio::{sync::Semaphore, time::Instant};
 
-use super::{BuildError, DATA_DIR_NOTE, Inner, Network, endpoint};
+use super::{BuildError, DATA_DIR_NOTE, Inner, Network, endpoint, observer::Observer};
 use crate::{
     api::metrics::Metrics,
     base::memory::Memory,
@@ -60,6 +60,7 @@ pub struct NetworkBuilder {
     controller: CongestionControl,
     compresses: bool,
     data_dir: Option<PathBuf>,
+    pub(super) observers: Vec<Observer>,
 }
 
 #[derive(Clone, Debug)]
@@ -89,6 +90,7 @@ impl NetworkBuilder {
             controller: CongestionControl::default(),
             compresses: cfg!(feature = "compression"),
             data_dir: None,
+            observers: Vec::new(),
         }
     }
 
@@ -393,7 +395,9 @@ impl NetworkBuilder {
             let quic = (&self.tuning, self.controller);
             let binding = endpoint::bind(&self.options, self.relay_token.take(), quic, &key);
             let (endpoint, advertised) = binding.await?;
-            self.options.port = endpoint.bound_sockets().first().map(SocketAddr::port);
+            let fixed = quorate_net::unstable::fixed_address(&endpoint);
+            let socket = fixed.or_else(|| endpoint.bound_sockets().first().copied());
+            self.options.port = socket.map(|socket| socket.port());
             let changed = saved.is_some_and(|saved| saved != self.options);
             let changed = changed.then(|| self.options.clone());
             let (transport, events) = self.transport(endpoint);
@@ -576,6 +580,8 @@ impl NetworkBuilder {
             started: crate::base::clock::BootInstant::now(),
             endpoint_failure: OnceLock::new(),
             finished: Semaphore::new(0),
+            groups: Default::default(),
+            last_discovery: Default::default(),
         });
         let driver = Driver::new(Parts {
             shared: Arc::clone(&shared),
@@ -604,10 +610,16 @@ impl NetworkBuilder {
             #[cfg(feature = "mesh")]
             mesh: std::sync::Mutex::default(),
         };
-        Ok(Network {
-            inner: Arc::new(inner),
-        })
+        Ok(publish(inner, &self.observers))
     }
+}
+
+fn publish(inner: Inner, observers: &[Observer]) -> Network {
+    let inner = Arc::new(inner);
+    for observer in observers {
+        observer.set(&inner);
+    }
+    Network { inner }
 }
 
 /// The extra state of a peer that has bound its own endpoint.

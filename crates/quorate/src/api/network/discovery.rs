@@ -19,7 +19,7 @@ impl Network {
     /// Returns the addresses of other peers, the paths to them and the problems in reaching them,
     /// or `None` if the network is closed. O(peers). Cancel-safe.
     pub async fn discovery(&self) -> Option<DiscoveryStatus> {
-        self.ask(DiscoveryRequest::Status).await
+        self.inner.shared.discovery().await.as_deref().cloned()
     }
 
     /// Adds a peer to dial at known addresses, or adds addresses to a known peer.

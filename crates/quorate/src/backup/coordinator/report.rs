@@ -1,4 +1,4 @@
-//! The backup's status, metrics and log lines.
+//! The backup's status, metrics, problems and log lines.
 
 use quorate_core::Index;
 
@@ -6,8 +6,17 @@ use super::{Context, log_match::LogMatch, session::Session};
 use crate::{
     backup::status::{BackupFailure, BackupRole, BackupStatus},
     base::clock,
-    model::metrics::{OfGroup, number},
+    model::{
+        metrics::{OfGroup, number},
+        problem::{Problem, ProblemSource, kind::ProblemKind, problem},
+    },
 };
+
+/// The lag that counts as a problem, in seconds.
+const LATE_SECONDS: u64 = 60;
+
+/// The words of a message that come before its varying details.
+const CAUSE_WORDS: usize = 8;
 
 impl Context {
     /// Publishes the session's progress.
@@ -29,14 +38,7 @@ impl Context {
             status.restorable_from = newest.map(|range| range.first);
             status.gaps = history.map_or(0, |history| history.gaps().len());
             let successor = history.and_then(|it| catalog.successor(it));
-            let successor = successor.map(|it| it.info.id);
-            if let Some(history) = successor.filter(|_| status.superseded_by != successor) {
-                tracing::warn!(
-                    target: "quorate::backup", group = self.group.log_label.as_str(), %history,
-                    "a newer history has replaced this one, and is the default source of a restore"
-                );
-            }
-            status.superseded_by = successor;
+            status.superseded_by = successor.map(|it| it.info.id);
         }
         let state = session.state.borrow();
         let stored = status.restorable_index.unwrap_or_default();
@@ -93,27 +95,12 @@ impl Context {
         self.wake.notify_one();
     }
 
-    /// Counts a failure. The first failure of an outage and every 60th one are warnings.
-    pub(super) fn show_failure(&self, failure: &BackupFailure, is_new: bool) {
+    pub(super) fn show_failure(&self, failure: &BackupFailure) {
         let failures = &self.shared.meters.backup.failures;
         failures.get_or_create(&self.label()).inc();
         self.status.send_modify(|status| status.failures += 1);
-        let status = self.status.borrow().clone();
         let (group, error) = (self.group.log_label.as_str(), failure.text.as_str());
-        if is_new || status.failures.is_multiple_of(60) {
-            tracing::warn!(
-                target: "quorate::backup", group, error, lag_entries = status.lag_entries,
-                restorable_index = status.restorable_index.map(|index| index.0),
-                "the backup is failing, and will retry"
-            );
-        } else {
-            tracing::debug!(target: "quorate::backup", group, error, "the backup failed again");
-        }
-    }
-
-    pub(super) fn show_recovery(&self) {
-        let group = self.group.log_label.as_str();
-        tracing::info!(target: "quorate::backup", group, "the backup has no failure any more");
+        tracing::debug!(target: "quorate::backup", group, error, "an attempt of the backup failed");
     }
 
     pub(super) fn show_role(&self, role: &BackupRole) {
@@ -125,15 +112,7 @@ impl Context {
             BackupRole::Standby { writer } => tracing::info!(
                 target: "quorate::backup", group, store, writer, "standing by for the backup"
             ),
-            BackupRole::OtherHistory { history, writer } => tracing::warn!(
-                target: "quorate::backup", group, store, %history, writer,
-                "this history is not backed up, because another history writes to the store"
-            ),
-            BackupRole::AwaitingWrites => tracing::warn!(
-                target: "quorate::backup", group, store,
-                "this group is empty, and the store has a backup of an earlier history"
-            ),
-            BackupRole::Starting | BackupRole::Stopped => {}
+            _ => {}
         }
         self.wake.notify_one();
     }
@@ -149,4 +128,61 @@ impl Context {
         let group = self.group.log_label.clone();
         OfGroup { group }
     }
+}
+
+impl ProblemSource for Context {
+    fn report(&self, problems: &mut Vec<Problem>) {
+        let status = self.status.borrow();
+        if status.role != BackupRole::Stopped {
+            problems.extend(failing(&status));
+            problems.extend(other_history(&status));
+        }
+    }
+}
+
+fn failing(status: &BackupStatus) -> Option<Problem> {
+    let message = match (&status.failure, status.lag.as_secs()) {
+        (Some(failure), _) => format!("failing, and will retry: {}", failure.text),
+        (None, seconds @ LATE_SECONDS..) => format!("{seconds} s behind"),
+        _ => return None,
+    };
+    // A failure of another kind is news even during an outage.
+    let words = message.split(' ').take(CAUSE_WORDS);
+    let cause = words
+        .filter(|word| word.chars().all(char::is_alphabetic))
+        .collect();
+    let next_step = format!("check {} and the link to it", status.location);
+    Some(Problem {
+        cause,
+        ..problem(ProblemKind::BackupFailing, message, next_step)
+    })
+}
+
+fn other_history(status: &BackupStatus) -> Option<Problem> {
+    let location = &status.location;
+    let (message, next_step) = match &status.role {
+        BackupRole::OtherHistory { history, writer } => (
+            format!(
+                "not backing up while peer {writer:.10} of another history ({}) writes to \
+                 {location}",
+                history.short()
+            ),
+            "stop that history's peers, or use another --backup",
+        ),
+        BackupRole::AwaitingWrites => (
+            format!("this group is empty, and {location} has an earlier history"),
+            "to continue that history, stop this peer and see `quorate restore --help`",
+        ),
+        _ => (
+            format!(
+                "the newer history {} has replaced this one, and a restore uses it by default",
+                status.superseded_by?.short()
+            ),
+            "see `quorate step-aside --help`, or use another --backup",
+        ),
+    };
+    Some(Problem {
+        cause: message.clone(),
+        ..problem(ProblemKind::BackupOtherHistory, message, next_step)
+    })
 }

@@ -270,30 +270,17 @@ impl Session {
                 _ => with_causes(error),
             },
         };
-        let mut is_new = false;
         self.state.send_modify(|state| {
-            is_new = match error {
-                // These are news even during an outage.
-                StepError::Diverged(_) | StepError::Unrestorable { .. } => {
-                    state.failures[task as usize].is_none()
-                }
-                _ => state.failures.iter().all(Option::is_none),
-            };
             state.failures[task as usize] = Some(failure.clone());
         });
-        self.context.show_failure(&failure, is_new);
+        self.context.show_failure(&failure);
     }
 
     pub(super) fn succeeded(&self, task: Task) {
-        let mut recovered = false;
         self.state.send_if_modified(|state| {
-            recovered = state.failures[task as usize].take().is_some()
-                && state.failures.iter().all(Option::is_none);
+            state.failures[task as usize] = None;
             false
         });
-        if recovered {
-            self.context.show_recovery();
-        }
     }
 }
 

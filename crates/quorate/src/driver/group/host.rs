@@ -73,7 +73,7 @@ use crate::{
         query::{Answer, Query},
         snapshot::{Published, Snapshot},
         status::{GroupStatus, Shown},
-        status_alarms::StatusAlarms,
+        status_gauges::StatusGauges,
     },
 };
 
@@ -119,7 +119,7 @@ pub(in crate::driver) struct Host {
     enforced_limit: Option<u64>,
     data_bytes: u64,
     pub(in crate::driver) writes: Writes,
-    alarms: StatusAlarms,
+    gauges: StatusGauges,
     /// The number of commands that led to the state. `None` after a snapshot from other peers,
     /// which does not carry the number.
     commands: Option<u64>,
@@ -162,7 +162,9 @@ impl Host {
         let group_shared = GroupShared {
             access: access.subscribe(),
             access_turn: Default::default(),
+            admits_joiners: false.into(),
             leader_clock: Default::default(),
+            problem_sources: Default::default(),
             group,
             label: open.key.label().to_owned(),
             log_label: label.to_owned(),
@@ -209,7 +211,7 @@ impl Host {
             enforced_limit: None,
             data_bytes: 0,
             writes: Writes::default(),
-            alarms: StatusAlarms::new(&shared.meters, label),
+            gauges: StatusGauges::new(&shared.meters, label),
             commands: Some(0),
             pruned: false,
             bootstrap_lock: None,
@@ -636,7 +638,7 @@ impl Host {
             if let Some(replays) = &self.replays {
                 replays.fit(self.data_bytes, status.max_state_bytes);
             }
-            self.alarms.observe(status);
+            self.gauges.observe(status);
             if let Some(host) = env::host().filter(|_| has_changed) {
                 host.report(status.summary());
             }

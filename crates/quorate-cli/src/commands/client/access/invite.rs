@@ -95,14 +95,14 @@ async fn create(args: &InviteArgs) -> Result<(), Failure> {
     let undo = format!("quorate invite revoke {id}");
     common.print_once(&new, &new.invitation, &undo)?;
     output::say(format_args!(
-        "invitation {id} admits {} until {}: run `quorate up --invite INVITATION` while peer {} \
-         is running",
+        "invitation {id} admits {} until {}: join with {} while peer {} is running",
         if new.reusable {
             "any number of peers"
         } else {
             "one peer"
         },
         words::time(&new.expires),
+        crate::base::names::start_with(&invitation.network, "--invite INVITATION"),
         invitation.peer.short(),
     ));
     let is_loopback = |it: &Address| matches!(it, Address::Ip(it) if it.ip().is_loopback());

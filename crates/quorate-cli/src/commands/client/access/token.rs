@@ -14,6 +14,7 @@ use quorate_api::{
 };
 use quorate_client::unstable::call::{ApiRequest, Peer, segment};
 
+use crate::commands::client::status;
 use crate::{
     base::{
         outcome::{Code, Failure, Outcome},
@@ -243,6 +244,14 @@ async fn warn_of_undecided_kinds(args: &CreateArgs, peer: &Peer) {
 async fn addresses(peer: &Peer, common: &Common) -> Result<AddressesBody, Failure> {
     // A peer that has not joined its group yet lists no members. This request waits for a quorum.
     peer.ask(common.request(Method::GET, "/v1/access")).await?;
+    if status::ask(peer, &common.target).await?.serves_by_key == Some(false) {
+        return Err(Failure::new(
+            Code::Failed,
+            format!("{peer} does not serve clients that dial by key, so no token was created"),
+            "ask another member, or let the program call `Server::serve_by_key` or run as a \
+             `quorate_server::App`",
+        ));
+    }
     let call = ApiRequest::get("/v1/addresses", common.target.timeout_ms);
     let listed: AddressesBody = peer.ask(call).await?.json()?;
     let mut addresses = listed

@@ -1,0 +1,4 @@
+//! The signals of this process.
+
+pub mod init;
+pub mod signals;

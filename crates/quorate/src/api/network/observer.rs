@@ -1,0 +1,35 @@
+//! [`Observer`], through which a listener finds a peer that is built after it.
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use super::{Inner, Network, NetworkBuilder};
+use crate::api::group::Group;
+
+/// Refers to the last network that an observed builder has built, without keeping it alive.
+#[derive(Clone, Debug, Default)]
+pub struct Observer(Arc<Mutex<Weak<Inner>>>);
+
+impl Observer {
+    /// Observes the network that `builder` builds.
+    pub fn observe(&self, mut builder: NetworkBuilder) -> NetworkBuilder {
+        builder.observers.push(self.clone());
+        builder
+    }
+
+    pub(super) fn set(&self, network: &Arc<Inner>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(network);
+    }
+
+    /// Returns the network and its group with this label, once both exist.
+    pub fn group(&self, label: &str) -> Option<(Network, Group<()>)> {
+        let inner = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .upgrade()?;
+        let mut groups = inner.shared.groups().into_iter();
+        let (group, machine) = groups.find(|(group, _)| group.label == label)?;
+        let group = Group::new(Arc::clone(&inner.shared), group, Arc::new(()), machine);
+        Some((Network { inner }, group))
+    }
+}

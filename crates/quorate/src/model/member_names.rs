@@ -1,0 +1,38 @@
+//! The names of a group's members, for messages.
+
+use std::sync::Arc;
+
+use quorate_core::{GroupView, MemberName, PeerId, unstable::member_names};
+
+/// The names that the members have announced.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct MemberNames(Arc<Vec<(PeerId, MemberName)>>);
+
+impl MemberNames {
+    /// Returns the names in `view`. Allocates only if they have changed.
+    pub(crate) fn updated(&self, view: &GroupView<'_>) -> Self {
+        if member_names(view).eq(self.0.iter().map(|(peer, name)| (*peer, name))) {
+            return self.clone();
+        }
+        let names = member_names(view).map(|(peer, name)| (peer, name.clone()));
+        Self(Arc::new(names.collect()))
+    }
+
+    pub(crate) fn get(&self, peer: PeerId) -> Option<&MemberName> {
+        let found = self.0.iter().find(|(member, _)| *member == peer);
+        found.map(|(_, name)| name)
+    }
+
+    /// Returns the peer's name and its short id. Names need not be unique, so the id stays.
+    pub(crate) fn describe(&self, peer: PeerId) -> String {
+        match self.get(peer) {
+            Some(name) => format!("{name} {}", peer.short()),
+            None => peer.short(),
+        }
+    }
+
+    /// Describes several peers, separated by commas.
+    pub(crate) fn list(&self, peers: &[PeerId]) -> String {
+        Vec::from_iter(peers.iter().map(|peer| self.describe(*peer))).join(", ")
+    }
+}
