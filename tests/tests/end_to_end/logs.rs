@@ -115,6 +115,7 @@ fn a_peer_logs_important_events_under_the_documented_targets() {
                 "quorate::group",
                 "quorate::link",
                 "quorate::sync",
+                "quorate::group::problem",
                 "quorate::mark",
             ];
             let rest = target.starts_with("quorate_net") || target.starts_with("quorate::driver");
