@@ -135,11 +135,13 @@ fn results_beyond_the_budget_do_not_cut_a_batch_off() {
     put(&up, "large", vec![0; 900_000]);
     let body = r#"{"expect":null,"value":""}"#;
     let length = body.len();
-    let swap =
-        format!("POST /v1/kv/large/cas {length}\nContent-Type: application/json\n\n{body}\n");
+    // An unoptimized peer can encode the first results for longer than the default timeout.
+    let path = "/v1/kv/large/cas?timeout_ms=60000";
+    let swap = format!("POST {path} {length}\nContent-Type: application/json\n\n{body}\n");
     let batch = Request::new("POST", "/v1/batch").body(swap.repeat(40));
     let responses = String::from_utf8(batch.send(up.http).unwrap().body).unwrap();
     // A swap that waits too long for its memory is refused, as it would be alone.
     let is_head = |line: &&str| matches!(line.split(' ').nth(1), Some("200" | "429"));
-    assert_eq!(responses.lines().filter(is_head).count(), 40);
+    let errors = Vec::from_iter(responses.lines().filter(|line| line.contains("\"error\"")));
+    assert_eq!(responses.lines().filter(is_head).count(), 40, "{errors:#?}");
 }
