@@ -1,14 +1,15 @@
 //! One Raft group on one peer: bootstrap, consensus, the state machine and state sync.
 //!
-//! This module only routes. It passes each input to the component that owns it, and then checks
-//! once for consequences: committed entries to apply, a catch-up to start, or an announcement to
-//! send.
+//! This module starts and ends a history's Raft instance, and passes each input to the part that
+//! owns it. It then checks once for consequences: committed entries to apply, a catch-up to start,
+//! or an announcement to send.
 //!
 //! | Module | Subject |
 //! |---|---|
 //! | [`dispatch`] | routing of received messages |
 //! | [`crate::raft`] | RequestVote, AppendEntries, commit and log compaction |
 //! | [`bootstrap`] | creating or joining the group, and split brain |
+//! | [`history`] | the current history, and how far the state has followed it |
 //! | [`applier`], [`state`] | applying committed entries, and state machine failures |
 //! | [`catch_up`], [`state_sync`] | snapshot transfer, which replaces the InstallSnapshot RPC |
 //! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
@@ -28,6 +29,7 @@ pub(crate) mod compaction;
 mod digest_comparison;
 mod dispatch;
 pub(crate) mod divergence;
+mod history;
 pub(crate) mod links;
 mod members;
 mod memory;
@@ -39,20 +41,21 @@ pub(crate) mod state_sync;
 pub(crate) mod tunnel;
 pub(crate) mod view;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 use self::{
     applier::Applier,
     bootstrap::{
+        announcement::Announcer,
         formation::{Formation, LogStatus, Step},
+        join::Joining,
         pending::PendingRequests,
         split_brain::SplitBrainResolver,
     },
     checkpoints::Checkpoints,
+    history::History,
     links::LinkNeeds,
+    presence::Presence,
     state_sync::StateSync,
     tunnel::Tunnels,
 };
@@ -64,8 +67,7 @@ use crate::{
     disk_op::{DiskError, DiskId, HardState, RecoveredGroup},
     entry::{Body, Entry, Genesis},
     event::{GroupEvent, Role},
-    fate::HistoryStatus,
-    id::{GenesisId, GroupId, Member, PeerId},
+    id::{GenesisId, GroupId, Member},
     input::OpenGroup,
     invariant::{BrokenInvariant, in_part},
     memory::MemoryPolicy,
@@ -75,66 +77,49 @@ use crate::{
     random::{Purpose, Random},
     state_op::StateOp,
     time::{Now, Time},
-    wire::{GroupAnnouncement, Proposal, Slot},
+    wire::{Proposal, Slot},
 };
 
 /// One group.
+///
+/// The fields of `history`, `presence`, `joining` and `announcer` are private to the modules of
+/// their types, like those of the parts of [`Raft`].
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Group {
+    // These never change.
     me: Member,
     profile: GroupProfile,
     seed: u64,
     planted: Planted,
+    memory: MemoryPolicy,
+    /// Whether the first election of a new history starts at a term that depends on its id.
+    has_distinct_terms: bool,
+
+    // The way into a history, and out of it.
     random: Random,
-    /// The hard state of a dropped history, kept in case this peer returns to that history.
-    given_up: HardState,
     formation: Formation,
-    pub(crate) genesis: Option<GenesisId>,
-    pub(crate) raft: Option<Raft>,
+    joining: Joining,
+    announcer: Announcer,
+    pending_requests: PendingRequests,
     /// Tracks the group's other histories, including the dissolved ones.
     split_brain: SplitBrainResolver,
-    /// Whether the local history is empty, used or dissolved, according to the state.
-    history_status: HistoryStatus,
-    /// The last entry that was applied before the latest machine failure in this history.
-    state_lost: Option<Cursor>,
-    /// Whether the state has begun the current history. Until then, its replies belong to the
-    /// previous history.
-    begun: bool,
+
+    // The current history.
+    history: History,
+    pub(crate) raft: Option<Raft>,
     applier: Applier,
     state_sync: StateSync,
     checkpoints: Checkpoints,
-    memory: MemoryPolicy,
-    /// The free bytes on the volume, if the driver reports them.
-    pub(crate) free_space: Option<u64>,
-    /// The local time at which each marker was appended, by index.
-    markers: BTreeMap<Index, Time>,
-    /// The reachable peers that have proven the group's key.
-    peers: Vec<Member>,
-    told: Option<GroupAnnouncement>,
-    /// The time of the next request to join or to leave.
-    ask_at: Time,
-    /// Whether no connected peer had a history when this peer last tried to join.
-    found_nobody: bool,
-    /// Whether this incarnation has asked to join, or may have done so before a restart.
-    pub(crate) has_asked: bool,
-    /// The number of requests to leave that were sent through a peer other than the leader.
-    asked: usize,
-    pending_requests: PendingRequests,
-    /// The time at which each peer's link last went up or down.
-    links: BTreeMap<PeerId, Time>,
-    /// The peers that may be learners but not voters.
-    untrusted: BTreeSet<PeerId>,
-    /// The round-trip times of linked peers that are not negligible.
-    round_trips: BTreeMap<PeerId, Duration>,
+
+    // The other peers.
+    presence: Presence,
     directory: Directory,
     link_needs: LinkNeeds,
     pub(crate) tunnels: Tunnels,
-    /// The leader that has no room for this peer.
-    refused_by: Option<PeerId>,
-    /// Whether the first election of a new history starts at a term that depends on its id.
-    has_distinct_terms: bool,
-    /// Whether this peer has left before there was a history to leave.
-    left: bool,
+
+    // The owning peer's records.
+    /// The free bytes on the volume, if the driver reports them.
+    pub(crate) free_space: Option<u64>,
     /// The group's number in the link heartbeats that this peer sends.
     pub(crate) slot: Slot,
     /// The deadline that the owning peer has recorded for this group.
@@ -154,6 +139,8 @@ pub(crate) struct Owner {
     pub(crate) planted: Planted,
     pub(crate) has_distinct_terms: bool,
     pub(crate) memory: MemoryPolicy,
+    /// Whether this incarnation has run before.
+    pub(crate) has_restarted: bool,
 }
 
 impl Group {
@@ -186,35 +173,22 @@ impl Group {
             planted,
             random: Random::new(seed, me.peer),
             formation: Formation::new(id, me, open.form, planted, refused),
-            given_up: HardState::default(),
-            genesis: None,
+            history: History::default(),
             raft: None,
             split_brain,
-            history_status: HistoryStatus::Empty,
-            begun: false,
-            state_lost: None,
             applier: Applier::new(open.versions, planted),
             state_sync: StateSync::new(&open.profile),
             checkpoints: Checkpoints::default(),
             memory: owner.memory,
             free_space: None,
-            markers: BTreeMap::new(),
-            peers: Vec::new(),
-            told: None,
-            ask_at: Time(0),
-            found_nobody: false,
-            has_asked: false,
-            asked: 0,
+            presence: Presence::default(),
+            announcer: Announcer::default(),
+            joining: Joining::new(owner.has_restarted),
             pending_requests: PendingRequests::default(),
-            links: BTreeMap::new(),
-            untrusted: BTreeSet::new(),
-            round_trips: BTreeMap::new(),
             directory: Directory::default(),
             link_needs: LinkNeeds::default(),
             tunnels: Tunnels::default(),
-            refused_by: None,
             has_distinct_terms: owner.has_distinct_terms,
-            left: false,
             slot: 0,
             due: Time::NEVER,
             touched: false,
@@ -231,7 +205,7 @@ impl Group {
 
     fn recover(&mut self, recovered: RecoveredGroup, now: Time, out: &mut Outbox) {
         let Some(genesis) = recovered.genesis else {
-            self.given_up = recovered.ballot;
+            self.history.keep_hard_state(recovered.ballot);
             return;
         };
         // A log that corruption truncated to its genesis may have held more entries, so it does not
@@ -278,10 +252,10 @@ impl Group {
             vote_floor: None,
             has_distinct_terms: self.has_distinct_terms,
         };
-        self.genesis = Some(genesis);
+        self.history.enter(genesis);
         let mut raft = Raft::new(with(start), now);
-        raft.set_links(&self.peers, &self.untrusted);
-        raft.set_round_trips(&self.round_trips);
+        raft.set_links(self.presence.linked(), self.presence.untrusted());
+        raft.set_round_trips(self.presence.round_trips());
         raft.set_directory(&self.directory);
         self.raft = Some(raft);
         self.forget_history();
@@ -300,10 +274,10 @@ impl Group {
             term: Genesis::CURSOR.term,
             voted_for: genesis.voters.first().copied(),
         };
-        if self.given_up.term > hard_state.term {
+        if self.history.dropped_hard_state().term > hard_state.term {
             // The hard state must never move backwards. A dropped history may still turn out to be
             // established, and this peer may be asked to vote in it again.
-            hard_state = self.given_up;
+            hard_state = self.history.dropped_hard_state();
         }
         self.start(now, genesis.id(), out, |start| RaftStart {
             hard_state,
@@ -361,11 +335,11 @@ impl Group {
         match step {
             Step::Start { genesis, first } => self.start_genesis(now, &genesis, first, out),
             Step::Drop(genesis) => {
-                if self.genesis == Some(genesis) {
+                if self.history.genesis() == Some(genesis) {
                     out.belongs_to(genesis);
-                    self.genesis = None;
+                    self.history.end();
                     if let Some(mut raft) = self.raft.take() {
-                        self.given_up = raft.hard_state();
+                        self.history.keep_hard_state(raft.hard_state());
                         raft.disband(out);
                     }
                     self.forget_history();
@@ -395,7 +369,7 @@ impl Group {
     /// Handles a client request.
     pub(crate) fn on_client(&mut self, request: RequestId, op: ClientOp, out: &mut Outbox) {
         // Until the current history has begun, the state may still belong to the previous one.
-        let applied = self.begun.then_some(self.applier.applied);
+        let applied = self.history.has_begun().then_some(self.applier.applied);
         match (&mut self.raft, op) {
             (Some(raft), ClientOp::Write { .. })
                 if raft.pending_bytes() as u64 >= self.memory.queued_bytes() =>
@@ -423,11 +397,13 @@ impl Group {
             (Some(raft), ClientOp::Leave { dissolve, deadline }) => {
                 raft.leave(request, dissolve, deadline, out);
             }
-            (None, ClientOp::Leave { .. }) if self.formation.is_unbound() && !self.has_asked => {
+            (None, ClientOp::Leave { .. })
+                if self.formation.is_unbound() && !self.joining.may_be_member() =>
+            {
                 // This peer is not a member and will not become one. A peer that may be a member,
                 // or has asked to join, instead waits for its history and then leaves through the
                 // log.
-                self.left = true;
+                self.joining.leave();
                 self.formation.retire();
                 out.reply(request, Reply::Done);
                 out.event(GroupEvent::Left);
@@ -445,9 +421,9 @@ impl Group {
             bare: self.is_bare(),
             voted: self.has_voted(),
         };
-        let step = self
-            .formation
-            .tick(now.time, self.genesis, log, &mut self.random, out);
+        let step =
+            self.formation
+                .tick(now.time, self.history.genesis(), log, &mut self.random, out);
         if let Some(step) = step {
             self.take_step(now.time, step, out);
         }
@@ -472,10 +448,10 @@ impl Group {
     pub(crate) fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.throttle_appends();
         if let Some(raft) = &mut self.raft {
-            let (peers, tunnels) = (&self.peers, &self.tunnels);
+            let (peers, tunnels) = (self.presence.linked(), &self.tunnels);
             let is_reachable = |it| peers.contains(&it) || tunnels.via(it).is_some();
             raft.settle(now, is_reachable, out);
-            if self.begun {
+            if self.history.has_begun() {
                 raft.answer_reads(self.applier.applied, out);
             }
         }
@@ -497,12 +473,7 @@ impl Group {
     pub(crate) fn tick_deadline(&self) -> Time {
         let raft = self.raft.as_ref().map_or(Time::NEVER, Raft::deadline);
         let leads = self.raft.as_ref().is_some_and(Raft::is_leader);
-        let ask = if self.wants_in() || self.wants_out() {
-            self.ask_at
-        } else {
-            Time::NEVER
-        };
-        raft.min(ask)
+        raft.min(self.join_deadline())
             .min(self.formation.deadline())
             .min(self.state_sync.deadline(leads))
             .min(self.state_sync.comparison.due.unwrap_or(Time::NEVER))
@@ -520,8 +491,7 @@ impl Group {
             }
         }
         if !out.markers.is_empty() {
-            let markers = out.markers.drain(..).map(|index| (index, now.time));
-            self.markers.extend(markers);
+            self.history.note_markers(now.time, out.markers.drain(..));
         }
         let bare = self.is_bare();
         let followed = !bare && !self.planted.has(Canary::FollowedGenesisDropped);
@@ -533,9 +503,9 @@ impl Group {
                 bare,
                 voted: self.has_voted(),
             };
-            let step = self
-                .formation
-                .tick(now.time, self.genesis, log, &mut self.random, out);
+            let step =
+                self.formation
+                    .tick(now.time, self.history.genesis(), log, &mut self.random, out);
             if let Some(step) = step {
                 self.take_step(now.time, step, out);
             }
@@ -581,11 +551,17 @@ impl Group {
         if let Some(catch_up) = &self.state_sync.session {
             in_part("restore-state", catch_up.session.check_invariants())?;
         }
-        self.raft.as_ref().map_or(Ok(()), Raft::check_invariants)
+        let raft = self.raft.as_ref();
+        in_part("history-state", self.history.check_invariants(raft))?;
+        in_part("joining-state", self.joining.check_invariants(raft))?;
+        in_part("presence-state", self.check_presence())?;
+        raft.map_or(Ok(()), Raft::check_invariants)
     }
-}
 
-impl Group {
+    pub(crate) fn genesis(&self) -> Option<GenesisId> {
+        self.history.genesis()
+    }
+
     /// Returns true if the configuration has changed since the last call.
     pub(crate) fn has_new_members(&mut self) -> bool {
         let seen = self.raft.as_ref().map(|raft| raft.configuration().0);

@@ -511,13 +511,13 @@ impl Peer {
                 planted: self.planted,
                 has_distinct_terms: self.has_distinct_terms,
                 memory: self.memory,
+                has_restarted: self.restarted,
             },
             recovered,
             now.time,
             &mut self.out,
         );
         // The log does not record whether an earlier boot of this incarnation asked to join.
-        group.has_asked = self.restarted;
         group.free_space = self.free_space;
         group.slot = self.groups.len();
         self.groups.insert(id, group);
@@ -761,7 +761,7 @@ impl Peer {
             group.note_unanswered(self.links.awaits_answers());
         }
         call(group, &mut self.quiescent, &mut self.out);
-        let genesis = group.genesis;
+        let genesis = group.genesis();
         if !std::mem::replace(&mut group.touched, true) {
             self.touched.push(id);
         }

@@ -93,7 +93,7 @@ impl Group {
                     digest,
                 };
                 catch_up.on_routed_offer(now, (from, route), session, (anchor, meta), effects);
-                let round_trip = self.round_trips.get(&from.peer).copied();
+                let round_trip = self.presence.round_trips().get(&from.peer).copied();
                 catch_up.note_round_trip(from, round_trip.unwrap_or_default());
             }
             Message::Authorized {
@@ -120,7 +120,11 @@ impl Group {
     /// and a window for a provider at no distance would leave a long link idle.
     pub(super) fn on_first_round_trip(&mut self, peer: PeerId, time: Duration) {
         if let Some(CatchUp { session, .. }) = &mut self.state_sync.session
-            && let Some(provider) = self.peers.iter().find(|member| member.peer == peer)
+            && let Some(provider) = self
+                .presence
+                .linked()
+                .iter()
+                .find(|member| member.peer == peer)
         {
             session.note_round_trip(*provider, time);
         }
@@ -182,7 +186,13 @@ impl Group {
         arrival: Arrival,
         out: &mut Outbox,
     ) {
-        let Some(from) = self.peers.iter().copied().find(|it| it.peer == peer) else {
+        let Some(from) = self
+            .presence
+            .linked()
+            .iter()
+            .copied()
+            .find(|it| it.peer == peer)
+        else {
             return;
         };
         if let Some(CatchUp { session, .. }) = &mut self.state_sync.session {
@@ -212,7 +222,7 @@ impl Group {
         } = &mut self.state_sync;
         match catch_up
             .as_mut()
-            .filter(|_| self.genesis == Some(address.genesis))
+            .filter(|_| self.history.genesis() == Some(address.genesis))
         {
             Some(CatchUp {
                 session: catch_up, ..
@@ -281,7 +291,7 @@ impl Group {
             self.state_sync.session = None;
         }
         raft.passed_over(anchor, out);
-        self.markers.retain(|index, _| *index > anchor.index);
+        self.history.forget_markers(anchor.index);
         self.on_history_status(now, fate, out);
     }
 
@@ -360,7 +370,7 @@ impl Group {
     }
 
     fn start_session(&mut self, now: Now) {
-        let (Some(raft), Some(genesis)) = (&self.raft, self.genesis) else {
+        let (Some(raft), Some(genesis)) = (&self.raft, self.history.genesis()) else {
             return;
         };
         // A snapshot from before the log's base would leave a gap, so it is useless.

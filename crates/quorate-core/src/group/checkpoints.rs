@@ -191,7 +191,7 @@ impl Checkpoints {
 impl Group {
     /// Returns true while the replica is loading its checkpoint, so the applied index is unknown.
     pub(super) fn awaits_checkpoint(&self) -> bool {
-        self.profile.checkpoints.is_some() && !self.begun
+        self.profile.checkpoints.is_some() && !self.history.has_begun()
     }
 
     /// Handles a client's request for a checkpoint.
@@ -313,7 +313,7 @@ impl Group {
         } = &self.checkpoints;
         let handed = self.applier.handed();
         let may_repeat = self.is_compacting() || (repair.is_some() && handed > Cursor::ZERO);
-        self.begun
+        self.history.has_begun()
             && writing.is_none()
             && retry_at.is_none()
             && (handed.index > kept[1].index || (handed == kept[1] && may_repeat))
@@ -426,7 +426,7 @@ impl Group {
 
     /// Handles the replica's report that it has loaded a checkpoint or started empty.
     pub(super) fn on_begun(&mut self, now: Now, restored: Option<Box<Restored>>, out: &mut Outbox) {
-        self.begun = true;
+        self.history.on_begun();
         self.checkpoints.since.0 = now.time;
         let (Some(restored), Some(raft)) = (restored, &mut self.raft) else {
             return;
@@ -471,10 +471,6 @@ impl Group {
         let oldest_anchor = self.state_sync.oldest_anchor(raft.readable_base().index);
         let oldest_anchor = oldest_anchor.filter(|_| pins);
         raft.compact_log(applied, oldest_anchor, most, out);
-        let base = raft.log().base().index;
-        let first = self.markers.first_key_value();
-        if first.is_some_and(|(first, _)| *first <= base) {
-            self.markers.retain(|index, _| *index > base);
-        }
+        self.history.forget_markers(raft.log().base().index);
     }
 }

@@ -134,7 +134,7 @@ impl Group {
         let helps = if self.raft.as_ref().is_some_and(Raft::is_leader) {
             self.checkpoints_automatically()
                 && hopeful
-                && self.begun
+                && self.history.has_begun()
                 && !self.is_diverged()
                 && !self.applier.is_stuck()
         } else {

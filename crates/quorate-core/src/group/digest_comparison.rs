@@ -99,7 +99,7 @@ impl Group {
         let leads = self.raft.as_ref().is_some_and(|raft| raft.is_leader());
         let comparison = &mut self.state_sync.comparison;
         let has_changed = self.applier.handed().index > comparison.last;
-        let is_wanted = leads && has_changed && self.history_status == HistoryStatus::Used;
+        let is_wanted = leads && has_changed && self.history.status() == HistoryStatus::Used;
         let due = comparison.due.unwrap_or_else(|| now.after(interval));
         comparison.due = is_wanted.then_some(due);
     }
@@ -173,7 +173,8 @@ impl Group {
         (comparison.hashing, comparison.own) = (None, Some((anchor, digest)));
         self.compare_digests();
         let announce = |to: &Member| (*to, MemberMessage::Digest { anchor, digest });
-        out.member_messages.extend(self.peers.iter().map(announce));
+        out.member_messages
+            .extend(self.presence.linked().iter().map(announce));
         is_own
     }
 

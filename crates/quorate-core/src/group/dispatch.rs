@@ -38,7 +38,8 @@ impl Group {
             Message::Propose(genesis) => {
                 let durable = self.raft.as_ref().map(|raft| raft.log().durable().index());
                 let holds = self
-                    .genesis
+                    .history
+                    .genesis()
                     .map(|id| (id, durable >= Some(Genesis::CURSOR.index)));
                 self.formation.on_propose(from, genesis, holds, out);
             }
@@ -154,7 +155,7 @@ impl Group {
         append: Append,
         out: &mut Outbox,
     ) {
-        let is_ours = self.genesis == Some(address.genesis);
+        let is_ours = self.history.genesis() == Some(address.genesis);
         if let Some(raft) = self.raft.as_mut().filter(|_| is_ours) {
             raft.on_relayed(now.time, from, append, out);
             self.follow_up(now, out);
@@ -175,8 +176,8 @@ impl Group {
         out: &mut Outbox,
     ) -> bool {
         let none = genesis == GenesisId([0; 16]) || self.split_brain.is_dissolved(genesis);
-        if self.genesis.is_some() || !leads || self.left || none {
-            return self.genesis == Some(genesis);
+        if self.history.genesis().is_some() || !leads || self.joining.has_left() || none {
+            return self.history.genesis() == Some(genesis);
         }
         if self.formation.holds_one() {
             // This peer has accepted a genesis that is still being written.
@@ -193,7 +194,7 @@ impl Group {
             keep: false,
         });
         let hard_state = if self.formation.has_refused(genesis) {
-            self.given_up
+            self.history.dropped_hard_state()
         } else {
             HardState::default()
         };

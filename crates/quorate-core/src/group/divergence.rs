@@ -187,7 +187,7 @@ impl Group {
         let Some(raft) = &self.raft else { return };
         let is_gone = |member: Member| {
             let succeeds = |other: &Member| other.peer == member.peer && *other != member;
-            let mut all = self.peers.iter().chain([&self.me]);
+            let mut all = self.presence.linked().iter().chain([&self.me]);
             !raft.configuration().1.contains(member) || all.any(succeeds)
         };
         let (divergence, mut gravest) = (&mut self.state_sync.divergence, None);
@@ -238,7 +238,10 @@ impl Group {
         let Some(raft) = &self.raft else { return };
         let asked = &mut self.state_sync.divergence.asked;
         *asked = (*asked + 1) % ASKS_PER_RECOUNT;
-        let could_decide = raft.configuration().1.quorum(|it| self.peers.contains(&it));
+        let could_decide = raft
+            .configuration()
+            .1
+            .quorum(|it| self.presence.linked().contains(&it));
         // No recount is needed during a restore, because the install clears the divergence.
         if *asked == 0 && could_decide && !self.state_sync.is_restoring() {
             let requester = Requester {
@@ -268,7 +271,7 @@ impl Group {
         let Some(tally) = self.state_sync.divergence.tallies.get(&anchor) else {
             return;
         };
-        for peer in &self.peers {
+        for peer in self.presence.linked() {
             if tally.weighs(self.me) || tally.weighs(*peer) {
                 tell(*peer, anchor, tally, true, out);
             }

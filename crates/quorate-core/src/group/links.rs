@@ -180,7 +180,7 @@ impl Group {
         let (is_sparse, has_leader) = (self.is_sparse(), self.leader().is_some());
         let leaders = self.announced_leaders(now);
         self.choose_backup(now);
-        self.refused_by.take_if(|_| has_leader);
+        self.joining.forget_refusal(|_| has_leader);
         let (backup, timeout) = (self.link_needs.backup, self.profile.election_max);
         let backup = backup.filter(|(peer, _)| !self.is_linked(*peer));
         let needs = &mut self.link_needs;
@@ -207,7 +207,8 @@ impl Group {
         let place = raft.and_then(|it| it.configuration().1.learners.binary_search(&self.me).ok());
         let turn = place.map_or(Time(0), |place| now.after(STAGGER * place as u32));
         let announced = self.formation.established_peers().map(|(_, it)| it);
-        let announced = announced.filter(|it| self.genesis.is_none() || it.genesis == self.genesis);
+        let announced = announced
+            .filter(|it| self.history.genesis().is_none() || it.genesis == self.history.genesis());
         let since = |it: Member| {
             let earlier = self.link_needs.leaders.get(&it.peer).copied();
             (it.peer, earlier.unwrap_or(turn).min(turn))
@@ -249,7 +250,7 @@ impl Group {
         };
         if votes(members, peer) {
             let announces = |it: &Member| members.is_voter(*it) || self.parent() == Some(*it);
-            let has_voter = self.peers.iter().any(announces);
+            let has_voter = self.presence.linked().iter().any(announces);
             if leads || !is_sparse || members.is_voter(self.me) || self.is_catching_up() {
                 return Need::Now;
             } else if has_waited(1) || (has_waited(0) && !has_voter) || self.seeks_other_voter() {
@@ -260,7 +261,7 @@ impl Group {
         let searches = has_waited(SEARCH_TIMEOUTS) || (!is_sparse && self.leader().is_none());
         if leads
             || (is_member && !is_sparse)
-            || (searches && self.peers.len() < SEARCH_LINKS)
+            || (searches && self.presence.linked().len() < SEARCH_LINKS)
             || needs.backup.is_some_and(|it| it.0 == peer)
         {
             Need::Rare
@@ -279,7 +280,7 @@ impl Group {
             Need::Now
         } else if self.may_bootstrap()
             || self.has_released_leader()
-            || (searches && self.peers.len() < SEARCH_LINKS)
+            || (searches && self.presence.linked().len() < SEARCH_LINKS)
         {
             Need::Soon
         } else {
@@ -306,7 +307,10 @@ impl Group {
     }
 
     pub(super) fn is_linked(&self, peer: PeerId) -> bool {
-        self.peers.binary_search_by_key(&peer, |it| it.peer).is_ok()
+        self.presence
+            .linked()
+            .binary_search_by_key(&peer, |it| it.peer)
+            .is_ok()
     }
 
     /// Returns true if this peer needs the voters' snapshots or digests.

@@ -20,7 +20,8 @@ impl Group {
     pub(crate) fn set_member_profile(&mut self, profile: MemberProfile, out: &mut Outbox) {
         if self.directory.own != profile {
             let announce = |to: &Member| (*to, MemberMessage::Profile(profile.clone()));
-            out.member_messages.extend(self.peers.iter().map(announce));
+            out.member_messages
+                .extend(self.presence.linked().iter().map(announce));
             self.directory.own = profile;
             self.publish_directory();
         }
@@ -85,9 +86,9 @@ impl Group {
         match (message, &mut self.raft) {
             (MemberMessage::Profile(profile), _) => self.on_profile(from.peer, profile),
             (MemberMessage::Placement(PlacementMessage::Full), _) => {
-                self.refused_by = Some(from.peer);
+                self.joining.on_refused(from.peer);
             }
-            _ if self.genesis != Some(address.genesis) => {}
+            _ if self.history.genesis() != Some(address.genesis) => {}
             (MemberMessage::Placement(PlacementMessage::Directory(entries)), _) => {
                 if (self.raft.as_ref()).is_some_and(|it| it.is_stream_leader(from)) {
                     self.on_directory(entries);
@@ -171,7 +172,7 @@ impl Group {
         if self.directory.others.len() >= limits::PEERS {
             let members = self.raft.as_ref().map(|raft| raft.configuration().1);
             self.directory.others.retain(|other, _| {
-                self.peers.iter().any(|it| it.peer == *other)
+                self.presence.linked().iter().any(|it| it.peer == *other)
                     || members.is_some_and(|it| it.life_of(*other).is_some())
             });
         }

@@ -69,7 +69,8 @@ impl Group {
         let raft = self.raft.as_ref()?;
         let after = self.applier.handed().index;
         let is_evicted = (raft.readable_base().index..raft.log().base().index).contains(&after);
-        let is_wanted = is_evicted && self.begun && !self.applier.has_evicted_entries();
+        let is_wanted =
+            is_evicted && self.history.has_begun() && !self.applier.has_evicted_entries();
         is_wanted.then_some(after)
     }
 
@@ -81,7 +82,7 @@ impl Group {
                 entries,
                 changed_bytes,
             } => {
-                if self.genesis == Some(genesis) {
+                if self.history.genesis() == Some(genesis) {
                     self.on_read(after, entries, changed_bytes, out);
                 }
             }

@@ -194,7 +194,7 @@ impl Group {
     /// Returns true if the state has applied the whole log, and no catch-up is in progress.
     pub(crate) fn is_state_current(&self) -> bool {
         let commit = self.raft.as_ref().map(Raft::commit);
-        self.begun
+        self.history.has_begun()
             && commit == Some(self.applier.applied.index)
             && self.state_sync.session.is_none()
     }

@@ -57,7 +57,11 @@ impl Group {
                 member,
                 session,
             };
-            let others = self.peers.iter().filter(|peer| **peer != member);
+            let others = self
+                .presence
+                .linked()
+                .iter()
+                .filter(|peer| **peer != member);
             out.sync_messages
                 .extend(others.map(|to| (*to, message.clone())));
         }

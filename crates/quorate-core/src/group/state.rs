@@ -51,12 +51,12 @@ impl Group {
                 restored,
                 stepped_over,
             } => {
-                if self.genesis == Some(genesis) && !self.begun {
+                if self.history.genesis() == Some(genesis) && !self.history.has_begun() {
                     self.replace_checkpoint(stepped_over, out);
                     self.on_begun(now, restored, out);
                 }
             }
-            _ if !self.begun => out.mark("group.answer_of_another_history"),
+            _ if !self.history.has_begun() => out.mark("group.answer_of_another_history"),
             StateDone::Applied {
                 last,
                 outcomes,
@@ -102,11 +102,15 @@ impl Group {
 
     /// Handles a failure of the state machine at the entry after `at`.
     fn on_state_failed(&mut self, now: Now, at: Cursor, text: String, out: &mut Outbox) {
-        let (Some(genesis), Some(raft)) = (self.genesis, &mut self.raft) else {
+        let (Some(genesis), Some(raft)) = (self.history.genesis(), &mut self.raft) else {
             return;
         };
         out.event(GroupEvent::StateLost { at, text });
-        if self.state_lost.is_some_and(|lost| at.index <= lost.index) {
+        if self
+            .history
+            .state_lost()
+            .is_some_and(|lost| at.index <= lost.index)
+        {
             out.mark("state.failed_again");
             raft.poison(MACHINE, out);
             return;
@@ -116,13 +120,13 @@ impl Group {
         let commit = raft.commit();
         self.forget_history();
         self.state_sync.started_at(commit);
-        self.state_lost = Some(at);
+        self.history.on_state_lost(at);
         out.state.push(StateOp::Begin { genesis });
     }
 
     /// Returns the last cursor applied before a failure, until the rebuilt state has passed it.
     pub(super) fn state_lost_at(&self) -> Option<Cursor> {
         let applied = self.applier.applied.index;
-        self.state_lost.filter(|at| applied <= at.index)
+        self.history.state_lost().filter(|at| applied <= at.index)
     }
 }

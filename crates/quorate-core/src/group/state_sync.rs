@@ -211,7 +211,7 @@ impl Group {
         provider.on_holds(now, from, of, ranks, effects);
         if let Some(CatchUp { session, .. }) = session {
             session.on_holds(now, from, of, ranks, effects);
-            let round_trip = self.round_trips.get(&from.peer).copied();
+            let round_trip = self.presence.round_trips().get(&from.peer).copied();
             session.note_round_trip(from, round_trip.unwrap_or_default());
         }
     }
@@ -225,7 +225,7 @@ impl Group {
         message: SyncMessage,
         out: &mut Outbox,
     ) {
-        let is_ours = self.genesis == Some(address.genesis) && !self.is_poisoned();
+        let is_ours = self.history.genesis() == Some(address.genesis) && !self.is_poisoned();
         let Some(raft) = self.raft.as_mut().filter(|_| is_ours) else {
             return;
         };
@@ -490,7 +490,7 @@ impl Group {
         if marker.requesters.is_empty() {
             return self.on_comparison_marker(anchor, out);
         }
-        let mut appended_at = self.markers.get(&anchor.index).copied().unwrap_or(now.time);
+        let mut appended_at = self.history.marker_time(anchor.index).unwrap_or(now.time);
         if self.planted.has(Canary::TtlByWallClock) {
             let millis = now.wall.0.abs_diff(marker.requested_at.0);
             appended_at = Time(now.time.0.saturating_sub(millis.saturating_mul(1_000_000)));
@@ -545,7 +545,7 @@ impl Group {
                 }
                 SyncOut::Send { to, message } => out.send(to, message),
                 SyncOut::Announce(message) => {
-                    for peer in &self.peers {
+                    for peer in self.presence.linked() {
                         out.send(*peer, message.clone());
                     }
                 }

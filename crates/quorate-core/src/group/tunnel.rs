@@ -57,7 +57,7 @@ impl Group {
         let hosts = self.formation.established_peers();
         let mut hosts = Vec::from_iter(hosts.filter_map(|(host, it)| {
             let (leader, genesis) = it.leader.zip(it.genesis)?;
-            let is_ours = self.genesis.is_none_or(|own| own == genesis);
+            let is_ours = self.history.genesis().is_none_or(|own| own == genesis);
             let is_able = (self.directory).has(host.peer, Capabilities::REPLICATION_TREE);
             let is_unreached = leader.peer != self.me.peer && !self.is_linked(leader.peer);
             let is_usable = is_ours && is_able && !self.split_brain.is_dissolved(genesis);
@@ -67,7 +67,7 @@ impl Group {
         let before = before.filter(|it| hosts.iter().any(|host| host.1 == it.0));
         let round_trips = hosts
             .iter()
-            .filter_map(|it| self.round_trips.get(&it.0.peer));
+            .filter_map(|it| self.presence.round_trips().get(&it.0.peer));
         let trial = TRIAL + round_trips.max().copied().unwrap_or_default() * TRIAL_ROUND_TRIPS;
         let first = hosts.first().map(|&(_, leader, _)| {
             // On a link that keeps failing, a new wait would take a part of each working period.
@@ -103,7 +103,7 @@ impl Group {
             self.link_needs.reviewed = None;
         }
         self.tunnels.last_remote = Some(leader.peer);
-        self.has_asked = true;
+        self.joining.on_join_sent();
         out.send_to_history(leader, genesis, Message::Join { member: self.me });
         self.announce_profile(leader, out);
     }
@@ -148,7 +148,7 @@ impl Group {
         let raft = self.raft.as_ref()?;
         let is_allowed = raft.configuration().1.is_voter(self.me)
             && raft.leader().is_some_and(|it| it == from || it == to);
-        is_allowed.then(|| !self.untrusted.contains(&from.peer))
+        is_allowed.then(|| !self.presence.untrusted().contains(&from.peer))
     }
 
     /// Returns true if the frames that `via` passes on from `remote` count. On the leader, the
@@ -161,7 +161,13 @@ impl Group {
         out: &mut Outbox,
     ) -> bool {
         let is_accepted = self.open_tunnel(now, (remote, via), origin, out);
-        let round_trip = |it: Member| self.round_trips.get(&it.peer).copied().unwrap_or_default();
+        let round_trip = |it: Member| {
+            self.presence
+                .round_trips()
+                .get(&it.peer)
+                .copied()
+                .unwrap_or_default()
+        };
         let total = round_trip(via) + origin.round_trip;
         if is_accepted && round_trip(remote) != total {
             self.set_round_trip(remote.peer, total);
@@ -198,8 +204,9 @@ impl Group {
         out.mark("tunnel.opened");
         self.tunnels.leads = true;
         self.tunnels.routes.insert(remote, via);
-        self.untrusted
-            .extend((!origin.is_trusted).then_some(remote.peer));
+        if !origin.is_trusted {
+            self.presence.set_trust(remote.peer, false);
+        }
         self.note_capabilities(remote.peer, origin.capabilities);
         self.announce_profile(remote, out);
         self.publish_tunnels();
@@ -220,7 +227,7 @@ impl Group {
         self.tunnels.unreached.take_if(|it| it.0.peer == peer);
         self.tunnels.last_remote.take_if(|remote| *remote == peer);
         // The round trip of a new link is already in place of the tunnel's.
-        let round_trip = self.round_trips.get(&peer).copied();
+        let round_trip = self.presence.round_trips().get(&peer).copied();
         self.close_tunnels(|remote, via| remote.peer == peer || via.peer == peer);
         self.set_round_trip(peer, round_trip.unwrap_or_default());
     }
@@ -249,7 +256,7 @@ impl Group {
         self.tunnels.leads &= !routes.is_empty();
         if !closed.is_empty() {
             for (remote, _) in closed {
-                self.untrusted.remove(&remote.peer);
+                self.presence.set_trust(remote.peer, true);
                 self.set_round_trip(remote.peer, Duration::ZERO);
             }
             self.link_needs.reviewed = None;
@@ -259,7 +266,7 @@ impl Group {
 
     fn publish_tunnels(&mut self) {
         if let Some(raft) = &mut self.raft {
-            raft.set_links(&self.peers, &self.untrusted);
+            raft.set_links(self.presence.linked(), self.presence.untrusted());
             raft.set_tunnels(&self.tunnels.routes);
         }
     }

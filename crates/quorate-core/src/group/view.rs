@@ -127,7 +127,7 @@ impl<'a> GroupView<'a> {
 
     /// Returns true if the leader has refused this peer, because the group has no room for it.
     pub fn is_group_full(&self) -> bool {
-        self.group.refused_by.is_some()
+        self.group.joining.is_refused()
     }
 
     /// Returns the hold on `peer` in the latest configuration.
@@ -199,7 +199,7 @@ impl<'a> GroupView<'a> {
 
     /// Returns true if this incarnation has left the group.
     pub fn has_left(&self) -> bool {
-        self.group.left || self.raft().is_some_and(Raft::has_left)
+        self.group.joining.has_left() || self.raft().is_some_and(Raft::has_left)
     }
 
     /// Returns the most unacknowledged appends, and bytes of entries, in flight to any one member.
@@ -240,7 +240,7 @@ impl<'a> GroupView<'a> {
 
     /// Returns whether the local history is empty, used or dissolved.
     pub fn history_status(&self) -> HistoryStatus {
-        self.group.history_status
+        self.group.history.status()
     }
 
     /// Returns other histories of the group that this one is in conflict with: both have user
@@ -403,7 +403,7 @@ impl Group {
         GroupView {
             group: self,
             quiescent,
-            genesis: self.genesis,
+            genesis: self.genesis(),
             me: self.me,
             role: raft.role(),
             ballot: raft.hard_state(),
@@ -435,7 +435,7 @@ impl Group {
         GroupView {
             group: self,
             quiescent,
-            genesis: self.genesis,
+            genesis: self.genesis(),
             me: self.me,
             role: self.role(),
             ballot: HardState::default(),
@@ -462,15 +462,12 @@ impl Group {
         members.retain(|member| *member != self.me);
         members
             .into_iter()
-            .map(|member| {
-                let link = self.links.get(&member.peer);
-                MemberView {
-                    member,
-                    linked: self.peers.contains(&member),
-                    since: link.copied(),
-                    heard: quiescent.last_contact(raft, member),
-                    followed: raft.followed(member),
-                }
+            .map(|member| MemberView {
+                member,
+                linked: self.presence.linked().contains(&member),
+                since: self.presence.changed_at(member.peer),
+                heard: quiescent.last_contact(raft, member),
+                followed: raft.followed(member),
             })
             .collect()
     }

@@ -232,7 +232,7 @@ impl Peer {
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.close(&mut self.out);
-                let genesis = group.genesis;
+                let genesis = group.genesis();
                 self.flush(id, genesis, effects);
             }
         }

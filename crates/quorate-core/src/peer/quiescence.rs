@@ -38,7 +38,7 @@ impl Peer {
         let Some(group) = group.filter(|group| group.is_state_current()) else {
             return;
         };
-        let (Some(raft), Some(genesis)) = (&mut group.raft, group.genesis) else {
+        let (Some(genesis), Some(raft)) = (group.genesis(), &mut group.raft) else {
             return;
         };
         let capable_link = |member| {
@@ -129,7 +129,7 @@ impl Peer {
             return false;
         }
         let group = self.groups.get_mut(&to.group);
-        let group = group.filter(|group| group.genesis == Some(to.genesis));
+        let group = group.filter(|group| group.genesis() == Some(to.genesis));
         let raft = group.and_then(|group| group.raft.as_mut());
         raft.is_some_and(|raft| raft.absorb_ack(now, from, message))
     }
@@ -158,7 +158,7 @@ impl Peer {
             group.on_message(now, from, address, committed, out);
         });
         self.call_group(now, address.group, effects, |group, sets, out| {
-            if group.genesis == Some(address.genesis)
+            if group.genesis() == Some(address.genesis)
                 && group.is_state_current()
                 && !sets.is_taken(Remote::Leader(from.peer), quiesce.slot)
                 && let Some(raft) = &mut group.raft

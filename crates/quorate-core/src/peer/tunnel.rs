@@ -29,7 +29,7 @@ impl Peer {
         let is_far = |to: Member| group.tunnels.via(to).is_some();
         let address = |to: Member, history: Option<GenesisId>| Address {
             group: id,
-            genesis: history.or(group.genesis).unwrap_or(GenesisId([0; 16])),
+            genesis: history.or(group.genesis()).unwrap_or(GenesisId([0; 16])),
             to: to.incarnation,
         };
         for (to, history, message) in out.messages.extract_if(.., |it| is_far(it.0)) {

@@ -67,6 +67,10 @@ impl Raft {
         self.on_links_changed();
     }
 
+    pub(crate) fn linked(&self) -> &[Member] {
+        &self.peers.linked
+    }
+
     pub(crate) fn set_tunnels(&mut self, tunnels: &BTreeMap<Member, Member>) {
         self.peers.tunnels.clone_from(tunnels);
     }

@@ -1,6 +1,5 @@
 //! The announcement of this peer's status in a group, sent to every peer that has proven the key.
 
-use super::join::ASK_EVERY;
 use crate::{
     group::Group,
     id::{GenesisId, Member},
@@ -10,13 +9,26 @@ use crate::{
     wire::{BootstrapIntent, GroupAnnouncement, Message},
 };
 
+/// The announcement that the connected peers have.
+#[derive(Clone, Hash, Debug, Default)]
+pub(in crate::group) struct Announcer {
+    sent: Option<GroupAnnouncement>,
+}
+
+impl Announcer {
+    /// Makes the next announcement due, even if nothing has changed.
+    pub(super) fn repeat(&mut self) {
+        self.sent = None;
+    }
+}
+
 impl Group {
     /// Returns this peer's current status in the group.
     pub(in crate::group) fn announcement(&self) -> GroupAnnouncement {
         GroupAnnouncement {
             genesis: self.lasting_genesis(),
             established: self.is_established(),
-            used: self.history_status.is_used(),
+            used: self.history.status().is_used(),
             leader: self.raft.as_ref().and_then(Raft::leader),
             founding: self.bootstrap_intent(),
         }
@@ -43,7 +55,7 @@ impl Group {
     /// Returns the local history, unless this peer ended it as its last voter. Other peers must not
     /// look for an ended history or wait for it.
     pub(in crate::group) fn lasting_genesis(&self) -> Option<GenesisId> {
-        self.genesis.filter(|_| !self.has_ended())
+        self.history.genesis().filter(|_| !self.has_ended())
     }
 
     fn has_ended(&self) -> bool {
@@ -53,8 +65,8 @@ impl Group {
     /// Returns true if the last announcement is still current. This runs at the end of every turn,
     /// so it compares field by field instead of building a new announcement.
     fn is_told(&self) -> bool {
-        self.told.as_ref().is_some_and(|told| {
-            told.used == self.history_status.is_used()
+        self.announcer.sent.as_ref().is_some_and(|told| {
+            told.used == self.history.status().is_used()
                 && told.established == self.is_established()
                 && told.founding == self.bootstrap_intent()
                 && told.genesis == self.lasting_genesis()
@@ -68,8 +80,8 @@ impl Group {
             return;
         }
         let announcement = self.announcement();
-        self.told = Some(announcement);
-        for peer in &self.peers {
+        self.announcer.sent = Some(announcement);
+        for peer in self.presence.linked() {
             out.send(*peer, Message::Standing(announcement));
         }
     }
@@ -84,20 +96,20 @@ impl Group {
         out: &mut Outbox,
     ) {
         // The message came over a replaced link. No disconnect would ever remove this announcement.
-        if !self.peers.contains(&from) {
+        if !self.presence.linked().contains(&from) {
             return out.mark("formation.word_of_one_who_has_gone");
         }
         if self.formation.on_announcement(from, announcement) {
             self.link_needs.reviewed = None;
             if announcement.leader == Some(from) {
-                self.ask_at = self.ask_at.min(now.after(ASK_EVERY));
+                self.joining.on_leader_found(now);
             }
         }
-        if announcement.established && std::mem::take(&mut self.found_nobody) {
-            self.ask_at = now;
+        if announcement.established {
+            self.joining.on_history_found(now);
         }
         let other = announcement.genesis.filter(|_| announcement.established);
-        if let Some(other) = other.filter(|_| announcement.genesis != self.genesis) {
+        if let Some(other) = other.filter(|_| announcement.genesis != self.history.genesis()) {
             self.formation.on_met(other, out);
         }
         self.on_foreign_genesis(now, from, announcement, out);

@@ -286,7 +286,7 @@ impl Group {
     ) {
         let Some(genesis) = announcement
             .genesis
-            .filter(|_| announcement.genesis != self.genesis)
+            .filter(|_| announcement.genesis != self.history.genesis())
         else {
             return;
         };
@@ -312,7 +312,7 @@ impl Group {
     ) {
         let raft = self.raft.as_ref();
         let is_member = raft.is_some_and(|raft| raft.configuration().1.contains(from));
-        if is_member && self.genesis != Some(genesis) {
+        if is_member && self.history.genesis() != Some(genesis) {
             self.split_brain.note(now, genesis, used, true);
         }
     }
@@ -344,9 +344,9 @@ impl Group {
             return;
         }
         self.split_brain.expire(now);
-        let is_used = self.history_status.is_used();
+        let is_used = self.history.status().is_used();
         self.split_brain.report(is_used, out);
-        let (Some(mine), Some(raft)) = (self.genesis, &self.raft) else {
+        let (Some(mine), Some(raft)) = (self.history.genesis(), &self.raft) else {
             return;
         };
         let announcement = self.announcement();
@@ -361,7 +361,7 @@ impl Group {
             }
         }
         self.share_other_histories(now, raft, out);
-        if self.history_status != HistoryStatus::Empty {
+        if self.history.status() != HistoryStatus::Empty {
             return;
         }
         let Some(into) = self.split_brain.better_than(mine) else {
@@ -381,7 +381,7 @@ impl Group {
 
     /// Reports other histories to the connected members, which may have no link to them.
     fn share_other_histories(&self, now: Time, raft: &Raft, out: &mut Outbox) {
-        let is_used = self.history_status.is_used();
+        let is_used = self.history.status().is_used();
         for (&genesis, other) in &self.split_brain.others {
             let is_connected = !self.peers_in(genesis).is_empty();
             let may_share = match other.announced.filter(|_| is_connected) {
@@ -392,7 +392,12 @@ impl Group {
                 continue;
             }
             let (members, used) = (raft.configuration().1, other.used);
-            for member in self.peers.iter().filter(|peer| members.contains(**peer)) {
+            for member in self
+                .presence
+                .linked()
+                .iter()
+                .filter(|peer| members.contains(**peer))
+            {
                 out.send(*member, Message::Met { genesis, used });
             }
         }
@@ -441,10 +446,10 @@ impl Group {
         if self.split_brain.proposed.take_if(through).is_some() && status.is_used() {
             out.mark("meeting.dissolve_void");
         }
-        if self.history_status == status {
+        if self.history.status() == status {
             return;
         }
-        self.history_status = status;
+        self.history.on_status(status);
         if let Some(into) = status.dissolved_into() {
             out.mark("meeting.dissolved");
             self.dissolve(now.time, into, out);
@@ -462,11 +467,15 @@ impl Group {
         into: GenesisId,
         out: &mut Outbox,
     ) {
-        let Some(raft) = self.raft.as_ref().filter(|_| self.genesis == Some(genesis)) else {
+        let Some(raft) = self
+            .raft
+            .as_ref()
+            .filter(|_| self.history.genesis() == Some(genesis))
+        else {
             return;
         };
         let voter = raft.configuration().1.is_voter(from) || raft.leader() == Some(from);
-        if self.history_status.is_used() || !(voter || raft.log().is_empty()) || into == genesis {
+        if self.history.status().is_used() || !(voter || raft.log().is_empty()) || into == genesis {
             out.mark("meeting.tombstone_not_believed");
             return;
         }
@@ -476,11 +485,11 @@ impl Group {
 
     /// Shuts down the local history's Raft instance and writes its tombstone.
     fn dissolve(&mut self, now: Time, into: GenesisId, out: &mut Outbox) {
-        let (Some(genesis), Some(mut raft)) = (self.genesis.take(), self.raft.take()) else {
+        let (Some(genesis), Some(mut raft)) = (self.history.end(), self.raft.take()) else {
             return;
         };
         if raft.is_leaving() || raft.has_left() {
-            self.left = true;
+            self.joining.leave();
             if !raft.has_left() {
                 out.event(GroupEvent::Left);
             }
@@ -496,7 +505,7 @@ impl Group {
         self.forget_history();
         self.formation.established();
         self.formation.retire();
-        self.has_asked = false;
+        self.joining.on_dissolved();
         let tombstones = std::mem::take(&mut self.split_brain.tombstones);
         let pending_tombstones = std::mem::take(&mut self.split_brain.pending_tombstones);
         self.split_brain = SplitBrainResolver {
@@ -527,10 +536,7 @@ impl Group {
         self.state_sync = StateSync::new(profile);
         self.applier = Applier::new(self.applier.versions(), self.planted);
         self.checkpoints.forget();
-        self.history_status = HistoryStatus::Empty;
-        self.begun = false;
-        self.state_lost = None;
-        self.markers.clear();
+        self.history.restart_state();
     }
 
     /// Handles a completed write. If it was a tombstone, announces that to the connected peers.
@@ -542,7 +548,7 @@ impl Group {
             .position(|(one, _)| *one == id);
         let Some(place) = place else { return };
         let (_, genesis) = self.split_brain.pending_tombstones.remove(place);
-        for peer in self.peers.clone() {
+        for peer in self.presence.linked().to_vec() {
             self.tell_of_tombstone(peer, genesis, out);
         }
     }

@@ -239,6 +239,7 @@ fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Outbox) -> Group {
         floor,
     };
     let owner = crate::group::Owner {
+        has_restarted: false,
         memory: Default::default(),
         has_distinct_terms: false,
         me: member(3, 1),
@@ -256,7 +257,7 @@ fn a_log_that_damage_cut_back_to_its_genesis_is_never_dropped() {
     let floor = Cursor::new(Term(4), Index(9));
     let damaged = opened(&holder, Some(floor), &mut out);
     assert!(!damaged.formation.holds_one());
-    assert_eq!(damaged.genesis, Some(holder.genesis.id()));
+    assert_eq!(damaged.genesis(), Some(holder.genesis.id()));
 }
 
 #[test]
