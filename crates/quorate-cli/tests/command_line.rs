@@ -53,4 +53,5 @@ mod thin_link;
 mod token_commands;
 mod tree;
 mod usage;
+mod visitors;
 mod zones;

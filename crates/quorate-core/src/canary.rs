@@ -147,6 +147,14 @@ pub enum Bug {
     StuckVoterCounted,
     /// A group whose quorum needs a stuck voter claims to be available.
     BlockedWritesHidden,
+    /// Peers without a disk get the majority of a durable group.
+    MemoryMajority,
+    /// A peer that cannot hold the state gets a vote.
+    SmallPeerPromoted,
+    /// Absent voters keep their votes unless a learner replaces them.
+    AbsentVotersKept,
+    /// A leader stays however slow it is.
+    SlowLeaderKept,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -257,6 +265,10 @@ impl Bug {
             Self::StuckVoterKept,
             Self::StuckVoterCounted,
             Self::BlockedWritesHidden,
+            Self::MemoryMajority,
+            Self::SmallPeerPromoted,
+            Self::AbsentVotersKept,
+            Self::SlowLeaderKept,
         ])
     }
 

@@ -431,6 +431,7 @@ impl Group {
             raft.tick(now.time, out);
         }
         self.pending_requests.expire(now.time, out);
+        self.expire_limits(now.time);
         self.tick_sync(now, out);
         self.tick_comparison(now, out);
         self.tick_checkpoints(now.time, out);
@@ -474,6 +475,7 @@ impl Group {
         let raft = self.raft.as_ref().map_or(Time::NEVER, Raft::deadline);
         let leads = self.raft.as_ref().is_some_and(Raft::is_leader);
         raft.min(self.join_deadline())
+            .min(self.presence.deadline())
             .min(self.formation.deadline())
             .min(self.state_sync.deadline(leads))
             .min(self.state_sync.comparison.due.unwrap_or(Time::NEVER))

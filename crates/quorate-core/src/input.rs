@@ -14,7 +14,7 @@ use crate::{
     disk_op::{DiskError, DiskId},
     effect::{CloseCode, Lane},
     id::{GroupId, GroupKey, LinkId, PeerId},
-    membership::{ChangeRequest, MemberProfile},
+    membership::{ChangeRequest, MemberProfile, StuckReason},
     profile::GroupProfile,
     scrub::Scrub,
     state_op::StateDone,
@@ -185,6 +185,12 @@ pub enum PeerInput {
     /// News from the verification of a group's checkpoints. The input has no stable API.
     #[doc(hidden)]
     Scrub(GroupId, Scrub),
+    /// The program wants at least this many voters. The input has no stable API.
+    #[doc(hidden)]
+    AskForVoters(GroupId, usize),
+    /// The result of a test write to the disk has changed. The input has no stable API.
+    #[doc(hidden)]
+    DiskTested(GroupId, Option<StuckReason>),
 }
 
 impl From<Input> for PeerInput {

@@ -277,6 +277,26 @@ pub struct MemberProfile {
     /// On a voter: whether the group has no replication tree. On a learner: whether that learner
     /// stays outside the tree.
     pub disables_tree: bool,
+    pub(crate) reports: Reports,
+}
+
+/// The part of a profile that the driver learns while the peer runs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Reports {
+    /// The number of voters that the peer's program or operator has asked for.
+    pub(crate) asked_voters: usize,
+    /// The reason why the last test write to the peer's disk has failed.
+    pub(crate) disk_fault: Option<StuckReason>,
+}
+
+/// The reason why a healthy learner would make its group worse as a voter.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Unfit {
+    /// The learner has no data directory, and the quorum would depend on such peers.
+    InMemory,
+    /// The learner's limit on the state's size is below what the group stores.
+    TooSmall,
 }
 
 impl MemberProfile {
@@ -367,6 +387,8 @@ pub struct MemberStatus {
     /// Whether this learner is not promoted because it has failed to connect to a voter or to
     /// another learner. `learner` is then `None`.
     pub lacks_links: bool,
+    /// The reason why this learner gets a vote only on request. `learner` is then `None`.
+    pub unfit: Option<Unfit>,
     /// The member that keeps this learner from taking the vote of a worse voter. That member is an
     /// unhealthy voter, has not connected, or runs or holds a release before 0.1.3.
     pub swap_blocker: Option<PeerId>,

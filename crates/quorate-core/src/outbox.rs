@@ -13,7 +13,8 @@ use crate::{
     membership::MemberError,
     state_op::StateOp,
     wire::{
-        Append, MemberMessage, Message, PlacementMessage, Replication, SyncMessage, TreeMessage,
+        Append, MemberMessage, Message, Padding, PlacementMessage, Replication, SyncMessage,
+        TreeMessage,
     },
 };
 
@@ -32,6 +33,8 @@ pub(crate) struct Outbox {
     pub(crate) frames: Vec<(Member, Replication)>,
     /// Committed entries for children in the replication tree.
     pub(crate) relayed: Vec<(Member, Append)>,
+    /// Slices of probes, and their echoes.
+    pub(crate) padding: Vec<(Member, Padding)>,
     /// Chunks of snapshots.
     pub(crate) chunks: Vec<Chunk>,
     /// Writes to the durable log, in order.
@@ -70,6 +73,7 @@ impl Outbox {
             && self.sync_messages.is_empty()
             && self.frames.is_empty()
             && self.relayed.is_empty()
+            && self.padding.is_empty()
             && self.chunks.is_empty()
             && self.disk.is_empty()
             && self.state.is_empty()
@@ -129,6 +133,7 @@ impl Outbox {
         self.sync_messages.clear();
         self.frames.clear();
         self.relayed.clear();
+        self.padding.clear();
         self.chunks.clear();
     }
 

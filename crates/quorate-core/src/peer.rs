@@ -277,6 +277,8 @@ impl Peer {
             PeerInput::Memory(id, input) => self.with_group(now, id, effects, |group, out| {
                 group.on_memory(now, *input, out);
             }),
+            PeerInput::AskForVoters(id, voters) => self.ask_for_voters(now, id, voters, effects),
+            PeerInput::DiskTested(id, fault) => self.on_disk_tested(now, id, fault, effects),
             PeerInput::FilesLost => self.on_disk_lost(now, FILES_LOST, effects),
             PeerInput::Scrub(id, scrub) => {
                 self.with_group(now, id, effects, |group, out| group.on_scrub(scrub, out));

@@ -39,6 +39,7 @@
 //! | [`disk`] | votes and acks after corruption or on a full disk | ours |
 //! | [`health`] | a member that has lost its state, or cannot trust its log | ours |
 //! | [`judgement`] | the leader's judgement of which members are stuck | ours |
+//! | [`takeover`] | the voters' replacement of a slow leader | ours |
 //! | [`peers`] | links, tunnels and announcements | ours |
 //! | [`expiry`] | the deadlines of requests | ours |
 //! | [`upgrade`] | state machine versions | ours |
@@ -83,6 +84,7 @@ pub(crate) mod replication;
 mod role;
 mod shutdown;
 pub(crate) mod status;
+mod takeover;
 mod timeouts;
 pub(crate) mod tree;
 mod upgrade;
@@ -105,6 +107,7 @@ use self::{
         stream::FollowerStream,
     },
     role::CurrentRole,
+    takeover::Takeover,
     timeouts::{AdaptedProfile, Timeouts},
     tree::TreePosition,
     upgrade::ActiveVersion,
@@ -160,6 +163,7 @@ pub(crate) struct Raft {
 
     // Timers.
     election: Election,
+    takeover: Takeover,
     profile: AdaptedProfile,
     timeouts: Timeouts,
     quiescence: Quiescence,
@@ -208,6 +212,7 @@ impl Raft {
             election: Election::new(start.has_distinct_terms),
             profile: start.profile.into(),
             timeouts,
+            takeover: Takeover::default(),
             quiescence: Quiescence::default(),
             expiry: Expiry::default(),
             random: start.random,
@@ -259,6 +264,7 @@ impl Raft {
             return;
         }
         self.expire_requests(now, out);
+        self.tick_takeover(now, out);
         if self.is_leader() {
             self.tick_leader(now, out);
         } else {
@@ -306,6 +312,7 @@ impl Raft {
             self.campaign_deadline()
         };
         role.min(self.expiry.deadline())
+            .min(self.takeover.deadline())
     }
 
     /// Handles a new link to `member`. Messages on the previous link may be lost.
@@ -353,6 +360,7 @@ impl Raft {
         in_part("stream-state", self.check_stream())?;
         in_part("leader-state", self.check_leader())?;
         in_part("progress-state", self.check_progress())?;
+        in_part("takeover-state", self.takeover.check_invariants())?;
         in_part("read-state", self.check_reads())?;
         in_part("membership-state", self.check_membership())?;
         in_part("tree-state", self.check_tree())

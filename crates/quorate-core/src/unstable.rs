@@ -5,8 +5,9 @@ use bytes::Bytes;
 pub use crate::canary::part::PartBug;
 pub use crate::group::state::FILES_LOST;
 pub use crate::group::view::{
-    are_writes_blocked, has_slow_writes, has_unchecked_entries, is_lagging, leader_commit,
-    member_names, outrun_member, parent, readable_base, stuck_members, tunnel, unlinked_voters,
+    Quota, are_writes_blocked, has_durable_successor, has_slow_writes, has_unchecked_entries,
+    is_lagging, leader_commit, member_names, needed_memory_voters, outrun_member, own_state_limit,
+    parent, quota, readable_base, slow_leader, stuck_members, tunnel, unlinked_voters,
     wanted_entries,
 };
 use crate::id::Member;

@@ -25,6 +25,7 @@ mod extension;
 mod fragment;
 mod log_fetch;
 mod membership;
+mod padding;
 mod placement;
 mod quiescence;
 mod replication;
@@ -46,6 +47,7 @@ pub(crate) use extension::Extension;
 pub(crate) use fragment::{Fragment, FragmentContent, FragmentHash};
 pub use log_fetch::{LogFetch, LogReply, LogRequest};
 pub(crate) use membership::{BlockedSwap, MemberMessage, Report, Row};
+pub(crate) use padding::Padding;
 pub(crate) use placement::{
     DIRECTORY_ENTRIES, DirectoryEntry, LISTED_PEERS, PlacementMessage, Requested, Tolerance,
 };

@@ -8,6 +8,7 @@ pub(crate) mod fingerprint;
 pub(crate) mod idle_watches;
 pub(crate) mod local_peer;
 pub(crate) mod page_snapshots;
+pub(crate) mod registrations;
 pub(crate) mod shared_read;
 pub(crate) mod slots;
 pub(crate) mod status_text;

@@ -20,6 +20,7 @@ pub(crate) mod packet_faults;
 pub(crate) mod permanent;
 pub(crate) mod survivable;
 pub(crate) mod task;
+pub(crate) mod visit;
 
 use std::time::Duration;
 

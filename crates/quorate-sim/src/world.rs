@@ -61,6 +61,7 @@ use crate::{
         loaded_join::LoadedJoin,
         operation::{Action, Operation},
         operation_kind::OperationKind,
+        visit::Visit,
     },
     trace::{Keep, Trace},
     util::{clock::nanos, rng::Rng, violation::Violation},
@@ -119,6 +120,8 @@ pub struct World {
     pub(crate) loaded_join: Option<(usize, LoadedJoin)>,
     /// The fault that the liveness phase applies under writes.
     pub(crate) lasting_fault: Option<LastingFault>,
+    /// The peers that join and go again before anything is healed.
+    pub(crate) visits: BTreeMap<usize, Visit>,
     /// The copied data directories.
     pub(crate) images: BTreeMap<u64, Image>,
     /// The running copy of a data directory, until it has been disowned.
@@ -275,6 +278,7 @@ impl World {
             access: None,
             loaded_join: None,
             lasting_fault: None,
+            visits: BTreeMap::new(),
             images: BTreeMap::new(),
             live_clone: None,
             killed_at: 0,

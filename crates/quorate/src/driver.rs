@@ -1,6 +1,7 @@
 //! The driver: one task per network, which owns the core and executes its effects.
 //!
-//! The driver decides nothing. Requests from handles, transport events, discovered peers, timers
+//! The driver decides only whether its own state may answer a read or admit a write.
+//! Requests from handles, transport events, discovered peers, timers
 //! and finished work become inputs of the [`Peer`], and its effects are executed in order. One task
 //! is enough, because all inputs pass through one `Peer` anyway, and locks would only add waiting.
 //!
@@ -16,6 +17,7 @@ mod access;
 mod applied;
 pub(crate) mod checkpoint;
 mod discovery;
+mod disk_test;
 mod expiry;
 pub(crate) mod group;
 mod hosts;

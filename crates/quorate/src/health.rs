@@ -1,6 +1,6 @@
 //! The problems of a peer, and the leader's judgement of a member's health.
 
-pub use quorate_core::membership::StuckReason;
+pub use quorate_core::membership::{StuckReason, Unfit};
 
 pub use crate::model::problem::{
     Problem,

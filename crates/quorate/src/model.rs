@@ -29,3 +29,4 @@ pub(crate) mod snapshot;
 pub(crate) mod stall;
 pub(crate) mod status;
 pub(crate) mod status_gauges;
+pub(crate) mod voting;

@@ -116,3 +116,21 @@ fn metrics_use_the_openmetrics_text_format() {
     assert!(text.ends_with("# EOF\n"), "{text}");
     assert!(text.contains("# TYPE "), "{text}");
 }
+
+#[test]
+fn a_repeated_registration_continues_the_one_that_is_under_way() {
+    let world = World::new();
+    let peers = [(); 2].map(|()| world.up(&["--expect", "2", "--profile", "wan"]));
+    peers.iter().for_each(Up::wait_ready);
+    let first = register(&peers[0]);
+    let leader = usize::from(peers[1].status()["role"] == "leader");
+    let index = |client: &str| client.rsplit('/').next().unwrap().parse::<u64>().unwrap();
+
+    peers[1 - leader].signal("STOP");
+    for _ in 0..10 {
+        let request = Request::new("POST", "/v1/clients?timeout_ms=20").body("");
+        assert!(request.send(peers[leader].http).unwrap().status >= 500);
+    }
+    peers[1 - leader].signal("CONT");
+    assert!(index(&register(&peers[leader])) < index(&first) + 10);
+}

@@ -50,9 +50,12 @@ fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
     let cause = format!("{id} has a full disk");
 
     volume.fill();
+    // The group is idle, so only the test write can find the fault.
+    await_response(&other, "/readyz?spare=1", 503, &cause);
     eventually("a stuck voter", || {
         if full.status()["disk"].is_null() {
             Request::put("/v1/kv/large", vec![b'x'; LARGE]).send(leader.http);
+            return None;
         }
         let status = other.status();
         status["stuck_warning"]

@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 86] = [
+static CATALOG: [Description; 90] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -528,5 +528,25 @@ static CATALOG: [Description; 86] = [
         Bug::BlockedWritesHidden,
         "blocked-writes-hidden",
         "A group whose quorum needs a stuck voter claims to be available.",
+    ),
+    own(
+        Bug::MemoryMajority,
+        "memory-majority",
+        "Peers without a disk get the majority of a durable group.",
+    ),
+    own(
+        Bug::SmallPeerPromoted,
+        "small-peer-promoted",
+        "A peer that cannot hold the state gets a vote.",
+    ),
+    own(
+        Bug::AbsentVotersKept,
+        "absent-voters-kept",
+        "Absent voters keep their votes unless a learner replaces them.",
+    ),
+    own(
+        Bug::SlowLeaderKept,
+        "slow-leader-kept",
+        "A leader stays however slow it is.",
     ),
 ];

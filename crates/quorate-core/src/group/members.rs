@@ -8,7 +8,7 @@ use crate::{
     access::Progress,
     id::{Member, PeerId},
     limits,
-    membership::MemberProfile,
+    membership::{MemberProfile, Reports},
     outbox::Outbox,
     raft::membership::directory::Contact,
     time::{Now, Time},
@@ -17,7 +17,39 @@ use crate::{
 
 impl Group {
     /// Sets this peer's profile and announces it.
-    pub(crate) fn set_member_profile(&mut self, profile: MemberProfile, out: &mut Outbox) {
+    pub(crate) fn set_member_profile(&mut self, mut profile: MemberProfile, out: &mut Outbox) {
+        profile.reports = self.directory.own.reports;
+        self.replace_profile(profile, out);
+    }
+
+    pub(crate) fn update_reports(&mut self, out: &mut Outbox, update: impl FnOnce(&mut Reports)) {
+        let mut profile = self.directory.own.clone();
+        update(&mut profile.reports);
+        self.replace_profile(profile, out);
+    }
+
+    /// Drops the default limits of the peers that have stayed away. A small device that has gone
+    /// for good may keep its vote, and would otherwise set the quota for ever.
+    pub(super) fn expire_limits(&mut self, now: Time) {
+        for peer in self.presence.take_long_absent(now) {
+            if !self.is_idle_member(peer)
+                && let Some(contact) = self.directory.others.get_mut(&peer)
+            {
+                contact.profile.max_state_bytes = None;
+                self.publish_directory();
+            }
+        }
+    }
+
+    /// Returns true if `peer` has announced a default limit that is below this peer's limit.
+    pub(super) fn has_lower_default_limit(&self, peer: PeerId) -> bool {
+        let limit = |profile: &MemberProfile| profile.max_state_bytes.unwrap_or(u64::MAX);
+        self.directory.others.get(&peer).is_some_and(|contact| {
+            contact.profile.is_default_limit && limit(&contact.profile) < limit(&self.directory.own)
+        })
+    }
+
+    fn replace_profile(&mut self, profile: MemberProfile, out: &mut Outbox) {
         if self.directory.own != profile {
             let announce = |to: &Member| (*to, MemberMessage::Profile(profile.clone()));
             out.member_messages

@@ -15,6 +15,7 @@ use crate::{
     invariant::{Checked, ensure},
     limits,
     outbox::Outbox,
+    raft::Raft,
     time::{Now, Time},
     wire::Message,
 };
@@ -28,6 +29,8 @@ pub(super) struct Presence {
     untrusted: BTreeSet<PeerId>,
     /// The round-trip times that are not negligible.
     round_trips: BTreeMap<PeerId, Duration>,
+    /// The unlinked voters that may set the quota, each with the time at which it no longer does.
+    limit_expiries: BTreeMap<PeerId, Time>,
 }
 
 impl Presence {
@@ -46,6 +49,17 @@ impl Presence {
 
     pub(super) fn round_trips(&self) -> &BTreeMap<PeerId, Duration> {
         &self.round_trips
+    }
+
+    /// Returns when [`Self::take_long_absent`] is due.
+    pub(super) fn deadline(&self) -> Time {
+        let expiries = self.limit_expiries.values();
+        expiries.copied().min().unwrap_or(Time::NEVER)
+    }
+
+    pub(super) fn take_long_absent(&mut self, now: Time) -> Vec<PeerId> {
+        let expired = self.limit_expiries.extract_if(.., |_, at| *at <= now);
+        expired.map(|(peer, _)| peer).collect()
     }
 
     pub(super) fn set_trust(&mut self, peer: PeerId, is_trusted: bool) {
@@ -78,6 +92,7 @@ impl Group {
         self.presence
             .linked
             .retain(|other| other.peer != member.peer);
+        self.presence.limit_expiries.remove(&member.peer);
         self.presence.linked.push(member);
         self.presence.linked.sort_unstable();
         self.note_link(now.time, member.peer);
@@ -147,6 +162,11 @@ impl Group {
         self.presence.untrusted.remove(&peer);
         self.set_round_trip(peer, Duration::ZERO);
         self.formation.on_gone(peer);
+        let votes = |raft: &Raft| raft.configuration().1.is_voter(member);
+        if self.has_lower_default_limit(peer) && self.raft.as_ref().is_some_and(votes) {
+            let at = now.time.after(self.profile.replace_after);
+            self.presence.limit_expiries.insert(peer, at);
+        }
         if let Some(raft) = &mut self.raft {
             raft.set_links(&self.presence.linked, &self.presence.untrusted);
             if goodbye {

@@ -138,16 +138,7 @@ impl<'a> GroupView<'a> {
     /// Returns the smallest limit on the state's size that a voter has announced, and whether it
     /// is enforced. See [`crate::MemberProfile::max_state_bytes`].
     pub fn max_state_bytes(&self) -> Option<(u64, bool)> {
-        let is_new_group = self.ballot.term.0 >= limits::FIRST_TERMS.start;
-        let Configuration {
-            voters, outgoing, ..
-        } = self.configuration;
-        let profiles = self.group.profiles(voters.iter().chain(outgoing));
-        let limits = profiles.filter_map(|(_, profile)| {
-            let is_enforced = is_new_group || !profile.is_default_limit;
-            Some((profile.max_state_bytes?, is_enforced))
-        });
-        limits.min_by_key(|(bytes, is_enforced)| (!is_enforced, *bytes))
+        quota(self).map(|quota| (quota.bytes, quota.is_enforced))
     }
 
     /// Returns the members that hold upgrades, each with the version at which it holds them.
@@ -476,4 +467,70 @@ impl Group {
 /// Returns two healthy voters that have no link to each other, according to the leader.
 pub fn unlinked_voters(view: &GroupView<'_>) -> Option<[PeerId; 2]> {
     view.raft()?.tolerance()?.unlinked
+}
+
+/// The smallest limit on the state's size among the voters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Quota {
+    /// The limit.
+    pub bytes: u64,
+    /// Whether writes beyond the limit are refused.
+    pub is_enforced: bool,
+    /// A voter that has announced the limit.
+    pub voter: PeerId,
+}
+
+/// Returns the group's quota, if a voter has announced a limit.
+pub fn quota(view: &GroupView<'_>) -> Option<Quota> {
+    let is_new_group = view.ballot.term.0 >= limits::FIRST_TERMS.start;
+    let Configuration {
+        voters, outgoing, ..
+    } = view.configuration;
+    let profiles = view.group.profiles(voters.iter().chain(outgoing));
+    let quotas = profiles.filter_map(|(voter, profile)| {
+        Some(Quota {
+            bytes: profile.max_state_bytes?,
+            is_enforced: is_new_group || !profile.is_default_limit,
+            voter,
+        })
+    });
+    quotas.min_by_key(|quota| (!quota.is_enforced, quota.bytes))
+}
+
+/// Returns the limit on the state's size that this peer announces.
+pub fn own_state_limit(view: &GroupView<'_>) -> Option<u64> {
+    view.group.directory.own.max_state_bytes
+}
+
+/// Returns the voters without a disk, if the quorum needs one although another voter has a disk.
+pub fn needed_memory_voters(view: &GroupView<'_>) -> Vec<PeerId> {
+    let voters = &view.configuration.voters;
+    let profiles = || view.group.profiles(voters.iter());
+    let in_memory = || profiles().filter(|(_, profile)| profile.is_in_memory);
+    let count = in_memory().count();
+    if 2 * count < voters.len() || count == profiles().count() {
+        return Vec::new();
+    }
+    in_memory().map(|(peer, _)| peer).collect()
+}
+
+/// Returns true if a peer with a disk would vote after this peer has left.
+pub fn has_durable_successor(view: &GroupView<'_>) -> bool {
+    let Configuration {
+        voters, learners, ..
+    } = view.configuration;
+    if *voters == [view.me] {
+        // The leader may choose any learner.
+        let mut profiles = view.group.profiles(learners.iter());
+        return !learners.is_empty() && profiles.all(|(_, profile)| !profile.is_in_memory);
+    }
+    let mut profiles = view.group.profiles(voters.iter());
+    profiles.any(|(peer, profile)| peer != view.me.peer && !profile.is_in_memory)
+}
+
+/// Returns the member that has recently lost the leadership because it was too slow.
+pub fn slow_leader(view: &GroupView<'_>) -> Option<PeerId> {
+    let deposed = view.raft()?.deposed()?;
+    (view.leader.is_none_or(|leader| leader.peer != deposed)).then_some(deposed)
 }

@@ -69,6 +69,9 @@ impl Peer {
             self.flush_tunnels(group, effects);
             self.address_all(group, genesis, effects);
         }
+        if !self.out.padding.is_empty() {
+            self.send_padding(group, genesis, effects);
+        }
         let out = &mut self.out;
         move_all(&mut out.replies, effects, |(request, reply)| {
             Effect::Reply { request, reply }
@@ -76,6 +79,23 @@ impl Peer {
         move_all(&mut out.events, effects, |event| {
             Effect::Event(Event::Group { group, event })
         });
+    }
+
+    /// Sends padding whole, because a receiver would be spared the fragments that it knows.
+    fn send_padding(&mut self, group: GroupId, genesis: Option<GenesisId>, effects: &mut Effects) {
+        for (to, padding) in self.out.padding.drain(..) {
+            let understands = |link: &_| {
+                let link = self.links.get(*link);
+                link.is_some_and(|link| link.capabilities.contains(Capabilities::TAKEOVER))
+            };
+            let link = self.links.to(to, group).filter(understands);
+            if let Some((link, genesis)) = link.zip(genesis) {
+                let to = to.incarnation;
+                let frame = padding.encode(&Address { group, genesis, to });
+                let lane = Lane::Entries(group);
+                effects.push(Effect::Send { link, lane, frame });
+            }
+        }
     }
 
     /// Addresses a group's messages, frames and chunks, and puts them on their links.

@@ -145,6 +145,13 @@ impl Peer {
             EntriesFrame::Relayed(append) => self.with_group(now, id, effects, |group, out| {
                 group.on_relayed(now, from, address, append, out);
             }),
+            EntriesFrame::Padding(padding) => self.with_group(now, id, effects, |group, out| {
+                if group.genesis() == Some(address.genesis)
+                    && let Some(raft) = &mut group.raft
+                {
+                    raft.on_padding(now.time, from, padding, out);
+                }
+            }),
             EntriesFrame::Tunneled(it) => {
                 self.on_tunneled(now, (link, Lane::Entries(id)), address, it, effects);
             }

@@ -5,11 +5,40 @@ use crate::{
     client::RequestId,
     effect::Effects,
     id::GroupId,
-    membership::{ChangeRequest, MemberError},
+    limits,
+    membership::{ChangeRequest, MemberError, StuckReason},
     time::{Now, Time},
 };
 
 impl Peer {
+    /// Handles [`crate::PeerInput::AskForVoters`]. A lower number takes nothing back.
+    pub(super) fn ask_for_voters(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        voters: usize,
+        effects: &mut Effects,
+    ) {
+        self.with_group(now, id, effects, |group, out| {
+            group.update_reports(out, |reports| {
+                reports.asked_voters = voters.clamp(reports.asked_voters, limits::VOTERS);
+            });
+        });
+    }
+
+    /// Handles [`crate::PeerInput::DiskTested`].
+    pub(super) fn on_disk_tested(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        fault: Option<StuckReason>,
+        effects: &mut Effects,
+    ) {
+        self.with_group(now, id, effects, |group, out| {
+            group.update_reports(out, |reports| reports.disk_fault = fault);
+        });
+    }
+
     /// Passes a membership change to its group, or a query if `change` is `None`.
     pub(super) fn request_member(
         &mut self,

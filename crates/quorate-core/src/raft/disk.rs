@@ -5,10 +5,11 @@
 //! - **The disk is full.** The peer steps down, does not campaign and accepts no entries until
 //!   there is space. Reads continue.
 //! - **The leader's disk is slow.** The leader transfers leadership if one write takes too long, or
-//!   if its durable log trails the commit index for too long. Such transfers are rate-limited,
-//!   because all disks may be equally slow. A leader cannot transfer before it has committed an
-//!   entry of its term, and that commit may need its own copy. Such a leader steps down if its disk
-//!   hangs for so long that it may never recover.
+//!   if its durable log trails the commit index for too long. A quorum must have proven
+//!   faster, because all disks may be equally slow. A leader cannot transfer before it has
+//!   committed an entry of its term, and that commit may need its own copy. Such a leader steps
+//!   down if its disk hangs for so long that it may never recover, and waits twice as long the next
+//!   time.
 //!
 //! **Vote floor.** A peer that has lost an acknowledged entry must not help to elect a candidate
 //! without that entry, or the entry could be lost. Section 5.4.1 compares a candidate's log with
@@ -63,6 +64,8 @@ pub(super) struct Disk {
     lag: Option<(Index, Time)>,
     /// The earliest time of the next slow-disk transfer. The other voters' disks may be no faster.
     next_transfer_at: Time,
+    /// The election timeouts for which a new leader waits for its own disk.
+    patience: u32,
 }
 
 impl Disk {
@@ -77,6 +80,7 @@ impl Disk {
             oldest: None,
             lag: None,
             next_transfer_at: Time(0),
+            patience: SLOW_DISK_TIMEOUTS,
         }
     }
 
@@ -202,11 +206,12 @@ impl Raft {
             return;
         }
         if !self.is_established_leader() {
-            if took >= self.profile.election_max * SLOW_DISK_TIMEOUTS {
+            if took >= self.profile.election_max.saturating_mul(self.disk.patience) {
+                self.disk.patience = self.disk.patience.saturating_mul(2);
                 out.mark("disk.hung_leader_gives_up");
                 self.become_follower(now, Cause::NoQuorum, self.hard_state.term(), None, out);
             }
-        } else if now >= self.disk.next_transfer_at {
+        } else if now >= self.disk.next_transfer_at && self.has_faster_quorum(took) {
             self.transfer_before_leave(now, out);
             // If no voter is a suitable target now, the next tick tries again.
             if self.is_transferring() {
@@ -215,6 +220,17 @@ impl Raft {
                     now.after(self.profile.election_max * SLOW_DISK_TIMEOUTS);
             }
         }
+    }
+
+    /// Returns true if a quorum has stored more than this leader, whose disk has taken `took`, and
+    /// has lately needed at most half of that time.
+    fn has_faster_quorum(&self, took: Duration) -> bool {
+        self.configurations.latest().1.quorum(|voter| {
+            self.role.progress(voter).is_some_and(|progress| {
+                progress.matched() > self.log.durable().index()
+                    && progress.ack_time().is_some_and(|time| time <= took / 2)
+            })
+        })
     }
 
     /// Returns how long the same write has been the oldest pending one.

@@ -7,6 +7,10 @@
 //! The election timer starts only then. Otherwise, on disks whose fsync takes as long as an
 //! election timeout, candidates would abandon their terms before any vote was sent.
 //!
+//! The slow disk may also be a voter's. A new term would only make that voter write again, so a
+//! candidate that nobody has refused keeps its term, and a peer whose hard state is being written
+//! answers no pre-vote. An election thus takes two writes, however long those take.
+//!
 //! Three kinds of peer campaign:
 //!
 //! - a voter, by its own log;
@@ -42,6 +46,9 @@ use crate::{
     wire::Message,
 };
 
+/// The elections that a candidate loses before it waits longer than one timeout after a refusal.
+const QUICK_ELECTIONS: u32 = 3;
+
 /// The leader that this peer knows, and the timer that replaces a silent one.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Election {
@@ -55,6 +62,8 @@ pub(super) struct Election {
     /// Whether a candidate counts this peer as a voter, and only this peer can lead; until a leader
     /// is heard from.
     is_counted: bool,
+    /// The elections that this peer has lost since it last had a leader.
+    lost: u32,
     /// Whether the history's first election skips to a term that depends on the history's id.
     has_distinct_terms: bool,
 }
@@ -84,6 +93,7 @@ impl Election {
             deadline: Time::NEVER,
             timeout_nanos: 0,
             is_counted: false,
+            lost: 0,
             has_distinct_terms,
         }
     }
@@ -122,6 +132,9 @@ impl Raft {
             if self.hard_state.is_writing() {
                 out.mark("raft.election_waits_for_a_ballot");
                 self.put_off_election(now);
+            } else if self.awaits_votes(now) {
+                out.mark("raft.candidate_keeps_its_term");
+                self.put_off_election(now);
             } else {
                 self.pre_campaign(now, out);
             }
@@ -132,6 +145,26 @@ impl Raft {
         {
             self.ask(now, out);
         }
+    }
+
+    /// Returns true if this candidate should wait for the linked voters that have not answered.
+    ///
+    /// After a refusal, a new term may win that vote. The refusal may also be permanent, so the
+    /// wait then doubles with each lost election.
+    fn awaits_votes(&self, now: Time) -> bool {
+        let campaign = self.role.campaign();
+        let Some(campaign) = campaign.filter(|_| self.role() == Role::Candidate) else {
+            return false;
+        };
+        let may_win = self.configurations.latest().1.quorum(|voter| {
+            campaign.granted.contains(&voter)
+                || (self.peers.is_linked(voter) && !campaign.answered.contains(&voter))
+        });
+        let doublings = self.election.lost.checked_sub(QUICK_ELECTIONS);
+        let timeouts = doublings.map_or(0, |doublings| 2_u32.saturating_pow(doublings));
+        let is_patient =
+            now.since(campaign.since) < self.profile.election_max.saturating_mul(timeouts);
+        may_win && (campaign.answered == campaign.granted || is_patient)
     }
 
     /// Starts a pre-vote, which tests whether this peer could win without raising any term.
@@ -146,6 +179,7 @@ impl Raft {
         }
         if self.role() == Role::Candidate {
             out.mark("raft.election_without_a_winner");
+            self.election.lost = self.election.lost.saturating_add(1);
         }
         self.change_role(Cause::ElectionTimeout, out);
         if self.won() {
@@ -169,7 +203,7 @@ impl Raft {
     }
 
     /// Starts an election in the next term. This peer's own vote counts once it is durable.
-    fn campaign(&mut self, now: Time, cause: Cause, out: &mut Outbox) {
+    pub(super) fn campaign(&mut self, now: Time, cause: Cause, out: &mut Outbox) {
         let term = self.next_term();
         self.hard_state.vote_for_self(term, self.me, out);
         self.reset_election(now);
@@ -230,7 +264,15 @@ impl Raft {
         // On a full disk the real vote could not be written. The candidate would wait for it in
         // vain and keep raising its term.
         let writes = !self.disk.is_full();
-        let granted = term > self.hard_state.term() && up_to_date && !leader_active && writes;
+        let granted = term > self.hard_state.term()
+            && up_to_date
+            && !leader_active
+            && writes
+            && self.just_deposed(now) != Some(from.peer);
+        if granted && self.hard_state.is_writing() {
+            // The sender asks again.
+            return out.mark("raft.pre_vote_waits_for_a_ballot");
+        }
         if !writes {
             out.mark("disk.no_space_no_pre_vote");
         } else if leader_active {
@@ -319,6 +361,10 @@ impl Raft {
                 out.mark("raft.vote_was_given_away");
             } else if term == self.hard_state.term() && last < self.log.last() {
                 out.mark("raft.vote_refused_to_a_shorter_log");
+                if self.just_deposed(now).is_some() {
+                    // The slow leader has sent this peer more, so this peer completes the takeover.
+                    self.campaign_at(now.after(self.profile.heartbeat));
+                }
             }
             out.send(
                 from,
@@ -413,6 +459,7 @@ impl Raft {
     fn lead(&mut self, now: Time, out: &mut Outbox) {
         let term = self.hard_state.term();
         self.election.deadline = Time::NEVER;
+        self.election.lost = 0;
         if self.configurations.latest().1.is_joint() {
             out.mark("raft.elected_while_joint");
         }
@@ -430,7 +477,7 @@ impl Raft {
     }
 
     /// Returns true if this peer may request votes.
-    fn may_campaign(&self) -> bool {
+    pub(super) fn may_campaign(&self) -> bool {
         !self.has_left()
             && self.disk.lets_campaign()
             && !self.log.is_empty()

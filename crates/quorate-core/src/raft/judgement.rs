@@ -1,4 +1,4 @@
-//! The leader's judgement of each member's health. No other module decides that.
+//! The leader's judgement of each member's health. In [`super::takeover`], the voters judge it.
 //!
 //! A member can answer every heartbeat and achieve nothing, so the judgement rests on progress and
 //! on the member's own reports. A member has a *symptom* in these cases:
@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The lag, beside a few round trips, at which a member is late.
-const LATE: Duration = Duration::from_secs(1);
+pub(super) const LATE: Duration = Duration::from_secs(1);
 
 /// How long a symptom must last until the member is stuck.
 const GRACE: Duration = Duration::from_secs(2);
@@ -204,17 +204,43 @@ impl Raft {
     /// As [`Self::stuck`], but only for a member that still answers. A member with a full disk may
     /// be unable to store the term, and then sends its reports but no acks.
     pub(super) fn reported_stuck(&self, now: Time, member: Member) -> Option<StuckReason> {
-        let reason = self.stuck(now, member)?;
+        let Some(reason) = self.stuck(now, member) else {
+            return self.disk_fault(member);
+        };
         let answers = member == self.me || self.reaches(now, member);
         (answers || reason == StuckReason::FullDisk).then_some(reason)
+    }
+
+    /// Returns the reason why the last test write of this peer or of a linked one has failed.
+    ///
+    /// Such a member is reported, is no spare and gets no new duty. It loses nothing until it fails
+    /// to store entries, for which its log may still have room.
+    pub(super) fn disk_fault(&self, member: Member) -> Option<StuckReason> {
+        let fault = self.profile_of(member)?.reports.disk_fault;
+        fault.filter(|_| member == self.me || self.peers.is_linked(member))
+    }
+
+    /// On the leader: returns how long a commit has waited for an entry that the local disk has.
+    pub(super) fn replication_wait(&self, now: Time) -> Duration {
+        let waiting = self
+            .role
+            .leader()
+            .and_then(|leader| leader.log_times.uncommitted);
+        let stored = waiting.filter(|entry| entry.index <= self.log.durable().index());
+        stored.map_or(Duration::ZERO, |entry| now.since(entry.at))
     }
 
     /// Returns the stuck members that this peer knows of: all on the leader, and the voters
     /// elsewhere. Without a leader, only the voters' own reports are known.
     pub(crate) fn stuck_members(&self) -> Vec<(PeerId, StuckReason)> {
         if self.leader().is_none() {
-            let full = self.full_voters();
-            return full.map(|peer| (peer, StuckReason::FullDisk)).collect();
+            let report = |voter: Member| {
+                let is_full = self.full_voters().any(|peer| peer == voter.peer);
+                let reason = is_full.then_some(StuckReason::FullDisk);
+                Some((voter.peer, reason.or(self.disk_fault(voter))?))
+            };
+            let voters = self.configurations.latest().1.all_voters();
+            return voters.into_iter().filter_map(report).collect();
         }
         let voters = self.tolerance().map(|tolerance| tolerance.stuck.clone());
         let mut stuck = voters.unwrap_or_default();

@@ -1,10 +1,12 @@
 //! Membership changes (Raft, section 6) and leadership transfer (dissertation, section 3.10).
 
+mod absence;
 pub(crate) mod change;
 pub(crate) mod configurations;
 pub(crate) mod connectivity;
 pub(crate) mod directory;
 mod join;
+mod learners;
 pub(crate) mod leave;
 pub(crate) mod operator;
 mod placement;
@@ -21,6 +23,7 @@ use self::{
     connectivity::{Connectivity, OwnLinks},
     directory::SharedDirectory,
     join::Joiners,
+    learners::Waiting,
     leave::{Departure, Leavers},
     operator::OperatorQueue,
     priority::PriorityTimers,
@@ -59,9 +62,8 @@ pub(super) struct LeaderMembership {
     priority: PriorityTimers,
     connectivity: Connectivity,
     directory: SharedDirectory,
-    /// Why each learner is not a voter, as of the last membership check. `None` stands for missing
-    /// links.
-    learners: BTreeMap<Member, Option<LearnerReason>>,
+    /// Why each learner is not a voter, as of the last membership check.
+    learners: BTreeMap<Member, Waiting>,
 }
 
 /// The announcements that the leader has sent to one follower in one replication stream.
@@ -106,7 +108,7 @@ impl LeaderMembership {
     }
 
     pub(super) fn learner_reason(&self, member: Member) -> Option<LearnerReason> {
-        self.learners.get(&member).copied().flatten()
+        self.learners.get(&member)?.reason()
     }
 }
 

@@ -19,6 +19,8 @@ pub(super) struct Peers {
     tunnels: BTreeMap<Member, Member>,
     /// The linked peers that may be learners but not voters.
     untrusted: BTreeSet<PeerId>,
+    /// The voters that have announced their stop, and have had no link since.
+    stopped: Vec<Member>,
     directory: Directory,
 }
 
@@ -44,6 +46,10 @@ impl Peers {
         self.is_linked(member) || self.tunnels.contains_key(&member)
     }
 
+    pub(super) fn has_stopped(&self, voter: Member) -> bool {
+        self.stopped.contains(&voter)
+    }
+
     pub(super) fn is_trusted(&self, peer: PeerId) -> bool {
         !self.untrusted.contains(&peer)
     }
@@ -64,7 +70,14 @@ impl Raft {
     pub(crate) fn set_links(&mut self, linked: &[Member], untrusted: &BTreeSet<PeerId>) {
         self.peers.linked = linked.to_vec();
         self.peers.untrusted.clone_from(untrusted);
+        self.peers.stopped.retain(|voter| !linked.contains(voter));
         self.on_links_changed();
+    }
+
+    pub(super) fn note_stop(&mut self, member: Member) {
+        let configuration = self.configurations.latest().1;
+        self.peers.stopped.push(member);
+        (self.peers.stopped).retain(|member| configuration.is_voter(*member));
     }
 
     pub(crate) fn linked(&self) -> &[Member] {

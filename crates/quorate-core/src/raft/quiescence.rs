@@ -160,7 +160,7 @@ impl Raft {
             let followers = leader.followers.iter();
             let absent = followers.filter(|(member, _)| !self.peers.is_linked(**member));
             let deadlines =
-                absent.map(|(member, progress)| self.absence_deadline(*member, progress));
+                absent.map(|(member, progress)| self.absence_deadline(now, *member, progress));
             until = deadlines.filter(|at| *at > now).min().unwrap_or(until);
         }
         self.quiescence.0 = Some(Quiescent {

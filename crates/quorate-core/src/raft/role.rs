@@ -81,7 +81,7 @@ enum RoleState {
 pub(super) enum Cause {
     /// The election timer expired.
     ElectionTimeout,
-    /// The leader is transferring leadership to this peer.
+    /// The leader is transferring leadership to this peer, or this peer takes over from a slow one.
     TimeoutNow,
     /// A quorum granted the pre-vote.
     PreVotes,

@@ -88,6 +88,11 @@ impl Timeouts {
         }
     }
 
+    /// Returns the profile's own `election_max`, which a congested link does not lengthen.
+    pub(super) fn configured_max(&self) -> Duration {
+        self.configured.end
+    }
+
     /// Returns the round-trip time to `member`, or zero if it is short.
     pub(super) fn round_trip_to(&self, member: Member) -> Duration {
         let time = self.round_trips.get(&member.peer);

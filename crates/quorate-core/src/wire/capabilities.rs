@@ -54,6 +54,8 @@ impl Capabilities {
     pub(crate) const SYNC_3: Self = Self(1 << 13);
     /// The peer sends large frames in fragments if it is asked to.
     pub(crate) const FRAGMENTS: Self = Self(1 << 14);
+    /// The peer echoes padding, and takes over from a slow leader.
+    pub(crate) const TAKEOVER: Self = Self(1 << 15);
     /// The peer decodes tokens that have the grant `Monitor`.
     pub const MONITOR: Self = Self(1 << 16);
     /// All capabilities of this build that do not depend on its transport.
@@ -69,6 +71,7 @@ impl Capabilities {
             | Self::SYNC_2.0
             | Self::SYNC_3.0
             | Self::FRAGMENTS.0
+            | Self::TAKEOVER.0
             | Self::PLACEMENT.0
             | Self::REPLICATION_TREE.0,
     );

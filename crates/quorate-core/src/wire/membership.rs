@@ -16,13 +16,15 @@
 //! version, and the digest interval in milliseconds. A setting is written as its value plus one, or
 //! as 0 if it is absent. The settings are left out if all are absent, as release 0.1.1 does. The
 //! zone, the voter priority and flags follow them, unless all are defaults. The flags are 1 for a
-//! peer in memory, 2 if it declines children, and 4 if it turns the replication tree off.
+//! peer in memory, 2 if it declines children, and 4 if it turns the replication tree off. The
+//! number of voters that the peer has asked for and the fault of its disk come last, unless both
+//! are 0.
 //!
 //! If a member is stuck or a swap is blocked, a report continues with four bits for each row, the
 //! low ones first: 0, or the reason why the member is stuck. Whole bytes would not fit into a
 //! frame. The two keys of a [`BlockedSwap`] follow.
 //!
-//! [`super::placement`] has the kinds from 7 to 11 and 13, and [`super::tree`] has kind 12.
+//! [`super::placement`] has the kinds from 7 to 15, apart from kind 12 of [`super::tree`].
 
 use std::time::Duration;
 
@@ -37,7 +39,9 @@ use crate::{
     cursor::{Cursor, Index, Term},
     id::{Digest, Member, PeerId, derive},
     limits,
-    membership::{LearnerReason, MemberChange, MemberError, MemberProfile, StuckReason},
+    membership::{
+        LearnerReason, MemberChange, MemberError, MemberProfile, Reports, StuckReason, Unfit,
+    },
 };
 
 const PROFILE: u8 = 1;
@@ -48,13 +52,17 @@ const REPORT: u8 = 5;
 const DIGEST: u8 = 6;
 
 /// The extension kinds of this module.
-pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=placement::FULL_DISK;
+pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=placement::DEPOSED;
 
 const ROW_BYTES: usize = 13;
 const SWAP_BYTES: usize = 16;
 const REACHABLE: u8 = 0x80;
 const OUTDATED: u8 = 0x40;
 const LACKS_LINKS: u8 = 0x20;
+
+/// The codes that follow those of the learner reasons. Earlier releases read them as no reason.
+const IN_MEMORY: u8 = 10;
+const TOO_SMALL: u8 = 11;
 
 const MOST_ROWS: usize = limits::LEARNERS + 2 * limits::VOTERS;
 const _: () =
@@ -149,6 +157,7 @@ pub(crate) struct Row {
     pub(crate) outdated: bool,
     /// Whether missing links keep the member from being promoted.
     pub(crate) lacks_links: bool,
+    pub(crate) unfit: Option<Unfit>,
     pub(crate) learner: Option<LearnerReason>,
     /// [`Row::UNKNOWN_LAG`] if the member has acknowledged nothing to this leader.
     pub(crate) lag: u32,
@@ -266,7 +275,9 @@ pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
     let flags = u8::from(profile.is_in_memory)
         | u8::from(profile.declines_children) << 1
         | u8::from(profile.disables_tree) << 2;
-    let is_placed = profile.zone.is_some() || profile.voter_priority > 0 || flags != 0;
+    let has_reports = profile.reports != Reports::default();
+    let is_placed =
+        has_reports || profile.zone.is_some() || profile.voter_priority > 0 || flags != 0;
     if is_placed || settings.iter().any(Option::is_some) {
         for setting in settings {
             put_varint(out, setting.map_or(0, |value| value.saturating_add(1)));
@@ -276,6 +287,10 @@ pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
         put_bytes(out, profile.zone.as_deref().unwrap_or("").as_bytes());
         put_varint(out, profile.voter_priority.into());
         out.push(flags);
+    }
+    if has_reports {
+        put_varint(out, profile.reports.asked_voters as u64);
+        out.push(profile.reports.disk_fault.map_or(0, stuck_code));
     }
 }
 
@@ -304,6 +319,11 @@ pub(super) fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malform
         profile.is_in_memory = flags & 1 != 0;
         profile.declines_children = flags & 2 != 0;
         profile.disables_tree = flags & 4 != 0;
+    }
+    if reader.remaining() > 0 {
+        profile.reports.asked_voters = reader.varint()?.min(limits::VOTERS as u64) as usize;
+        let code = reader.u8()?;
+        profile.reports.disk_fault = (code != 0).then(|| stuck_reason(code));
     }
     Ok(profile)
 }
@@ -379,7 +399,11 @@ fn put_report(out: &mut Vec<u8>, report: &Report) {
     put_varint(out, report.target_voters as u64);
     put_varint(out, report.rows.len() as u64);
     for row in &report.rows {
-        let reason = row.learner.map_or(0, |it| 1 + code(&REASONS, &it));
+        let reason = match row.unfit {
+            Some(Unfit::InMemory) => IN_MEMORY,
+            Some(Unfit::TooSmall) => TOO_SMALL,
+            None => row.learner.map_or(0, |reason| 1 + code(&REASONS, &reason)),
+        };
         out.extend_from_slice(&row.key);
         let flag = |is_set, bit| if is_set { bit } else { 0 };
         let flags = flag(row.reachable, REACHABLE) | flag(row.outdated, OUTDATED);
@@ -406,13 +430,19 @@ fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
     let mut rows = Vec::with_capacity(count);
     for _ in 0..count {
         let (key, flags) = (reader.array()?, reader.u8()?);
+        let reason = flags & !(REACHABLE | OUTDATED | LACKS_LINKS);
         rows.push(Row {
             key,
             reachable: flags & REACHABLE != 0,
             stuck: None,
             outdated: flags & OUTDATED != 0,
             lacks_links: flags & LACKS_LINKS != 0,
-            learner: reason_of(flags & !(REACHABLE | OUTDATED | LACKS_LINKS)),
+            unfit: match reason {
+                IN_MEMORY => Some(Unfit::InMemory),
+                TOO_SMALL => Some(Unfit::TooSmall),
+                _ => None,
+            },
+            learner: reason_of(reason),
             lag: u32::from_le_bytes(reader.array()?),
         });
     }

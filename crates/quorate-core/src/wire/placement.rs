@@ -10,10 +10,14 @@
 //! | 10 | `Tolerance` | term, failures, count, zones: name, 1 if the group survives its loss |
 //! | 11 | `Full` | none |
 //! | 13 | `FullDisk` | none |
+//! | 14 | `SlowCommits` | the wait in milliseconds, the pending bytes |
+//! | 15 | `Deposed` | term, the leader's key |
 //!
 //! If a voter is stuck or lacks a link, `Tolerance` continues with 1 if no write can commit, a
 //! count, each stuck voter with its reason, and the two ends of a missing link, if there is one.
-//! Release 0.1.3 ignores those fields, and skips `FullDisk`.
+//! Release 0.1.3 ignores those fields, and skips `FullDisk`. Release 0.1.4 skips the later kinds.
+
+use std::time::Duration;
 
 use super::{
     Capabilities, Malformed, Reader,
@@ -33,7 +37,9 @@ const LINKS: u8 = 8;
 const DIRECTORY: u8 = 9;
 const TOLERANCE: u8 = 10;
 const FULL: u8 = 11;
-pub(super) const FULL_DISK: u8 = 13;
+const FULL_DISK: u8 = 13;
+const SLOW_COMMITS: u8 = 14;
+pub(super) const DEPOSED: u8 = 15;
 
 const LINKED: u8 = 1;
 const HAS_SECRET: u8 = 2;
@@ -63,6 +69,10 @@ pub(crate) enum PlacementMessage {
     /// A follower's answer to a heartbeat while it has no space for entries. A voter without a
     /// leader sends it to all linked peers.
     FullDisk,
+    /// A write of the leader or of a learner has `waited` for its commit, and `bytes` are pending.
+    SlowCommits { waited: Duration, bytes: u64 },
+    /// The sender campaigns, because this leader of this term is too slow.
+    Deposed(Term, PeerId),
 }
 
 /// The links that a leader has asked for. Each request replaces the last.
@@ -113,6 +123,8 @@ impl PlacementMessage {
             Self::Tolerance(..) => TOLERANCE,
             Self::Full => FULL,
             Self::FullDisk => FULL_DISK,
+            Self::SlowCommits { .. } => SLOW_COMMITS,
+            Self::Deposed(..) => DEPOSED,
         }
     }
 
@@ -132,6 +144,14 @@ impl PlacementMessage {
                 put_varint(out, term.0);
                 put_tolerance(out, tolerance);
             }
+            Self::SlowCommits { waited, bytes } => {
+                put_varint(out, u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+                put_varint(out, *bytes);
+            }
+            Self::Deposed(term, leader) => {
+                put_varint(out, term.0);
+                out.extend_from_slice(&leader.0);
+            }
             Self::Full | Self::FullDisk => {}
         }
     }
@@ -146,6 +166,11 @@ impl PlacementMessage {
             DIRECTORY => Self::Directory(take_list(reader, DIRECTORY_ENTRIES, take_entry)?),
             TOLERANCE => Self::Tolerance(Term(reader.varint()?), take_tolerance(reader)?),
             FULL_DISK => Self::FullDisk,
+            SLOW_COMMITS => Self::SlowCommits {
+                waited: Duration::from_millis(reader.varint()?),
+                bytes: reader.varint()?,
+            },
+            DEPOSED => Self::Deposed(Term(reader.varint()?), PeerId(reader.array()?)),
             _ => Self::Full,
         })
     }

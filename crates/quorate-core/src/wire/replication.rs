@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::{
-    Address, Tunneled,
+    Address, Padding, Tunneled,
     codec::{
         Malformed, Reader, decode_entry, encode_entry, put_bytes, put_name, put_varint, take_name,
     },
@@ -165,6 +165,7 @@ const REPLAYED: u8 = 5;
 const RELAYED: u8 = 6;
 const TUNNELED: u8 = 7;
 pub(super) const FRAGMENT: u8 = 8;
+pub(super) const PADDING: u8 = 9;
 
 /// A frame of an entries lane. [`Replication`] is exhaustive, and has only the released messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -173,6 +174,7 @@ pub(crate) enum EntriesFrame {
     /// Committed entries from a parent. `run` is the id of the subscription.
     Relayed(Append),
     Tunneled(Tunneled),
+    Padding(Padding),
 }
 
 /// Encodes a frame of an entries lane that a voter passes on.
@@ -324,6 +326,7 @@ pub(crate) fn decode_entries_frame(frame: Bytes) -> Result<(Address, EntriesFram
         REPLAYED => Released(Replication::Replayed(take_replayed(&mut reader)?)),
         OUTCOMES => Released(Replication::Outcomes(take_outcomes(&mut reader)?)),
         RELAYED => EntriesFrame::Relayed(take_append(&mut reader)?),
+        PADDING => EntriesFrame::Padding(Padding::decode(&mut reader)?),
         TUNNELED => EntriesFrame::Tunneled(Tunneled::decode(&mut reader)?),
         _ => return Err(Malformed("unknown kind of entries frame")),
     };

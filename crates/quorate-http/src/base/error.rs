@@ -301,17 +301,20 @@ impl ApiError {
                      the held release"
                 },
             ),
-            WriteError::QuotaExceeded { limit, .. } => Self::over_quota(*limit),
+            WriteError::QuotaExceeded { limit, voter, .. } => Self::over_quota(*limit, voter),
             WriteError::Decoding { reason, .. } => Self::foreign(reason),
             _ => Self::unexpected(error),
         }
     }
 
-    fn over_quota(limit: u64) -> Self {
+    fn over_quota(limit: u64, voter: &str) -> Self {
         Self::new(
             StatusCode::INSUFFICIENT_STORAGE,
             "quota_exceeded",
-            format!("the write would grow the state beyond its limit of {limit} bytes"),
+            format!(
+                "the write would grow the state beyond its limit of {limit} bytes, which voter \
+                 {voter} sets"
+            ),
             "delete keys, end leases, retire devices (`quorate device list`), or restart the \
              voters with a higher --max-state-bytes; the write was not applied",
         )

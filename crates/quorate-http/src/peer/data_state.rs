@@ -12,7 +12,8 @@ use crate::{
     },
     peer::{
         backlog::Backlog, event_cache::SharedEvents, idle_watches::IdleWatches,
-        local_peer::LocalPeer, page_snapshots::PageSnapshots, slots::Slots, writer::Writer,
+        local_peer::LocalPeer, page_snapshots::PageSnapshots, registrations::Registrations,
+        slots::Slots, writer::Writer,
     },
 };
 
@@ -26,6 +27,7 @@ pub(crate) struct App {
     pub(crate) kv: Map<Vec<u8>, Blob>,
     /// Supplies idempotency keys for writes that arrive without one.
     pub(crate) writer: Writer,
+    pub(crate) registrations: Registrations,
     /// Limits the number of open watches.
     pub(crate) watchers: Arc<Slots>,
     /// The encoded events that watchers share.
@@ -51,6 +53,7 @@ impl App {
             kv: group.map(KV),
             group,
             writer: Writer::default(),
+            registrations: Registrations::default(),
             watchers: Slots::new(peer.capacity.watches, "open watches"),
             events: SharedEvents::default(),
             backlog,

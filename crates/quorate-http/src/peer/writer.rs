@@ -15,8 +15,7 @@
 use std::time::Duration;
 
 use quorate::{
-    Client, ClientError, Committed, IdempotencyKey, Write, WriteError,
-    unstable::{guarded, register_client},
+    Client, ClientError, Committed, IdempotencyKey, Write, WriteError, unstable::guarded,
 };
 use quorate_state::unstable::guard::Guard;
 use tokio::time::Instant;
@@ -131,7 +130,7 @@ impl App {
 
     /// Returns this peer's own client. Registers a new one if necessary, which waits for a leader.
     ///
-    /// Cancel-safe: an abandoned registration only creates a client that is never used.
+    /// Cancel-safe: the next call continues an abandoned registration.
     async fn own_client(&self) -> Result<Client, ClientError> {
         let mut own = self.writer.own.lock().await;
         let genesis = quorate::unstable::applied(&self.group).genesis;
@@ -143,7 +142,7 @@ impl App {
             return Ok(own.client.clone());
         }
         loop {
-            match register_client(&self.group, None, true).await {
+            match self.registrations.register(&self.group, None, true).await {
                 Ok(client) => {
                     *own = Some(Own {
                         client: client.clone(),

@@ -186,8 +186,8 @@ pub struct UpArgs {
     pub(crate) tags: TagArgs,
     #[command(flatten)]
     pub(crate) discovery: DiscoveryArgs,
-    /// Forget the --listen and discovery options that the data directory remembers from earlier
-    /// starts, and use only those given now.
+    /// Forget the --listen, discovery and membership options that the data directory remembers from
+    /// earlier starts, and use only those given now.
     #[arg(long, help_heading = discovery::HEADING)]
     pub(crate) reset_discovery: bool,
     #[command(flatten)]

@@ -1,12 +1,14 @@
 //! The options of `quorate up` that set the peer's name and its role in the group.
 
+mod stored;
+
 use clap::Args;
 use quorate::{Bootstrap, GroupBuilder, MemberName, limits::VOTERS};
 
 use crate::base::outcome::Failure;
 
 /// The peer's name and role.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Membership")]
 pub(crate) struct RoleArgs {
     /// A name for this peer, shown by `quorate members` and accepted by `quorate member`.
@@ -14,16 +16,25 @@ pub(crate) struct RoleArgs {
     pub(crate) name: Option<MemberName>,
     /// The target number of voters; further peers stay learners. An even number is rounded down.
     ///
-    /// The leader's value applies, so use the same on every peer.
+    /// The leader's value applies, so use the same on every peer. With this option, peers with
+    /// --memory get votes even if a durable group then depends on them.
     ///
     /// [default: 5]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = voters)]
     pub(crate) voters: Option<usize>,
     /// Replicate and serve the data, but never become a voter. A reader only joins a group.
     ///
-    /// A peer that already votes keeps its vote until `quorate member demote`.
+    /// A peer that already votes keeps its vote until `quorate member demote`. A data directory
+    /// remembers this option, --leave-on-stop, --zone and the priorities.
     #[arg(long)]
     pub(crate) reader: bool,
+    /// Leave the group at an orderly stop, and join it again at the next start. The data stays.
+    ///
+    /// Machines can then stop one after the other, and the last goes on writing. Its writes are on
+    /// one disk, and it must return before any other machine can write.
+    #[arg(long)]
+    pub(crate) leave_on_stop: bool,
+
     /// Leadership moves to the healthy voter with the highest priority.
     ///
     /// [default: 0]
@@ -72,6 +83,9 @@ impl RoleArgs {
         }
         if self.reader {
             builder = builder.reader();
+        }
+        if self.leave_on_stop {
+            builder = builder.leave_on_close();
         }
         if let Some(zone) = &self.zone {
             builder = builder.zone(zone.as_str());

@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate::{Group, backup::Backup, unstable::problems::add_source, with_causes};
+use quorate::{
+    Group,
+    backup::Backup,
+    unstable::problems::{add_source, dependent_members},
+    with_causes,
+};
 use quorate_env::unstable::is_simulated;
 use quorate_http::Server;
 use tokio::{sync::watch, task::JoinSet};
@@ -93,7 +98,7 @@ impl Running {
         } else {
             self.log.line(format!("serving at {url}"));
         }
-        let restored = network.restored_options().join(" ");
+        let restored = self.peer.restored.join(" ");
         if !restored.is_empty() {
             self.log.line(format!(
                 "using options from the last start: {restored} (--reset-discovery forgets them)"
@@ -130,6 +135,7 @@ impl Running {
             }
         }
         tasks.abort_all();
+        let dependents = dependent_members(&self.group.status());
         // The network stops last, so that the requests in flight still find a peer.
         let stopping = Box::pin(async {
             server.shutdown().await;
@@ -137,7 +143,22 @@ impl Running {
             network.close().await;
             tasks.shutdown().await;
         });
-        log.line(wait_for_stop(self.rescue.finish(), stopping, stop.next()).await);
+        let stopped = wait_for_stop(self.rescue.finish(), stopping, stop.next()).await;
+        let status = self.group.status();
+        let keeps_vote = status
+            .me
+            .is_some_and(|me| status.configuration.voters.contains(&me));
+        if let Some(members) = dependents.filter(|_| keeps_vote && !status.left) {
+            let advice = if self.peer.args.role.leave_on_stop || self.peer.args.memory {
+                "this peer could not give up its vote"
+            } else {
+                "with --leave-on-stop on every peer, the last one goes on writing"
+            };
+            log.warn(format!(
+                "this stop ends the quorum: {members} cannot write until a voter returns; {advice}"
+            ));
+        }
+        log.line(stopped);
         // A peer that has stopped by itself makes its tasks fail too.
         check_end(&network)?;
         log.failure.map_or(Ok(()), Err)

@@ -44,6 +44,8 @@ pub(super) struct Peer {
     /// Whether an option or an invitation has given the secret.
     pub(super) is_secret_given: bool,
     pub(super) policy: JoinPolicy,
+    /// The flags that this start has taken from the last one.
+    pub(super) restored: Vec<String>,
     pub(super) backup: Option<backup::Target>,
     pub(super) slot: Option<StartSlot>,
 }
@@ -89,6 +91,13 @@ pub(super) async fn start(
             stored_secret::find(&network, |secret| args.group_id(&network, secret))?
         }
     };
+    let mut restored = network.restored_options().to_vec();
+    if let Some(found) = network.recovery() {
+        if !args.reset_discovery && !found.groups.is_empty() {
+            restored.extend(args.role.restore(&found.path)?);
+        }
+        args.role.store(&found.path);
+    }
     let is_secret_given = given.is_some();
     let policy = JoinPolicy::new(&args, &network, &network.ticket(secret), is_secret_given);
     let member_name = args.role.name.as_ref().map(|name| name.as_str());
@@ -99,6 +108,7 @@ pub(super) async fn start(
         secret,
         is_secret_given,
         policy,
+        restored,
         backup,
         slot,
     };

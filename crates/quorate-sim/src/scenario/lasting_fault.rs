@@ -25,6 +25,8 @@ pub(crate) enum LastingKind {
     NoDownlink,
     /// The member receives, and sends nothing.
     NoUplink,
+    /// The member runs only about every two seconds.
+    Starved,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,22 +37,25 @@ pub(crate) enum Victim {
     /// The member with the most descendants in the replication tree.
     Parent,
     Learner,
+    Everyone,
 }
 
-pub(crate) const KINDS: [(LastingKind, &str); 6] = [
+pub(crate) const KINDS: [(LastingKind, &str); 7] = [
     (LastingKind::FullDisk, "full-disk"),
     (LastingKind::SlowDisk, "slow-disk"),
     (LastingKind::ThinDownlink, "thin-downlink"),
     (LastingKind::ThinUplink, "thin-uplink"),
     (LastingKind::NoDownlink, "no-downlink"),
     (LastingKind::NoUplink, "no-uplink"),
+    (LastingKind::Starved, "starved"),
 ];
 
-const VICTIMS: [(Victim, &str); 4] = [
+const VICTIMS: [(Victim, &str); 5] = [
     (Victim::Leader, "leader"),
     (Victim::Follower, "follower"),
     (Victim::Parent, "parent"),
     (Victim::Learner, "learner"),
+    (Victim::Everyone, "everyone"),
 ];
 
 impl LastingFault {
@@ -75,7 +80,7 @@ impl fmt::Display for LastingFault {
     }
 }
 
-fn name<T: PartialEq>(names: &[(T, &'static str)], value: T) -> &'static str {
+pub(super) fn name<T: PartialEq>(names: &[(T, &'static str)], value: T) -> &'static str {
     let found = names.iter().find(|(other, _)| *other == value);
     found.map_or("", |(_, name)| name)
 }

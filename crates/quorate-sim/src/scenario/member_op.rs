@@ -13,7 +13,7 @@ use quorate_core::MemberChange;
 
 use super::{
     access_op::AccessRequest, lasting_fault::LastingFault, loaded_join::LoadedJoin,
-    operation::Action,
+    operation::Action, visit::Visit,
 };
 
 /// The start of the `text` of an operator's request.
@@ -57,6 +57,8 @@ pub(crate) enum OperatorRequest {
     Join(LoadedJoin),
     /// Gives a member a fault under writes when the safety phase has ended.
     Lasting(LastingFault),
+    /// Keeps the peer down until it visits the group after the safety phase.
+    Visit(Visit),
 }
 
 impl OperatorRequest {
@@ -86,6 +88,7 @@ impl OperatorRequest {
             }
             ("join", plan) => Self::Join(LoadedJoin::decode(plan)?),
             ("lasting", plan) => Self::Lasting(LastingFault::decode(plan)?),
+            ("visit", plan) => Self::Visit(Visit::decode(plan)?),
             ("access", request) => Self::Access(AccessRequest::decode(request)?),
             (verb, machine) => {
                 let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
@@ -116,6 +119,7 @@ impl fmt::Display for OperatorRequest {
             Self::Place(zone, priority) => write!(f, "place {zone} {priority}"),
             Self::Access(request) => write!(f, "access {request}"),
             Self::Join(plan) => write!(f, "join {plan}"),
+            Self::Visit(plan) => write!(f, "visit {plan}"),
             Self::Lasting(plan) => write!(f, "lasting {plan}"),
         }
     }

@@ -120,7 +120,7 @@ pub(crate) fn frame(lane: Lane, frame: &Bytes) -> String {
                 Some((_, it)) => {
                     format!("{} relayed entries after {}", it.entries.len(), it.previous)
                 }
-                None => format!("tunneled frame of {} bytes", frame.len()),
+                None => format!("tunneled frame or padding of {} bytes", frame.len()),
             }),
         },
         Lane::Bulk => wire::decode_bulk(frame.clone())

@@ -21,6 +21,7 @@
 pub(crate) mod heal;
 mod lasting_fault;
 mod loaded_join;
+mod visits;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -49,6 +50,7 @@ impl World {
     /// recover within a bound, or a violation is recorded.
     pub fn come_back(&mut self) {
         self.join_under_load();
+        self.receive_visits();
         self.bear_lasting_fault();
         if self.heal_quorum() {
             self.mark("liveness: a quorum alone");

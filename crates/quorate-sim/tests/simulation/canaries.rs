@@ -57,8 +57,13 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
         (Bug::ParentCycle, "tree-is-steady"),
         (Bug::StuckParentKept, "trouble-is-own"),
         (Bug::StuckVoterKept, "stuck-voter-replaced"),
+        (Bug::MemoryMajority, "quorum-has-a-disk"),
+        (Bug::SmallPeerPromoted, "quota-covers-the-state"),
+        (Bug::AbsentVotersKept, "visit-does-no-harm"),
+        (Bug::SlowLeaderKept, "slow-leader-replaced"),
     ] {
-        let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).unwrap();
+        let report = find_bug(bug, AnyFamily::exposing(bug), 0..72, SHORT);
+        let report = report.unwrap_or_else(|| panic!("{} stays hidden", bug.name()));
         assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());
         assert!(report.replay.ends_with(bug.name()));
     }

@@ -22,10 +22,6 @@ const MARKS: &[(&str, &str)] = &[
     ),
     ("disk-fails-unnoticed", "disk: failed under a peer"),
     (
-        "doubt-lifted-and-forgotten",
-        "disk: a lifted vote floor is not durable yet",
-    ),
-    (
         "equal-revisions-in-two-histories",
         "transactions: equal revision in another history",
     ),

@@ -29,6 +29,7 @@ mod providers;
 mod quiescence;
 mod replay;
 mod retention;
+mod self_organization;
 mod slow_links;
 mod split_brain;
 mod stuck_members;

@@ -25,7 +25,7 @@ use std::{
     fmt,
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -46,7 +46,7 @@ use super::{
 use crate::{
     base::name::{ClientId, IdempotencyKey},
     mailbox::{
-        call::{Call, CallError},
+        call::{Call, CallError, IntoRequest},
         group_shared::GroupShared,
         shared::Shared,
     },
@@ -229,7 +229,7 @@ pub(crate) fn register(
     };
     let call = Call::new(&shared, AdminCall::new(group_shared.group, make));
     async move {
-        let cursor = match call.await {
+        let cursor = match with_backoff(call, &group_shared).await {
             Ok(Reply::Registered { cursor }) => cursor,
             answer => return Err(ClientError::of(&answer)),
         };
@@ -256,6 +256,25 @@ pub(crate) fn register(
             numbers: Arc::new(Mutex::new(numbers)),
         })
     }
+}
+
+/// Awaits a registration. One that times out under a leader doubles the time of the next, because a
+/// caller can neither choose that time nor resume the registration.
+async fn with_backoff<D>(mut call: Call<D>, group: &GroupShared) -> Result<Reply, CallError>
+where
+    D: IntoRequest,
+    Call<D>: Future<Output = Result<Reply, CallError>>,
+{
+    let doublings = group.slow_registrations.load(Relaxed);
+    let (began, usual) = (Instant::now(), call.timeout());
+    call.set_timeout(usual.saturating_mul(2_u32.saturating_pow(doublings)));
+    let answer = call.await;
+    if began.elapsed() < usual / 2 {
+        group.slow_registrations.store(0, Relaxed);
+    } else if answer == Ok(Reply::Unknown) && group.status.borrow().leader.is_some() {
+        group.slow_registrations.fetch_max(doublings + 1, Relaxed);
+    }
+    answer
 }
 
 impl Client {

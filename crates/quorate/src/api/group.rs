@@ -112,7 +112,7 @@ impl<M> Group<M> {
 
     /// Returns a [`When`], which waits for conditions such as an elected leader.
     pub fn when(&self) -> When {
-        When::new(self.group_shared.status.clone())
+        When::new(&self.shared, self.group_shared.status.clone())
     }
 
     /// Subscribes to future events of this group and of the peer's links. Cancel-safe.

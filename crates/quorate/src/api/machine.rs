@@ -100,9 +100,13 @@ impl<M: StateMachine> Group<M> {
                     Ok(Err(refused)) => return Err(submit_error(refused, command)),
                     Err(CallError::Busy) => return Err(WriteError::Busy { value: command }),
                     Err(CallError::Closed) => return Err(WriteError::Closed { value: command }),
-                    Err(CallError::QuotaExceeded(limit)) => {
+                    Err(CallError::QuotaExceeded { limit, voter }) => {
                         let value = command;
-                        return Err(WriteError::QuotaExceeded { limit, value });
+                        return Err(WriteError::QuotaExceeded {
+                            limit,
+                            voter,
+                            value,
+                        });
                     }
                     Err(CallError::Gone | CallError::KeyReused) => return Err(WriteError::Unknown),
                 }

@@ -46,6 +46,9 @@ pub struct GroupBuilder<M = Collections> {
     accept_older: bool,
     /// Whether the application has left the checkpoint policy alone.
     is_default_policy: bool,
+    /// Whether the application has set the target number of voters.
+    has_chosen_voters: bool,
+    leaves_on_close: bool,
 }
 
 /// A group could not be opened.
@@ -131,6 +134,8 @@ impl GroupBuilder {
             own: true,
             accept_older: false,
             is_default_policy: true,
+            has_chosen_voters: false,
+            leaves_on_close: false,
         }
     }
 
@@ -161,6 +166,8 @@ impl<M> GroupBuilder<M> {
             own: false,
             accept_older: self.accept_older,
             is_default_policy: self.is_default_policy,
+            has_chosen_voters: self.has_chosen_voters,
+            leaves_on_close: self.leaves_on_close,
         }
     }
 
@@ -184,6 +191,7 @@ impl<M> GroupBuilder<M> {
     ///
     /// The checkpoint policy changes only if `profile` has one.
     pub fn profile(mut self, profile: GroupProfile) -> Self {
+        self.has_chosen_voters = profile.voters != GroupProfile::lan().voters;
         self.is_default_policy &= profile.checkpoints.is_none();
         self.profile = GroupProfile {
             checkpoints: profile.checkpoints.or(self.profile.checkpoints),
@@ -194,7 +202,11 @@ impl<M> GroupBuilder<M> {
 
     /// Sets the target number of voters, [`GroupProfile::voters`]. The leader's value applies, so
     /// use the same on all peers. A later [`Self::profile`] replaces it.
+    ///
+    /// The group then gets that many voters even if it comes to depend on peers in memory, and
+    /// absent voters keep their votes until learners replace them.
     pub fn voters(mut self, voters: usize) -> Self {
+        self.has_chosen_voters = true;
         self.profile.voters = voters;
         self
     }
@@ -204,6 +216,17 @@ impl<M> GroupBuilder<M> {
     pub fn reader(mut self) -> Self {
         self.profile.reader = true;
         self.bootstrap(Bootstrap::Join)
+    }
+
+    /// Makes this peer [leave](Group::leave) the group when its network is closed. The peer keeps
+    /// its data, and joins again at its next start.
+    ///
+    /// Members can then stop one after the other, and the last goes on writing. Those writes are on
+    /// one disk, and that member must return before any other can write. A peer stays a member if
+    /// only peers in memory would vote after it.
+    pub fn leave_on_close(mut self) -> Self {
+        self.leaves_on_close = true;
+        self
     }
 
     /// Sets the name under which [`Group::members`] lists this peer.
@@ -382,6 +405,7 @@ impl<M> GroupBuilder<M> {
     pub async fn open(self) -> Result<Group<M>, OpenError> {
         self.check()?;
         let opaque = self.runs.opaque();
+        let asked_voters = self.asked_voters();
         let (member, is_default_member) = (
             self.member_profile()?,
             self.member == MemberProfile::default(),
@@ -414,6 +438,11 @@ impl<M> GroupBuilder<M> {
         let most = quorate_core::limits::GROUPS;
         let group_shared = group_shared.await.ok_or(OpenError::Closed)?;
         let group_shared = group_shared.ok_or(OpenError::TooManyGroups { most })?;
+        group_shared
+            .leaves_on_close
+            .fetch_or(self.leaves_on_close, Relaxed);
+        self.shared
+            .tell(group, MemberOp::AskForVoters(asked_voters));
         // The group may have been open already.
         if !is_default_member {
             let request = Request::Members(group, Box::new(MemberOp::SetProfile(member)));
@@ -449,6 +478,15 @@ impl<M> GroupBuilder<M> {
             let label = &group.group_shared.log_label;
             tracing::warn!(target: "quorate::group", group = label, "waiting: {why}");
             patience = WAIT_NOTICES.end.min(patience * 2);
+        }
+    }
+
+    /// Returns the number of voters that the application has asked for, or 0.
+    fn asked_voters(&self) -> usize {
+        match self.form {
+            _ if self.has_chosen_voters => self.profile.voters,
+            Some(Bootstrap::Expect(expected)) => expected,
+            _ => 0,
         }
     }
 
@@ -522,6 +560,8 @@ impl<M> Clone for GroupBuilder<M> {
             machine: Arc::clone(&self.machine),
             runs: Arc::clone(&self.runs),
             own: self.own,
+            has_chosen_voters: self.has_chosen_voters,
+            leaves_on_close: self.leaves_on_close,
             is_default_policy: self.is_default_policy,
             accept_older: self.accept_older,
         }

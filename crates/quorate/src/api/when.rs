@@ -1,11 +1,18 @@
 //! [`When`]: futures that wait for a condition on a group's status.
 
-use std::future::Future;
+use std::{
+    future::Future,
+    panic::AssertUnwindSafe,
+    sync::{Arc, Weak},
+};
 
-use quorate_core::{Cursor, Member, PeerId, Role};
+use quorate_core::{Cursor, Member, PeerId, Role, limits::VOTERS};
 use tokio::sync::watch;
 
-use crate::model::status::GroupStatus;
+use crate::{
+    mailbox::{members::MemberOp, shared::Shared},
+    model::status::GroupStatus,
+};
 
 /// Waits for conditions on a group's status. Created by [`crate::Group::when`].
 ///
@@ -14,6 +21,8 @@ use crate::model::status::GroupStatus;
 #[derive(Clone, Debug)]
 pub struct When {
     status: watch::Receiver<GroupStatus>,
+    /// The wrapper keeps the auto traits that this type was released with.
+    shared: Arc<AssertUnwindSafe<Weak<Shared>>>,
 }
 
 /// The network was closed before the condition was met.
@@ -23,8 +32,16 @@ pub struct When {
 pub struct WhenClosed;
 
 impl When {
-    pub(crate) fn new(status: watch::Receiver<GroupStatus>) -> Self {
-        Self { status }
+    pub(crate) fn new(shared: &Arc<Shared>, status: watch::Receiver<GroupStatus>) -> Self {
+        let shared = Arc::new(AssertUnwindSafe(Arc::downgrade(shared)));
+        Self { status, shared }
+    }
+
+    fn ask_for_voters(&self, voters: usize) {
+        let group = self.status.borrow().group;
+        if let Some(shared) = self.shared.upgrade() {
+            shared.tell(group, MemberOp::AskForVoters(voters));
+        }
     }
 
     /// Waits until this peer knows a leader, and returns the leader.
@@ -90,12 +107,16 @@ impl When {
 
     /// Waits until the committed configuration has at least `n` voters and is not joint.
     ///
+    /// The call also asks for those voters: peers in memory then get votes even if that makes a
+    /// durable group depend on them, and absent voters are not removed below `n`.
+    ///
     /// # Errors
     /// [`WhenClosed`].
     pub fn voters(
         &self,
         n: usize,
     ) -> impl Future<Output = Result<GroupStatus, WhenClosed>> + Send + use<> {
+        self.ask_for_voters(n);
         self.meets(move |status| {
             let configuration = &status.configuration;
             status.configuration_committed
@@ -128,9 +149,18 @@ impl When {
 
     /// Waits until this peer is a voter in the committed configuration.
     ///
+    /// On a peer in memory, the call asks for as many [voters](Self::voters) as the target allows.
+    ///
     /// # Errors
     /// [`WhenClosed`].
     pub fn voter(&self) -> impl Future<Output = Result<GroupStatus, WhenClosed>> + Send + use<> {
+        if self
+            .shared
+            .upgrade()
+            .is_some_and(|shared| shared.disk.is_none())
+        {
+            self.ask_for_voters(VOTERS);
+        }
         self.meets(|status| status.configuration_committed && status.is_voter())
     }
 

@@ -172,12 +172,14 @@ pub enum WriteError<I> {
     /// The write would grow the state beyond [`crate::GroupBuilder::max_state_bytes`]. Not applied.
     #[error(
         "the state has reached its limit of {limit} bytes, and the write was not applied: remove \
-         data, or raise the limit on the voters"
+         data, or raise the limit of voter {voter}"
     )]
     #[non_exhaustive]
     QuotaExceeded {
         /// The smallest limit of all voters, in bytes.
         limit: u64,
+        /// The name and the short id of a voter that has this limit.
+        voter: String,
         /// The input of the write.
         value: I,
     },
@@ -222,7 +224,11 @@ impl<I> WriteError<I> {
             Self::Dropped { .. } => WriteError::Dropped { value },
             Self::Closed { .. } => WriteError::Closed { value },
             Self::KeyReused { .. } => WriteError::KeyReused { value },
-            Self::QuotaExceeded { limit, .. } => WriteError::QuotaExceeded { limit, value },
+            Self::QuotaExceeded { limit, voter, .. } => WriteError::QuotaExceeded {
+                limit,
+                voter,
+                value,
+            },
             Self::Unknown => WriteError::Unknown,
             Self::TooLarge => WriteError::TooLarge,
             Self::Refused(refusal) => WriteError::Refused(refusal),
@@ -679,7 +685,11 @@ impl<I, O> Write<I, O> {
             Ok(Reply::Unavailable) => WriteError::Unavailable { value },
             Ok(Reply::TooLarge) => WriteError::TooLarge,
             Ok(Reply::Closed) | Err(CallError::Closed) => WriteError::Closed { value },
-            Err(CallError::QuotaExceeded(limit)) => WriteError::QuotaExceeded { limit, value },
+            Err(CallError::QuotaExceeded { limit, voter }) => WriteError::QuotaExceeded {
+                limit,
+                voter,
+                value,
+            },
             Err(CallError::KeyReused) => WriteError::KeyReused { value },
             Ok(_) | Err(CallError::Gone) => WriteError::Unknown,
         })

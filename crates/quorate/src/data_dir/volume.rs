@@ -9,11 +9,12 @@
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, Read},
+    io::{self, ErrorKind, Read, Write as _},
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use quorate_core::membership::StuckReason;
 use quorate_env::unstable as env;
 use tokio::time::Instant;
 
@@ -23,6 +24,9 @@ use crate::platform::{self, allocate, private};
 
 /// The name of the ballast file.
 pub(super) const BALLAST: &str = "ballast";
+
+/// The name that the file of a test write has for a moment.
+const WRITE_TEST: &str = ".write-test";
 
 /// The largest ballast: room for a blocked command of the largest size and for the checkpoint of a
 /// small state. A volume under 64 MiB gives a sixteenth of its size.
@@ -130,6 +134,32 @@ pub(crate) fn delete_ballast(directory: &Path) -> bool {
 /// Returns true if only the last few blocks are free on the file system that holds `path`.
 pub(crate) fn is_exhausted(path: &Path) -> bool {
     space(path).is_some_and(|space| space.free < LAST_BLOCKS)
+}
+
+/// Writes and syncs one new block in `directory`. Returns the disk's fault, if it has one.
+pub(crate) fn test_write(directory: &Path) -> Option<StuckReason> {
+    if is_exhausted(directory) {
+        return Some(StuckReason::FullDisk);
+    }
+    if env::is_simulated() {
+        return None;
+    }
+    let path = directory.join(WRITE_TEST);
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true);
+    let opened = private(&mut options).open(&path);
+    let is_open = opened.is_ok();
+    fs::remove_file(path).unwrap_or_default();
+    let written = opened.and_then(|mut file| {
+        file.write_all(&[0xff; 4096])?;
+        platform::sync_all(&file)
+    });
+    match written.err()?.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(StuckReason::FullDisk),
+        ErrorKind::ReadOnlyFilesystem => Some(StuckReason::Lagging),
+        // A lack of file descriptors says nothing about the disk.
+        _ => is_open.then_some(StuckReason::Lagging),
+    }
 }
 
 fn has_length(path: &Path, length: u64) -> bool {

@@ -18,6 +18,8 @@ impl Driver {
     pub(super) fn take_member_op(&mut self, now: Now, group: GroupId, op: MemberOp) {
         let input = match op {
             MemberOp::SetProfile(profile) => PeerInput::SetMemberProfile { group, profile },
+            MemberOp::AskForVoters(voters) => PeerInput::AskForVoters(group, voters),
+            MemberOp::DiskTested(fault) => PeerInput::DiskTested(group, fault),
             MemberOp::Change(change, reply) => {
                 let request = self
                     .waiters

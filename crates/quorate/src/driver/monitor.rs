@@ -26,6 +26,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         _ = shared.finished.acquire() => {}
         () = log_problems(&shared) => {}
         () = measure_disk(&shared) => {}
+        () = super::disk_test::run(&shared) => {}
     }
 }
 

@@ -51,6 +51,12 @@ impl Driver {
         limit
     }
 
+    pub(super) fn quota_refusal(&self, group: GroupId, limit: u64) -> CallError {
+        let voter = self.hosts.get(&group).map(Host::quota_voter);
+        let voter = voter.unwrap_or_default();
+        CallError::QuotaExceeded { limit, voter }
+    }
+
     /// Returns the limit that `command` would exceed. O(1) while the state is below the limit.
     fn exceeded_limit(&self, group: GroupId, command: &[u8]) -> Option<u64> {
         let host = self.hosts.get(&group)?;
@@ -72,7 +78,7 @@ impl Driver {
             write.name.is_some() || host.replica().applied().index < host.writes.acknowledged
         };
         let Some(host) = self.hosts.get(&write.group).filter(is_stale) else {
-            let refusal = Err(CallError::QuotaExceeded(limit));
+            let refusal = Err(self.quota_refusal(write.group, limit));
             return write.reply.send(refusal).unwrap_or_default();
         };
         let op = ClientOp::Read {
@@ -112,7 +118,7 @@ impl Driver {
                     let op = ClientOp::Write { command, deadline };
                     return self.done.push_back(Input::Client { group, request, op });
                 }
-                Err(CallError::QuotaExceeded(limit))
+                Err(self.quota_refusal(write.group, limit))
             }
             (_, Err(refused), _) => Ok(refused),
             (Reply::Busy | Reply::Closed, ..) => Ok(read.clone()),

@@ -9,6 +9,7 @@ use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
     GroupId, Input, Now, OpenGroup, PeerInput, Reply, RequestId, Role, StateOp, Time,
+    unstable::has_durable_successor,
     unstable::{Scrub, readable_base},
 };
 use quorate_net::AnyBatch;
@@ -33,7 +34,6 @@ use crate::{
     base::clock::Clock,
     limits::{LONG_TURN, TURN_EXTENSION, TURN_ROUNDS, TURN_STATE},
     mailbox::{
-        call::CallError,
         group_shared::{GroupShared, Safeguards},
         members::MemberOp,
         request::{CheckpointChoices, ReadRequest, Request, SubmitRequest, WriteRequest},
@@ -555,7 +555,7 @@ impl Driver {
             taken,
         } = feed;
         if let Some(limit) = self.admit_write(now, group, &command) {
-            let refusal = Err(CallError::QuotaExceeded(limit));
+            let refusal = Err(self.quota_refusal(group, limit));
             return taken.send(refusal).unwrap_or_default();
         }
         let command = Command::anonymous(command);
@@ -604,13 +604,17 @@ impl Driver {
     }
 
     /// Leaves all groups. A peer with a data directory only transfers its leadership, because it
-    /// can return. `done` is dropped when all groups have answered.
+    /// can return, unless it was told to leave. `done` is dropped when all groups have answered.
     fn leave(&mut self, now: Now, deadline: Time, done: oneshot::Sender<()>) {
         let done = Arc::new(done);
         for group in self.hosts.keys().copied().collect::<Vec<_>>() {
             let view = self.peer.view(group);
+            let host = self.hosts.get(&group);
+            let leaves = host
+                .is_some_and(|host| host.group_shared().leaves_on_close.load(Ordering::Relaxed))
+                && view.as_ref().is_some_and(has_durable_successor);
             let leads = view.is_some_and(|view| view.role == Role::Leader);
-            let op = if self.shared.disk.is_none() {
+            let op = if leaves || self.shared.disk.is_none() {
                 let dissolve = false;
                 ClientOp::Leave { dissolve, deadline }
             } else if leads {

@@ -57,7 +57,7 @@ struct Parked<A> {
 }
 
 /// The reason why a request has no reply.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum CallError {
     /// The mailbox was full until the deadline. The request was not executed.
     Busy,
@@ -66,7 +66,7 @@ pub(crate) enum CallError {
     /// The driver stopped after the request was queued, so the result is unknown.
     Gone,
     /// The write would grow a state that has reached this limit. The write was not executed.
-    QuotaExceeded(u64),
+    QuotaExceeded { limit: u64, voter: String },
     /// The idempotency key belongs to another request. The write was not executed.
     KeyReused,
 }

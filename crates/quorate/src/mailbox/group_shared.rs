@@ -8,7 +8,10 @@ use quorate_core::{Cursor, GroupId};
 use std::{
     any::Any,
     panic::AssertUnwindSafe,
-    sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU32},
+    },
 };
 use tokio::sync::{Mutex, Semaphore, watch};
 
@@ -39,6 +42,10 @@ pub(crate) struct GroupShared {
     pub(crate) upgrade_turn: Semaphore,
     /// Whether a write has timed out waiting for that upgrade, so that later writes need not wait.
     pub(crate) upgrade_is_late: AtomicBool,
+    /// Whether this peer leaves the group when its network closes, although it has a disk.
+    pub(crate) leaves_on_close: AtomicBool,
+    /// How often the timeout of a registration is doubled, because the group commits slowly.
+    pub(crate) slow_registrations: AtomicU32,
     /// Set by the request that opens the group.
     pub(crate) safeguards: OnceLock<Safeguards>,
     /// The queue of the group's outbox, once it is open.

@@ -9,12 +9,13 @@ use std::{
     time::Duration,
 };
 
-use quorate_core::{NetworkId, PeerId, Time};
+use quorate_core::{GroupId, NetworkId, PeerId, Time};
 use quorate_state::Machine;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{
-    discovery::DiscoveryRequest, group_shared::GroupShared, queue::Mailbox, request::Request,
+    discovery::DiscoveryRequest, group_shared::GroupShared, members::MemberOp, queue::Mailbox,
+    request::Request,
 };
 use crate::{
     base::{clock::Clock, memory::Memory},
@@ -76,6 +77,11 @@ impl Shared {
         let groups = groups.iter();
         let open = groups.filter_map(|(group, machine)| group.upgrade().zip(machine.upgrade()));
         open.collect()
+    }
+
+    /// Sends a membership request that has no reply. A driver that has ended needs none.
+    pub(crate) fn tell(&self, group: GroupId, op: MemberOp) {
+        drop(self.mailbox.enter(Request::Members(group, Box::new(op))));
     }
 
     /// Asks the driver for the status of discovery. Returns `None` if the network is closed.

@@ -507,7 +507,8 @@ impl Stall {
             StallReason::StuckVoters => RESTORE_QUORUM,
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
                 "start the missing voters with their data directories, or restore the network to \
-                 them; if their data is gone for good, see `quorate recover --help`"
+                 them; `--consistency last_known` reads this peer's own copy meanwhile; if their \
+                 data is gone for good, see `quorate recover --help`"
             }
             StallReason::Diverged { doubt, .. } => describe_divergence(doubt).1,
             StallReason::NoLeader => self.election_help(),
@@ -529,7 +530,8 @@ impl Stall {
     }
 
     fn election_help(&self) -> &'static str {
-        if !self.stuck.is_empty() {
+        let is_full = |(_, reason): &(PeerId, StuckReason)| *reason == StuckReason::FullDisk;
+        if self.stuck.iter().any(is_full) {
             "free space on that disk, or start any missing voter or restore the network to it"
         } else if self.is_learner {
             AWAIT_LEADER

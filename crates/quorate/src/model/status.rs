@@ -16,6 +16,7 @@ use super::{
     peers::{LinkState, PeerStatus},
     progress::SessionProgress,
     stall::{Absence, Stall, StallReason},
+    voting::Voting,
 };
 use crate::base::position::Position;
 
@@ -154,6 +155,7 @@ pub struct GroupStatus {
     pub closed: bool,
     last_catch_up: Option<Arc<SessionProgress>>,
     pub(super) names: MemberNames,
+    pub(super) voting: Voting,
     /// The bytes of the entries in memory.
     pub(crate) entry_bytes: u64,
     /// Whether the leader has no room for this peer.
@@ -292,6 +294,7 @@ impl GroupStatus {
             closed: false,
             last_catch_up: None,
             names: MemberNames::default(),
+            voting: Voting::default(),
             log_caught_up: false,
             is_lagging: false,
             has_slow_writes: false,
@@ -427,7 +430,6 @@ impl GroupStatus {
 
     fn updated(&self, view: &GroupView<'_>, shown: &Shown<'_>) -> Self {
         let (conflict, quota) = (view.reported_conflicts().next(), view.max_state_bytes());
-        let tolerance = view.fault_tolerance();
         let others = shown.members.iter().map(|other| other.member.peer);
         let idle = others.filter(|peer| view.is_idle_member(*peer));
         let outrun = view.outrun();
@@ -460,7 +462,7 @@ impl GroupStatus {
             progress: shown.progress.cloned(),
             peers: Arc::clone(shown.peers),
             idle_members: idle.collect(),
-            tolerated_failures: tolerance.map(|it| it.0),
+            tolerated_failures: view.fault_tolerance().map(|(failures, _)| failures),
             stuck_members: quorate_core::unstable::stuck_members(view),
             unlinked_voters: quorate_core::unstable::unlinked_voters(view),
             survivable_zones: zones(view, true),
@@ -485,6 +487,7 @@ impl GroupStatus {
             poisoned: view.poisoned,
             last_catch_up: shown.last_catch_up.cloned(),
             names: self.names.updated(view),
+            voting: Voting::of(view),
             log_caught_up: view.is_log_caught_up(),
             is_lagging: quorate_core::unstable::is_lagging(view),
             has_slow_writes: quorate_core::unstable::has_slow_writes(view),

@@ -109,6 +109,8 @@ pub(crate) struct Formation {
     /// The refusals that are being written, each with the proposer to answer once it is durable.
     refusals: Vec<(DiskId, Option<Member>, GenesisId)>,
     repeat_at: Time,
+    /// The number of geneses that this process has dropped.
+    dropped: u32,
     /// Whether this peer holds the bootstrap lock.
     holds_lock: bool,
     /// Whether a dial to a known address has neither succeeded nor failed yet.
@@ -173,6 +175,7 @@ impl Formation {
             announcements: BTreeMap::new(),
             refused: refused.into_iter().collect(),
             met: None,
+            dropped: 0,
             held: None,
             refusals: Vec::new(),
             repeat_at: Time(0),
@@ -461,6 +464,7 @@ impl Formation {
             let id = held.id;
             let started = held.write.is_none();
             out.mark("formation.genesis_dropped");
+            self.dropped = self.dropped.saturating_add(1);
             self.never_join(id);
             let write = out.write(DiskWrite::Refuse(id));
             self.refusals.push((write, None, id));
@@ -571,7 +575,9 @@ impl Formation {
         // again and again.
         let turns = lower * (1 + self.refused.len().min(8));
         let turns = u32::try_from(turns).expect("voters are few");
-        self.has_waited(now, TURN * turns).then_some(voters)
+        let factor = 2_u32.saturating_pow(self.dropped.saturating_sub(1));
+        let wait = (TURN * turns).saturating_mul(factor);
+        self.has_waited(now, wait).then_some(voters)
     }
 
     /// Creates and accepts a new genesis, if it is this peer's turn to bootstrap.

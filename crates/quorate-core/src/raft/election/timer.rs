@@ -31,6 +31,7 @@ impl Raft {
         self.set_leader(Some(leader), out);
         self.election.leader_contact = now;
         self.election.is_counted = false;
+        self.election.lost = 0;
         self.put_off_election(now);
     }
 
@@ -45,6 +46,7 @@ impl Raft {
     ///
     /// A campaign at any time is safe; a peer that still hears a leader refuses its pre-vote.
     pub(crate) fn on_goodbye(&mut self, now: Time, member: Member, out: &mut Outbox) {
+        self.note_stop(member);
         if self.election.leader != Some(member) || self.is_leader() {
             return;
         }
@@ -93,12 +95,13 @@ impl Raft {
     /// A new draw for each message from the leader is unnecessary. One draw per campaign is enough
     /// to keep two peers from campaigning in lockstep.
     pub(in crate::raft) fn put_off_election(&mut self, now: Time) {
-        let start = if self.is_too_old() || self.health.lacks_state() {
-            // Let peers that can serve clients campaign first.
-            now.after(self.profile.election_max)
-        } else {
-            now
-        };
+        let start =
+            if self.is_too_old() || self.health.lacks_state() || self.is_poor_leader(self.me) {
+                // Let peers that can serve clients campaign first.
+                now.after(self.profile.election_max)
+            } else {
+                now
+            };
         self.election.deadline =
             Time(start.0.saturating_add(self.election.timeout_nanos)).after(self.tree_slack());
     }

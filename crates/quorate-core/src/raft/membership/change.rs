@@ -14,12 +14,13 @@
 //! 4. Replace a voter that has long been absent or stuck with a healthy learner. An absent voter
 //!    asks to join when it returns, and a stuck one becomes a learner.
 //! 5. Promote two learners at a time, up to the configured number of voters.
-//! 6. Swap a voter for a better learner ([`super::promotion`]).
+//! 6. Remove absent voters that no learner replaces.
+//! 7. Swap a voter for a better learner ([`super::promotion`]).
 //!
 //! [`super::placement`] chooses the learners.
 //!
-//! The number of voters shrinks only on request. Learners that have been absent for very long are
-//! removed with the next change of learners. A learner with a hold is never promoted automatically.
+//! Learners that have been absent for very long are removed with the next change of learners. A
+//! learner with a hold is never promoted automatically.
 //!
 //! A *reader* is a learner that never wants to vote. That is a local setting, so the reader states
 //! it in every ack and no configuration records it. A learner is promoted only after acks, so no
@@ -28,9 +29,7 @@
 //! A leader that is not in the new half transfers leadership to a voter that is, and completes the
 //! change itself if the transfer fails ([`super::leave`]). Nothing is proposed during a transfer.
 
-use std::{collections::BTreeMap, time::Duration};
-
-use super::{join::admit, placement::growth};
+use super::join::admit;
 use crate::{
     canary::{Bug, Canary},
     configuration::{Configuration, holds::Decoded},
@@ -157,7 +156,11 @@ impl Raft {
             }
         };
         // A removal would interrupt the catch-up of a stuck member.
-        let may_stay = |member| self.uses_placement() || self.stuck(now, member).is_some();
+        let may_stay = |member| {
+            self.uses_placement()
+                || !self.candidate(member).is_durable
+                || self.stuck(now, member).is_some()
+        };
         for member in std::mem::take(&mut next.outgoing) {
             let stays = match self.hold(member.peer) {
                 Some(hold) => hold == Hold::Demoted,
@@ -171,28 +174,6 @@ impl Raft {
         next
     }
 
-    /// Returns when the absence of `member` makes the leader replace or remove it.
-    pub(in crate::raft) fn absence_deadline(&self, member: Member, progress: &Progress) -> Time {
-        let is_voter = self.configurations.latest().1.is_voter(member);
-        let factor = if is_voter { 1 } else { FORGET_AFTER };
-        (progress.last_contact()).after(self.voter_timeout().saturating_mul(factor))
-    }
-
-    /// Returns the configuration without the learners that have long been silent, if there are any.
-    /// Crashed peers would otherwise fill the learner limit.
-    fn forget_learners(&self, now: Time) -> Option<Configuration> {
-        let leader = self.role.leader()?;
-        let timeout = self.voter_timeout().saturating_mul(FORGET_AFTER);
-        let mut next = self.configurations.latest().1.clone();
-        next.learners.retain(|learner| {
-            let progress = leader.followers.get(learner);
-            // A demoted member lowers the target number of voters, also while it is down.
-            self.hold(learner.peer) == Some(Hold::Demoted)
-                || progress.is_none_or(|learner| now.since(learner.last_contact()) < timeout)
-        });
-        (next != *self.configurations.latest().1).then_some(next)
-    }
-
     /// Returns true if a learner has no symptom. Lag is measured only from the start of this term,
     /// so the learner must also have an entry of this term.
     fn is_caught_up(&self, member: Member, learner: &Progress) -> bool {
@@ -200,6 +181,7 @@ impl Raft {
         learner.is_replicating()
             && leader.is_some_and(|leader| learner.matched() >= leader.first())
             && learner.judgement.is_clear()
+            && self.disk_fault(member).is_none()
             && !self.is_late(member, learner)
     }
 
@@ -257,7 +239,7 @@ impl Raft {
     }
 
     /// Returns true if `peer`, as a leader, would promote the peers that have a hold.
-    fn would_ignore_holds(&self, peer: PeerId) -> bool {
+    pub(super) fn would_ignore_holds(&self, peer: PeerId) -> bool {
         !self.configurations.holds().is_empty() && self.peers.directory().is_too_old(peer)
     }
 
@@ -285,96 +267,6 @@ impl Raft {
         }
     }
 
-    /// Records why each learner is not a voter, for status reports.
-    fn judge_learners(&mut self, now: Time, out: &mut Outbox) {
-        let Some(leader) = self.role.leader() else {
-            return;
-        };
-        let configuration = self.configurations.latest().1;
-        let step = growth(configuration.voters.len());
-        let enough = configuration.voters.len() + step > self.voter_limit();
-        let company = self.ready_learners(now).len() >= step;
-        let unreachable = self.unreachable_pairs(now);
-        let successors = self.successors(now);
-        let lacks_links = |peer| {
-            unreachable
-                .iter()
-                .any(|pair| pair.0 == peer || pair.1 == peer)
-        };
-        let why = |learner: &Member| {
-            leader.followers.get(learner)?;
-            let why = if self.is_held(learner.peer) {
-                LearnerReason::Reader
-            } else if let Some(obstacle) = self.promotion_obstacle(now, *learner) {
-                let is_tunneled =
-                    self.peers.tunnels().contains_key(learner) && self.reaches(now, *learner);
-                if is_tunneled && obstacle == LearnerReason::NotSteady {
-                    return Some((*learner, None));
-                }
-                obstacle
-            } else if self.would_ignore_holds(learner.peer) {
-                LearnerReason::OtherVersion
-            } else if lacks_links(learner.peer) {
-                // The released reasons have none for this case.
-                return Some((*learner, None));
-            } else if successors.contains(learner) {
-                LearnerReason::Next
-            } else if enough {
-                LearnerReason::Enough
-            } else if company {
-                LearnerReason::Next
-            } else {
-                LearnerReason::Odd
-            };
-            Some((*learner, Some(why)))
-        };
-        let learners: BTreeMap<Member, Option<LearnerReason>> =
-            configuration.learners.iter().filter_map(why).collect();
-        let was_next = |learner: &Member| {
-            leader.membership.learners.get(learner) == Some(&Some(LearnerReason::Next))
-        };
-        for (learner, why) in &learners {
-            if was_next(learner) && *why == Some(LearnerReason::NotCaughtUp) {
-                out.mark("membership.next_voter_starts_to_lag");
-            }
-        }
-        if let Some(leader) = self.role.leader_mut() {
-            leader.membership.learners = learners;
-        }
-    }
-
-    /// Returns the silence after which a voter is replaced. It is at least an election timeout,
-    /// because every voter is silent between two heartbeats.
-    fn voter_timeout(&self) -> Duration {
-        self.profile.replace_after.max(self.profile.election_max)
-    }
-
-    /// Returns the voters that are due to be replaced. A stuck voter is due only while the change
-    /// could commit without it.
-    pub(super) fn gone_voters(&self, now: Time) -> Vec<Member> {
-        let Some(leader) = self.role.leader() else {
-            return Vec::new();
-        };
-        let gone_for = |member: &Member| -> Option<Duration> {
-            let progress = leader.followers.get(member)?;
-            let stuck_for = progress.judgement.stuck_for(now);
-            let stuck_for = stuck_for.filter(|_| {
-                self.has_healthy_quorum(now) && !self.planted.has_bug(Bug::StuckVoterKept)
-            });
-            Some(
-                now.since(progress.last_contact())
-                    .max(stuck_for.unwrap_or_default()),
-            )
-        };
-        let timeout = self.voter_timeout();
-        let voters = &self.configurations.latest().1.voters;
-        voters
-            .iter()
-            .filter(|voter| gone_for(voter).is_some_and(|gone| gone >= timeout))
-            .copied()
-            .collect()
-    }
-
     /// Returns the hold on `peer` in the latest configuration.
     pub(crate) fn hold(&self, peer: PeerId) -> Option<Hold> {
         self.configurations.holds().get(peer)
@@ -383,9 +275,6 @@ impl Raft {
 
 /// The heartbeats that a learner must answer without a pause before it is promoted.
 const STEADY_BEATS: u32 = 4;
-
-/// A learner is removed after this multiple of the voters' timeout. It rejoins when it returns.
-const FORGET_AFTER: u32 = 4;
 
 /// Returns the joint configuration that removes the voters `leave` and promotes `enter`.
 ///

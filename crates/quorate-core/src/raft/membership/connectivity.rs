@@ -280,7 +280,7 @@ impl Raft {
         }
         let (old, entering) = change.parts();
         let mut others = self.configurations.latest().1.voters.clone();
-        others.retain(|voter| Some(*voter) != old && self.peers.is_linked(*voter));
+        others.retain(|voter| !old.contains(voter) && self.peers.is_linked(*voter));
         let mut pairs = Vec::new();
         for new in entering {
             pairs.extend(others.iter().map(|other| (*new, *other)));

@@ -70,6 +70,7 @@
 
 use std::collections::BTreeMap;
 
+use super::learners::Waiting;
 use crate::{
     client::{Reply, RequestId},
     configuration::Configuration,
@@ -77,6 +78,7 @@ use crate::{
     event::GroupEvent,
     id::{Member, PeerId},
     limits,
+    membership::Unfit,
     outbox::Outbox,
     raft::{Raft, role::Cause},
     time::Time,
@@ -276,6 +278,7 @@ impl Raft {
                 && self.peers.is_trusted(member.peer)
                 && !progress.reader()
                 && !self.is_held(member.peer)
+                && leader.membership.learners.get(member) != Some(&Waiting::Unfit(Unfit::TooSmall))
         })
     }
 

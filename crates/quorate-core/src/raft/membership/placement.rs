@@ -1,5 +1,14 @@
 //! The choice of voters, as a pure function of what the leader knows.
 //!
+//! The rule: after peers have joined and gone again, one at a time, the group is as available and
+//! as durable as if they had never come. It has these consequences:
+//!
+//! - Voters with a data directory keep their majority, unless a member has asked for more voters.
+//! - A learner that cannot hold the state is not chosen.
+//! - Absent voters lose their votes, down to [`LEAST_VOTERS`], if that lowers the majority.
+//!
+//! A group of peers in memory is not moved to a durable visitor, whose departure would end it.
+//!
 //! Sets of voters are compared by these criteria, in this order:
 //!
 //! 1. more voters with a data directory;
@@ -20,7 +29,11 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use crate::{
     canary::{Bug, Planted},
     id::{Member, PeerId},
+    membership::Unfit,
 };
+
+/// With fewer voters, a write may rest on one disk, so only a user shrinks a group further.
+const LEAST_VOTERS: usize = 3;
 
 /// Two peers, the lower one first.
 pub(super) type Pair = (PeerId, PeerId);
@@ -34,6 +47,8 @@ pub(super) fn pair(one: PeerId, other: PeerId) -> Pair {
 pub(super) struct Candidate<'a> {
     pub(super) member: Member,
     pub(super) is_durable: bool,
+    /// The size of the state that the member has memory for.
+    pub(super) capacity: u64,
     /// Whether an operator has promoted the member.
     pub(super) is_pinned: bool,
     pub(super) zone: Option<&'a str>,
@@ -50,6 +65,11 @@ pub(super) struct Placement<'a> {
     pub(super) ready: Vec<Candidate<'a>>,
     /// The voters that have been silent or stuck for longer than the profile allows.
     pub(super) gone: Vec<Member>,
+    /// The voters that have been silent for long enough to lose their votes without a successor.
+    pub(super) absent: Vec<Member>,
+    pub(super) state_bytes: u64,
+    /// The largest number of voters that a member has asked for.
+    pub(super) asked: usize,
     /// The pairs of members that the leader reaches, and that cannot reach each other.
     pub(super) unreachable: BTreeSet<Pair>,
     /// The number of voters at which growth stops.
@@ -70,19 +90,22 @@ pub(super) enum VoterChange {
     Grow(Vec<Member>),
     /// A learner replaces a healthy voter.
     Swap { old: Member, new: Member },
+    /// Voters are removed, down to the next odd number.
+    Shrink(Vec<Member>),
 }
 
 /// The quality of a set of voters; see the module header. Higher is better.
 type Score = (usize, usize, Reverse<usize>, Reverse<Vec<usize>>, u64);
 
 impl VoterChange {
-    /// Returns the voter that leaves, and the learners that enter.
-    pub(super) fn parts(&self) -> (Option<Member>, &[Member]) {
+    /// Returns the voters that leave, and the learners that enter.
+    pub(super) fn parts(&self) -> (&[Member], &[Member]) {
         match self {
             Self::Restart { old, new } | Self::Replace { old, new } | Self::Swap { old, new } => {
-                (Some(*old), std::slice::from_ref(new))
+                (std::slice::from_ref(old), std::slice::from_ref(new))
             }
-            Self::Grow(new) => (None, new),
+            Self::Grow(new) => (&[], new),
+            Self::Shrink(old) => (old, &[]),
         }
     }
 }
@@ -96,15 +119,38 @@ impl<'a> Placement<'a> {
             Some(VoterChange::Restart { old, new })
         });
         restart
-            .or_else(|| self.replace(*self.gone.first()?))
+            .or_else(|| self.gone.iter().find_map(|old| self.replace(*old)))
             .or_else(|| self.grow())
+            .or_else(|| self.drop_absent())
+            .or_else(|| self.break_tie())
             .or_else(|| self.swap())
     }
 
     /// Returns the change that gives the vote of `old` to the best learner.
     pub(super) fn replace(&self, old: Member) -> Option<VoterChange> {
-        let new = self.ranked(&self.staying(Some(old))).first()?.1.member;
-        Some(VoterChange::Replace { old, new })
+        let new = self.ranked(&self.staying(Some(old))).first()?.1;
+        // Only its own request removes the last voter.
+        let is_allowed = self.voters.len() == 1 || self.keeps_disks(&[old], &[new]);
+        let new = new.member;
+        is_allowed.then_some(VoterChange::Replace { old, new })
+    }
+
+    /// Returns the reason why `learner` takes neither the vote of an unreachable voter nor a new
+    /// one.
+    pub(super) fn unfit(&self, learner: &Candidate<'a>, missing: &[Member]) -> Option<Unfit> {
+        if self.voter_of(learner.member.peer).is_some() {
+            return None;
+        }
+        if !self.holds_state(learner) {
+            return Some(Unfit::TooSmall);
+        }
+        let step = growth(self.voters.len());
+        let may_vote = if missing.is_empty() {
+            self.voters.len() + step > self.target || self.keeps_disks(&[], &vec![*learner; step])
+        } else {
+            (missing.iter()).any(|old| self.keeps_disks(&[*old], &[*learner]))
+        };
+        (!may_vote).then_some(Unfit::InMemory)
     }
 
     /// Returns the learners that take the votes of all voters that are gone.
@@ -113,7 +159,10 @@ impl<'a> Placement<'a> {
         let staying = voters.len();
         for old in &self.gone {
             let restarted = self.ready.iter().find(|new| new.member.peer == old.peer);
-            let best = || Some(self.ranked(&voters).first()?.1);
+            let best = || {
+                let (_, new) = *self.ranked(&voters).first()?;
+                self.keeps_disks(&[*old], &[new]).then_some(new)
+            };
             let successor = restarted.copied().or_else(best);
             voters.extend(successor);
         }
@@ -127,13 +176,93 @@ impl<'a> Placement<'a> {
         }
         let staying = self.staying(None);
         self.ranked(&staying).into_iter().find_map(|(_, first)| {
-            let mut new = vec![first.member];
+            let mut new = vec![first];
             if step == 2 {
                 let others = self.ranked(&[&staying[..], &[first]].concat());
-                new.push(others.first()?.1.member);
+                new.push(others.first()?.1);
             }
-            Some(VoterChange::Grow(new))
+            let members = new.iter().map(|learner| learner.member).collect();
+            (self.keeps_disks(&[], &new)).then_some(VoterChange::Grow(members))
         })
+    }
+
+    /// Returns the removal of as many absent voters as lower the majority by one.
+    fn drop_absent(&self) -> Option<VoterChange> {
+        let step = growth(self.voters.len());
+        if self.voters.len() < LEAST_VOTERS.max(self.asked) + step
+            || self.planted.has_bug(Bug::AbsentVotersKept)
+        {
+            return None;
+        }
+        let may_go = |voter: &&Candidate<'a>| {
+            self.absent.contains(&voter.member)
+                && !voter.is_pinned
+                && self.replace(voter.member).is_none()
+        };
+        let absent = Vec::from_iter(self.voters.iter().filter(may_go).map(|voter| voter.member));
+        let mut choices = Vec::new();
+        for (at, one) in absent.iter().enumerate() {
+            if step == 1 {
+                choices.push(vec![*one]);
+            } else {
+                choices.extend(absent[..at].iter().map(|other| vec![*other, *one]));
+            }
+        }
+        let is_harmless = |old: &Vec<Member>| {
+            let next = self.after(old, &[]);
+            (has_durable_majority(&next) || !self.rests_on_disks())
+                && (self.survives_any_zone(&next) || !self.survives_any_zone(&self.voters))
+        };
+        choices
+            .into_iter()
+            .find(is_harmless)
+            .map(VoterChange::Shrink)
+    }
+
+    /// Returns the removal of a voter in memory, if a departure has left such peers half the votes.
+    fn break_tie(&self) -> Option<VoterChange> {
+        let is_tied = self.rests_on_disks() && !has_durable_majority(&self.voters);
+        if !is_tied || self.voters.len() <= self.asked {
+            return None;
+        }
+        let in_memory = (self.voters.iter()).filter(|voter| !voter.is_durable && !voter.is_pinned);
+        let old =
+            in_memory.min_by_key(|voter| (!self.gone.contains(&voter.member), voter.leadership))?;
+        Some(VoterChange::Shrink(vec![old.member]))
+    }
+
+    /// Returns false if the change takes the majority from the durable voters, and nobody has asked
+    /// for that.
+    fn keeps_disks(&self, old: &[Member], new: &[Candidate<'a>]) -> bool {
+        let next = self.after(old, new);
+        has_durable_majority(&next)
+            || !self.rests_on_disks()
+            // The number of voters grows only to odd numbers.
+            || next.len() <= (self.asked | 1)
+            || new.iter().all(|learner| learner.is_durable || learner.is_pinned)
+    }
+
+    /// Returns true if every quorum has a voter with a data directory.
+    fn rests_on_disks(&self) -> bool {
+        2 * durable(&self.voters) >= self.voters.len() && !self.planted.has_bug(Bug::MemoryMajority)
+    }
+
+    /// Returns false if `learner` would lower the quota to what the group stores, or below.
+    fn holds_state(&self, learner: &Candidate<'a>) -> bool {
+        learner.capacity > self.state_bytes
+            || (self.voters.iter()).any(|voter| voter.capacity <= learner.capacity)
+            || learner.is_pinned
+            || self.planted.has_bug(Bug::SmallPeerPromoted)
+    }
+
+    fn survives_any_zone(&self, voters: &[Candidate<'_>]) -> bool {
+        2 * self.zone_sizes(voters)[0] < voters.len()
+    }
+
+    /// Returns the voters after a change.
+    fn after(&self, old: &[Member], new: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
+        let staying = (self.voters.iter()).filter(|voter| !old.contains(&voter.member));
+        staying.chain(new).copied().collect()
     }
 
     fn swap(&self) -> Option<VoterChange> {
@@ -166,7 +295,9 @@ impl<'a> Placement<'a> {
     fn ranked(&self, staying: &[Candidate<'a>]) -> Vec<(Score, Candidate<'a>)> {
         let may_join = |new: &&Candidate<'a>| {
             let fits = |voter: &Candidate<'a>| voter.member != new.member && self.reach(voter, new);
-            self.voter_of(new.member.peer).is_none() && staying.iter().all(fits)
+            self.voter_of(new.member.peer).is_none()
+                && self.holds_state(new)
+                && staying.iter().all(fits)
         };
         let scored = |new: &Candidate<'a>| (self.score(&[staying, &[*new]].concat()), *new);
         let mut ranked = Vec::from_iter(self.ready.iter().filter(may_join).map(scored));
@@ -180,13 +311,8 @@ impl<'a> Placement<'a> {
         !self.unreachable.contains(&pair)
     }
 
-    fn score(&self, voters: &[Candidate<'_>]) -> Score {
-        let count =
-            |holds: fn(&Candidate<'_>) -> bool| voters.iter().filter(|voter| holds(voter)).count();
-        let unreached = |(at, one): (usize, &Candidate<'_>)| {
-            let earlier = voters[..at].iter();
-            earlier.filter(|other| !self.reach(one, other)).count()
-        };
+    /// Returns the number of voters in each zone, largest first. The list is never empty.
+    fn zone_sizes(&self, voters: &[Candidate<'_>]) -> Vec<usize> {
         let mut zones = Vec::from_iter(voters.iter().filter_map(|voter| voter.zone));
         if self.planted.has_bug(Bug::ZonesIgnored) {
             zones.clear();
@@ -196,14 +322,32 @@ impl<'a> Placement<'a> {
         sizes.sort_unstable_by_key(|size| Reverse(*size));
         sizes.resize(sizes.len().max(1), 0);
         sizes[0] += voters.len() - zones.len();
+        sizes
+    }
+
+    fn score(&self, voters: &[Candidate<'_>]) -> Score {
+        let count =
+            |holds: fn(&Candidate<'_>) -> bool| voters.iter().filter(|voter| holds(voter)).count();
+        let unreached = |(at, one): (usize, &Candidate<'_>)| {
+            let earlier = voters[..at].iter();
+            earlier.filter(|other| !self.reach(one, other)).count()
+        };
         (
             count(|voter| voter.is_durable),
             count(|voter| voter.is_pinned),
             Reverse(voters.iter().enumerate().map(unreached).sum()),
-            Reverse(sizes),
+            Reverse(self.zone_sizes(voters)),
             voters.iter().map(|voter| u64::from(voter.priority)).sum(),
         )
     }
+}
+
+fn durable(voters: &[Candidate<'_>]) -> usize {
+    voters.iter().filter(|voter| voter.is_durable).count()
+}
+
+fn has_durable_majority(voters: &[Candidate<'_>]) -> bool {
+    2 * durable(voters) > voters.len()
 }
 
 /// Returns the distance from `voters` to the next odd number.

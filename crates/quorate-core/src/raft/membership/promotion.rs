@@ -48,6 +48,9 @@ impl Raft {
             voters: candidates(voters),
             ready: candidates(&self.ready_learners(now)),
             gone: self.gone_voters(now),
+            absent: self.absent_voters(now),
+            state_bytes: self.health.state_bytes().unwrap_or(0),
+            asked: self.asked_voters(),
             unreachable: self.unreachable_pairs(now),
             target: self.voter_limit(),
             may_swap: self.uses_placement() && self.swap_blocker(now).is_none(),
@@ -76,7 +79,36 @@ impl Raft {
             out.mark("placement.swap");
         }
         let (old, new) = change.parts();
-        Some(joint(self.configurations.latest().1, old.as_slice(), new))
+        let next = joint(self.configurations.latest().1, old, new);
+        if matches!(change, VoterChange::Shrink(_)) {
+            let is_fit = |voter| {
+                let progress = leader.followers.get(&voter);
+                self.is_healthy_voter(now, voter)
+                    && self.serves(voter)
+                    && progress.is_none_or(|progress| self.is_steady(now, voter, progress))
+            };
+            if !next.quorum(is_fit) {
+                return None;
+            }
+            out.mark("placement.shrink");
+        }
+        Some(next)
+    }
+
+    /// Returns the largest number of voters that a trusted member has asked for.
+    fn asked_voters(&self) -> usize {
+        let mut members = self.configurations.latest().1.members();
+        members.retain(|member| self.peers.is_trusted(member.peer));
+        let profiles = members.iter().filter_map(|member| self.profile_of(*member));
+        let asked = profiles.map(|profile| profile.reports.asked_voters);
+        asked.max().unwrap_or(0)
+    }
+
+    /// Returns the voters that this leader does not reach.
+    pub(super) fn missing_voters(&self, now: Time) -> Vec<Member> {
+        let mut missing = self.configurations.latest().1.voters.clone();
+        missing.retain(|voter| *voter != self.me && !self.reaches(now, *voter));
+        missing
     }
 
     /// Returns true if `learner` is to get a vote by a swap, and is still reachable.
@@ -91,8 +123,7 @@ impl Raft {
     /// Returns the learners that will take the votes of the unreachable voters, unless those
     /// return.
     pub(super) fn successors(&self, now: Time) -> Vec<Member> {
-        let mut missing = self.configurations.latest().1.voters.clone();
-        missing.retain(|voter| *voter != self.me && !self.reaches(now, *voter));
+        let missing = self.missing_voters(now);
         if missing.is_empty() {
             return missing;
         }
@@ -177,11 +208,14 @@ impl Raft {
         }
     }
 
-    fn candidate(&self, member: Member) -> Candidate<'_> {
+    pub(super) fn candidate(&self, member: Member) -> Candidate<'_> {
         let profile = self.profile_of(member);
         Candidate {
             member,
             is_durable: profile.is_none_or(|profile| !profile.is_in_memory),
+            capacity: profile
+                .and_then(|profile| profile.max_state_bytes)
+                .unwrap_or(u64::MAX),
             is_pinned: self.configurations.holds().is_pinned(member.peer),
             zone: profile.and_then(|profile| profile.zone.as_deref()),
             priority: profile.map_or(0, |profile| profile.voter_priority),

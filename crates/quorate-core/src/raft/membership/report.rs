@@ -3,6 +3,7 @@
 //! Only the leader knows the replication progress. Another peer asks for it when an application
 //! does, so an idle group sends nothing.
 
+use super::learners::Waiting;
 use crate::{
     cursor::Index,
     id::Member,
@@ -54,8 +55,9 @@ impl Raft {
                 reachable,
                 stuck: self.reported_stuck(now, member),
                 outdated: supported(member).is_some_and(is_outdated),
-                lacks_links: learner == Some(None),
-                learner: learner.flatten(),
+                lacks_links: learner == Some(Waiting::LacksLinks),
+                learner: learner.and_then(Waiting::reason),
+                unfit: learner.and_then(Waiting::unfit),
                 lag: lag.unwrap_or(Row::UNKNOWN_LAG),
             }
         };
@@ -118,6 +120,7 @@ impl Raft {
                 zone: profile.and_then(|profile| profile.zone.clone()),
                 voter_priority: profile.map_or(0, |profile| profile.voter_priority),
                 lacks_links: row.is_some_and(|row| row.lacks_links) && !voter,
+                unfit: row.and_then(|row| row.unfit).filter(|_| !voter),
                 swap_blocker: blocked_swap
                     .filter(|swap| swap.learner == *key && !voter)
                     .and_then(|swap| peer_of(swap.blocker)),
@@ -157,7 +160,8 @@ impl Raft {
         if me.voter && configuration.is_joint() {
             return !configuration.outgoing.contains(&self.me);
         }
-        let ineligible = matches!(me.learner, Some(Leaving | OtherVersion | Stranger));
+        let ineligible =
+            matches!(me.learner, Some(Leaving | OtherVersion | Stranger)) || me.unfit.is_some();
         if me.voter || me.hold.is_some() || self.profile.reader || ineligible || me.lacks_links {
             return false;
         }

@@ -226,6 +226,12 @@ impl Raft {
             MemberMessage::Placement(message) => match message {
                 PlacementMessage::Links(peers) => self.on_links(from, peers),
                 PlacementMessage::FullDisk => self.on_full_disk(now, from),
+                PlacementMessage::SlowCommits { waited, bytes }
+                    if self.peers.is_trusted(from.peer) || self.leader() == Some(from) =>
+                {
+                    self.on_slow_write(now, waited, bytes, out);
+                }
+                PlacementMessage::Deposed(term, leader) => self.on_deposed(now, from, term, leader),
                 PlacementMessage::Connect(requested) if self.leader() == Some(from) => {
                     self.on_connect(requested)
                 }

@@ -37,7 +37,7 @@ impl Raft {
         let members = &self.configurations.latest().1.voters;
         let voters = Vec::from_iter(members.iter().map(|one| {
             Voter {
-                is_healthy: self.is_healthy(now, *one)
+                is_healthy: (self.is_healthy(now, *one) && self.disk_fault(*one).is_none())
                     || (self.planted.has_bug(Bug::StuckVoterCounted) && self.reaches(now, *one)),
                 is_leader: *one == self.me,
                 zone: self

@@ -245,8 +245,8 @@ impl Raft {
             let runs = to.is_some() || self.runs_what_is_in_effect(progress);
             let able = runs && !progress.stateless() && progress.judgement.stuck().is_none();
             let fit = stays && is_recent && able && progress.is_replicating();
-            // Another voter is preferred to the last target that failed.
-            let fresh = transfers.failed_target != Some(*voter);
+            // Another voter is preferred to one that has failed in any way.
+            let fresh = transfers.failed_target != Some(*voter) && !self.is_poor_leader(*voter);
             fit.then_some((fresh, progress.matched(), std::cmp::Reverse(*voter)))
         };
         let best = voters.iter().filter(|voter| wanted(voter)).filter_map(fit);

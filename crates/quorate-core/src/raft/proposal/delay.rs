@@ -1,4 +1,4 @@
-//! Detects forwarded proposals that wait for seconds, for status output.
+//! Detects forwarded proposals that wait for seconds.
 //!
 //! A follower with a thin uplink keeps up with the log, so the leader sees no symptom. Its own
 //! writes queue on the link, also those whose clients have given up, and hold up every later one.
@@ -15,6 +15,8 @@ const SLOW: Duration = Duration::from_secs(3);
 pub(super) struct ForwardDelay {
     /// The number of the last forwarded proposal, until it is answered.
     last: Option<u64>,
+    /// The number of the first proposal that is not answered.
+    first: Option<u64>,
     sample: Option<DelaySample>,
     is_slow: bool,
 }
@@ -32,11 +34,17 @@ impl ForwardDelay {
         self.is_slow
     }
 
+    pub(super) fn first(&self) -> Option<u64> {
+        self.first
+    }
+
     pub(super) fn note_sent(&mut self, number: u64) {
+        self.first.get_or_insert(number);
         self.last = Some(number);
     }
 
     pub(super) fn note_answer(&mut self, number: u64) {
+        self.first = self.first.map(|first| first.max(number.saturating_add(1)));
         if self.last == Some(number) {
             *self = Self::default();
         } else if let Some(sample) = &mut self.sample {

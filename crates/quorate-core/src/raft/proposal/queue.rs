@@ -7,7 +7,10 @@
 //! link, a request in flight returns to the front of the queue only if it is safe to resend. It
 //! then remembers that some log may hold a copy, so it can never be reported as not applied.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+};
 
 use super::{delay::ForwardDelay, may_repeat, name_of, outcome};
 use crate::{
@@ -144,6 +147,12 @@ impl Proposals {
 
     pub(in crate::raft) fn measure_delay(&mut self, now: Time) {
         self.delay.on_heartbeat(now);
+    }
+
+    /// Returns the numbers of the proposals that the leader has not answered, also if their clients
+    /// have given up.
+    pub(in crate::raft) fn unanswered(&self) -> Range<u64> {
+        self.delay.first().unwrap_or(self.next_number)..self.next_number
     }
 
     pub(super) fn are_slow(&self) -> bool {

@@ -171,6 +171,7 @@ impl Raft {
             return;
         }
         self.lag.note_entries(entries.len(), entries.bytes());
+        self.takeover.note_entries(entries.bytes());
         if self.stage_entries(previous, &entries, out) {
             return;
         }
@@ -353,6 +354,7 @@ impl Raft {
             }
             self.report_links(leader, out);
             self.proposals.forward(leader, self.hard_state.term(), out);
+            self.time_forwarded_writes(now, out);
             self.reads.ask(now, leader, self.profile.election_min, out);
         }
     }

@@ -239,6 +239,11 @@ impl Inflights {
         self.append_timeout = Duration::ZERO;
     }
 
+    /// Returns the pause between two responses to which the timeout has adapted, if it can.
+    pub(crate) fn response_time(&self) -> Option<Duration> {
+        (self.append_timeout < MAX_TIMEOUT).then_some(self.append_timeout / 2)
+    }
+
     /// Returns for how long no append has been answered.
     pub(crate) fn waited(&self, now: Time) -> Duration {
         self.waiting_since

@@ -215,6 +215,7 @@ impl Raft {
         self.tick_disk_replay(now, out);
         self.broadcast_heartbeat(now, out);
         self.judge_members(now, out);
+        self.report_slow_commits(now, out);
         self.tick_connectivity(now, out);
         self.tick_tree(now, out);
         self.tick_membership(now, out);

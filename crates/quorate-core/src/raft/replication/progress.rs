@@ -282,6 +282,11 @@ impl Progress {
         }
     }
 
+    /// Returns an upper estimate of the time between two acks, unless that is very long.
+    pub(crate) fn ack_time(&self) -> Option<Duration> {
+        self.inflights.response_time()
+    }
+
     /// Returns true if no append is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.inflights.is_empty()

@@ -44,16 +44,29 @@ fn samples() -> Vec<MemberMessage> {
         stuck: None,
         outdated: true,
         lacks_links: false,
+        unfit: None,
         learner: Some(LearnerReason::Next),
         lag: 9,
     };
     let report = Report {
         target_voters: 3,
         blocked_swap: None,
-        rows: vec![row; 2],
+        rows: vec![
+            row,
+            Row {
+                unfit: Some(Unfit::TooSmall),
+                learner: None,
+                ..row
+            },
+        ],
     };
     all.push(MemberMessage::Report { number, report });
     all.push(MemberMessage::Query { number });
+    let slow = PlacementMessage::SlowCommits {
+        waited: Duration::from_millis(1_500),
+        bytes: 300,
+    };
+    all.extend([slow, PlacementMessage::Deposed(term, peer)].map(MemberMessage::Placement));
     let (anchor, digest) = (Cursor::new(term, Index(300)), Digest([8; 32]));
     all.push(MemberMessage::Digest { anchor, digest });
     all.push(MemberMessage::Profile(MemberProfile {
@@ -122,6 +135,7 @@ fn reasons_of_stuck_members_follow_the_rows_of_a_released_report() {
             stuck,
             outdated: false,
             lacks_links: false,
+            unfit: None,
             learner: None,
             lag: 9,
         };

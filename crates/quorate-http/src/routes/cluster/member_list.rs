@@ -8,7 +8,7 @@ use axum::{
     response::Response,
 };
 use quorate::unstable::problems::outrun;
-use quorate::{Hold, MemberStatus};
+use quorate::{Hold, MemberStatus, health::Unfit};
 use quorate_api::wire::MembersBody;
 
 use super::{membership, status::status_body};
@@ -79,6 +79,8 @@ fn learner_reason(member: &MemberStatus) -> Option<String> {
         Some(Hold::Removed) => Some("removed by an operator"),
         Some(_) => Some("demoted by an operator"),
         None if member.lacks_links => Some("cannot reach all who would vote with it"),
+        None if member.unfit == Some(Unfit::InMemory) => Some("has no data directory"),
+        None if member.unfit == Some(Unfit::TooSmall) => Some("is too small for the state"),
         None => member.learner.map(status_text::learner_reason),
     };
     reason.map(str::to_owned)

@@ -20,7 +20,7 @@ use axum::{
 };
 use quorate::{
     ClientError, ClientId,
-    unstable::{acknowledge_results, register_client, release_client},
+    unstable::{acknowledge_results, release_client},
 };
 use quorate_api::wire::{AcknowledgementBody, ClientBody, RegistrationBody};
 use tokio::time::timeout;
@@ -55,7 +55,8 @@ pub(crate) async fn clients(
     let acknowledges =
         serde_json::from_slice(&json).is_ok_and(|body: RegistrationBody| body.acknowledges);
     app.joined()?;
-    let registering = register_client(&app.group, caller.guard().owner(), acknowledges);
+    let owner = caller.guard().owner();
+    let registering = app.registrations.register(&app.group, owner, acknowledges);
     let registered = timeout(params.timeout()?, registering).await;
     let client = match registered.unwrap_or(Err(ClientError::Unknown)) {
         Ok(client) => {

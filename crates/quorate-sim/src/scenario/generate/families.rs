@@ -153,6 +153,10 @@ pub enum AnyFamily {
     /// One member has a full or slow disk, or a thin or one-sided link, while writes go on and
     /// voters stop.
     LastingFaults,
+    /// Durable, small and in-memory peers join a group, and then crash, stop or leave one by one.
+    Visitors,
+    /// The leader has a thin link or a starved CPU under writes, or all members are equally slow.
+    SlowLeaders,
 }
 
 impl AnyFamily {
@@ -175,6 +179,8 @@ impl AnyFamily {
             Self::DyingParents,
             Self::LoadedJoiner,
             Self::LastingFaults,
+            Self::Visitors,
+            Self::SlowLeaders,
         ])
     }
 
@@ -197,6 +203,8 @@ impl AnyFamily {
             Self::DyingParents => "dying-parents",
             Self::LoadedJoiner => "loaded-joiner",
             Self::LastingFaults => "lasting-faults",
+            Self::Visitors => "visitors",
+            Self::SlowLeaders => "slow-leaders",
         }
     }
 
@@ -234,6 +242,8 @@ impl AnyFamily {
             }
             Self::DyingParents => finish(placement::dying_parents(seed, (nodes, seconds), rng)),
             Self::LastingFaults => finish(placement::lasting_faults(seed, seconds, rng)),
+            Self::Visitors => finish(placement::visitors(seed, seconds, rng)),
+            Self::SlowLeaders => finish(placement::slow_leaders(seed, seconds, rng)),
             Self::LoadedJoiner => finish(bandwidth::loaded_joiner(seed, seconds, rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }

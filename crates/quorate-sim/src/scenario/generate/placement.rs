@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_core::Bootstrap;
+use quorate_core::{Bootstrap, GroupProfile};
 
 use super::{
     families::{add, add_named, bootstrap_together, brisk, millis},
@@ -15,9 +15,10 @@ use crate::{
     scenario::{
         Scenario, Storage,
         fault::{Fault, FaultKind},
-        lasting_fault::{KINDS, LastingFault, Victim},
+        lasting_fault::{KINDS, LastingFault, LastingKind, Victim},
         member_op::OperatorRequest,
         operation::{Operation, OperationPlan},
+        visit::{EXITS, Exit, VISITORS, Visit, Visitor},
     },
     util::rng::{DurationRange, Rng},
 };
@@ -142,7 +143,12 @@ pub(super) fn lasting_faults(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario
             place(&mut scenario, peer, peer as u32 % 3 + 1, rng.below(2));
         }
     }
-    let (kind, _) = KINDS[rng.index(KINDS.len())];
+    let kinds = Vec::from_iter(
+        KINDS
+            .iter()
+            .filter(|(kind, _)| *kind != LastingKind::Starved),
+    );
+    let (kind, _) = *kinds[rng.index(kinds.len())];
     let victims = [
         (Victim::Leader, voters > 1),
         (Victim::Follower, voters > 1),
@@ -153,6 +159,74 @@ pub(super) fn lasting_faults(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario
     let (victim, _) = *victims[rng.index(victims.len())];
     let fault = OperatorRequest::Lasting(LastingFault { kind, victim });
     request(&mut scenario, Duration::ZERO, 0, fault);
+    scenario
+}
+
+/// Draws a group whose leader becomes slow, or whose members all do.
+pub(super) fn slow_leaders(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario {
+    let voters = [3, 3, 5][rng.index(3)];
+    let mut scenario = steady(seed, seconds, voters, rng.index(2), rng);
+    if rng.coin() {
+        let wan = GroupProfile::wan();
+        scenario.profile.heartbeat = wan.heartbeat;
+        scenario.profile.election_min = wan.election_min;
+        scenario.profile.election_max = wan.election_max;
+    }
+    scenario.profile.replace_after = Duration::from_secs([10, 120][rng.index(2)]);
+    let (victim, third) = match rng.below(3) {
+        0 => (Victim::Everyone, LastingKind::SlowDisk),
+        _ => (Victim::Leader, LastingKind::Starved),
+    };
+    let kind = [LastingKind::ThinUplink, LastingKind::ThinDownlink, third][rng.index(3)];
+    let fault = OperatorRequest::Lasting(LastingFault { kind, victim });
+    request(&mut scenario, Duration::ZERO, 0, fault);
+    scenario
+}
+
+/// Draws a durable group, and two to five peers of any kind that visit it.
+pub(super) fn visitors(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario {
+    let voters = [1, 3, 3, 5][rng.index(4)];
+    let mut scenario = steady(seed, seconds, voters, 2 + rng.index(4), rng);
+    scenario.profile.voters = [3, 5, 5, 7][rng.index(4)].max(voters);
+    // A lone peer that has grown to three voters needs two of them, unless the others leave.
+    let all_leave = rng.below(3) == 0;
+    let has_zones = rng.below(3) == 0;
+    for peer in 0..scenario.peers.len() {
+        if peer < voters {
+            place(
+                &mut scenario,
+                peer,
+                u32::from(has_zones) * (peer as u32 % 3 + 1),
+                0,
+            );
+            continue;
+        }
+        let (mut visitor, _) = VISITORS[rng.index(VISITORS.len())];
+        let (mut exit, _) = EXITS[rng.index(EXITS.len())];
+        if all_leave {
+            exit = Exit::Leaves;
+        } else if voters == 1 && visitor != Visitor::TooSmall {
+            visitor = Visitor::InMemory;
+        }
+        if has_zones {
+            place(&mut scenario, peer, rng.below(4) as u32, rng.below(2));
+        }
+        scenario.peers[peer].reader = rng.below(8) == 0;
+        let visit = OperatorRequest::Visit(Visit { visitor, exit });
+        request(&mut scenario, Duration::ZERO, peer, visit);
+    }
+    scenario
+}
+
+/// Draws durable peers without faults, of which `voters` bootstrap the group.
+fn steady(seed: u64, seconds: u64, voters: usize, others: usize, rng: &mut Rng) -> Scenario {
+    let modes = vec![Bootstrap::Join; voters + others];
+    let mut scenario = Scenario::calm(seed, Storage::Disk, &modes);
+    scenario.safety = Duration::from_secs(seconds);
+    scenario.profile.voters = voters;
+    bootstrap_together(&mut scenario, voters);
+    let one_way = rng.scaled(100, 20_000);
+    scenario.network.delay = DurationRange::micros(one_way, one_way + one_way / 16);
     scenario
 }
 

@@ -30,6 +30,8 @@ impl AnyFamily {
             | Bug::StuckVoterKept
             | Bug::StuckVoterCounted
             | Bug::BlockedWritesHidden => Self::LastingFaults,
+            Bug::MemoryMajority | Bug::SmallPeerPromoted | Bug::AbsentVotersKept => Self::Visitors,
+            Bug::SlowLeaderKept => Self::SlowLeaders,
             _ => Self::Family(Family::General),
         }
     }

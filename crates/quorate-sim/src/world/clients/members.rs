@@ -72,6 +72,7 @@ impl World {
             OperatorRequest::Uninvited => _ = self.tree.uninvited.insert(peer),
             OperatorRequest::Join(plan) => self.loaded_join = Some((peer, plan)),
             OperatorRequest::Lasting(plan) => self.lasting_fault = Some(plan),
+            OperatorRequest::Visit(plan) => self.plan_visit(peer, plan),
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }
@@ -147,7 +148,7 @@ impl World {
         }
     }
 
-    fn change_profile(
+    pub(in crate::world) fn change_profile(
         &mut self,
         peer: usize,
         change: impl FnOnce(&mut MemberProfile),

@@ -4,13 +4,16 @@
 //! holds nobody back, and nothing checks what the group says of it. Here a [`LastingFault`] runs
 //! under writes before anything is healed, and the group's claims are put to the test:
 //!
-//! - `trouble-is-own`: all other members are current again after [`ROUTED_AROUND`]. A leader with
-//!   a thin link only has to go on committing.
+//! - `trouble-is-own`: all other members are current again after [`ROUTED_AROUND`].
 //! - `stuck-voter-replaced`: a healthy learner takes the vote of a stuck voter, and keeps it.
 //! - `survives-what-it-says`: the group writes after as many voters are stopped as it claims to
 //!   survive. The claim is no lower than the healthy voters allow.
 //! - `available-is-true`: with one more voter stopped, writes complete or each member says that
 //!   they cannot. No member says so while the healthy voters are a quorum.
+//!
+//! [`slow_leader`] has the checks for a slow leader, and for a fault that every member has.
+
+mod slow_leader;
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -40,6 +43,9 @@ const KEYS: u32 = 200;
 const THIN: u64 = 20_000;
 
 const SLOW: DurationRange = DurationRange::micros(8_000_000, 10_000_000);
+
+/// The time between two turns of a starved process.
+const STARVED: DurationRange = DurationRange::micros(1_800_000, 2_200_000);
 
 /// The time by which a claim may lag.
 const CLAIM_LAG: Duration = Duration::from_secs(5);
@@ -71,9 +77,10 @@ impl Trial {
         self.plan.kind != LastingKind::ThinUplink
     }
 
-    fn has_thin_leader(&self) -> bool {
-        use LastingKind::{ThinDownlink, ThinUplink};
-        self.plan.victim == Victim::Leader && matches!(self.plan.kind, ThinDownlink | ThinUplink)
+    fn has_slow_leader(&self) -> bool {
+        use LastingKind::{Starved, ThinDownlink, ThinUplink};
+        self.plan.victim == Victim::Leader
+            && matches!(self.plan.kind, ThinDownlink | ThinUplink | Starved)
     }
 }
 
@@ -103,21 +110,15 @@ impl World {
         self.amplification = None;
         self.mark("liveness: a lasting fault");
         self.write_for(&mut trial, CURRENT);
-        match plan.kind {
-            LastingKind::FullDisk => self.nodes[victim].disk.set_full(true),
-            LastingKind::SlowDisk => self.nodes[victim].slow_disk = Some(SLOW),
-            LastingKind::ThinDownlink => self.set_bandwidth(victim, None, Some(THIN)),
-            LastingKind::ThinUplink => self.set_bandwidth(victim, Some(THIN), None),
-            LastingKind::NoDownlink => self.cut(&self.ways_into(&[victim])),
-            LastingKind::NoUplink => {
-                let mut ways = self.ways_of(victim);
-                ways.retain(|(from, _)| *from == victim);
-                self.cut(&ways);
+        for peer in 0..self.peers() {
+            if peer == victim || plan.victim == Victim::Everyone {
+                self.apply_lasting_fault(peer, plan.kind);
             }
         }
-        let steps: &[fn(&mut Self, &mut Trial)] = if trial.has_thin_leader() {
-            // Every write crosses the leader's link, so the group is as slow as that link.
-            &[Self::require_progress]
+        let steps: &[fn(&mut Self, &mut Trial)] = if plan.victim == Victim::Everyone {
+            &[Self::require_steady_leader]
+        } else if trial.has_slow_leader() {
+            &[Self::require_takeover]
         } else {
             &[
                 Self::require_others_current,
@@ -132,8 +133,24 @@ impl World {
             }
         }
         self.heal();
-        if plan.kind == LastingKind::SlowDisk {
+        if matches!(plan.kind, LastingKind::SlowDisk | LastingKind::Starved) {
             self.run_for(Duration::from_nanos(SLOW.high) * 2);
+        }
+    }
+
+    fn apply_lasting_fault(&mut self, victim: usize, kind: LastingKind) {
+        match kind {
+            LastingKind::FullDisk => self.nodes[victim].disk.set_full(true),
+            LastingKind::SlowDisk => self.nodes[victim].slow_disk = Some(SLOW),
+            LastingKind::Starved => self.nodes[victim].slow_steps = Some(STARVED),
+            LastingKind::ThinDownlink => self.set_bandwidth(victim, None, Some(THIN)),
+            LastingKind::ThinUplink => self.set_bandwidth(victim, Some(THIN), None),
+            LastingKind::NoDownlink => self.cut(&self.ways_into(&[victim])),
+            LastingKind::NoUplink => {
+                let mut ways = self.ways_of(victim);
+                ways.retain(|(from, _)| *from == victim);
+                self.cut(&ways);
+            }
         }
     }
 
@@ -147,7 +164,7 @@ impl World {
         };
         let most = (0..self.peers()).map(descendants).max()?;
         let fits = |peer: &usize| match victim {
-            Victim::Leader => *peer == leader && voters.len() > 2,
+            Victim::Leader | Victim::Everyone => *peer == leader && voters.len() > 2,
             Victim::Follower => *peer != leader && voters.contains(peer) && voters.len() > 2,
             Victim::Parent => most > 0 && descendants(*peer) == most,
             Victim::Learner => !voters.contains(peer),
@@ -158,19 +175,10 @@ impl World {
     }
 
     /// Returns the voters of the last committed configuration.
-    fn voting_peers(&self) -> Vec<usize> {
+    pub(super) fn voting_peers(&self) -> Vec<usize> {
         let committed = self.configurations().pop().unwrap_or_default();
         let votes = |peer: &usize| self.member(*peer).is_some_and(|me| committed.is_voter(me));
         (0..self.peers()).filter(votes).collect()
-    }
-
-    fn require_progress(&mut self, trial: &mut Trial) {
-        self.write_for(trial, ROUTED_AROUND);
-        let before = trial.commits.back().copied();
-        self.write_for(trial, CLAIM_LAG * 6);
-        if trial.commits.back().copied() <= before {
-            self.fail_trial(trial, "trouble-is-own", "no entry is committed");
-        }
     }
 
     fn require_others_current(&mut self, trial: &mut Trial) {

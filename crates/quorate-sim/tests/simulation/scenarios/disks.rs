@@ -93,6 +93,37 @@ fn entries_lost_to_disk_corruption_are_replicated_again() {
     assert!(refilled > 30, "{refilled} logs were refilled");
 }
 
+/// A crash brings back a vote floor whose end is not durable. With a second damaged voter, nobody
+/// could then be elected, so the simulator must not count the first one as whole.
+#[test]
+fn a_second_voter_is_not_damaged_until_a_lifted_vote_floor_is_durable() {
+    let mut reached = 0;
+    for place in (0..1_000_000).step_by(45_000) {
+        let mut world = three_with(u64::from(place), 4 << 20);
+        let (at, peer, away) = (leader(&world), follower(&world), DOWNTIME);
+        write(&mut world, at, 0..60, 200);
+        world.inject(FaultKind::TruncatedFile { peer, place, away });
+        wait_for_restart(&mut world, peer);
+        let (delay, lasts) = (
+            DurationRange::micros(300_000, 400_000),
+            Duration::from_secs(20),
+        );
+        world.inject(FaultKind::SlowDisk { peer, delay, lasts });
+        wait(&mut world, 20, "whole log", |world| {
+            world.view(peer).is_some_and(|view| view.floor().is_none())
+        });
+        world.inject(FaultKind::WipedDisk { peer: at, away });
+        if count(&world, "disk: a lifted vote floor is not durable yet") > 0 {
+            reached += 1;
+            assert_marked(&world, "fault left out: not survivable");
+        }
+        world.crash(peer, away);
+        world.come_back();
+        assert_no_violation(&world);
+    }
+    assert!(reached > 0);
+}
+
 /// Two voters have acknowledged a write. One loses it, and the other crashes. The two running
 /// voters are a majority, but must wait for the crashed voter.
 #[test]

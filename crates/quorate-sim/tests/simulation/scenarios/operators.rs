@@ -203,9 +203,11 @@ fn a_hold_survives_compaction_a_snapshot_restarts_and_a_new_leader() {
             entries: Some(20),
             ..CheckpointPolicy::default()
         });
+        // The absent voter must keep its vote.
+        scenario.profile.replace_after = SECOND * 120;
     });
     let removed = world.member(4).unwrap().peer;
-    (3..5).for_each(|peer| world.stop(peer));
+    (3..5).for_each(|peer| world.power_off(peer));
     assert_eq!(ask(&mut world, 0, Remove, 4), Ok(()));
     write(&mut world, 0, 0..300, 20);
     idle(&mut world);

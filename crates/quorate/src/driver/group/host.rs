@@ -63,6 +63,7 @@ use crate::{
     mailbox::{group_shared::GroupShared, shared::Shared},
     model::{
         access::{AccessView, Contact},
+        alarm::RowAlarm,
         changes::Subscription,
         checkpoints::CheckpointHandle,
         event::EventsSubscriber,
@@ -175,12 +176,13 @@ impl Host {
             feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
             upgrade_turn: Semaphore::new(1),
             upgrade_is_late: false.into(),
+            leaves_on_close: false.into(),
+            slow_registrations: 0.into(),
             safeguards: Default::default(),
             #[cfg(feature = "outbox")]
             outbox: Default::default(),
         };
-        let machine = crate::model::alarm::RowAlarm::new(&shared.meters, label).watching(machine);
-        let mut replica = Replica::new(machine);
+        let mut replica = Replica::new(RowAlarm::new(&shared.meters, label).watching(machine));
         replica.watch(true);
         Self {
             group_shared: Arc::new(group_shared),
@@ -241,6 +243,11 @@ impl Host {
     /// Returns the enforced limit on the state's size, if there is one, and the size.
     pub(in crate::driver) fn enforced_quota(&self) -> Option<(u64, u64)> {
         Some((self.enforced_limit?, self.data_bytes))
+    }
+
+    /// Describes the voter whose limit is the quota.
+    pub(in crate::driver) fn quota_voter(&self) -> String {
+        self.status.borrow().describe_quota_voter()
     }
 
     /// Records whether the log is compacted. Called before each `Begin`.

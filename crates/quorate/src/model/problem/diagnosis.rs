@@ -35,6 +35,9 @@ pub(crate) fn of_group(status: &GroupStatus, discovery: Option<&DiscoveryStatus>
         status.outrun.map(|rates| outrun(rates, "this peer")),
         stuck_members(status),
         missing_voters(status),
+        fragile_quorum(status),
+        too_small(status),
+        slow_leader(status),
         upgrade_hold(status),
     ];
     let unreached = discovery.iter().flat_map(|status| &status.problems);
@@ -133,11 +136,15 @@ fn quota(status: &GroupStatus) -> Option<Problem> {
     let percent = u128::from(status.data_bytes) * 100 / u128::from(limit.max(1));
     let usage = format!("the state has {}, {percent} %", size(status.data_bytes));
     let limit = size(limit);
+    let voter = status.describe_quota_voter();
     Some(if status.enforces_quota {
         problem(
             Kind::Quota,
             format!("{usage} of its limit of {limit}, at which writes that grow it are refused"),
-            "delete keys, or restart the voters with a higher --max-state-bytes",
+            format!(
+                "delete keys, or restart the voters with a higher --max-state-bytes: {voter} has \
+                 the lowest"
+            ),
         )
     } else {
         problem(
@@ -187,6 +194,44 @@ fn missing_voters(status: &GroupStatus) -> Option<Problem> {
         "start each missing voter, or restore the network to it",
     );
     Some(found.about(&peers, status))
+}
+
+fn fragile_quorum(status: &GroupStatus) -> Option<Problem> {
+    let peers = &status.voting.in_memory;
+    if peers.is_empty() {
+        return None;
+    }
+    let names = status.names.list(peers);
+    let found = problem(
+        Kind::FragileQuorum,
+        format!("the group stops for good if its voters without a data directory crash: {names}"),
+        "give them data directories, or take their votes with `quorate member demote`",
+    );
+    Some(found.about(peers, status))
+}
+
+fn too_small(status: &GroupStatus) -> Option<Problem> {
+    let limit = status.voting.own_limit?;
+    let lowers_quota = status.max_state_bytes.is_none_or(|quota| limit < quota);
+    (status.is_learner() && lowers_quota && limit <= status.bytes).then(|| {
+        let (bytes, limit) = (size(status.bytes), size(limit));
+        problem(
+            Kind::TooSmall,
+            format!("the state has {bytes} and this peer's limit is {limit}, so it gets no vote"),
+            "give it more memory or a higher --max-state-bytes, or use a client in its place",
+        )
+    })
+}
+
+fn slow_leader(status: &GroupStatus) -> Option<Problem> {
+    let peer = status.voting.slow_leader?;
+    let name = status.names.describe(peer);
+    let found = problem(
+        Kind::SlowLeader,
+        format!("member {name} has lost the leadership, because the other voters are much faster"),
+        "check that member's link and CPU",
+    );
+    Some(found.about(&[peer], status))
 }
 
 fn upgrade_hold(status: &GroupStatus) -> Option<Problem> {

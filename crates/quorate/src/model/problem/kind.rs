@@ -32,6 +32,12 @@ pub enum ProblemKind {
     StuckMember,
     /// This peer does not reach a voter.
     MissingVoter,
+    /// The quorum depends on voters without a data directory, although another voter has one.
+    FragileQuorum,
+    /// This peer's limit on the state's size is below what the group stores, so it gets no vote.
+    TooSmall,
+    /// A member has lost the leadership in the last ten minutes, because it was too slow.
+    SlowLeader,
     /// The process is close to its memory limit.
     MemoryPressure,
     /// This peer's wall clock differs from the leader's, in a group with access control.
@@ -200,6 +206,33 @@ pub const KINDS: &[Description] = &[
         severity: Severity::Warning,
         delay: Duration::from_secs(10),
         ended: "no voter is missing any more",
+    },
+    Description {
+        kind: ProblemKind::FragileQuorum,
+        name: "fragile_quorum",
+        label: "FRAGILE",
+        title: "The quorum depends on peers in memory",
+        severity: Severity::Warning,
+        delay: Duration::from_secs(3),
+        ended: "the quorum no longer depends on peers in memory",
+    },
+    Description {
+        kind: ProblemKind::TooSmall,
+        name: "too_small",
+        label: "SMALL",
+        title: "This peer is too small for the state",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "the state fits into this peer's limit again",
+    },
+    Description {
+        kind: ProblemKind::SlowLeader,
+        name: "slow_leader",
+        label: "SLOW",
+        title: "A slow leader was replaced",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "the member may lead again",
     },
     Description {
         kind: ProblemKind::MemoryPressure,

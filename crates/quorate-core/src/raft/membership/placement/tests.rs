@@ -14,6 +14,7 @@ fn candidate(number: u8, zone: Option<&str>) -> Candidate<'_> {
             incarnation: Incarnation(1),
         },
         is_durable: true,
+        capacity: u64::MAX,
         is_pinned: false,
         zone,
         priority: 0,
@@ -45,7 +46,7 @@ fn settle(group: &mut Placement<'_>) -> Vec<u8> {
         let leaving = Vec::from_iter(
             group
                 .voters
-                .extract_if(.., |voter| Some(voter.member) == old),
+                .extract_if(.., |voter| old.contains(&voter.member)),
         );
         let entering = Vec::from_iter(
             group
@@ -59,7 +60,7 @@ fn settle(group: &mut Placement<'_>) -> Vec<u8> {
             assert!(!old.is_pinned && (!old.is_durable || entering[0].is_durable));
             group.ready.push(*old);
         }
-        group.gone.retain(|voter| Some(*voter) != old);
+        group.gone.retain(|voter| !old.contains(voter));
         group.voters.extend(&entering);
         for new in &entering {
             assert!(group.voters.iter().all(|voter| group.reach(voter, new)));
@@ -133,6 +134,74 @@ fn of_equal_voters_the_preferred_leader_keeps_its_vote() {
     }
 }
 
+/// Returns one member for each letter: `d` with a disk, and `m` without.
+fn mixed(kinds: &str) -> Vec<Candidate<'static>> {
+    let of = |(number, kind)| Candidate {
+        is_durable: kind == 'd',
+        ..candidate(number, None)
+    };
+    (0..).zip(kinds.chars()).map(of).collect()
+}
+
+/// Returns the voters that remain if all `members` vote, and the `absent` ones stay away.
+fn without(members: &[Candidate<'_>], absent: &[usize], asked: usize) -> Vec<u8> {
+    let mut group = group(members, members.len(), members.len());
+    group.absent = absent.iter().map(|at| members[*at].member).collect();
+    group.gone = group.absent.clone();
+    group.asked = asked;
+    settle(&mut group)
+}
+
+#[test]
+fn peers_in_memory_get_a_durable_groups_majority_only_on_request() {
+    for (kinds, voters, asked, expected) in [
+        ("dmmmm", 1, 0, 1),
+        ("dmm", 1, 2, 3),
+        ("ddmmm", 1, 3, 3),
+        ("dmmmm", 1, 5, 5),
+        ("ddmmm", 1, 0, 3),
+        ("dddmm", 3, 0, 5),
+        ("mmmmm", 1, 0, 5),
+        ("dmm", 2, 0, 1),
+        ("dm", 2, 2, 2),
+    ] {
+        let mut group = group(&mixed(kinds), voters, 5);
+        group.asked = asked;
+        assert_eq!(settle(&mut group).len(), expected, "{kinds}, {asked} asked");
+    }
+}
+
+#[test]
+fn a_learner_that_would_lower_the_quota_below_the_state_gets_no_vote() {
+    let mut members = mixed("ddd");
+    members[2].capacity = 100;
+    let mut group = group(&members, 1, 3);
+    group.state_bytes = 100;
+    assert_eq!(settle(&mut group), [0]);
+    assert_eq!(group.unfit(&members[2], &[]), Some(Unfit::TooSmall));
+    group.voters[0].capacity = 100;
+    assert_eq!(settle(&mut group), [0, 1, 2]);
+}
+
+#[test]
+fn absent_voters_lose_their_votes_only_if_the_group_gains() {
+    assert_eq!(without(&mixed("ddddd"), &[1, 3], 0), [0, 2, 4]);
+    assert_eq!(without(&mixed("dddd"), &[1], 0), [0, 2, 3]);
+    assert_eq!(without(&mixed("ddddd"), &[1], 0).len(), 5);
+    assert_eq!(without(&mixed("ddd"), &[1], 0).len(), 3);
+    assert_eq!(without(&mixed("ddddd"), &[1, 3], 5).len(), 5);
+    assert_eq!(without(&mixed("dddmm"), &[1, 2], 0).len(), 5);
+
+    let mut members = mixed("ddddd");
+    for (member, zone) in members.iter_mut().zip([0, 0, 1, 1, 2]) {
+        member.zone = ZONES[zone];
+    }
+    assert_eq!(without(&members, &[0, 1], 0).len(), 5);
+    assert_eq!(without(&members, &[0, 2], 0), [1, 3, 4]);
+    members[0].is_pinned = true;
+    assert_eq!(without(&members, &[0, 2], 0).len(), 5);
+}
+
 proptest! {
     #[test]
     fn nine_peers_in_three_zones_survive_the_loss_of_any_zone(
@@ -162,6 +231,10 @@ proptest! {
         let members = Vec::from_iter((0..).zip(traits).map(of));
         let mut group = group(&members, voters, target);
         cut(&mut group, &pairs);
-        prop_assert!((voters..=target.max(voters)).contains(&settle(&mut group).len()));
+        let was_durable = has_durable_majority(&group.voters);
+        let least = (voters - 1) | 1;
+        prop_assert!((least..=target.max(voters)).contains(&settle(&mut group).len()));
+        let is_pinned = group.voters.iter().any(|voter| voter.is_pinned);
+        prop_assert!(has_durable_majority(&group.voters) || !was_durable || is_pinned);
     }
 }

@@ -1,0 +1,149 @@
+//! Peers that come and go leave their group as available as it was.
+
+use quorate_tests::{Request, Up, World, eventually, settles};
+
+/// Starts a named peer with a data directory of that name.
+fn durable(world: &World, name: &str, options: &[&str]) -> Up {
+    let dir = world.path(name).display().to_string();
+    let peer = world.up(&[&["--data-dir", &dir, "--name", name], options].concat());
+    peer.wait_ready();
+    peer
+}
+
+fn write(peer: &Up, key: &str, bytes: usize) {
+    let put = Request::put(format!("/v1/kv/{key}"), vec![b'x'; bytes]);
+    eventually("a write", || {
+        put.send(peer.http)
+            .filter(|response| response.status == 200)
+    });
+}
+
+fn await_spare(peer: &Up) {
+    let probe = Request::get("/readyz?spare=1");
+    eventually("a spare voter", || {
+        probe
+            .send(peer.http)
+            .filter(|response| response.status == 200)
+    });
+}
+
+fn await_reason(world: &World, peer: &Up, reason: &str, learners: usize) {
+    settles(reason, || {
+        let members = world
+            .run(&["members", "--json", "--http", &peer.http.to_string()])
+            .out;
+        (members.matches(reason).count() == learners)
+            .then_some(())
+            .ok_or(members)
+    });
+}
+
+#[test]
+fn peers_in_memory_vote_beside_a_durable_one_only_on_request() {
+    let world = World::new();
+    let server = durable(&world, "server", &[]);
+    let mut guests = [(); 2].map(|()| world.up(&[]));
+    await_reason(&world, &server, "has no data directory", 2);
+    guests.iter_mut().for_each(Up::kill);
+    write(&server, "after", 1);
+
+    let _asking = [(); 2].map(|()| world.up(&["--voters", "3", "--name", "guest"]));
+    await_spare(&server);
+    server.wait_line(|line| line.contains("fragile") && line.contains("guest"));
+}
+
+#[test]
+fn a_peer_that_is_too_small_is_told_so_and_is_named_once_it_sets_the_quota() {
+    let world = World::new();
+    let [server, _laptop] = ["server", "laptop"].map(|name| durable(&world, name, &[]));
+    write(&server, "large", 200_000);
+    let device = durable(&world, "device", &["--max-state-bytes", "100kB"]);
+    device.wait_line(|line| line.contains("gets no vote"));
+    await_reason(&world, &server, "is too small", 1);
+    write(&server, "new", 1);
+
+    let http = server.http.to_string();
+    settles("a promotion", || {
+        world
+            .run(&["member", "promote", "device", "--http", &http])
+            .success()
+    });
+    let refused = Request::put("/v1/kv/newer", "1").send(server.http).unwrap();
+    assert_eq!(refused.error(507), "quota_exceeded");
+    assert!(
+        refused.json()["message"]
+            .to_string()
+            .contains("voter device")
+    );
+}
+
+#[test]
+fn a_restart_keeps_the_role_until_it_is_reset() {
+    let world = World::new();
+    let [server, _second] = ["server", "second"].map(|name| durable(&world, name, &[]));
+    durable(&world, "laptop", &["--reader", "--zone", "home"]).stop("INT");
+    let mut laptop = durable(&world, "laptop", &[]);
+    laptop.wait_line(|line| line.contains("last start") && line.contains("--reader --zone home"));
+    let http = server.http.to_string();
+    settles("the refusal of a reader", || {
+        let error = world
+            .run(&["member", "promote", "laptop", "--http", &http])
+            .code(1)
+            .err;
+        error
+            .contains("runs as a reader")
+            .then_some(())
+            .ok_or(error)
+    });
+    laptop.stop("INT");
+    let _laptop = durable(&world, "laptop", &["--reset-discovery"]);
+    await_spare(&server);
+}
+
+#[test]
+fn laptops_that_leave_at_their_stop_let_the_last_one_write_and_vote_again_later() {
+    let world = World::new();
+    let [mut one, mut two, mut three] =
+        ["one", "two", "three"].map(|name| durable(&world, name, &["--leave-on-stop"]));
+    [&one, &two, &three].into_iter().for_each(await_spare);
+    one.stop("INT");
+    write(&two, "with-two", 1);
+    two.stop("INT");
+    write(&three, "alone", 1);
+    three.stop("INT");
+
+    let [three, _two, one] = ["three", "two", "one"].map(|name| durable(&world, name, &[]));
+    await_spare(&three);
+    eventually("the last laptop's write", || {
+        Request::get("/v1/kv/alone")
+            .send(one.http)
+            .filter(|response| response.status == 200)
+    });
+}
+
+#[test]
+fn a_stop_that_ends_the_quorum_says_so_and_the_survivor_offers_its_own_copy() {
+    let world = World::new();
+    let [mut one, mut two, three] = ["one", "two", "three"].map(|name| durable(&world, name, &[]));
+    [&one, &two, &three].into_iter().for_each(await_spare);
+    one.stop("INT");
+    write(&three, "key", 1);
+    two.wait_line(|line| line.contains("has stopped"));
+    let get = ["get", "key", "--http", &three.http.to_string()];
+    world.run(&get).code(0);
+    two.stop("INT");
+    two.wait_line(|line| line.contains("ends the quorum: three"));
+    assert!(
+        !one.lines()
+            .iter()
+            .any(|line| line.contains("ends the quorum"))
+    );
+
+    let error = world.run(&get).err;
+    assert!(
+        error.contains("two ") && error.contains("--consistency last_known"),
+        "{error}"
+    );
+    let copy = world.run(&[&get[..], &["--consistency", "last_known"]].concat());
+    assert_eq!(copy.code(0).out, "x");
+}
