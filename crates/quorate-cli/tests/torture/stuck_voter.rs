@@ -9,6 +9,11 @@ use crate::torture::volume::Volume;
 /// The size of a value. A few such values fill the log's preallocated space.
 const LARGE: usize = 512 << 10;
 
+const VOLUME_MIB: u32 = 24;
+
+/// The room that a peer on that volume keeps for compaction.
+const BALLAST: usize = ((VOLUME_MIB as usize) << 20) / 16;
+
 /// Waits until `path` responds with `status` and a body that contains `text`.
 fn await_response(peer: &Up, path: &str, status: u16, text: &str) {
     settles(path, || {
@@ -31,7 +36,7 @@ fn await_output(world: &World, peer: &Up, verb: &str, text: &str) {
 #[test]
 fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
     let world = World::new();
-    let Some(volume) = Volume::mount(&world, 24) else {
+    let Some(volume) = Volume::mount(&world, VOLUME_MIB) else {
         return;
     };
     // A peer with a full disk cannot store a vote, so the long timeouts must keep the leader.
@@ -52,9 +57,14 @@ fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
     volume.fill();
     // The group is idle, so only the test write can find the fault.
     await_response(&other, "/readyz?spare=1", 503, &cause);
+    // The first write that fails frees the ballast, so the writes must exceed that room too.
+    let put = Request::put("/v1/kv/large", vec![b'x'; LARGE]);
+    let mut written = 0;
     eventually("a stuck voter", || {
-        if full.status()["disk"].is_null() {
-            Request::put("/v1/kv/large", vec![b'x'; LARGE]).send(leader.http);
+        if written <= 2 * BALLAST || full.status()["disk"].is_null() {
+            if put.send(leader.http)?.status == 200 {
+                written += LARGE;
+            }
             return None;
         }
         let status = other.status();
