@@ -188,6 +188,9 @@ pub enum PeerInput {
     /// The program wants at least this many voters. The input has no stable API.
     #[doc(hidden)]
     AskForVoters(GroupId, usize),
+    /// The members of the group leave it when they stop. The input has no stable API.
+    #[doc(hidden)]
+    LeavesOnClose(GroupId),
     /// The result of a test write to the disk has changed. The input has no stable API.
     #[doc(hidden)]
     DiskTested(GroupId, Option<StuckReason>),

@@ -267,9 +267,7 @@ impl Peer {
             }
             PeerInput::FreeSpace { bytes } => self.on_free_space(now, bytes, effects),
             PeerInput::SetMemberProfile { group, profile } => {
-                self.with_group(now, group, effects, |group, out| {
-                    group.set_member_profile(profile, out);
-                });
+                self.on_member_profile(now, group, profile, effects);
             }
             PeerInput::RestoreBlocked { group, is_blocked } => {
                 self.on_restore_blocked(now, group, is_blocked, effects);
@@ -278,6 +276,7 @@ impl Peer {
                 group.on_memory(now, *input, out);
             }),
             PeerInput::AskForVoters(id, voters) => self.ask_for_voters(now, id, voters, effects),
+            PeerInput::LeavesOnClose(id) => self.boots.note_leaving_group(id),
             PeerInput::DiskTested(id, fault) => self.on_disk_tested(now, id, fault, effects),
             PeerInput::FilesLost => self.on_disk_lost(now, FILES_LOST, effects),
             PeerInput::Scrub(id, scrub) => {

@@ -1,6 +1,6 @@
 //! Peers that come and go leave their group as available as it was.
 
-use quorate_tests::{Request, Up, World, eventually, settles};
+use quorate_tests::{Request, Up, World, eventually, settles, skip};
 
 /// Starts a named peer with a data directory of that name.
 fn durable(world: &World, name: &str, options: &[&str]) -> Up {
@@ -146,4 +146,66 @@ fn a_stop_that_ends_the_quorum_says_so_and_the_survivor_offers_its_own_copy() {
     );
     let copy = world.run(&[&get[..], &["--consistency", "last_known"]].concat());
     assert_eq!(copy.code(0).out, "x");
+}
+
+#[test]
+fn a_laptop_waits_for_slow_disks_to_store_its_removal() {
+    let world = World::new();
+    let delay = "--inject=fdatasync:delay_enter=700ms";
+    let strace = [
+        "strace",
+        "-Df",
+        "--seccomp-bpf",
+        "-o/dev/null",
+        "-efdatasync",
+        delay,
+    ];
+    let traces = world.under(&strace, &["--version"]).output();
+    if !traces.is_ok_and(|ran| ran.status.success()) {
+        return skip("strace", "strace is missing, or may not trace");
+    }
+    let mut laptops = ["one", "two"].map(|name| durable(&world, name, &["--leave-on-stop"]));
+    let dir = world.path("slow").display().to_string();
+    let slow = Up::start(world.under(&strace, &["up", "--data-dir", &dir]));
+    for peer in laptops.iter().chain([&slow]) {
+        await_spare(peer);
+    }
+    for laptop in laptops.iter_mut().rev() {
+        laptop.stop("INT");
+        write(&slow, "key", 1);
+    }
+    assert_eq!(slow.status()["voters"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn an_old_copy_of_the_last_laptop_stops_leading_once_it_meets_the_group() {
+    let world = World::new();
+    durable(&world, "one", &["--leave-on-stop"]).stop("INT");
+    let mut copy = world.command_of("cp", &["-a"]);
+    copy.arg(world.path("one")).arg(world.path("copy"));
+    assert!(copy.status().unwrap().success());
+
+    let [mut one, two, three] = ["one", "two", "three"].map(|name| durable(&world, name, &[]));
+    [&one, &two, &three].into_iter().for_each(await_spare);
+    one.stop("INT");
+    let copy = world.up(&["--data-dir", world.path("copy").to_str().unwrap()]);
+    copy.wait_line(|line| line.contains("is an old copy"));
+    let refused = Request::put("/v1/kv/key", "1").send(copy.http);
+    assert!(refused.is_none_or(|response| response.status == 503));
+    write(&two, "key", 1);
+}
+
+#[test]
+fn guests_that_have_asked_for_votes_lose_them_when_they_stay_away() {
+    let world = World::new();
+    let servers = ["one", "two", "three"].map(|name| durable(&world, name, &[]));
+    let await_voters = |count: usize| {
+        eventually("the voters", || {
+            (servers[0].status()["voters"].as_array()?.len() == count).then_some(())
+        });
+    };
+    let mut guests = [(); 2].map(|()| world.up(&["--voters", "5"]));
+    await_voters(5);
+    guests.iter_mut().for_each(Up::kill);
+    await_voters(3);
 }

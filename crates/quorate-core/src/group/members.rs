@@ -35,7 +35,7 @@ impl Group {
             if !self.is_idle_member(peer)
                 && let Some(contact) = self.directory.others.get_mut(&peer)
             {
-                contact.profile.max_state_bytes = None;
+                contact.expired_limit = contact.profile.max_state_bytes.take();
                 self.publish_directory();
             }
         }

@@ -39,6 +39,9 @@ pub(crate) const LOG_FAILED: &str = "a write to the log failed, so its contents 
 /// The poison reason of a peer whose state is intact, but would not survive a restart.
 pub const FILES_LOST: &str = "files in its data directory were deleted, moved or replaced";
 
+/// The poison reason of a lone voter whose directory has had a later start.
+pub const STALE_COPY: &str = "its data directory is an old copy, and the group has gone on since";
+
 /// The poison reason after a repeated state machine failure.
 const MACHINE: &str = "the state machine failed again before it was rebuilt past the first failure";
 

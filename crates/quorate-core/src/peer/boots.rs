@@ -29,12 +29,16 @@
 //! judged by the voters that it knows. If it knows none, it has no log to lose, and one report is
 //! enough.
 //!
+//! A lone voter has no quorum that could report it. Where members leave when they stop, the last
+//! one is a lone voter every night, and its copy would lead beside the real group. One report from
+//! a trusted peer poisons such a voter, which keeps its data.
+//!
 //! **Limits**, in addition to those in [`crate::boot`]. No peer waits until a boot is taken and
 //! stored, which takes two writes and a message. A voter that never met the later boot believes the
 //! copy. This is only detection, so copying the directory of a peer that keeps running remains
 //! forbidden.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Peer;
 use crate::{
@@ -44,6 +48,7 @@ use crate::{
     disk_op::{DiskId, DiskWrite, RecoveredGroup},
     effect::{CloseCode, Effect, Effects},
     event::Event,
+    group::state::STALE_COPY,
     id::{GroupId, LinkId, Member},
     limits,
     time::Now,
@@ -57,6 +62,8 @@ pub(crate) struct Boots {
     remembered: BTreeMap<Member, Boot>,
     /// For each voter that has sent `Disowned`, the boot of this incarnation that it has stored.
     reports: BTreeMap<Member, Boot>,
+    /// The groups that this peer leaves when it stops.
+    leaving_groups: BTreeSet<GroupId>,
     /// The write that marks the present boot as taken.
     taking: Option<DiskId>,
     /// Whether a member's boot may need to be stored.
@@ -71,10 +78,15 @@ impl Boots {
             lineage,
             remembered: remembered.into_iter().collect(),
             reports: BTreeMap::new(),
+            leaving_groups: BTreeSet::new(),
             taking: None,
             due: false,
             ended: false,
         }
+    }
+
+    pub(super) fn note_leaving_group(&mut self, group: GroupId) {
+        self.leaving_groups.insert(group);
     }
 
     /// Returns the boot that rules out the one that `member` states, if there is one.
@@ -198,6 +210,15 @@ impl Peer {
             peer: link.peer,
             incarnation,
         };
+        let shared = link
+            .proven
+            .intersection(&self.boots.leaving_groups)
+            .copied();
+        let trusting =
+            Vec::from_iter(shared.filter(|id| link.invited || !self.keys.is_public(*id)));
+        for group in trusting {
+            self.poison_lone_voter(now, group, effects);
+        }
         effects.push(Effect::Mark("boots.disowned"));
         // The link was authenticated on this side, which has reset the backoff.
         self.links.back_off(from.peer);
@@ -211,6 +232,17 @@ impl Peer {
             self.end_incarnation(effects);
         }
         Ok(())
+    }
+
+    fn poison_lone_voter(&mut self, now: Now, id: GroupId, effects: &mut Effects) {
+        let me = self.me;
+        self.with_group(now, id, effects, |group, out| {
+            if let Some(raft) = &mut group.raft
+                && raft.configuration().1.quorum(|voter| voter == me)
+            {
+                raft.poison(STALE_COPY, out);
+            }
+        });
     }
 
     /// Returns true if the reports, of which one has just arrived, end this incarnation.

@@ -6,11 +6,24 @@ use crate::{
     effect::Effects,
     id::GroupId,
     limits,
-    membership::{ChangeRequest, MemberError, StuckReason},
+    membership::{ChangeRequest, MemberError, MemberProfile, StuckReason},
     time::{Now, Time},
 };
 
 impl Peer {
+    /// Handles [`crate::PeerInput::SetMemberProfile`].
+    pub(super) fn on_member_profile(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        profile: MemberProfile,
+        effects: &mut Effects,
+    ) {
+        self.with_group(now, id, effects, |group, out| {
+            group.set_member_profile(profile, out);
+        });
+    }
+
     /// Handles [`crate::PeerInput::AskForVoters`]. A lower number takes nothing back.
     pub(super) fn ask_for_voters(
         &mut self,

@@ -64,6 +64,16 @@ pub(super) struct Takeover {
     /// The earliest time of this peer's next notice.
     next_notice_at: Time,
     deposed: Option<Deposed>,
+    backlog: Option<Backlog>,
+}
+
+/// The entries of a former leader that have arrived after the end of its term.
+#[derive(Clone, Copy, Hash, Debug)]
+struct Backlog {
+    leader: PeerId,
+    term: Term,
+    first_at: Time,
+    last_at: Time,
 }
 
 /// A period in which writes have been slow under one leader.
@@ -129,6 +139,27 @@ impl Raft {
     /// Returns true if another voter should lead rather than `member`.
     pub(super) fn is_poor_leader(&self, member: Member) -> bool {
         self.deposed() == Some(member.peer) || self.disk_fault(member).is_some()
+    }
+
+    /// Records entries that `leader` has sent in `term`, which has ended.
+    pub(super) fn note_late_entries(&mut self, now: Time, leader: PeerId, term: Term) {
+        let earlier = self.takeover.backlog.filter(|earlier| earlier.term == term);
+        self.takeover.backlog = Some(Backlog {
+            leader,
+            term,
+            first_at: earlier.map_or(now, |earlier| earlier.first_at),
+            last_at: now,
+        });
+    }
+
+    /// Returns true if the entries of `member` have recently gone on arriving long after its term.
+    /// A thin link that also delays heartbeats causes an ordinary election before any probe.
+    pub(super) fn has_left_backlog(&self, now: Time, member: Member) -> bool {
+        self.takeover.backlog.is_some_and(|backlog| {
+            backlog.leader == member.peer
+                && backlog.last_at.since(backlog.first_at) > LATE
+                && now.since(backlog.last_at) < REMEMBERED
+        })
     }
 
     /// On the leader, at each heartbeat: tells the voters if its commits wait for them.
@@ -222,13 +253,17 @@ impl Raft {
     fn patience(&self, leader: Member) -> Duration {
         let repeats = self.takeover.deposed.map_or(0, |deposed| deposed.repeats);
         let first = self.timeouts.configured_max().max(LATE);
-        // The voters take turns, because two takeovers at once would split the vote.
-        let voters = self.configurations.latest().1.voters.iter();
-        let earlier = voters.filter(|voter| **voter < self.me && **voter != leader);
-        let turn = NOTICE_INTERVAL.max(self.profile.heartbeat) * earlier.count() as u32;
         first
             .saturating_mul(4_u32.saturating_pow(repeats))
-            .saturating_add(turn)
+            .saturating_add(self.probe_turn(leader))
+    }
+
+    /// Returns this voter's delay. The voters take turns, because two takeovers at once would
+    /// split the vote.
+    fn probe_turn(&self, leader: Member) -> Duration {
+        let voters = self.configurations.latest().1.voters.iter();
+        let earlier = voters.filter(|voter| **voter < self.me && **voter != leader);
+        NOTICE_INTERVAL.max(self.profile.heartbeat) * earlier.count() as u32
     }
 
     fn start_probe(
@@ -328,6 +363,10 @@ impl Raft {
             }
             return;
         }
+        // Of two probes that begin together, the one with the earlier turn goes on.
+        if from < self.me {
+            takeover.probe = None;
+        }
         // A voter that lags while this peer sees nothing wrong has a slow path of its own.
         let agrees =
             takeover.current_suspicion(now).is_some() || padding.last >= self.commit.index();
@@ -337,6 +376,10 @@ impl Raft {
                 ..padding
             };
             out.padding.push((from, echo));
+            // The probes of many voters at once would multiply the load of an overloaded group.
+            let turn = self.probe_turn(self.leader().unwrap_or(from));
+            let next = &mut self.takeover.next_probe_at;
+            *next = now.after(LATE + turn).max(*next);
         }
     }
 

@@ -1,11 +1,14 @@
 //! A server from the opening of its group to its end.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorate::{
     Group,
     backup::Backup,
-    unstable::problems::{add_source, dependent_members},
+    unstable::{
+        LEAVE_ON_CLOSE_TIME,
+        problems::{add_source, dependent_members},
+    },
     with_causes,
 };
 use quorate_env::unstable::is_simulated;
@@ -143,13 +146,17 @@ impl Running {
             network.close().await;
             tasks.shutdown().await;
         });
-        let stopped = wait_for_stop(self.rescue.finish(), stopping, stop.next()).await;
+        let leaves = self.peer.args.role.leave_on_stop;
+        let extra = if leaves {
+            LEAVE_ON_CLOSE_TIME
+        } else {
+            Duration::ZERO
+        };
+        let stopped = wait_for_stop(self.rescue.finish(), stopping, extra, stop.next()).await;
         let status = self.group.status();
-        let keeps_vote = status
-            .me
-            .is_some_and(|me| status.configuration.voters.contains(&me));
-        if let Some(members) = dependents.filter(|_| keeps_vote && !status.left) {
-            let advice = if self.peer.args.role.leave_on_stop || self.peer.args.memory {
+        let keeps_vote = status.is_voter() && !status.left;
+        if let Some(members) = dependents.filter(|_| keeps_vote) {
+            let advice = if leaves || self.peer.args.memory {
                 "this peer could not give up its vote"
             } else {
                 "with --leave-on-stop on every peer, the last one goes on writing"
@@ -157,6 +164,11 @@ impl Running {
             log.warn(format!(
                 "this stop ends the quorum: {members} cannot write until a voter returns; {advice}"
             ));
+        } else if leaves && keeps_vote && status.configuration.all_voters().len() > 1 {
+            log.warn(
+                "this peer could not give up its vote, so the others count it as missing until \
+                 you start it again",
+            );
         }
         log.line(stopped);
         // A peer that has stopped by itself makes its tasks fail too.

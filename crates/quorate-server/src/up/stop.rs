@@ -1,6 +1,6 @@
 //! The requests to stop a server, and the wait for its end.
 
-use std::future::pending;
+use std::{future::pending, time::Duration};
 
 use quorate::Network;
 use tokio::{sync::mpsc, time::timeout};
@@ -50,16 +50,17 @@ impl StopRequests {
     }
 }
 
-/// Waits for `saving`, and then up to [`STOP_TIME`] for `stopping`. `signal` ends both waits.
-/// Returns the log line.
+/// Waits for `saving`, and then up to [`STOP_TIME`] and `extra` for `stopping`. `signal` ends both
+/// waits. Returns the log line.
 pub(super) async fn wait_for_stop(
     saving: impl Future,
     stopping: impl Future,
+    extra: Duration,
     signal: impl Future,
 ) -> &'static str {
     let stopped = async {
         saving.await;
-        timeout(STOP_TIME, stopping).await
+        timeout(STOP_TIME + extra, stopping).await
     };
     tokio::select! {
         _ = stopped => "stopped",
@@ -99,7 +100,13 @@ mod tests {
             (60_000, 500, ("stopped immediately", 500)),
         ] {
             let began = Instant::now();
-            let line = wait_for_stop(async {}, after(shutdown_ms), after(signal_ms)).await;
+            let line = wait_for_stop(
+                async {},
+                after(shutdown_ms),
+                Duration::ZERO,
+                after(signal_ms),
+            )
+            .await;
             assert_eq!((line, began.elapsed().as_millis()), expected);
         }
     }

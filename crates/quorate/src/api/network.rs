@@ -4,6 +4,7 @@ mod builder;
 mod discovery;
 mod endpoint;
 mod error;
+pub(crate) mod leave;
 #[cfg(feature = "mesh")]
 mod mesh;
 pub(crate) mod observer;
@@ -21,7 +22,7 @@ use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 use super::{group::request, metrics::Metrics, open::GroupBuilder};
 use crate::{
     base::ticket::Ticket,
-    limits::{CLOSE_TIME, LEAVE_TIME},
+    limits::CLOSE_TIME,
     mailbox::{request::Request, shared::Shared},
     model::{
         event::{Events, EventsClosed},
@@ -59,27 +60,6 @@ struct Inner {
     recovery: Option<RecoveryReport>,
     #[cfg(feature = "mesh")]
     mesh: std::sync::Mutex<Option<quorate_mesh::Mesh>>,
-}
-
-impl Inner {
-    /// Leaves all groups if the log is in memory, and otherwise transfers leadership. Gives up
-    /// after [`LEAVE_TIME`].
-    async fn leave(&self) {
-        let deadline = self.shared.clock.time().after(LEAVE_TIME);
-        let (done, over) = oneshot::channel();
-        if self
-            .shared
-            .mailbox
-            .enter(Request::Leave { deadline, done })
-            .is_ok()
-        {
-            // The sender is dropped when every group has replied, or when the driver stops.
-            timeout(LEAVE_TIME, over)
-                .await
-                .map(drop)
-                .unwrap_or_default();
-        }
-    }
 }
 
 /// The note of a rendezvous record that has the path of the peer's data directory.
@@ -191,7 +171,8 @@ impl Network {
         }
     }
 
-    /// Shuts this peer down gracefully, within about two seconds.
+    /// Shuts this peer down gracefully, within about two seconds. With
+    /// [`GroupBuilder::leave_on_close`], it first waits up to a minute for its removal.
     ///
     /// The peer transfers leadership, leaves the mesh, closes its links and unlocks its data
     /// directory.
@@ -211,6 +192,7 @@ impl Network {
         let network = self.clone();
         async move {
             let inner = &network.inner;
+            leave::as_asked(&inner.shared).await;
             let leaving_mesh = async {
                 #[cfg(feature = "mesh")]
                 if let Some(mesh) = network.joined_mesh() {
@@ -218,7 +200,7 @@ impl Network {
                 }
             };
             let stopping = async {
-                tokio::join!(inner.leave(), leaving_mesh);
+                tokio::join!(leave::briefly(&inner.shared), leaving_mesh);
                 request(&inner.shared, |done| Request::Stop { done }).await;
                 // The semaphore never gets a permit. The wait ends when the driver closes it.
                 inner

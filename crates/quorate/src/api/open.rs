@@ -438,9 +438,10 @@ impl<M> GroupBuilder<M> {
         let most = quorate_core::limits::GROUPS;
         let group_shared = group_shared.await.ok_or(OpenError::Closed)?;
         let group_shared = group_shared.ok_or(OpenError::TooManyGroups { most })?;
-        group_shared
-            .leaves_on_close
-            .fetch_or(self.leaves_on_close, Relaxed);
+        if self.leaves_on_close {
+            group_shared.leaves_on_close.store(true, Relaxed);
+            self.shared.tell(group, MemberOp::LeavesOnClose);
+        }
         self.shared
             .tell(group, MemberOp::AskForVoters(asked_voters));
         // The group may have been open already.

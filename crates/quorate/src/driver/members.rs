@@ -19,6 +19,7 @@ impl Driver {
         let input = match op {
             MemberOp::SetProfile(profile) => PeerInput::SetMemberProfile { group, profile },
             MemberOp::AskForVoters(voters) => PeerInput::AskForVoters(group, voters),
+            MemberOp::LeavesOnClose => PeerInput::LeavesOnClose(group),
             MemberOp::DiskTested(fault) => PeerInput::DiskTested(group, fault),
             MemberOp::Change(change, reply) => {
                 let request = self

@@ -436,7 +436,11 @@ impl Driver {
                     host.set_existing_data_dir(of);
                 }
             }
-            Request::Leave { deadline, done } => self.leave(now, deadline, done),
+            Request::Leave {
+                deadline,
+                is_asked,
+                done,
+            } => self.leave(now, deadline, is_asked, done),
             watch => self.take_watch(watch),
         }
     }
@@ -605,7 +609,7 @@ impl Driver {
 
     /// Leaves all groups. A peer with a data directory only transfers its leadership, because it
     /// can return, unless it was told to leave. `done` is dropped when all groups have answered.
-    fn leave(&mut self, now: Now, deadline: Time, done: oneshot::Sender<()>) {
+    fn leave(&mut self, now: Now, deadline: Time, is_asked: bool, done: oneshot::Sender<()>) {
         let done = Arc::new(done);
         for group in self.hosts.keys().copied().collect::<Vec<_>>() {
             let view = self.peer.view(group);
@@ -614,7 +618,10 @@ impl Driver {
                 .is_some_and(|host| host.group_shared().leaves_on_close.load(Ordering::Relaxed))
                 && view.as_ref().is_some_and(has_durable_successor);
             let leads = view.is_some_and(|view| view.role == Role::Leader);
-            let op = if leaves || self.shared.disk.is_none() {
+            if is_asked && !leaves {
+                continue;
+            }
+            let op = if is_asked || self.shared.disk.is_none() {
                 let dissolve = false;
                 ClientOp::Leave { dissolve, deadline }
             } else if leads {

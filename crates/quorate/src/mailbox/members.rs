@@ -11,6 +11,7 @@ pub(crate) enum MemberOp {
     SetProfile(MemberProfile),
     /// The program wants at least this many voters.
     AskForVoters(usize),
+    LeavesOnClose,
     /// The result of the last test write.
     DiskTested(Option<StuckReason>),
     Change(ChangeRequest, oneshot::Sender<Result<(), MemberError>>),

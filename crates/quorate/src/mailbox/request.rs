@@ -85,6 +85,8 @@ pub(crate) enum Request {
     /// Leave all groups. `done` is dropped once every attempt has ended.
     Leave {
         deadline: Time,
+        /// Whether to leave only the groups for which the program has asked that.
+        is_asked: bool,
         done: oneshot::Sender<()>,
     },
     /// The endpoint has closed, so no other peer is reachable. `why` is a message for users.

@@ -8,7 +8,9 @@ use std::{fmt, path::PathBuf};
 use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
     Bootstrap, CloseCode, Cursor, DivergenceState, GenesisId, PeerId, Role, Versions,
-    limits::LEARNERS, membership::StuckReason, unstable::FILES_LOST,
+    limits::LEARNERS,
+    membership::StuckReason,
+    unstable::{FILES_LOST, STALE_COPY},
 };
 
 use quorate_net::Address;
@@ -469,12 +471,7 @@ impl Stall {
             StallReason::SlowWrites => "write through another peer, or check this peer's uplink",
             StallReason::Closed => "open the network again",
             StallReason::Left => "restart this peer to rejoin as a new member",
-            StallReason::Poisoned(FILES_LOST) => {
-                "do not restart this peer before its state is saved, unless other members have it"
-            }
-            StallReason::Poisoned(_) => {
-                "restart this peer: it rejoins as a new member and fetches the state"
-            }
+            StallReason::Poisoned(reason) => poison_help(reason),
             StallReason::OtherVersion { version, runs } if version > runs.last() => {
                 "restart this peer with the program version that the other members run"
             }
@@ -755,6 +752,19 @@ impl fmt::Display for Count {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(count, what) = self;
         write!(f, "{count} {what}{}", if *count == 1 { "" } else { "s" })
+    }
+}
+
+fn poison_help(reason: &str) -> &'static str {
+    match reason {
+        FILES_LOST => {
+            "do not restart this peer before its state is saved, unless other members have it"
+        }
+        STALE_COPY => {
+            "move the directory aside, and start this peer with an empty one and `--bootstrap \
+             join`; writes that the copy has accepted are only in the old directory"
+        }
+        _ => "restart this peer: it rejoins as a new member and fetches the state",
     }
 }
 

@@ -47,3 +47,14 @@ pub fn dependent_members(status: &GroupStatus) -> Option<String> {
     others.retain(|peer| stays(*peer));
     (is_needed && !others.is_empty()).then(|| status.names.list(&others))
 }
+
+/// Returns true if this peer is a voter, and reaches the voters that its removal needs.
+pub(crate) fn could_leave(status: &GroupStatus) -> bool {
+    let configuration = &status.configuration;
+    let others = || (configuration.voters.iter()).filter(|voter| voter.peer != status.peer);
+    let reached = others().filter(|voter| status.reaches(voter.peer)).count();
+    !status.left
+        && !status.is_learner()
+        && configuration.quorum(|voter| status.reaches(voter.peer))
+        && (2 * reached > others().count() || status.votes_alone())
+}

@@ -39,6 +39,8 @@ pub(crate) struct Contact {
     pub(crate) linked_at: Time,
     /// Whether a leader has last said that it has a link to the peer.
     pub(crate) is_linked_to_leader: bool,
+    /// The limit of an absent peer that no longer counts for the quota.
+    pub(crate) expired_limit: Option<u64>,
 }
 
 /// The entries that a leader passes on, each with the revision at which it last changed.

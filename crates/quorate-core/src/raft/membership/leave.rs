@@ -507,7 +507,7 @@ impl Raft {
     fn without(&self, now: Time, leaver: Member, out: &mut Outbox) -> Option<Configuration> {
         let (_, configuration) = self.configurations.latest();
         let enter = self.replacement(now, leaver);
-        let next = super::change::joint(configuration, &[leaver], enter.as_slice());
+        let next = self.joint_without(now, configuration, &[leaver], enter);
         let is_responsive = |member: &&Member| {
             (**member == self.me || self.is_heard(now, **member))
                 && self.stuck(now, **member).is_none()

@@ -253,7 +253,7 @@ impl Raft {
         let next = match request.change {
             MemberChange::Remove => self.plan_removal(now, request, &mut holds)?,
             MemberChange::Promote => self.plan_promotion(now, request, &mut holds)?,
-            MemberChange::Demote => self.plan_demotion(peer, &mut holds)?,
+            MemberChange::Demote => self.plan_demotion(now, peer, &mut holds)?,
         };
         if request.change == MemberChange::Promote && self.supports_placement() {
             holds.pin(peer);
@@ -323,14 +323,15 @@ impl Raft {
             let reason = LearnerReason::NotSteady;
             return Err(MemberError::NotReady { reason });
         }
-        Ok(joint(
-            &current,
-            &leave,
-            enter.map(|(new, _)| new).as_slice(),
-        ))
+        Ok(self.joint_without(now, &current, &leave, enter.map(|(new, _)| new)))
     }
 
-    fn plan_demotion(&self, peer: PeerId, holds: &mut Holds) -> Result<Configuration, MemberError> {
+    fn plan_demotion(
+        &self,
+        now: Time,
+        peer: PeerId,
+        holds: &mut Holds,
+    ) -> Result<Configuration, MemberError> {
         let current = self.configurations.latest().1;
         let leave = self.voters_of(peer)?;
         if leave.is_empty() && holds.get(peer) == Some(Hold::Demoted) {
@@ -342,7 +343,7 @@ impl Raft {
             return Ok(current.clone());
         }
         holds.demote(peer, current.voters.len() - leave.len());
-        Ok(joint(current, &leave, &[]))
+        Ok(self.joint_without(now, current, &leave, None))
     }
 
     fn plan_promotion(

@@ -5,7 +5,8 @@
 //!
 //! - Voters with a data directory keep their majority, unless a member has asked for more voters.
 //! - A learner that cannot hold the state is not chosen.
-//! - Absent voters lose their votes, down to [`LEAST_VOTERS`], if that lowers the majority.
+//! - Absent voters lose their votes, down to [`LEAST_VOTERS`], if that lowers the majority or
+//!   frees the group of their low limit.
 //!
 //! A group of peers in memory is not moved to a durable visitor, whose departure would end it.
 //!
@@ -46,6 +47,9 @@ pub(super) fn pair(one: PeerId, other: PeerId) -> Pair {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate<'a> {
     pub(super) member: Member,
+    /// False for a voter that has been away since all others restarted. The other fields then have
+    /// their defaults, on which no guarantee may rest.
+    pub(super) is_known: bool,
     pub(super) is_durable: bool,
     /// The size of the state that the member has memory for.
     pub(super) capacity: u64,
@@ -122,6 +126,7 @@ impl<'a> Placement<'a> {
             .or_else(|| self.gone.iter().find_map(|old| self.replace(*old)))
             .or_else(|| self.grow())
             .or_else(|| self.drop_absent())
+            .or_else(|| self.drop_small())
             .or_else(|| self.break_tie())
             .or_else(|| self.swap())
     }
@@ -133,6 +138,14 @@ impl<'a> Placement<'a> {
         let is_allowed = self.voters.len() == 1 || self.keeps_disks(&[old], &[new]);
         let new = new.member;
         is_allowed.then_some(VoterChange::Replace { old, new })
+    }
+
+    /// Returns `old`, which go without a successor, and any voter in memory that must go too.
+    /// In a later change, the crash of that voter would end the group.
+    pub(super) fn departing_with(mut self, old: &[Member]) -> Vec<Member> {
+        self.voters = self.after(old, &[]);
+        let tied = self.break_tie();
+        [old, tied.as_ref().map_or(&[][..], |tied| tied.parts().0)].concat()
     }
 
     /// Returns the reason why `learner` takes neither the vote of an unreachable voter nor a new
@@ -189,17 +202,7 @@ impl<'a> Placement<'a> {
     /// Returns the removal of as many absent voters as lower the majority by one.
     fn drop_absent(&self) -> Option<VoterChange> {
         let step = growth(self.voters.len());
-        if self.voters.len() < LEAST_VOTERS.max(self.asked) + step
-            || self.planted.has_bug(Bug::AbsentVotersKept)
-        {
-            return None;
-        }
-        let may_go = |voter: &&Candidate<'a>| {
-            self.absent.contains(&voter.member)
-                && !voter.is_pinned
-                && self.replace(voter.member).is_none()
-        };
-        let absent = Vec::from_iter(self.voters.iter().filter(may_go).map(|voter| voter.member));
+        let absent = Vec::from_iter(self.removable().map(|voter| voter.member));
         let mut choices = Vec::new();
         for (at, one) in absent.iter().enumerate() {
             if step == 1 {
@@ -208,20 +211,46 @@ impl<'a> Placement<'a> {
                 choices.extend(absent[..at].iter().map(|other| vec![*other, *one]));
             }
         }
-        let is_harmless = |old: &Vec<Member>| {
-            let next = self.after(old, &[]);
-            (has_durable_majority(&next) || !self.rests_on_disks())
-                && (self.survives_any_zone(&next) || !self.survives_any_zone(&self.voters))
-        };
-        choices
-            .into_iter()
-            .find(is_harmless)
-            .map(VoterChange::Shrink)
+        let old = choices.into_iter().find(|old| self.can_spare(old))?;
+        Some(VoterChange::Shrink(old))
+    }
+
+    /// Returns the removal of an absent voter whose limit is far below the others', or below the
+    /// state. That limit would stop the writes, at the latest when the voter returns.
+    fn drop_small(&self) -> Option<VoterChange> {
+        let old = self.removable().min_by_key(|voter| voter.capacity)?;
+        let staying = self.after(&[old.member], &[]);
+        let quota = staying.iter().map(|voter| voter.capacity).min()?;
+        let is_small =
+            old.capacity < quota / 2 || (old.capacity..quota).contains(&self.state_bytes);
+        (is_small && self.can_spare(&[old.member])).then(|| VoterChange::Shrink(vec![old.member]))
+    }
+
+    /// Returns the absent voters that no learner can replace, and no operator has promoted.
+    fn removable(&self) -> impl Iterator<Item = &Candidate<'a>> {
+        self.voters.iter().filter(|voter| {
+            self.absent.contains(&voter.member)
+                && !voter.is_pinned
+                && self.replace(voter.member).is_none()
+                && !self.planted.has_bug(Bug::AbsentVotersKept)
+        })
+    }
+
+    /// Returns true if the group keeps its guarantees without the voters `old`.
+    fn can_spare(&self, old: &[Member]) -> bool {
+        let next = self.after(old, &[]);
+        // The zone of a peer in memory protects no write that the durable voters have stored.
+        let are_all_in_memory = self.rests_on_disks() && durable(&next) == durable(&self.voters);
+        let known = Vec::from_iter(self.voters.iter().copied().filter(|voter| voter.is_known));
+        let had_zones = 2 * self.zone_sizes(&known)[0] < self.voters.len() && !are_all_in_memory;
+        next.len() >= LEAST_VOTERS.max(self.asked)
+            && (has_durable_majority(&next) || !self.rests_on_disks())
+            && (self.survives_any_zone(&next) || !had_zones)
     }
 
     /// Returns the removal of a voter in memory, if a departure has left such peers half the votes.
     fn break_tie(&self) -> Option<VoterChange> {
-        let is_tied = self.rests_on_disks() && !has_durable_majority(&self.voters);
+        let is_tied = self.rests_on_disks() && 2 * durable(&self.voters) == self.voters.len();
         if !is_tied || self.voters.len() <= self.asked {
             return None;
         }
@@ -235,7 +264,8 @@ impl<'a> Placement<'a> {
     /// for that.
     fn keeps_disks(&self, old: &[Member], new: &[Candidate<'a>]) -> bool {
         let next = self.after(old, new);
-        has_durable_majority(&next)
+        // A lone voter would go on depending on the second disk after the peer in memory has gone.
+        (has_durable_majority(&next) && self.voters.len() > 1)
             || !self.rests_on_disks()
             // The number of voters grows only to odd numbers.
             || next.len() <= (self.asked | 1)
@@ -347,7 +377,10 @@ fn durable(voters: &[Candidate<'_>]) -> usize {
 }
 
 fn has_durable_majority(voters: &[Candidate<'_>]) -> bool {
-    2 * durable(voters) > voters.len()
+    let certain = voters
+        .iter()
+        .filter(|voter| voter.is_durable && voter.is_known);
+    2 * certain.count() > voters.len()
 }
 
 /// Returns the distance from `voters` to the next odd number.

@@ -111,6 +111,7 @@ impl Raft {
             let stable = now.since(progress.stable_since().max(contact.linked_at));
             let fit = self.configurations.latest().1.voters.contains(member)
                 && !self.is_poor_leader(*member)
+                && !self.has_left_backlog(now, *member)
                 && stable >= timeout.saturating_mul(wait)
                 && self.promotion_obstacle(now, *member).is_none();
             fit.then_some((priority, *member))

@@ -50,7 +50,7 @@ impl Raft {
             gone: self.gone_voters(now),
             absent: self.absent_voters(now),
             state_bytes: self.health.state_bytes().unwrap_or(0),
-            asked: self.asked_voters(),
+            asked: self.asked_voters(now),
             unreachable: self.unreachable_pairs(now),
             target: self.voter_limit(),
             may_swap: self.uses_placement() && self.swap_blocker(now).is_none(),
@@ -95,10 +95,12 @@ impl Raft {
         Some(next)
     }
 
-    /// Returns the largest number of voters that a trusted member has asked for.
-    fn asked_voters(&self) -> usize {
+    /// Returns the largest number of voters that a trusted member has asked for. The request of an
+    /// absent voter does not count, or it would keep that voter for ever.
+    fn asked_voters(&self, now: Time) -> usize {
+        let absent = self.absent_voters(now);
         let mut members = self.configurations.latest().1.members();
-        members.retain(|member| self.peers.is_trusted(member.peer));
+        members.retain(|member| self.peers.is_trusted(member.peer) && !absent.contains(member));
         let profiles = members.iter().filter_map(|member| self.profile_of(*member));
         let asked = profiles.map(|profile| profile.reports.asked_voters);
         asked.max().unwrap_or(0)
@@ -142,6 +144,20 @@ impl Raft {
     pub(super) fn replacement(&self, now: Time, old: Member) -> Option<Member> {
         let (new, has_links) = self.best_replacement(now, old)?;
         has_links.then_some(new)
+    }
+
+    /// Returns the joint configuration in which `old` lose their votes, to `new` if there is one.
+    pub(super) fn joint_without(
+        &self,
+        now: Time,
+        current: &Configuration,
+        old: &[Member],
+        new: Option<Member>,
+    ) -> Configuration {
+        match new {
+            Some(new) => joint(current, old, &[new]),
+            None => joint(current, &self.placement(now).departing_with(old), &[]),
+        }
     }
 
     /// Returns true if a removal that was requested at `since` may still wait for a replacement.
@@ -212,9 +228,17 @@ impl Raft {
         let profile = self.profile_of(member);
         Candidate {
             member,
+            is_known: profile.is_some(),
             is_durable: profile.is_none_or(|profile| !profile.is_in_memory),
             capacity: profile
                 .and_then(|profile| profile.max_state_bytes)
+                .or_else(|| {
+                    self.peers
+                        .directory()
+                        .others
+                        .get(&member.peer)?
+                        .expired_limit
+                })
                 .unwrap_or(u64::MAX),
             is_pinned: self.configurations.holds().is_pinned(member.peer),
             zone: profile.and_then(|profile| profile.zone.as_deref()),

@@ -149,6 +149,7 @@ impl Raft {
         out: &mut Outbox,
     ) {
         if !self.accept_leader(now, from, Stream::new(append.term, append.run), out) {
+            self.note_late_entries(now, from.peer, append.term);
             return;
         }
         self.stream.note_read(append.read);

@@ -125,3 +125,40 @@ fn a_group_of_very_slow_disks_bootstraps_restores_and_promotes() {
     });
     assert!(restores(&world, 3) > 0);
 }
+
+#[test]
+fn the_voters_of_an_overloaded_group_probe_one_at_a_time() {
+    let mut world = voters(5, 1, 120);
+    let leader = world.leader().unwrap();
+    for peer in 0..5 {
+        world.inject(FaultKind::SlowDisk {
+            peer,
+            delay: syncs_of(3),
+            lasts: FOR_EVER,
+        });
+    }
+    let mut probes = 0;
+    for key in 0..40 {
+        for peer in 0..5 {
+            let write = Action::Insert { key, size: 10 };
+            world.ask(peer, write, FOR_EVER).unwrap();
+        }
+        world.run_for(Duration::from_secs(1));
+        let ended = world.marks().get("takeover.leader_is_fast");
+        let total = ended.copied().unwrap_or(0);
+        assert!(total <= probes + 1, "{total} after {probes}");
+        probes = total;
+    }
+    assert!(probes >= 4, "{probes}");
+    assert_eq!(world.leader(), Some(leader));
+}
+
+#[test]
+fn a_priority_does_not_bring_back_a_thin_leader_that_has_lost_an_ordinary_election() {
+    let scenario = AnyFamily::SlowLeaders.draw(10_080, 5, 20);
+    let report = run_scenario(scenario, 20, Keep::Nothing);
+    assert!(report.violations.is_empty(), "{report}");
+    assert!(report.marks.contains_key("raft.deposed_leader_told"));
+    assert!(!report.marks.contains_key("takeover.begun"));
+    assert!(!report.marks.contains_key("transfer.by_priority"));
+}

@@ -13,6 +13,7 @@ fn candidate(number: u8, zone: Option<&str>) -> Candidate<'_> {
             peer: PeerId([number; 32]),
             incarnation: Incarnation(1),
         },
+        is_known: true,
         is_durable: true,
         capacity: u64::MAX,
         is_pinned: false,
@@ -159,7 +160,9 @@ fn peers_in_memory_get_a_durable_groups_majority_only_on_request() {
         ("dmm", 1, 2, 3),
         ("ddmmm", 1, 3, 3),
         ("dmmmm", 1, 5, 5),
-        ("ddmmm", 1, 0, 3),
+        ("ddmmm", 1, 0, 1),
+        ("ddmmm", 2, 0, 3),
+        ("dddmm", 1, 0, 5),
         ("dddmm", 3, 0, 5),
         ("mmmmm", 1, 0, 5),
         ("dmm", 2, 0, 1),
@@ -200,6 +203,60 @@ fn absent_voters_lose_their_votes_only_if_the_group_gains() {
     assert_eq!(without(&members, &[0, 2], 0), [1, 3, 4]);
     members[0].is_pinned = true;
     assert_eq!(without(&members, &[0, 2], 0).len(), 5);
+}
+
+#[test]
+fn absent_voters_in_memory_do_not_stay_for_their_zones() {
+    let mut members = mixed("dddmm");
+    for (member, zone) in members.iter_mut().zip([0, 0, 1, 1, 2]) {
+        member.zone = ZONES[zone];
+    }
+    assert_eq!(without(&members, &[3, 4], 0), [0, 1, 2]);
+}
+
+#[test]
+fn one_absent_voter_loses_its_vote_if_its_limit_is_in_the_way() {
+    for (voters, capacity, state_bytes, expected) in [
+        (5, 400, 0, 4),
+        (5, 900, 0, 5),
+        (5, 900, 950, 4),
+        (5, 1_000, 1_001, 5),
+        (3, 400, 950, 3),
+    ] {
+        let mut members = mixed(&"d".repeat(voters));
+        members.iter_mut().for_each(|voter| voter.capacity = 1_000);
+        members[0].capacity = capacity;
+        let mut group = group(&members, voters, voters);
+        group.state_bytes = state_bytes;
+        group.absent = vec![members[0].member];
+        group.gone = group.absent.clone();
+        assert_eq!(settle(&mut group).len(), expected, "{capacity}");
+    }
+}
+
+#[test]
+fn no_guarantee_rests_on_a_voter_whose_profile_is_unknown() {
+    let mut members = mixed("dddmm");
+    members[2].is_known = false;
+    assert_eq!(group(&members, 3, 5).next_change(), None);
+
+    let mut members = mixed("ddddd");
+    members[3].is_known = false;
+    members[4].is_known = false;
+    assert_eq!(without(&members, &[3, 4], 0), [0, 1, 2]);
+    for (member, zone) in members.iter_mut().zip([0, 0, 1]) {
+        member.zone = ZONES[zone];
+    }
+    assert_eq!(without(&members, &[3, 4], 0).len(), 5);
+}
+
+#[test]
+fn a_departure_never_leaves_half_of_the_votes_in_memory() {
+    for (kinds, expected) in [("ddm", 2), ("dddmm", 2), ("mdd", 1), ("ddd", 1), ("mmm", 1)] {
+        let members = mixed(kinds);
+        let departing = group(&members, members.len(), 5).departing_with(&[members[0].member]);
+        assert_eq!(departing.len(), expected, "{kinds}");
+    }
 }
 
 proptest! {
