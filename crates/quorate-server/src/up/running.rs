@@ -94,6 +94,8 @@ impl Running {
         if stop.owns_process() {
             self.background
                 .spawn(allocator::end_huge_pages(self.group.when()));
+            let memory = quorate::unstable::memory(network).clone();
+            self.background.spawn(allocator::adapt_purge_delay(memory));
         }
         if args.json || (stop.owns_process() && args.program.has_banner) {
             let is_closed = self.group.access().status().closed;
