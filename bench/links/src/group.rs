@@ -21,9 +21,6 @@ use crate::{
     wait,
 };
 
-/// The allocator's settings for a peer with little memory, which a released peer lacks.
-const SMALL_PEER: &str = "MIMALLOC_ALLOW_THP=0 MIMALLOC_PURGE_DELAY=0";
-
 const WITH_VOLUME: &str =
     r#"mkdir volume && mount -t tmpfs -o size=48m volume volume && exec "$0" "$@""#;
 
@@ -58,7 +55,7 @@ impl Program {
         // they are. Nothing enforces the limit, and a row reports the peak instead.
         let script = format!(
             "mount -t tmpfs limit /sys/fs/cgroup && echo {} > /sys/fs/cgroup/memory.max && \
-             exec env {SMALL_PEER} \"$0\" \"$@\"",
+             exec \"$0\" \"$@\"",
             mib << 20
         );
         self.start_through(&script, host, port, arguments)
@@ -149,9 +146,7 @@ impl Group {
     }
 
     pub(crate) fn put(&self, key: &str, value: &[u8]) -> anyhow::Result<()> {
-        let (path, content) = (format!("/v1/kv/{key}"), ("application/octet-stream", value));
-        self.members[0].0.request("PUT", &path, Some(content))?;
-        Ok(())
+        self.members[0].put(key, value)
     }
 
     /// Starts a peer in `zone` that may get a vote, and waits until it knows the leader.
@@ -264,6 +259,17 @@ impl Group {
 }
 
 impl Peer {
+    pub(crate) fn put(&self, key: &str, value: &[u8]) -> anyhow::Result<()> {
+        let (path, content) = (format!("/v1/kv/{key}"), ("application/octet-stream", value));
+        self.0.request("PUT", &path, Some(content))?;
+        Ok(())
+    }
+
+    /// Returns true if the peer's probe says that the group survives the loss of a voter.
+    pub(crate) fn has_spare(&self) -> bool {
+        self.0.request("GET", "/readyz?spare=1", None).is_ok()
+    }
+
     /// Reads from the peer's own state. Returns `None` while the peer cannot, or lacks the key.
     pub(crate) fn read_local(&self, key: &str) -> Option<Vec<u8>> {
         let path = format!("/v1/kv/{key}?consistency=local&timeout_ms=100");

@@ -27,19 +27,23 @@ impl Lan {
 
     pub(crate) fn limit_uplinks(&self, mbit: u32) -> anyhow::Result<()> {
         let mut hosts = self.hosts.iter();
-        hosts.try_for_each(|host| limit(&host.namespace, DEVICE, mbit))
+        hosts.try_for_each(|host| limit(&host.namespace, DEVICE, mbit * 1_000))
     }
 
     pub(crate) fn limit_uplink(&self, index: usize, mbit: u32) -> anyhow::Result<()> {
-        limit(&self.hosts[index].namespace, DEVICE, mbit)
+        self.limit_uplink_kbit(index, mbit * 1_000)
+    }
+
+    pub(crate) fn limit_uplink_kbit(&self, index: usize, kbit: u32) -> anyhow::Result<()> {
+        limit(&self.hosts[index].namespace, DEVICE, kbit)
     }
 
     pub(crate) fn limit_downlink(&self, index: usize, mbit: u32) -> anyhow::Result<()> {
-        limit(&self.switch, &format!("port{index}"), mbit)
+        limit(&self.switch, &format!("port{index}"), mbit * 1_000)
     }
 }
 
-fn limit(namespace: &Namespace, device: &str, mbit: u32) -> anyhow::Result<()> {
-    let bucket = format!("tbf rate {mbit}mbit burst 32k latency 50ms");
+fn limit(namespace: &Namespace, device: &str, kbit: u32) -> anyhow::Result<()> {
+    let bucket = format!("tbf rate {kbit}kbit burst 32k latency 50ms");
     namespace.run(&format!("tc qdisc replace dev {device} root {bucket}"))
 }

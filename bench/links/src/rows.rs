@@ -6,6 +6,7 @@ mod fairness;
 mod health;
 mod heavy_writes;
 mod large_group;
+mod leadership;
 mod outages;
 mod received;
 mod returning;
@@ -82,6 +83,16 @@ pub(crate) enum Row {
     StuckVoter,
     /// Swaps and changes of parent among 35 healthy members, in ten minutes of bursts
     Bursts,
+    /// The time until the probe reports an idle voter with a full disk
+    IdleDisk,
+    /// The time for which a leader with a thin uplink delays writes
+    ThinLeader,
+    /// The time of a failover that needs a voter with a slow disk; needs `strace`
+    SlowVoter,
+    /// The time from `kill -9` of the leader to the next write
+    Failover,
+    /// Changes of the leader and of the voters, in ten minutes of overload beside busy cores
+    Overload,
 }
 
 const CLEAN: Case = Case {
@@ -156,6 +167,11 @@ impl Row {
             Self::StuckParent => return health::stuck_parent(options),
             Self::StuckVoter => health::stuck_voter(options),
             Self::Bursts => health::bursts(options),
+            Self::IdleDisk => health::idle_disk(options),
+            Self::ThinLeader => leadership::thin_leader(options),
+            Self::SlowVoter => leadership::slow_voter(options),
+            Self::Failover => leadership::failover(options),
+            Self::Overload => leadership::overload(options),
         };
         Ok(vec![line?])
     }

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{Mutex, MutexGuard, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail, ensure};
@@ -64,6 +64,25 @@ impl Server {
         let directory = self.directory.path();
         *self.process() = spawn(&self.host, directory, &self.program, &self.arguments)?;
         Ok(())
+    }
+
+    /// Runs `measure` while each sync of the process takes `delay` longer. Needs `strace`.
+    pub(crate) fn with_slow_syncs<T>(
+        &self,
+        delay: Duration,
+        measure: impl FnOnce() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let inject = format!("--inject=fsync,fdatasync:delay_enter={}", delay.as_micros());
+        let mut command = Command::new("strace");
+        command.args(["--follow-forks", "--trace=fsync,fdatasync", &inject]);
+        command.arg(format!("--attach={}", self.process().id()));
+        command.stderr(File::create(self.directory.path().join("strace"))?);
+        let mut tracer = command.spawn().context("cannot start strace; install it")?;
+        let attached = self.wait_for("tracer", || self.read("strace").contains("attached"));
+        let measured = attached.and_then(|()| measure());
+        tracer.kill()?;
+        tracer.wait()?;
+        measured
     }
 
     /// Returns a path through which the process's private mounts are visible.

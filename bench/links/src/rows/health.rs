@@ -100,7 +100,7 @@ pub(super) fn stuck_voter(options: &Options) -> anyhow::Result<Line> {
     let lan = Lan::new(3)?;
     let group = Group::start(options.quorate(), Storage::Volume, &lan.hosts)?;
     let (witness, victim) = (&group.members()[1], &group.members()[2]);
-    let has_spare = || witness.0.request("GET", "/readyz?spare=1", None).is_ok();
+    let has_spare = || witness.has_spare();
     witness.0.wait_for("spare voter", has_spare)?;
     let term = group.term()?;
     let quorate = Writer::during(&group, &State::random(GROWING_KEYS), RATE, |_| {
@@ -115,6 +115,26 @@ pub(super) fn stuck_voter(options: &Options) -> anyhow::Result<Line> {
         quorate,
         etcd: None,
         target: "at most 5",
+        elections: group.term()? - term,
+    })
+}
+
+pub(super) fn idle_disk(options: &Options) -> anyhow::Result<Line> {
+    let lan = Lan::new(3)?;
+    let group = Group::start(options.quorate(), Storage::Volume, &lan.hosts)?;
+    let (witness, victim) = (&group.members()[1], &group.members()[2]);
+    witness.0.wait_for("spare voter", || witness.has_spare())?;
+    let term = group.term()?;
+    // A peer tests its disk only after a time without writes, so this is the slowest case.
+    group.flush()?;
+    victim.fill_volume()?;
+    let began = Instant::now();
+    let is_finished = wait::until(began + SETUP, || Ok(!witness.has_spare()))?;
+    Ok(Line {
+        what: "Seconds until a follower's probe reports an idle voter with a full disk".into(),
+        quorate: figure(began.elapsed().as_secs_f64(), is_finished),
+        etcd: None,
+        target: "at most 10",
         elections: group.term()? - term,
     })
 }
