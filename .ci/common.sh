@@ -32,6 +32,11 @@ with_lints() {
   RUSTFLAGS="-D warnings --cfg tokio_unstable" RUSTC_WORKSPACE_WRAPPER=clippy-driver "$@"
 }
 
+# Runs `cargo test` on the build of .ci/run.
+debug_test() {
+  CARGO_INCREMENTAL=0 with_lints cargo test --locked --workspace --features networks "$@"
+}
+
 # field NAME JSON: prints a scalar from one line of JSON.
 field() {
   sed -E "s/.*\"$1\":([^,}]*).*/\1/" <<<"$2"
