@@ -16,14 +16,17 @@ use axum::{
 };
 use bytes::Bytes;
 use futures::{
-    StreamExt as _,
+    FutureExt as _, StreamExt as _,
     stream::{self, FuturesUnordered},
 };
 use quorate_api::{
     batch::{self, MEDIA_TYPE, SEND_ALONE},
     limits::BATCH_OPERATIONS,
 };
-use tokio::{sync::mpsc, task::coop::unconstrained};
+use tokio::{
+    sync::mpsc,
+    task::{coop::unconstrained, yield_now},
+};
 
 use super::Service;
 use crate::{
@@ -79,21 +82,20 @@ impl Runner {
 
     async fn run(mut self, sender: &mpsc::Sender<Bytes>) {
         let operations = mem::take(&mut self.batch.operations);
-        let count = operations.len().max(1);
-        let running = FuturesUnordered::new();
+        let mut running = FuturesUnordered::new();
         for (index, request) in operations.into_iter().enumerate() {
             running.push(self.operate(index, request.map(Body::from)));
         }
         // Sending fails only if the client has gone.
         let send =
             |chunk: Bytes| drop(sender.try_send(self.batch.reservation.clone().attach(chunk)));
-        let mut completed = running.ready_chunks(count);
-        while let Some(responses) = completed.next().await {
-            let mut chunk = Vec::new();
-            for (index, response) in responses {
+        while let Some(first) = running.next().await {
+            let (mut chunk, mut ready) = (Vec::new(), Some(first));
+            while let Some((index, response)) = ready {
                 let (head, body) = response.into_parts();
                 let status = head.status.as_u16();
                 batch::write_head(&mut chunk, [&index, &status], &head.headers, body.len());
+                let is_large = body.len() > LARGE_RESPONSE;
                 if body.len() <= SMALL_RESULT {
                     chunk.extend_from_slice(&body);
                 } else {
@@ -102,8 +104,16 @@ impl Runner {
                     send(body);
                 }
                 chunk.push(b'\n');
+                if is_large {
+                    // The client must not wait in silence until all large results are encoded.
+                    send(mem::take(&mut chunk).into());
+                    yield_now().await;
+                }
+                ready = running.next().now_or_never().flatten();
             }
-            send(chunk.into());
+            if !chunk.is_empty() {
+                send(chunk.into());
+            }
         }
     }
 
