@@ -28,6 +28,9 @@ pub struct PeerOutput {
     /// The groups whose [`crate::Peer::admission`] has changed. The field has no stable API.
     #[doc(hidden)]
     pub changed_admissions: Vec<GroupId>,
+    /// The replies to `PeerInput::ReadClocks`. The field has no stable API.
+    #[doc(hidden)]
+    pub clock_readings: Vec<crate::unstable::ClockReading>,
 }
 
 /// The stream of a link on which a frame travels.

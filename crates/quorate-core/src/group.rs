@@ -16,6 +16,7 @@
 //! | [`memory`] | eviction of entries, and shortages of memory |
 //! | [`divergence`], [`digest_comparison`] | comparison of state digests |
 //! | [`members`] | names, and operator membership requests |
+//! | [`clocks`] | readings of the voters' wall clocks |
 //! | [`links`] | the peers to which the group needs links |
 //! | [`tunnel`] | the path to the leader through a voter |
 //! | [`quiescence`] | the timers that idle groups share |
@@ -25,6 +26,7 @@ pub(crate) mod applier;
 pub(crate) mod bootstrap;
 pub(crate) mod catch_up;
 pub(crate) mod checkpoints;
+pub(crate) mod clocks;
 pub(crate) mod compaction;
 mod digest_comparison;
 mod dispatch;
@@ -321,6 +323,14 @@ impl Group {
             }
         }
         self.follow_up(now, out);
+    }
+
+    /// Keeps up to `max_bytes` of the entries after `after` from compaction.
+    pub(crate) fn hold_log(&mut self, after: Index, max_bytes: u64, out: &mut Outbox) {
+        if let Some(raft) = &mut self.raft {
+            raft.hold_log((max_bytes > 0).then_some((after, max_bytes)));
+        }
+        self.compact_log(out);
     }
 
     /// Records whether the disk has space for pending writes.

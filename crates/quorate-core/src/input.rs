@@ -194,6 +194,9 @@ pub enum PeerInput {
     /// The result of a test write to the disk has changed. The input has no stable API.
     #[doc(hidden)]
     DiskTested(GroupId, Option<StuckReason>),
+    /// Reads the voters' wall clocks, in the round with this number. The input has no stable API.
+    #[doc(hidden)]
+    ReadClocks(GroupId, u64),
 }
 
 impl From<Input> for PeerInput {

@@ -29,6 +29,8 @@ pub(crate) struct Outbox {
     pub(crate) sync_messages: Vec<(Member, SyncMessage)>,
     /// Replies to membership requests. They stay until the driver takes them.
     pub(crate) member_replies: Vec<(RequestId, Result<(), MemberError>)>,
+    /// Readings of the voters' clocks. They stay until the driver takes them.
+    pub(crate) clock_readings: Vec<crate::unstable::ClockReading>,
     /// Frames of the group's entries lane, in order.
     pub(crate) frames: Vec<(Member, Replication)>,
     /// Committed entries for children in the replication tree.
@@ -65,7 +67,7 @@ pub(crate) struct Chunk {
 }
 
 impl Outbox {
-    /// Returns true if no effect is pending. `member_replies` and `markers` do not count.
+    /// Returns true if no effect is pending. `markers` and the lists for the driver do not count.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.messages.is_empty()

@@ -230,6 +230,9 @@ impl Peer {
         if !self.out.member_replies.is_empty() {
             output.member_replies.append(&mut self.out.member_replies);
         }
+        if !self.out.clock_readings.is_empty() {
+            output.clock_readings.append(&mut self.out.clock_readings);
+        }
         if !self.changed_admissions.is_empty() {
             output
                 .changed_admissions
@@ -278,6 +281,7 @@ impl Peer {
             PeerInput::AskForVoters(id, voters) => self.ask_for_voters(now, id, voters, effects),
             PeerInput::LeavesOnClose(id) => self.boots.note_leaving_group(id),
             PeerInput::DiskTested(id, fault) => self.on_disk_tested(now, id, fault, effects),
+            PeerInput::ReadClocks(id, round) => self.read_clocks(now, id, round, effects),
             PeerInput::FilesLost => self.on_disk_lost(now, FILES_LOST, effects),
             PeerInput::Scrub(id, scrub) => {
                 self.with_group(now, id, effects, |group, out| group.on_scrub(scrub, out));
@@ -303,12 +307,15 @@ impl Peer {
                 after,
                 max_bytes,
             } => self.with_group(now, group, effects, |group, out| {
-                if let Some(raft) = &mut group.raft {
-                    raft.hold_log((max_bytes > 0).then_some((after, max_bytes)));
-                }
-                group.compact_log(out);
+                group.hold_log(after, max_bytes, out);
             }),
         }
+    }
+
+    fn read_clocks(&mut self, now: Now, id: GroupId, round: u64, effects: &mut Effects) {
+        self.with_group(now, id, effects, |group, out| {
+            group.read_clocks(now, round, out)
+        });
     }
 
     /// Returns the replies to membership requests that [`Self::dispatch`] has left in the outbox.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 pub use crate::canary::part::PartBug;
+pub use crate::group::clocks::ClockReading;
 pub use crate::group::state::{FILES_LOST, STALE_COPY};
 pub use crate::group::view::{
     Quota, are_writes_blocked, has_durable_successor, has_slow_writes, has_unchecked_entries,

@@ -18,6 +18,7 @@
 
 mod access;
 mod capabilities;
+pub(crate) mod clock;
 mod codec;
 mod control;
 mod control_frame;

@@ -126,6 +126,7 @@ impl Group {
                     self.on_directory(entries);
                 }
             }
+            (MemberMessage::Clock(message), _) => self.on_clock(now, from, message, out),
             (MemberMessage::Digest { anchor, digest }, _) => {
                 self.on_announced_digest(from, anchor, digest);
             }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::{
     AccessState, Address, Capabilities, FragmentHash, Malformed, MemberMessage, QuiescenceMessage,
-    Reader, SyncMessage, Tunneled, access, fragment, membership, quiescence,
+    Reader, SyncMessage, Tunneled, access, clock, fragment, membership, quiescence,
     replication::{put_address, take_address},
     sync, tunnel,
 };
@@ -110,7 +110,9 @@ impl Extension {
                 let micros = u32::from_le_bytes([a, b, c, d]);
                 Ok(Some(Self::RoundTrip(Duration::from_micros(micros.into()))))
             }
-            [TAG, kind, ref payload @ ..] if membership::KINDS.contains(&kind) => {
+            [TAG, kind, ref payload @ ..]
+                if membership::KINDS.contains(&kind) || kind == clock::KIND =>
+            {
                 let (address, message) =
                     MemberMessage::decode(kind, Bytes::copy_from_slice(payload))?;
                 Ok(Some(Self::Member(address, message)))

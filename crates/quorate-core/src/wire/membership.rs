@@ -31,7 +31,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    Address, Malformed, PlacementMessage, Reader, TreeMessage, placement, put_bytes, put_varint,
+    Address, Malformed, PlacementMessage, Reader, TreeMessage,
+    clock::{self, ClockMessage},
+    placement, put_bytes, put_varint,
     replication::{put_address, take_address},
     tree,
 };
@@ -129,6 +131,8 @@ pub(crate) enum MemberMessage {
     Placement(PlacementMessage),
     /// A message that also needs [`super::Capabilities::REPLICATION_TREE`].
     Tree(TreeMessage),
+    /// A reading of a wall clock, or the request for it.
+    Clock(ClockMessage),
 }
 
 /// The leader's view of the members.
@@ -185,6 +189,7 @@ impl MemberMessage {
             Self::Digest { .. } => DIGEST,
             Self::Placement(message) => message.kind(),
             Self::Tree(_) => tree::KIND,
+            Self::Clock(_) => clock::KIND,
         });
         put_address(out, address);
         match self {
@@ -221,10 +226,11 @@ impl MemberMessage {
             }
             Self::Placement(message) => message.encode(out),
             Self::Tree(message) => message.encode(out),
+            Self::Clock(message) => message.encode(out),
         }
     }
 
-    /// Decodes the payload of a message whose kind is in [`KINDS`].
+    /// Decodes the payload of a message whose kind is in [`KINDS`], or is [`clock::KIND`].
     pub(super) fn decode(kind: u8, payload: Bytes) -> Result<(Address, Self), Malformed> {
         let reader = &mut Reader::new(payload);
         let address = take_address(reader)?;
@@ -254,6 +260,7 @@ impl MemberMessage {
                 number: reader.varint()?,
                 report: take_report(reader)?,
             },
+            clock::KIND => Self::Clock(ClockMessage::decode(reader)?),
             tree::KIND => Self::Tree(TreeMessage::decode(reader)?),
             _ => Self::Placement(PlacementMessage::decode(kind, reader)?),
         };
