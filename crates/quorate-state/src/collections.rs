@@ -14,7 +14,7 @@
 //! hold JSON, and applies the writes of outboxes. Version 4 checks a command's guard (see
 //! `unstable/guard.rs`), records the tokens that own clients and leases, and retires devices.
 //! Version 5 commits the calls of procedures (see `unstable/call.rs`). Version 6 keeps an outcome
-//! until its client has acknowledged it (see `clients/awaited.rs`).
+//! until its client has acknowledged it (see `clients/awaited.rs`), and removes single jobs.
 
 mod cell;
 pub(crate) mod command;

@@ -1,7 +1,7 @@
 //! The operations on each kind of collection, and what they return.
 //!
 //! Variants are encoded by position, so new ones are appended. Everything after the first three
-//! map operations needs machine version 2, or 3 where that is stated.
+//! map operations needs machine version 2, or a later one where that is stated.
 
 use std::time::Duration;
 
@@ -157,6 +157,10 @@ impl<'a> Op<'a> {
                 op: QueueOp::PushAfter(..) | QueueOp::ReleaseAfter(..) | QueueOp::SkipTo(_),
                 ..
             } => 3,
+            Self::Queue {
+                op: QueueOp::Remove(_),
+                ..
+            } => 6,
             _ => 2,
         }
     }
@@ -388,6 +392,9 @@ pub enum QueueOp<'a> {
     /// Raises the id of the next job, so that an import keeps the ids of its jobs. Returns
     /// [`OpOutcome::Done`]. Needs machine version 3.
     SkipTo(u64),
+    /// Removes the job with this id, even if it is delayed or claimed. Returns a `Flag`: whether it
+    /// existed. Needs machine version 6.
+    Remove(u64),
 }
 
 /// One end of an ordered collection.

@@ -56,6 +56,7 @@ pub(super) fn apply(
             open.changed = true;
             out.push(&OpOutcome::Done)
         }
+        QueueOp::Remove(id) => out.push(&OpOutcome::Flag(remove(cx, open, id))),
         // Half of the ids stay free, so that a push cannot overflow.
         QueueOp::SkipTo(id) if id > u64::MAX / 2 => Err(Refusal::Key),
         QueueOp::SkipTo(id) => {
@@ -89,6 +90,23 @@ fn push(
     open.record.next_id = id + 1;
     open.changed = true;
     Ok(id)
+}
+
+/// Removes a job in any state, and returns true if it existed.
+fn remove(cx: &mut ApplyContext<'_>, open: &mut Open<'_>, id: u64) -> bool {
+    let (queue, key) = (open.collection, id.to_be_bytes());
+    if queue.get(cx.view(), &key).is_none() {
+        return false;
+    }
+    if let Some((lease, _)) = hold_of(cx.view(), queue, id) {
+        lease::detach(cx, lease, &queue.item_key(&key));
+    }
+    cx.remove_own(&queue.own(&key));
+    for index in [Index::Claimed, Index::Released, Index::Delayed] {
+        cx.remove_hidden(&queue.index_key(index, &key));
+    }
+    open.changed = true;
+    true
 }
 
 fn set_delayed(
@@ -277,10 +295,16 @@ impl<'a> QueueView<'a> {
 
     /// Iterates over all jobs from the oldest to the newest; O(log n) for each.
     pub fn iter(&self) -> impl Iterator<Item = Job<ValueRef<'a>>> + use<'a> {
-        let (queue, items) = (
-            self.clone(),
-            self.0.items(self.0.ranks(&[], None), End::Front),
-        );
+        self.iter_from(0)
+    }
+
+    /// As [`Self::iter`], from the id `first` on. The method has no stable API.
+    #[doc(hidden)]
+    pub fn iter_from(&self, first: u64) -> impl Iterator<Item = Job<ValueRef<'a>>> + use<'a> {
+        let queue = self.clone();
+        let items = self
+            .0
+            .items(self.0.ranks(&first.to_be_bytes(), None), End::Front);
         items.filter_map(move |(key, _)| queue.get(job_id(key)?))
     }
 }

@@ -21,7 +21,7 @@ use crate::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A state with a map "m". Its first commands run under machine version 2, and the others under 3.
+/// A state with a map "m". Its first commands run under machine version 2, and the others under 6.
 struct State {
     tree: Tree,
     applied: Cursor,
@@ -46,7 +46,7 @@ impl State {
     fn apply(&mut self, command: &[u8]) -> bytes::Bytes {
         self.applied.index = self.applied.index.next();
         self.feed.clear();
-        let version = if self.applied.index < Index(8) { 2 } else { 3 };
+        let version = if self.applied.index < Index(8) { 2 } else { 6 };
         let feed = Some(&mut self.feed);
         let mut cx = ApplyContext::new(&mut self.tree, self.applied, version, feed);
         Collections.apply(&mut cx, command)

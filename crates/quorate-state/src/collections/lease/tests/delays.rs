@@ -43,7 +43,7 @@ fn queue(state: &mut State, op: QueueOp<'_>) -> Result<(), Refusal> {
     state.op(Op::Queue { name: "q", op }).map(drop)
 }
 
-/// Returns a state under machine version 3, with a lease that outlasts the test.
+/// Returns a state under machine version 6, with a lease that outlasts the test.
 fn upgraded() -> State {
     let mut state = State::new();
     state.applied.index = Index(100);
@@ -78,6 +78,11 @@ fn step(state: &mut State, model: &mut Model, (choice, millis): (u8, u64)) {
         (14, _) => {
             model.last_id = model.last_id.max(millis - 1);
             (QueueOp::SkipTo(millis), None)
+        }
+        (16, _) => {
+            let id = millis % (model.last_id + 2);
+            model.jobs.remove(&id);
+            (QueueOp::Remove(id), None)
         }
         (15, _) if millis < 20 => {
             // The timers of the removed jobs keep running, and must not touch later jobs.
@@ -157,6 +162,7 @@ fn version_2_cannot_decode_a_delay() {
         QueueOp::PushAfter(Raw(b"v"), SECOND),
         QueueOp::ReleaseAfter(1, LEASE, SECOND),
         QueueOp::SkipTo(7),
+        QueueOp::Remove(1),
     ] {
         assert_eq!(queue(&mut State::new(), op), Err(Refusal::Malformed));
     }
