@@ -15,11 +15,17 @@ struct Booking {
     is_paid: bool,
 }
 
-const BOOKINGS: Named<Map<u16, Booking>> = Named::new("bookings");
+#[derive(Serialize, Deserialize)]
+struct Deadline {
+    seat: u16,
+}
+
+/// `Cbor` stores the names of the fields, so that a later version can add one.
+const BOOKINGS: Named<Map<u16, Cbor<Booking>>> = Named::new("bookings");
 /// An index: the owner and the seat of each booking.
 const BY_OWNER: Named<Map<(String, u16), ()>> = Named::new("by-owner");
 /// The seats whose time to pay has ended.
-const DEADLINES: Named<Queue<u16>> = Named::new("deadlines");
+const DEADLINES: Named<Queue<Cbor<Deadline>>> = Named::new("deadlines");
 
 pub(super) fn offer(group: &Group) {
     group
@@ -44,9 +50,9 @@ fn reserve(tx: &mut Attempt, call: &Call, seat: u16) -> Result<(), TransactError
         is_paid: false,
     };
     tx.write(tx.collection(BY_OWNER).insert((owner_of(call), seat), ()))?;
-    tx.write(bookings.insert(seat, booking))?;
+    tx.write(bookings.insert(seat, Cbor(booking)))?;
     let deadlines = tx.collection(DEADLINES);
-    tx.defer(deadlines.push_after(seat, Duration::from_secs(60)));
+    tx.defer(deadlines.push_after(Cbor(Deadline { seat }), Duration::from_secs(60)));
     Ok(())
 }
 
@@ -73,10 +79,11 @@ fn mine(tx: &mut Attempt, call: &Call, (): ()) -> Result<Vec<u16>, TransactError
     Ok(seats)
 }
 
-fn expire(tx: &mut Attempt, _: &Call, seat: u16) -> Result<(), TransactError> {
+fn expire(tx: &mut Attempt, _: &Call, deadline: Cbor<Deadline>) -> Result<(), TransactError> {
+    let seat = deadline.seat;
     let bookings = tx.collection(BOOKINGS);
     let found = tx.view(&bookings)?.get(&seat)?;
-    if let Some(unpaid) = found.filter(|booking| !booking.is_paid) {
+    if let Some(Cbor(unpaid)) = found.filter(|booking| !booking.is_paid) {
         tx.write(bookings.remove(seat))?;
         tx.write(tx.collection(BY_OWNER).remove((unpaid.owner, seat)))?;
     }
