@@ -177,3 +177,25 @@ tests:
       - expr: count(ALERTS{alertname="QuorateMemoryPressure", alertstate="firing"})
         eval_time: 22m
         exp_samples: [{ value: 1 }]
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_group_problems{kind="late_schedule"}', values: 0x4 1x9 }
+      - { series: 'quorate_group_problems{kind="failed_jobs"}', values: 0x4 1x9 }
+      - { series: 'quorate_group_problems{kind="starving_procedure"}', values: 0x4 1x9 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="QuorateScheduleLate", alertstate="firing"})
+        eval_time: 9m
+      - expr: count(ALERTS{alertname="QuorateScheduleLate", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ value: 1 }]
+      - expr: count(ALERTS{alertname="QuorateJobsFailed", alertstate="firing"})
+        eval_time: 9m
+      - expr: count(ALERTS{alertname="QuorateJobsFailed", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ value: 1 }]
+      - expr: count(ALERTS{alertname="QuorateProcedureStarving", alertstate="firing"})
+        eval_time: 9m
+      - expr: count(ALERTS{alertname="QuorateProcedureStarving", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ value: 1 }]

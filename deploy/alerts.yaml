@@ -132,3 +132,33 @@ groups:
         annotations:
           summary: The p99 latency of writes is above 0.5 s.
           description: Check the voters' disks and links.
+
+      - alert: QuorateScheduleLate
+        expr: |
+          max by (job, group) (
+            quorate_group_problems{kind="late_schedule"} or quorate_group_problems{kind="no_agreed_time"}
+          ) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A schedule is late, or the voters' clocks disagree.
+          description: "`quorate status` has the cause."
+
+      - alert: QuorateJobsFailed
+        expr: |
+          max by (job, group) (
+            quorate_group_problems{kind="failed_jobs"} or quorate_group_problems{kind="crashing_closure"}
+          ) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Jobs have failed, or a closure ends its processes.
+          description: "`quorate job list` has the errors."
+
+      - alert: QuorateProcedureStarving
+        expr: max by (job, group) (quorate_group_problems{kind="starving_procedure"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Calls run out of time because of other writers.
+          description: "`quorate status` names the procedure and the collection."

@@ -65,6 +65,11 @@ pub struct Functions;
 #[derive(Debug)]
 pub struct Procedures;
 
+/// Timers and schedules.
+#[doc = include_str!("../../book/src/timers.md")]
+#[derive(Debug)]
+pub struct Timers;
+
 /// The consistency page.
 #[doc = include_str!("../../book/src/consistency.md")]
 #[derive(Debug)]

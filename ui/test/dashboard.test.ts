@@ -133,6 +133,11 @@ browserTest("an operator's actions run after a confirmation", async (world) => {
   await lock.waitFor({ state: "detached" });
   world.run(["get", "leased", ...WAIT], 3);
 
+  world.run(["queue", "push", `${MARKUP}.failed`, "1", ...WAIT]);
+  await page.getByRole("link", { name: "Procedures" }).click();
+  const queue = page.getByRole("row").filter({ hasText: MARKUP });
+  assert.equal(await queue.getByRole("cell").last().innerText(), "1");
+
   await page.getByRole("link", { name: "Storage" }).click();
   await button(page, "Create a checkpoint").click();
   await page.getByLabel("Name (optional)").fill(MARKUP);

@@ -42,7 +42,10 @@ pub use outbox::{
     DeviceBody, DevicesBody, OutboxBody, OutboxReceipt, OutboxResult, OutboxWrite, QueuedCall,
     RetiredBody,
 };
-pub use procedures::{CallBody, CallResult};
+pub use procedures::{
+    CallBody, CallResult, FailedJobBody, FailedJobsBody, JobQueueBody, ProcedureBody,
+    ProceduresBody, ResolvedBody, ScheduleBody,
+};
 pub use status::{
     AlarmBody, AlarmMember, CreatedBody, CursorBody, MemoryBody, PeerBody, SessionBody, SourceBody,
     StatusBody, StatusSummary, WaitingBody,

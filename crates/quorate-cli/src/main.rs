@@ -69,6 +69,8 @@ enum Command {
     Queue(client::QueueArgs),
     /// Call a procedure that the group's program offers, and print its result.
     Procedure(client::ProcedureArgs),
+    /// List, retry or discard the failed jobs of the group's program.
+    Job(client::JobArgs),
     /// List or retire the devices that write through an outbox.
     Device(client::DeviceArgs),
     /// Grant, renew, revoke and list leases.
@@ -172,6 +174,7 @@ fn run() -> ExitCode {
         Command::Watch(args) => client::watch(args),
         Command::Collections(args) => client::collections(args),
         Command::Procedure(args) => client::procedure(args),
+        Command::Job(args) => client::job(args),
         Command::Counter(args) => client::counter(args),
         Command::Queue(args) => client::queue(args),
         Command::Device(args) => client::device(args),

@@ -33,6 +33,7 @@ mod http_restart;
 mod http_terminal;
 mod http_txn;
 mod http_watch;
+mod jobs;
 mod leases;
 mod leftovers;
 mod lock_outages;

@@ -13,6 +13,7 @@ pub(crate) mod cluster;
 pub(crate) mod collections;
 pub(crate) mod coordination;
 pub(crate) mod dashboard;
+mod jobs;
 pub(crate) mod kv;
 pub(crate) mod openapi;
 mod procedures;

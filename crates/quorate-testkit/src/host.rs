@@ -120,6 +120,12 @@ impl Host {
         self.boot.wall_time()
     }
 
+    /// Makes the running closure of a procedure, a timer or a schedule take `time` longer. Such a
+    /// closure otherwise takes no simulated time. Returns at once, and has no effect elsewhere.
+    pub fn work(&self, time: Duration) {
+        self.boot.add_work(time);
+    }
+
     /// Draws a number below `bound` from the seed. Returns 0 if `bound` is 0.
     pub fn random(&self, bound: u64) -> u64 {
         self.boot.rng().below(bound)

@@ -65,6 +65,8 @@ pub(crate) struct Machine {
     pub(crate) boot: u64,
     pub(crate) is_running: bool,
     pub(crate) suspended: Duration,
+    /// The time that the running closure of a procedure has declared.
+    pub(crate) work: Duration,
     pub(crate) faults: Faults,
     pub(crate) status: Option<Status>,
     /// Wakes the program's tasks that wait for a request to stop, if it has ever had one.
@@ -261,6 +263,11 @@ impl Boot {
         self.rng.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn add_work(&self, time: Duration) {
+        let work = &mut self.world.state().hosts[self.process.host].work;
+        *work = work.saturating_add(time);
+    }
+
     fn machine<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
         read(&self.world.state().hosts[self.process.host])
     }
@@ -300,6 +307,10 @@ impl env::Host for Boot {
 
     fn suspended(&self) -> Duration {
         self.machine(|it| it.suspended)
+    }
+
+    fn take_work(&self) -> Duration {
+        std::mem::take(&mut self.world.state().hosts[self.process.host].work)
     }
 
     fn can_write(&self) -> bool {

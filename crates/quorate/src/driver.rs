@@ -29,6 +29,7 @@ mod members;
 mod memory;
 mod monitor;
 mod pause_filter;
+mod precedence;
 mod quota;
 mod read_barrier;
 mod redemption;
@@ -98,6 +99,8 @@ pub(crate) struct Driver {
     outcomes: (mpsc::Sender<GroupOutcome>, mpsc::Receiver<GroupOutcome>),
     waiters: Waiters<Waiter>,
     barriers: read_barrier::ReadBarriers,
+    contended: precedence::ContendedGroups,
+    clock_rounds: members::ClockRounds,
     log_fetches: log_fetch::LogFetches,
     admissions: access::AdmissionStore,
     applied: applied::AppliedStore,
@@ -206,6 +209,8 @@ impl Driver {
             outcomes: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
             barriers: read_barrier::ReadBarriers::default(),
+            contended: precedence::ContendedGroups::default(),
+            clock_rounds: members::ClockRounds::default(),
             log_fetches: log_fetch::LogFetches::default(),
             feed: Broadcast::new(Limit {
                 items: SUBSCRIBER_EVENTS,
@@ -278,7 +283,9 @@ impl Driver {
     /// Waits until there is something to do.
     async fn wait(&mut self, timer: &mut Timer) {
         let due = self.peer.deadline().into_iter().chain(self.log.deadline());
-        let due = due.chain(self.expiry.deadline());
+        let due = due
+            .chain(self.expiry.deadline())
+            .chain(self.contended.deadline());
         timer.set(due.chain(self.link_reports.deadline()).min(), &self.shared);
         tokio::select! {
             () = poll_fn(|cx| self.shared.mailbox.poll_ready(cx)) => {}
@@ -327,6 +334,7 @@ impl Driver {
         // A dropped sender tells its caller that no reply will come.
         self.waiters = Waiters::default();
         self.barriers = read_barrier::ReadBarriers::default();
+        self.contended = precedence::ContendedGroups::default();
         self.discovery.stop().await;
         self.transport.shutdown().await;
         self.outcomes.1.close();

@@ -473,8 +473,47 @@ pub(crate) const PROCEDURE_THREADS: usize = 16;
 /// The characters of a call's failure that are stored.
 pub(crate) const FAILURE_CHARACTERS: usize = 1_000;
 
-/// The least and the most calls that one peer commits to a contended key before it lets the others.
-pub(crate) const CONTENDED_COMMITS: Range<u32> = 2..32;
+/// The calls that one peer commits with one request for precedence. A request costs one more write.
+pub(crate) const CONTENDED_COMMITS: u32 = 32;
+
+/// The longest time for which one request for precedence delays other writes: that of a job.
+pub(crate) const LONGEST_PRECEDENCE: Duration = Duration::from_secs(60);
+
+/// The time that a request for precedence asks for, beyond two attempts.
+pub(crate) const PRECEDENCE_MARGIN: Duration = Duration::from_millis(250);
+
+/// The TTL of a request for precedence, which removes those of dead peers.
+pub(crate) const PRECEDENCE_TTL: Duration = Duration::from_secs(120);
+
+/// The requests for precedence that a peer follows in one group.
+pub(crate) const PRECEDENCE_REQUESTS: usize = 256;
+
+/// The requests for precedence that one peer has in one group at a time.
+pub(crate) const OWN_PRECEDENCE_REQUESTS: usize = 16;
+
+/// The ranges that a request for precedence reads, and those that it writes.
+pub(crate) const FOOTPRINT_SPANS: usize = 64;
+
+/// The bytes of those ranges, above which they become whole collections.
+pub(crate) const FOOTPRINT_BYTES: usize = 8 << 10;
+
+/// The processes that may end during the runs of one job, schedule or queued call.
+pub(crate) const CRASHES: u32 = 3;
+
+/// The pause after such an end. It outlasts a restart that begins after 5 s.
+pub(crate) const CRASH_PAUSE: Duration = Duration::from_secs(8);
+
+/// The pause of a schedule that has reached [`CRASHES`].
+pub(crate) const SCHEDULE_SUSPENSION: Duration = Duration::from_secs(60 * 60);
+
+/// The claims of one queue that a peer holds, including those of jobs that wait after a crash.
+pub(crate) const HELD_JOBS: usize = 4 * PROCEDURE_THREADS;
+
+/// The jobs that one write moves between collections.
+pub(crate) const MOVED_JOBS: usize = 256;
+
+/// The bytes of those jobs, unless there is only one.
+pub(crate) const MOVED_JOB_BYTES: usize = 256 << 10;
 
 /// The TTL of a timer's claim, and so the delay of its job if the peer dies.
 pub(crate) const JOB_TTL: Duration = Duration::from_secs(5);

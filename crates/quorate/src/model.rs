@@ -18,6 +18,7 @@ pub(crate) mod member_names;
 pub(crate) mod meter;
 pub(crate) mod metrics;
 pub(crate) mod peers;
+pub(crate) mod precedence;
 pub(crate) mod problem;
 pub(crate) mod progress;
 pub(crate) mod query;

@@ -23,4 +23,4 @@
 //! # }
 //! ```
 
-pub use crate::api::procedure::{Call, Procedure, Procedures, error::CallError};
+pub use crate::api::procedure::{Call, Procedure, Procedures, error::CallError, timers::Timer};

@@ -16,6 +16,7 @@ import { Overview } from "./overview";
 import { type Act, Controls } from "./playground";
 import { usePoll } from "./poll";
 import { Problems } from "./problems";
+import { Procedures } from "./procedures";
 import { useSamples } from "./rates";
 import { ADMINISTRATOR, CallerContext, prefixes, useCaller } from "./rights";
 import { Storage } from "./storage";
@@ -39,6 +40,7 @@ function tabsFor(caller: Caller): [string, string][] {
       caller.admin ? "Leases and locks" : "Locks",
       prefixes(caller, "lock")[0]?.length === 0,
     ],
+    ["procedures", "Procedures", caller.admin && MODE !== "playground"],
     ["storage", "Storage", caller.admin],
     ["access", "Access", caller.admin && MODE !== "playground"],
   ];
@@ -154,6 +156,7 @@ function Dashboard({ askForToken }: SessionProps): JSX.Element {
         {tab === "keys" && <Keys api={api} />}
         {tab === "collections" && <Collections api={api} />}
         {tab === "locks" && <Coordination api={api} />}
+        {tab === "procedures" && <Procedures api={api} />}
         {tab === "storage" && <Storage api={api} status={status} />}
         {tab === "access" && <Access api={api} />}
       </main>

@@ -52,6 +52,8 @@ pub trait Host: Debug + Send + Sync {
     fn boot_time(&self) -> Duration;
     /// Returns the total length of the host's suspends.
     fn suspended(&self) -> Duration;
+    /// Returns the time that the program has declared as work since the last call.
+    fn take_work(&self) -> Duration;
     /// Returns false while the disk is full, and once this run has ended.
     fn can_write(&self) -> bool;
     /// Returns the value that all hosts share, through which peers find each other. The first call

@@ -116,6 +116,12 @@ parameters! {
     Text: Query "text", bool;
     /// Deletes every key, in place of `prefix`.
     All: Query "all", bool;
+    /// The queue in which the jobs have failed.
+    JobQueue: Query "queue", String;
+    /// The id of a failed job, or `all` for one page of them.
+    Job: Query "job", String;
+    /// The name of the schedule.
+    Schedule: Query "schedule", String;
     /// The device to retire, as the listing names it.
     Device: Query "device", String;
     /// Selects the devices whose last write is before this cursor or log index, or is unknown.

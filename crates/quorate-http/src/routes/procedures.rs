@@ -9,6 +9,7 @@ use axum::{
 };
 use quorate::{
     WriteError,
+    health::ProblemKind,
     procedure::CallError,
     unstable::procedure::{self, Sender},
 };
@@ -102,6 +103,9 @@ fn failure(app: &App, error: &CallError, options: WriteOptions) -> ApiError {
             &error.to_string(),
             "repeat the call with the same key",
         ),
+        (CallError::Write(error @ WriteError::Unavailable { .. }), _) => {
+            no_agreed_time(app).unwrap_or_else(|| app.write_error(error))
+        }
         (CallError::Write(error), _) => app.write_error(error),
         _ => new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -109,4 +113,16 @@ fn failure(app: &App, error: &CallError, options: WriteOptions) -> ApiError {
             "report this to the author of the procedure",
         ),
     }
+}
+
+/// Returns the error of a call that needs the time, if the voters' clocks disagree.
+fn no_agreed_time(app: &App) -> Option<ApiError> {
+    let mut problems = app.group.problems().into_iter();
+    let problem = problems.find(|problem| problem.kind == ProblemKind::NoAgreedTime)?;
+    Some(ApiError::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        problem.kind.name(),
+        "no majority of the voters has the same time, so the call has changed nothing",
+        problem.next_step,
+    ))
 }

@@ -58,6 +58,11 @@ batch | | POST /v1/batch
 list_collections | | GET /v1/collections
 send_outbox | | POST /v1/outbox | {"device":"ZEROS","acknowledged":0,"chain":"ZEROS"}
 call_procedure | call | POST /v1/procedures/a?no=1
+list_procedures | admin | GET /v1/procedures
+list_failed_jobs | admin | GET /v1/jobs?no=1
+retry_jobs | admin | POST /v1/jobs/retry?no=1
+discard_jobs | admin | POST /v1/jobs/discard?no=1
+resume_schedule | admin | POST /v1/jobs/resume?no=1
 list_devices | admin | GET /v1/devices
 retire_devices | admin | DELETE /v1/devices?before=0
 register_client | | POST /v1/clients

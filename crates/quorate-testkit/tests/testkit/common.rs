@@ -77,3 +77,9 @@ pub(crate) async fn until<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
         }
     }
 }
+
+/// Returns the message of the first problem of this kind.
+pub(crate) fn problem(group: &Group, kind: quorate::health::ProblemKind) -> Option<String> {
+    let mut problems = group.problems().into_iter();
+    Some(problems.find(|problem| problem.kind == kind)?.message)
+}

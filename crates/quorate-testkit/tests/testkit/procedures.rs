@@ -1,7 +1,11 @@
 //! Procedures, timers and schedules under faults.
 
 mod bank;
+mod clocks;
+mod contention;
+mod crashes;
 mod jobs;
+mod reads;
 
 use std::{cell::RefCell, rc::Rc};
 

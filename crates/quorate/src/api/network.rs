@@ -192,6 +192,7 @@ impl Network {
         let network = self.clone();
         async move {
             let inner = &network.inner;
+            super::procedure::stop(&inner.shared).await;
             leave::as_asked(&inner.shared).await;
             let leaving_mesh = async {
                 #[cfg(feature = "mesh")]

@@ -363,7 +363,7 @@ fn needs_lease(op: &Op<'_>) -> bool {
         } => matches!(expiry, Some(Expiry::Lease(_))),
         Op::Queue { op, .. } => !matches!(
             op,
-            QueueOp::Push(_) | QueueOp::PushAfter(..) | QueueOp::SkipTo(_)
+            QueueOp::Push(_) | QueueOp::PushAfter(..) | QueueOp::SkipTo(_) | QueueOp::Remove(_)
         ),
         op => matches!(op, Op::Lease(_)),
     }

@@ -224,7 +224,9 @@ impl Group {
                 let invocation = procedures.invocation(name, arguments.to_owned(), sender.name);
                 let invocation = invocation.map_err(|_| BatchError::NotOffered(name.to_owned()))?;
                 let target = Target::new(Key::Outbox(step, chain), sender.guard);
-                let done = procedures.run(invocation, target, remaining()).await;
+                let done = procedures
+                    .run_queued(invocation, target, chain, remaining())
+                    .await;
                 let done = done.map_err(|error| match error {
                     WriteError::Unknown => BatchError::SlowCall(name.to_owned()),
                     error => error.into(),

@@ -1,11 +1,19 @@
 //! [`Procedures`], the registry of the transactions that this peer offers.
 
+mod clock;
+pub(crate) mod closure;
 mod contention;
+mod delivery;
 pub(crate) mod error;
+mod failed_jobs;
 mod jobs;
-pub(crate) mod run;
+mod overview;
+mod problems;
+mod queued;
+mod run;
 mod schedule;
 pub(crate) mod target;
+pub(crate) mod timers;
 pub mod unstable;
 
 use std::{
@@ -13,18 +21,25 @@ use std::{
     collections::BTreeMap,
     fmt,
     marker::PhantomData,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 
 use quorate_state::unstable::call::{Failure, RESULT_BYTES};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::sync::Semaphore;
+use tokio::{
+    sync::{oneshot, watch},
+    time::timeout,
+};
 
 use self::{
-    contention::Contention,
+    clock::AgreedClock,
+    closure::{Closure, Invocation},
     error::{CallError, Failed},
-    run::Invocation,
+    overview::Monitor,
     target::Target,
 };
 use super::{
@@ -35,7 +50,8 @@ use super::{
 };
 use crate::{
     base::json,
-    limits::{PROCEDURE_NAME, PROCEDURE_THREADS},
+    limits::{BACKGROUND_TIMEOUT, LEAVE_TIME, PROCEDURE_NAME, PROCEDURE_THREADS},
+    mailbox::{group_shared::GroupShared, shared::Shared},
 };
 
 /// The `tracing` target.
@@ -52,6 +68,8 @@ pub struct Procedure<A, R = ()> {
 pub struct Call {
     caller: Option<Arc<str>>,
     time: SystemTime,
+    /// Present if the voters have not confirmed `time`. A run that reads it is then discarded.
+    has_read_unconfirmed_time: Option<Arc<AtomicBool>>,
 }
 
 /// The procedures, timers and schedules of this peer in one group. Created by
@@ -66,7 +84,14 @@ pub struct Procedures(Arc<Inner>);
 struct Inner {
     group: Group,
     offered: Mutex<BTreeMap<&'static str, Offered>>,
-    contention: Contention,
+    clock: AgreedClock,
+    monitor: Monitor,
+    /// Held while a job or a schedule runs whose last run may have ended its process.
+    suspect: tokio::sync::Mutex<()>,
+    /// Suspected jobs queue here first, so that a schedule waits for at most one of them.
+    next_suspected_job: tokio::sync::Mutex<()>,
+    /// Turns true when the network begins to close. Each recorded delivery has a receiver.
+    is_stopping: watch::Sender<bool>,
     /// Supplies idempotency keys for the calls that have none.
     client: tokio::sync::Mutex<Option<Client>>,
 }
@@ -74,7 +99,7 @@ struct Inner {
 #[derive(Clone)]
 struct Offered {
     body: Arc<JsonBody>,
-    threads: Arc<Semaphore>,
+    closure: Arc<Closure>,
 }
 
 /// A closure with JSON as its arguments and its result.
@@ -116,8 +141,14 @@ impl Call {
         self.caller.as_deref()
     }
 
-    /// Returns this peer's wall time at the start of the run, which the testkit simulates.
+    /// Returns the time at the start of the run, on which a majority of the voters agree. The
+    /// testkit simulates it.
+    ///
+    /// If this peer has not found such a majority since its start, the call fails as unavailable.
     pub fn time(&self) -> SystemTime {
+        if let Some(has_read) = &self.has_read_unconfirmed_time {
+            has_read.store(true, Ordering::Relaxed);
+        }
         self.time
     }
 }
@@ -139,9 +170,14 @@ impl Group {
         let procedures = Procedures(Arc::new(Inner {
             group: self.clone(),
             offered: Mutex::default(),
-            contention: Contention::default(),
+            clock: AgreedClock::default(),
+            monitor: Monitor::default(),
+            suspect: tokio::sync::Mutex::default(),
+            next_suspected_job: tokio::sync::Mutex::default(),
+            is_stopping: watch::Sender::default(),
             client: tokio::sync::Mutex::default(),
         }));
+        self.group_shared.problem_sources.add(procedures.0.clone());
         let owner: Arc<dyn Any + Send + Sync> = procedures.0.clone();
         *slot = Some(Arc::downgrade(&owner));
         // The closures hold handles of the group, so the group could never free them itself.
@@ -173,7 +209,7 @@ impl Procedures {
                     json::parse(arguments).map_err(|why| Failed::new(Failure::Arguments, why))?;
                 encode_result(&body(attempt, call, arguments)?)
             }),
-            threads: threads(),
+            closure: self.closure("call", procedure.name, PROCEDURE_THREADS),
         };
         let name = procedure.name;
         let mut all = locked(&self.0.offered);
@@ -188,8 +224,8 @@ impl Procedures {
     /// Runs `procedure` on this peer, and applies it once through any change of the leader.
     ///
     /// Costs one write for each attempt, also if the procedure only reads or refuses. Takes at most
-    /// [`crate::NetworkBuilder::timeout`]. If the future is dropped, the call is applied once or
-    /// not at all.
+    /// [`crate::NetworkBuilder::timeout`], and as long again for runs that other writers have
+    /// invalidated. If the future is dropped, the call is applied once or not at all.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -220,7 +256,7 @@ impl Procedures {
         caller: Option<&str>,
     ) -> Result<Invocation, CallError> {
         let offered = locked(&self.0.offered);
-        let Some((name, Offered { body, threads })) = offered.get_key_value(name) else {
+        let Some(Offered { body, closure }) = offered.get(name) else {
             if self.0.group.group_shared.status.borrow().closed {
                 return Err(WriteError::Closed { value: () }.into());
             }
@@ -228,10 +264,8 @@ impl Procedures {
         };
         let body = Arc::clone(body);
         Ok(Invocation {
-            kind: "call",
-            name,
             body: Arc::new(move |attempt, call| body(attempt, call, &arguments)),
-            threads: Arc::clone(threads),
+            closure: Arc::clone(closure),
             caller: caller.map(Arc::from),
         })
     }
@@ -243,6 +277,23 @@ impl Procedures {
         timeout: Duration,
     ) -> Result<Committed<String>, CallError> {
         error::result_of(&self.run(invocation, Target::default(), timeout).await?)
+    }
+
+    /// Runs a job or a schedule. After a timeout, waits a while for the closure to return: it can
+    /// still end the process, and a reported failure would keep that crash from being counted.
+    async fn run_in_background(
+        &self,
+        mut invocation: Invocation,
+    ) -> Result<Committed<String>, CallError> {
+        let (running, returned) = oneshot::channel::<()>();
+        let body = invocation.body;
+        invocation.body = Arc::new(move |attempt, call| {
+            let _running = &running;
+            body(attempt, call)
+        });
+        let result = self.run_own(invocation, BACKGROUND_TIMEOUT).await;
+        drop(timeout(BACKGROUND_TIMEOUT * 2, returned).await);
+        result
     }
 
     /// Runs `task` until the network closes.
@@ -277,8 +328,23 @@ fn encode_result<R: Serialize + DeserializeOwned>(result: &R) -> Result<String, 
     Ok(json)
 }
 
-fn threads() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(PROCEDURE_THREADS))
+/// Withdraws the recorded deliveries of a closing network, so that its stop counts as no crash.
+pub(crate) async fn stop(shared: &Shared) {
+    let of_group = |group: &GroupShared| {
+        let owner = locked(&group.procedures).as_ref()?.upgrade()?;
+        owner.downcast::<Inner>().ok()
+    };
+    let all = Vec::from_iter(
+        shared
+            .groups()
+            .iter()
+            .filter_map(|(group, _)| of_group(group)),
+    );
+    let withdrawals = all.iter().map(|inner| {
+        inner.is_stopping.send_replace(true);
+        inner.is_stopping.closed()
+    });
+    drop(timeout(LEAVE_TIME, futures::future::join_all(withdrawals)).await);
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -88,7 +88,7 @@ pub enum QueueEvent<T> {
     Claimed(u64),
     /// The job with this id is available, after a nack or the end of its lease or its delay.
     Released(u64),
-    /// The job with this id was acknowledged.
+    /// The job with this id was acknowledged or removed.
     Removed(u64),
     /// All jobs were removed.
     Cleared,
@@ -185,6 +185,19 @@ impl<T> Queue<T> {
         }
         let op = self.op(QueueOp::ReleaseAfter(id, lease.into(), delay));
         self.handle.submit(op, (), codec::done)
+    }
+
+    /// Removes the job `id`, which cancels a delayed job. The outcome is true if the job existed.
+    /// A worker that has claimed it can no longer acknowledge it. Needs machine version 6.
+    pub fn remove(&self, id: u64) -> Write<(), bool> {
+        self.handle
+            .submit(self.op(QueueOp::Remove(id)), (), codec::flag)
+    }
+
+    /// Like [`Self::push`], for a value that is encoded already.
+    pub(crate) fn push_encoded(&self, value: &[u8]) -> Write<(), u64> {
+        self.handle
+            .submit(self.op(QueueOp::Push(Raw(value))), (), codec::count)
     }
 
     fn op<'a>(&'a self, op: QueueOp<'a>) -> Op<'a> {

@@ -6,6 +6,7 @@
 pub(crate) mod condition;
 pub(crate) mod operations;
 pub(crate) mod optimistic;
+pub(crate) mod reservation;
 pub(crate) mod retry;
 
 use std::fmt;

@@ -27,7 +27,7 @@ use crate::{
     limits::COMMAND,
     mailbox::{
         call::{Call, CallError, IntoRequest},
-        request::{Request, WriteRequest},
+        request::{Request, WriteClass, WriteRequest},
         shared::Shared,
     },
 };
@@ -383,6 +383,7 @@ pub(crate) struct WriteCall {
     command: Bytes,
     name: Option<Box<IdempotencyKey>>,
     guard: Option<Box<Guard>>,
+    class: WriteClass,
 }
 
 impl WriteCall {
@@ -401,6 +402,7 @@ impl IntoRequest for WriteCall {
             command: self.command,
             name: self.name,
             guard: self.guard,
+            class: self.class,
             deadline,
             reply,
         })
@@ -421,6 +423,7 @@ impl<I, O> Write<I, O> {
             command,
             name: None,
             guard: None,
+            class: WriteClass::Plain,
         };
         Self {
             call: command.map(|command| Call::new(shared, payload(command))),
@@ -576,6 +579,20 @@ impl<I, O> Write<I, O> {
         self
     }
 
+    pub(crate) fn class(mut self, class: WriteClass) -> Self {
+        if let Ok(call) = &mut self.call
+            && let Some(payload) = call.payload_mut()
+        {
+            payload.class = class;
+        }
+        self
+    }
+
+    /// Returns the encoded command, unless the write is invalid or has been polled.
+    pub(crate) fn command(&mut self) -> Option<Bytes> {
+        Some(self.plan()?.0.command)
+    }
+
     /// Returns the payload and the timeout, or `None` if the write was rejected or has been polled.
     pub(crate) fn plan(&mut self) -> Option<(WriteCall, Duration)> {
         let call = self.call.as_mut().ok()?;
@@ -647,6 +664,7 @@ impl<I, O> Write<I, O> {
                 command,
                 name: None,
                 guard: boxed(self.guard),
+                class: WriteClass::Plain,
             };
             let mut call = Call::new(&retry.shared, payload);
             call.set_timeout(retry.remaining());

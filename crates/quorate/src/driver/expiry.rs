@@ -28,6 +28,13 @@ impl ExpiryTimers {
         due.map(|(_, group)| *group).collect()
     }
 
+    /// Keeps a group's timer from waking the driver, until the next poll.
+    fn pause(&mut self, group: GroupId) {
+        if let Some(at) = self.timers.get(&group).and_then(ExpiryTimer::deadline) {
+            self.deadlines.remove(&(at, group));
+        }
+    }
+
     /// Polls a group's timer. `term` is the current term if this peer leads the group.
     fn poll(
         &mut self,
@@ -44,12 +51,10 @@ impl ExpiryTimers {
         } else {
             (self.timers.remove(&group)?.deadline(), None, None)
         };
-        if before != after {
-            if let Some(at) = before {
-                self.deadlines.remove(&(at, group));
-            }
-            self.deadlines.extend(after.map(|at| (at, group)));
+        if let Some(at) = before.filter(|_| before != after) {
+            self.deadlines.remove(&(at, group));
         }
+        self.deadlines.extend(after.map(|at| (at, group)));
         tick
     }
 }
@@ -62,6 +67,10 @@ impl Driver {
         self.hosts.activate(&self.expiry.due(now.time));
         let mut ticks = Vec::new();
         for (group, host) in self.hosts.active() {
+            if self.contended.delays_expiry(group) {
+                self.expiry.pause(group);
+                continue;
+            }
             let view = self.peer.view(group);
             let leading = view.filter(|view| view.role == Role::Leader);
             let term = leading.map(|view| view.ballot.term);

@@ -1,10 +1,15 @@
 //! Passes membership requests to the core, and the core's replies to the waiting futures.
 
-use quorate_core::{GroupId, MemberError, Membership, Now, PeerInput};
-use tokio::sync::oneshot;
+use std::collections::BTreeMap;
+
+use quorate_core::{GroupId, MemberError, Membership, Now, PeerInput, unstable::ClockReading};
+use tokio::sync::{mpsc, oneshot};
 
 use super::{Driver, Waiter};
 use crate::mailbox::members::MemberOp;
+
+/// The recipients of the voters' clocks, by the numbers of their rounds.
+pub(super) type ClockRounds = BTreeMap<u64, mpsc::Sender<ClockReading>>;
 
 /// A future that waits for a reply to a membership request.
 #[derive(Debug)]
@@ -21,6 +26,11 @@ impl Driver {
             MemberOp::AskForVoters(voters) => PeerInput::AskForVoters(group, voters),
             MemberOp::LeavesOnClose => PeerInput::LeavesOnClose(group),
             MemberOp::DiskTested(fault) => PeerInput::DiskTested(group, fault),
+            MemberOp::ReadClocks(round, recipient) => {
+                self.clock_rounds.retain(|_, other| !other.is_closed());
+                self.clock_rounds.insert(round, recipient);
+                PeerInput::ReadClocks(group, round)
+            }
             MemberOp::Change(change, reply) => {
                 let request = self
                     .waiters
@@ -44,6 +54,11 @@ impl Driver {
     /// Delivers the core's replies. Called after the status is published, so that a caller sees
     /// its change there.
     pub(super) fn answer_member_requests(&mut self) {
+        for reading in self.output.clock_readings.drain(..) {
+            if let Some(recipient) = self.clock_rounds.get(&reading.round) {
+                recipient.try_send(reading).unwrap_or_default();
+            }
+        }
         for (request, outcome) in self.output.member_replies.drain(..) {
             match self.waiters.take(request) {
                 Some(Waiter::Member(MemberWaiter::Change(reply))) => {

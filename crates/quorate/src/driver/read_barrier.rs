@@ -19,7 +19,7 @@ use quorate_core::{
 };
 
 use super::{Driver, Waiter};
-use crate::mailbox::request::{SubmitRequest, WriteRequest};
+use crate::mailbox::request::{SubmitRequest, WriteClass, WriteRequest};
 
 /// A write that has not been checked yet.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Driver {
         };
         self.barriers.arrived += 1;
         let number = self.barriers.arrived;
-        waiting.bytes += write.bytes();
+        waiting.bytes += write.command().len();
         waiting.writes.insert(number, write);
         let request = self.waiters.add(Waiter::ReadBarrier { group, number });
         self.step(now, Input::Client { group, request, op });
@@ -128,7 +128,7 @@ impl ReadBarriers {
     fn remove(&mut self, group: GroupId, number: u64) -> Option<Unchecked> {
         let waiting = self.groups.get_mut(&group)?;
         let write = waiting.writes.remove(&number)?;
-        waiting.bytes -= write.bytes();
+        waiting.bytes -= write.command().len();
         if waiting.writes.is_empty() {
             self.groups.remove(&group);
         }
@@ -137,24 +137,31 @@ impl ReadBarriers {
 }
 
 impl Unchecked {
-    fn group(&self) -> GroupId {
+    pub(super) fn group(&self) -> GroupId {
         match self {
             Self::Write(write) => write.group,
             Self::Submit(submit) => submit.group,
         }
     }
 
-    fn deadline(&self) -> Time {
+    pub(super) fn deadline(&self) -> Time {
         match self {
             Self::Write(write) => write.deadline,
             Self::Submit(submit) => submit.deadline,
         }
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn command(&self) -> &[u8] {
         match self {
-            Self::Write(write) => write.command.len(),
-            Self::Submit(submit) => submit.command.len(),
+            Self::Write(write) => &write.command,
+            Self::Submit(submit) => &submit.command,
+        }
+    }
+
+    pub(super) fn class(&self) -> WriteClass {
+        match self {
+            Self::Write(write) => write.class,
+            Self::Submit(_) => WriteClass::Plain,
         }
     }
 

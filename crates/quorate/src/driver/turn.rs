@@ -36,7 +36,9 @@ use crate::{
     mailbox::{
         group_shared::{GroupShared, Safeguards},
         members::MemberOp,
-        request::{CheckpointChoices, ReadRequest, Request, SubmitRequest, WriteRequest},
+        request::{
+            CheckpointChoices, ReadRequest, Request, SubmitRequest, WriteClass, WriteRequest,
+        },
     },
     model::event::is_streamed,
     model::{event::EventsSubscriber, meter::CheckpointMeter},
@@ -74,7 +76,8 @@ impl Driver {
         if delay > TURN_STATE {
             self.extend_turn(delay.min(TURN_EXTENSION));
         }
-        if self.propose_ticks() {
+        let has_released = self.review_precedence();
+        if self.propose_ticks() || has_released {
             self.settle(self.now);
         }
         self.discovery
@@ -392,8 +395,8 @@ impl Driver {
 
     fn take_request(&mut self, now: Now, request: Request) {
         match request {
-            Request::Write(write) => self.take_unchecked(now, Unchecked::Write(write)),
-            Request::Submit(feed) => self.take_unchecked(now, Unchecked::Submit(feed)),
+            Request::Write(write) => self.take_new_write(now, Unchecked::Write(write)),
+            Request::Submit(feed) => self.take_new_write(now, Unchecked::Submit(feed)),
             Request::Read(read) => self.take_read(now, read),
             Request::Admin { group, op, reply } => {
                 if matches!(*op, ClientOp::Checkpoint { .. }) {
@@ -530,7 +533,9 @@ impl Driver {
     }
 
     pub(super) fn take_write(&mut self, now: Now, write: WriteRequest) {
-        if let Some(limit) = self.admit_write(now, write.group, &write.command) {
+        if write.class != WriteClass::Bookkeeping
+            && let Some(limit) = self.admit_write(now, write.group, &write.command)
+        {
             return self.refuse_over_quota(now, limit, write);
         }
         let command = self.command_of(&write);

@@ -1,8 +1,9 @@
 //! The state of one group that its handles share with the driver.
 
+use crate::limits::{OWN_PRECEDENCE_REQUESTS, SUBMITTED_COMMANDS};
 use crate::model::{
     access::AccessView, checkpoints::CheckpointHandle, leader_clock::LeaderClock,
-    snapshot::Published, status::GroupStatus,
+    precedence::Precedence, snapshot::Published, status::GroupStatus,
 };
 use quorate_core::{Cursor, GroupId};
 use std::{
@@ -31,6 +32,9 @@ pub(crate) struct GroupShared {
     pub(crate) access_turn: AssertUnwindSafe<Mutex<()>>,
     /// Whether the program answers the joiners that dial this peer.
     pub(crate) admits_joiners: AtomicBool,
+    pub(crate) precedence: watch::Sender<Precedence>,
+    /// One permit for each request for precedence that this peer may have.
+    pub(crate) reservations: Arc<Semaphore>,
     pub(crate) leader_clock: LeaderClock,
     pub(crate) problem_sources: super::problems::ProblemSources,
     pub(crate) published: Published,
@@ -65,6 +69,40 @@ pub(crate) struct Safeguards {
 }
 
 impl GroupShared {
+    pub(crate) fn new(
+        group: GroupId,
+        label: &str,
+        log_label: &str,
+        status: watch::Receiver<GroupStatus>,
+        access: watch::Receiver<AccessView>,
+        checkpoints: Option<CheckpointHandle>,
+    ) -> Self {
+        Self {
+            access,
+            access_turn: Default::default(),
+            admits_joiners: false.into(),
+            precedence: Default::default(),
+            reservations: Arc::new(Semaphore::new(OWN_PRECEDENCE_REQUESTS)),
+            leader_clock: Default::default(),
+            problem_sources: Default::default(),
+            group,
+            label: label.to_owned(),
+            log_label: log_label.to_owned(),
+            procedures: Default::default(),
+            status,
+            published: Published::default(),
+            checkpoints,
+            feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
+            upgrade_turn: Semaphore::new(1),
+            upgrade_is_late: false.into(),
+            leaves_on_close: false.into(),
+            slow_registrations: 0.into(),
+            safeguards: Default::default(),
+            #[cfg(feature = "outbox")]
+            outbox: Default::default(),
+        }
+    }
+
     pub(crate) fn safeguards(&self) -> Safeguards {
         self.safeguards.get().copied().unwrap_or_default()
     }

@@ -2,8 +2,9 @@
 
 use quorate_core::{
     ChangeRequest, MemberError, MemberProfile, Membership, membership::StuckReason,
+    unstable::ClockReading,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 /// A membership request for one group.
 #[derive(Debug)]
@@ -14,6 +15,8 @@ pub(crate) enum MemberOp {
     LeavesOnClose,
     /// The result of the last test write.
     DiskTested(Option<StuckReason>),
+    /// Reads the voters' wall clocks, in the round with this number.
+    ReadClocks(u64, mpsc::Sender<ClockReading>),
     Change(ChangeRequest, oneshot::Sender<Result<(), MemberError>>),
     List(oneshot::Sender<Membership>),
 }

@@ -153,6 +153,7 @@ mod tests {
     fn write(bytes: usize) -> (Request, oneshot::Receiver<Result<Reply, CallError>>) {
         let (reply, answer) = oneshot::channel();
         let request = Request::Write(WriteRequest {
+            class: Default::default(),
             group: GroupId([0; 16]),
             command: Bytes::from(vec![0; bytes]),
             name: None,

@@ -107,8 +107,22 @@ pub(crate) struct WriteRequest {
     pub(crate) command: Bytes,
     pub(crate) name: Option<Box<IdempotencyKey>>,
     pub(crate) guard: Option<Box<quorate_state::unstable::guard::Guard>>,
+    pub(crate) class: WriteClass,
     pub(crate) deadline: Time,
     pub(crate) reply: oneshot::Sender<Result<Reply, CallError>>,
+}
+
+/// How the driver admits a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum WriteClass {
+    /// The write waits for transactions with precedence.
+    #[default]
+    Plain,
+    /// The write has precedence, or its sender has already waited.
+    Undelayed,
+    /// A small record of the library. It neither waits nor counts against the quota, because a
+    /// cleanup must be able to run in a full group.
+    Bookkeeping,
 }
 
 /// A command whose caller waits only until this peer has accepted it.

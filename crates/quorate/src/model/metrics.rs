@@ -130,6 +130,12 @@ pub(crate) struct ProcedureMetrics {
     pub(crate) calls: Family<OfOutcome, Counter>,
     /// Attempts whose reads another writer had changed
     pub(crate) conflicts: Family<OfProcedure, Counter>,
+    /// Jobs of a queue that are waiting, delayed or running, including timers for a date
+    pub(crate) pending_jobs: Family<OfProcedure, Gauge>,
+    /// Jobs in the queue NAME.failed
+    pub(crate) failed_jobs: Family<OfProcedure, Gauge>,
+    /// Unix time of a schedule's last run
+    pub(crate) last_run_timestamp_seconds: Family<OfProcedure, Gauge>,
     /// Time of a call with all its attempts
     #[default(Family::with_constructor(histogram))]
     pub(crate) seconds: Family<OfProcedure, Histogram>,

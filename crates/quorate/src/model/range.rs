@@ -207,6 +207,21 @@ impl Bounds {
         self
     }
 
+    /// Drops the keys after the item at the position `last`, if `map` has so many; O(`last`).
+    pub(crate) fn up_to_item(self, snapshot: &Snapshot, map: &str, last: usize) -> Self {
+        let (start, end) = (&self.start, self.end.as_deref());
+        let item = match snapshot.map(map) {
+            Some(map) if map.count(start, end) <= last as u64 => None,
+            Some(map) if self.reverse => map.range_rev(start, end).nth(last),
+            Some(map) => map.range(start, end).nth(last),
+            None => None,
+        };
+        match item.map(|(key, _)| key.to_vec()) {
+            Some(key) => self.ending_at(key),
+            None => self,
+        }
+    }
+
     pub(crate) fn raw(&self) -> RawRange<'_> {
         RawRange::new(&self.start, self.end.as_deref())
     }

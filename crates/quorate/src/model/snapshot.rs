@@ -3,7 +3,10 @@
 use std::{
     fmt,
     marker::PhantomData,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicUsize, Ordering},
+    },
     vec,
 };
 
@@ -38,6 +41,8 @@ pub struct MapIter<K, V> {
     batch: vec::IntoIter<Result<(K, V), ReadError>>,
     /// The keys after the batch; `None` after the last batch.
     rest: Option<Bounds>,
+    /// In a transaction, counts the calls of `next`.
+    pub(crate) steps: Option<Arc<AtomicUsize>>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -113,6 +118,7 @@ impl Snapshot {
             map: map.to_owned(),
             batch: Vec::new().into_iter(),
             rest: Some(range.bounds()),
+            steps: None,
             types: PhantomData,
         }
     }
@@ -196,6 +202,9 @@ impl<K: Key, V: DeserializeOwned> Iterator for MapIter<K, V> {
     type Item = Result<(K, V), ReadError>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if let Some(steps) = &self.steps {
+            steps.fetch_add(1, Ordering::Relaxed);
+        }
         if self.batch.len() == 0 {
             self.refill();
         }

@@ -154,7 +154,7 @@ pub struct GroupStatus {
     /// Whether the network is closed on this peer.
     pub closed: bool,
     last_catch_up: Option<Arc<SessionProgress>>,
-    pub(super) names: MemberNames,
+    pub(crate) names: MemberNames,
     pub(super) voting: Voting,
     /// The bytes of the entries in memory.
     pub(crate) entry_bytes: u64,

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicUsize},
 };
 
 use quorate_state::{View, collections::Kind};
@@ -39,8 +39,20 @@ pub(crate) struct ReadSet(Arc<Mutex<Recorded>>);
 #[derive(Default, Debug)]
 struct Recorded {
     reads: Reads,
+    scans: Vec<Scan>,
+    /// Whether the transaction has a view whose reads are not recorded.
+    has_snapshot_reads: bool,
     /// The collection of the latest access, which an error message names.
     latest: Option<Arc<str>>,
+}
+
+/// An iteration over a map, whose extent is known only at the end of the transaction.
+#[derive(Debug)]
+struct Scan {
+    snapshot: Snapshot,
+    name: Arc<str>,
+    bounds: Bounds,
+    steps: Arc<AtomicUsize>,
 }
 
 pub(crate) type Reads = BTreeSet<NamedPart>;
@@ -75,6 +87,27 @@ impl Source {
         self.snapshot.state()
     }
 
+    /// In a transaction, records an iteration and returns the counter for its steps.
+    pub(crate) fn scan(&self, bounds: impl FnOnce() -> Bounds) -> Option<Arc<AtomicUsize>> {
+        let mut recorded = self.reads.as_ref()?.lock();
+        // A finished scan would keep its snapshot, and so a copy of the nodes written since.
+        if let Some(scan) = recorded
+            .scans
+            .pop_if(|scan| Arc::strong_count(&scan.steps) == 1)
+        {
+            recorded.reads.extend(scan.into_read());
+        }
+        let steps = Arc::<AtomicUsize>::default();
+        recorded.latest = Some(Arc::clone(&self.name));
+        recorded.scans.push(Scan {
+            snapshot: self.snapshot.clone(),
+            name: Arc::clone(&self.name),
+            bounds: bounds(),
+            steps: Arc::clone(&steps),
+        });
+        Some(steps)
+    }
+
     /// Returns the number of items in the collection.
     pub(crate) fn len(&self) -> u64 {
         self.part(|| Part::Len(self.kind));
@@ -84,6 +117,20 @@ impl Source {
     /// Returns the state, for a read that depends on all of a collection that is not a map.
     pub(crate) fn state(&self) -> View<'_> {
         self.part(|| Part::Whole)
+    }
+}
+
+impl Scan {
+    fn into_read(self) -> Option<NamedPart> {
+        let bounds = match Arc::into_inner(self.steps) {
+            Some(steps) => {
+                let last = steps.into_inner().checked_sub(1)?;
+                self.bounds.up_to_item(&self.snapshot, &self.name, last)
+            }
+            // The closure has returned the iterator, so its caller can read the rest.
+            None => self.bounds,
+        };
+        Some((self.name, Part::range(&bounds)))
     }
 }
 
@@ -110,7 +157,20 @@ impl ReadSet {
     }
 
     pub(crate) fn take(&self) -> Reads {
-        std::mem::take(&mut self.lock().reads)
+        let mut recorded = self.lock();
+        let mut reads = std::mem::take(&mut recorded.reads);
+        reads.extend(recorded.scans.drain(..).filter_map(Scan::into_read));
+        reads
+    }
+
+    pub(crate) fn record_snapshot_read(&self, name: &Arc<str>) {
+        let mut recorded = self.lock();
+        recorded.has_snapshot_reads = true;
+        recorded.latest = Some(Arc::clone(name));
+    }
+
+    pub(crate) fn has_snapshot_reads(&self) -> bool {
+        self.lock().has_snapshot_reads
     }
 
     fn lock(&self) -> MutexGuard<'_, Recorded> {

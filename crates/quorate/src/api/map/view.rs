@@ -134,10 +134,11 @@ impl<K: Key, V: DeserializeOwned> MapView<K, V> {
     }
 
     /// Iterates over the items in `range`, in the range's direction. For an optimistic transaction
-    /// this reads the whole range, even if the iteration stops early.
+    /// this reads the range only as far as the iteration goes.
     pub fn range(&self, range: &KeyRange<K>) -> MapIter<K, V> {
-        self.source.part(|| Part::range(&range.bounds()));
-        self.source.snapshot.range(&self.source.name, range)
+        let mut items = self.source.snapshot.range(&self.source.name, range);
+        items.steps = self.source.scan(|| range.bounds());
+        items
     }
 
     /// Returns the first `limit` items in `range`. For an optimistic transaction this reads the

@@ -1,11 +1,10 @@
-//! Queues for the calls that contend for one key, range or collection.
+//! Queues for the calls of one closure that contend for one key, range or collection.
 //!
 //! Of all attempts that have read the same value, only one can change it. So a call that has met a
 //! conflict queues for the read that failed, and a peer has one attempt in flight for each queue.
 //!
-//! The leader learns of a commit first, so its next attempt would always beat a follower's. A queue
-//! therefore delays an attempt after a run of commits. If that attempt still succeeds, no other
-//! peer was waiting, and the next run is longer.
+//! If the first call of a queue still loses, the queue asks for
+//! [precedence](crate::model::precedence), and its next calls share that request.
 
 use std::{
     collections::BTreeMap,
@@ -13,28 +12,42 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use quorate_core::Cursor;
-use quorate_env::unstable as env;
 use tokio::sync::OwnedMutexGuard;
 
 use super::locked;
-use crate::{api::collection::source::NamedPart, limits::CONTENDED_COMMITS};
+use crate::{
+    api::{
+        collection::{handle::Handle, source::NamedPart},
+        transaction::reservation::{Cost, Reservation},
+    },
+    limits::CONTENDED_COMMITS,
+    model::precedence::footprint::Footprint,
+};
 
 /// The queues, each of which lives as long as a call is in it.
 #[derive(Default)]
 pub(super) struct Contention(Mutex<BTreeMap<NamedPart, Weak<tokio::sync::Mutex<Queue>>>>);
 
-/// The first place in a queue.
-pub(super) type Turn = OwnedMutexGuard<Queue>;
-
 /// The state that a call leaves for the next one in its queue.
-pub(super) struct Queue {
+#[derive(Default)]
+struct Queue {
     /// The last attempt's entry. A follower can learn an outcome before it has applied the entry.
-    pub(super) cursor: Cursor,
-    latency: Duration,
-    /// The commits since the last delay.
+    cursor: Option<Cursor>,
+    latency: Option<Duration>,
+    reservation: Option<Reservation>,
+    /// The commits under `reservation`.
     commits: u32,
-    run_length: u32,
+}
+
+/// The first place in a queue.
+pub(super) struct Turn {
+    queue: OwnedMutexGuard<Queue>,
+    /// The attempts that the call has lost in this place.
+    losses: u32,
+    /// The call's own requests for precedence.
+    requests: u32,
 }
 
 impl Contention {
@@ -49,49 +62,79 @@ impl Contention {
     }
 
     /// Waits for the first place in the queue of `part`. Cancel-safe.
-    pub(super) fn turn(&self, part: NamedPart) -> impl Future<Output = Turn> + use<> {
+    pub(super) async fn turn(&self, part: NamedPart) -> Turn {
+        Turn {
+            queue: self.queue(part).lock_owned().await,
+            losses: 0,
+            requests: 0,
+        }
+    }
+
+    fn queue(&self, part: NamedPart) -> Arc<tokio::sync::Mutex<Queue>> {
         let mut queues = locked(&self.0);
-        let queue = queues
-            .get(&part)
-            .and_then(Weak::upgrade)
-            .unwrap_or_else(|| {
-                let queue = Arc::new(tokio::sync::Mutex::new(Queue {
-                    cursor: Cursor::ZERO,
-                    latency: Duration::ZERO,
-                    commits: 0,
-                    run_length: CONTENDED_COMMITS.start,
-                }));
-                queues.retain(|_, other| other.strong_count() > 0);
-                queues.insert(part, Arc::downgrade(&queue));
-                queue
-            });
-        queue.lock_owned()
+        if let Some(queue) = queues.get(&part).and_then(Weak::upgrade) {
+            return queue;
+        }
+        let queue = Arc::default();
+        queues.retain(|_, other| other.strong_count() > 0);
+        queues.insert(part, Arc::downgrade(&queue));
+        queue
     }
 }
 
-impl Queue {
-    /// Returns the time by which the next attempt is delayed, if a run has ended.
-    pub(super) fn delay(&self) -> Option<Duration> {
-        (self.commits >= self.run_length).then(|| self.latency * (2 + (env::random() % 3) as u32))
+impl Turn {
+    pub(super) fn cursor(&self) -> Option<Cursor> {
+        self.queue.cursor
+    }
+
+    /// Returns the id of the queue's request for precedence.
+    pub(super) fn request(&self) -> Option<u64> {
+        self.queue.reservation.as_ref().map(Reservation::id)
+    }
+
+    /// Waits for precedence if an attempt like `command` would lose without it. Cancel-safe.
+    pub(super) async fn reserve(&mut self, handle: &Handle, command: &Bytes, mut cost: Cost) {
+        cost.commit = self.queue.latency.unwrap_or(cost.commit);
+        let footprint = Footprint::of(command);
+        let is_losing = self.losses > 0 || cost.is_slow();
+        let is_usable = self.queue.reservation.as_ref().is_some_and(|own| {
+            self.queue.commits < CONTENDED_COMMITS
+                && own.has_time_for(cost)
+                && (!is_losing || own.covers(&footprint))
+        });
+        if !is_usable {
+            let ended = self.queue.reservation.take().map(|own| own.id());
+            let precedence = &handle.group_shared.precedence;
+            let has_rivals = precedence
+                .borrow()
+                .rivals(&footprint)
+                .any(|id| Some(id) != ended);
+            if is_losing || has_rivals {
+                let failed = self.requests.min(self.losses);
+                self.queue.reservation =
+                    Reservation::request(handle, footprint, cost, failed).await;
+                self.queue.commits = 0;
+                self.requests += 1;
+            }
+        }
+        if let Some(own) = &self.queue.reservation {
+            own.granted(cost).await;
+        }
     }
 
     /// Records an attempt that took `latency`.
     pub(super) fn record(&mut self, cursor: Cursor, latency: Duration, is_conflict: bool) {
-        self.cursor = cursor;
-        // The latency of an attempt during an election must not become a delay.
-        self.latency = if self.commits == 0 {
-            latency
-        } else {
-            self.latency.min(latency)
-        };
-        if self.commits >= self.run_length {
-            self.commits = 0;
-            self.run_length = CONTENDED_COMMITS.end.min(self.run_length * 2);
-        }
+        let queue = &mut *self.queue;
+        queue.cursor = Some(cursor);
+        // One attempt during an election must not make the next request long.
+        let most = queue
+            .latency
+            .map_or(latency, |last| last * 2 + Duration::from_millis(1));
+        queue.latency = Some(latency.min(most));
         if is_conflict {
-            self.run_length = CONTENDED_COMMITS.start;
+            self.losses += 1;
         } else {
-            self.commits += 1;
+            queue.commits = queue.commits.saturating_add(1);
         }
     }
 }

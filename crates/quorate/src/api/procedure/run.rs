@@ -1,12 +1,16 @@
 //! The attempts of one call.
 //!
-//! An attempt starts from the local state, because its commit checks every read. Each ending goes
-//! through the log, also a refusal, a panic and a timeout: only the log knows whether another peer
-//! has applied an earlier copy of the call.
+//! An attempt starts from the local state, because its commit checks every read. An attempt with
+//! reads that no condition checks counts only if that state was linearizable.
+//!
+//! Each ending goes through the log, also a refusal, a panic and a timeout: only the log knows
+//! whether another peer has applied an earlier copy of the call.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -14,16 +18,14 @@ use bytes::Bytes;
 use quorate_core::Cursor;
 use quorate_env::unstable as env;
 use quorate_state::unstable::call::{self, Failure};
-use tokio::{
-    sync::Semaphore,
-    task::spawn_blocking,
-    time::{Instant, sleep, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     Call, LOG, Procedures,
+    closure::{Closure, Invocation},
     contention::Turn,
-    error::{CallError, Failed, result_of},
+    error::{CallError, result_of},
+    locked,
     target::Target,
 };
 use crate::{
@@ -31,7 +33,10 @@ use crate::{
         client::FAR,
         collection::{handle::Handle, source::NamedPart},
         read::Read,
-        transaction::optimistic::{Attempt, CallCommit},
+        transaction::{
+            optimistic::{Attempt, CallCommit},
+            reservation::{Cost, give_way},
+        },
         upgrade,
         write::{Committed, WriteError},
     },
@@ -42,182 +47,256 @@ use crate::{
     },
 };
 
-/// A closure with its arguments.
-pub(crate) struct Invocation {
-    /// `call`, `job` or `schedule`.
-    pub(super) kind: &'static str,
-    pub(super) name: &'static str,
-    pub(super) body: Arc<Body>,
-    pub(super) threads: Arc<Semaphore>,
-    pub(super) caller: Option<Arc<str>>,
-}
-
-type Body = dyn Fn(&mut Attempt, &Call) -> Result<String, Failed> + Send + Sync;
-
 /// A call in progress.
 struct Run<'a> {
     procedures: &'a Procedures,
     handle: Handle,
     invocation: Invocation,
     target: Target,
+    began: Instant,
+    timeout: Duration,
+    /// Grows with each discarded run, so that a closure which fits the timeout once can run again.
+    extension: Duration,
     conflicts: u64,
-    /// The entry of the last conflict.
+    /// An entry that was the latest after the call began, so that any later state is linearizable.
     after: Option<Cursor>,
-    /// The read for which the next attempt must queue.
-    contended: Option<NamedPart>,
+    /// The read for which the next attempt must queue, and the attempt that had it.
+    contended: Option<(NamedPart, Bytes)>,
     turn: Option<Turn>,
-    /// Whether the closure has had a thread.
-    has_run: bool,
+    cost: Cost,
+    awaited: Awaited,
+}
+
+/// What a call is waiting for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Awaited {
+    Group,
+    OtherWriters,
+    Thread,
+    Closure,
 }
 
 impl Procedures {
     /// Returns the first outcome of `invocation` that is no conflict.
-    pub(crate) async fn run(
+    pub(super) async fn run(
         &self,
         invocation: Invocation,
         target: Target,
         timeout: Duration,
     ) -> Result<Committed<Bytes>, WriteError<()>> {
-        let began = Instant::now();
         let mut run = Run {
             procedures: self,
             handle: Handle::new(&self.0.group, ""),
             invocation,
             target,
+            began: Instant::now(),
+            timeout: timeout.min(FAR),
+            extension: Duration::ZERO,
             conflicts: 0,
             after: None,
             contended: None,
             turn: None,
-            has_run: false,
+            cost: Cost::default(),
+            awaited: Awaited::Group,
         };
-        let done = Box::pin(run.complete(timeout.min(FAR))).await;
-        run.count(done.as_ref().ok(), began.elapsed());
+        let done = Box::pin(run.complete()).await;
+        run.count(done.as_ref().ok());
         done.map_err(|error| run.target.failure(error))
+    }
+
+    /// As [`Self::run`], but goes on if the future is dropped. A client may stop waiting during a
+    /// repeated run, and its retry then gets that run's result.
+    pub(super) async fn run_detached(
+        &self,
+        invocation: Invocation,
+        target: Target,
+        timeout: Duration,
+    ) -> Result<Committed<Bytes>, WriteError<()>> {
+        let procedures = self.clone();
+        let task = tokio::spawn(async move { procedures.run(invocation, target, timeout).await });
+        task.await.unwrap_or(Err(WriteError::Unknown))
     }
 }
 
 impl Run<'_> {
-    async fn complete(&mut self, timeout: Duration) -> Result<Committed<Bytes>, WriteError<()>> {
-        let deadline = Instant::now() + timeout;
-        // The last quarter is for the commit, or for the record of the timeout.
-        let last_attempt = deadline - timeout / 4;
+    fn deadline(&self) -> Instant {
+        self.began + self.timeout + self.extension.min(self.timeout)
+    }
+
+    /// The last quarter of the timeout is for the commit, or for the record of the timeout.
+    fn last_attempt(&self) -> Instant {
+        self.deadline() - self.timeout / 4
+    }
+
+    async fn complete(&mut self) -> Result<Committed<Bytes>, WriteError<()>> {
         // A peer that is not ready records nothing, so that the caller can try another one.
-        upgrade::require(&self.handle, call::VERSION, timeout / 4).await?;
-        let ready = self.handle.snapshot(Read::Local).timeout(timeout / 4);
-        let mut state = Some(ready.await.map_err(unreadable)?);
+        upgrade::require(&self.handle, call::VERSION, self.timeout / 4).await?;
+        let ready = self.handle.snapshot(Read::Local).timeout(self.timeout / 4);
+        ready.await.map_err(unreadable)?;
         loop {
-            let commit = match timeout_at(last_attempt, self.prepare(state.take())).await {
+            let last_attempt = self.last_attempt();
+            let commit = match timeout_at(last_attempt, self.prepare()).await {
                 Ok(commit) if self.conflicts == 0 || Instant::now() < last_attempt => commit?,
-                _ => self.give_up(timeout - timeout / 4)?,
+                _ => Some(self.give_up()?),
             };
-            let sent = Instant::now();
-            let done = self
-                .target
-                .send(self.procedures, commit.command, deadline)
-                .await?;
-            let conflict = call::conflict(&done.outcome);
-            if let Some(turn) = &mut self.turn {
-                turn.record(done.cursor, sent.elapsed(), conflict.is_some());
-            }
-            let Some(read) = conflict else {
+            if let Some(commit) = commit
+                && let Some(done) = self.commit(commit).await?
+            {
                 return Ok(done);
-            };
-            self.conflicts += 1;
-            self.after = Some(done.cursor);
-            self.contended = commit.reads.into_iter().nth(read as usize);
+            }
+            // The next run may also wait for those of other peers.
+            self.extension += self.cost.run * 4;
         }
     }
 
-    /// Returns the next attempt, once it is this call's turn. Cancel-safe.
-    async fn prepare(&mut self, first: Option<Snapshot>) -> Result<CallCommit, WriteError<()>> {
-        let contention = &self.procedures.0.contention;
-        if let Some(state) = first {
-            let commit = self.attempt(state).await?;
-            // A new call must not overtake a queue. One that only reads the key harms nobody.
-            self.contended = contention.find(&commit.written).cloned();
-            if self.contended.is_none() {
-                return Ok(commit);
+    /// Sends an attempt, and returns its outcome unless that is a conflict.
+    async fn commit(
+        &mut self,
+        commit: CallCommit,
+    ) -> Result<Option<Committed<Bytes>>, WriteError<()>> {
+        let own = self.turn.as_ref().and_then(Turn::request);
+        give_way(&self.handle, &commit.command, own, self.last_attempt()).await;
+        let (sent, deadline) = (Instant::now(), self.deadline());
+        let done = self
+            .target
+            .send(self.procedures, commit.command.clone(), deadline)
+            .await?;
+        self.cost.commit = sent.elapsed();
+        let conflict = call::conflict(&done.outcome);
+        if let Some(turn) = &mut self.turn {
+            turn.record(done.cursor, self.cost.commit, conflict.is_some());
+        }
+        let Some(read) = conflict else {
+            return Ok(Some(done));
+        };
+        self.conflicts += 1;
+        self.after = Some(done.cursor);
+        let part = commit.reads.into_iter().nth(read as usize);
+        self.contended = part.map(|part| (part, commit.command));
+        Ok(None)
+    }
+
+    /// Runs the closure once it is this call's turn. Returns `None` if it must run again.
+    /// Cancel-safe.
+    async fn prepare(&mut self) -> Result<Option<CallCommit>, WriteError<()>> {
+        let closure = Arc::clone(&self.invocation.closure);
+        if self.after.is_none() && closure.needs_read() {
+            self.after = Some(self.read(Read::Linearizable).await?.cursor());
+        }
+        self.wait_for_turn(&closure).await;
+        let (base, commit) = self.attempt(&closure).await?;
+        if commit.has_unchecked_reads && self.after.is_none() {
+            self.after = Some(self.read(Read::Linearizable).await?.cursor());
+            if self.after != Some(base) {
+                return Ok(None);
             }
         }
-        if let (None, Some(part)) = (&self.turn, &self.contended) {
-            self.turn = Some(contention.turn(part.clone()).await);
+        // A new call must not overtake a queue. One that only reads the key harms nobody.
+        if self.turn.is_none()
+            && let Some(part) = closure.contention.find(&commit.written)
+        {
+            self.contended = Some((part.clone(), commit.command));
+            return Ok(None);
         }
-        let after = self.after.max(self.turn.as_ref().map(|turn| turn.cursor));
-        let read = after
-            .filter(|cursor| *cursor > Cursor::ZERO)
-            .map_or(Read::Local, Read::AtLeast);
-        let state = self.handle.snapshot(read).await.map_err(unreadable)?;
-        let commit = self.attempt(state).await?;
-        if let Some(delay) = self.turn.as_ref().and_then(|turn| turn.delay()) {
-            sleep(delay).await;
-        }
-        Ok(commit)
+        Ok(Some(commit))
     }
 
-    /// Runs the closure on a blocking thread, where it cannot delay heartbeats.
-    async fn attempt(&mut self, mut state: Snapshot) -> Result<CallCommit, WriteError<()>> {
-        let Invocation {
-            name,
-            body,
-            threads,
-            caller,
-            ..
-        } = &self.invocation;
-        let mut permit = Arc::clone(threads).try_acquire_owned().ok();
-        if permit.is_none() {
-            // Each waiting call would pin another state, and then meet a conflict.
-            drop(state);
-            permit = Arc::clone(threads).acquire_owned().await.ok();
-            state = self
-                .handle
-                .snapshot(Read::Local)
-                .await
-                .map_err(unreadable)?;
+    async fn wait_for_turn(&mut self, closure: &Closure) {
+        let Some((part, command)) = &self.contended else {
+            return;
+        };
+        self.awaited = Awaited::OtherWriters;
+        // A last attempt without precedence is better than none.
+        let needed = self.cost.run + self.timeout / 32;
+        let patience = self
+            .last_attempt()
+            .checked_sub(needed)
+            .unwrap_or(self.began);
+        let turn = match &mut self.turn {
+            Some(turn) => turn,
+            none => none.insert(closure.contention.turn(part.clone()).await),
+        };
+        if Instant::now() < patience {
+            let reserving = turn.reserve(&self.handle, command, self.cost);
+            timeout_at(patience, reserving).await.unwrap_or_default();
         }
-        self.has_run = true;
-        let attempt = Attempt::new(self.handle.clone(), state);
+    }
+
+    /// Runs the closure, and returns the cursor of its snapshot with its commit.
+    async fn attempt(&mut self, closure: &Closure) -> Result<(Cursor, CallCommit), WriteError<()>> {
+        // The thread comes first. Each waiting call would pin another state, and meet a conflict.
+        self.awaited = Awaited::Thread;
+        let thread = Arc::clone(&closure.threads).acquire_owned().await;
+        let thread = thread.map_err(|_| WriteError::Closed { value: () })?;
+        self.awaited = Awaited::Group;
+        let time = self.procedures.time().await.estimate();
+        let after = self.after.max(self.turn.as_ref().and_then(Turn::cursor));
+        let state = self.read(after.map_or(Read::Local, Read::AtLeast)).await?;
+        let base = state.cursor();
+
+        let has_read_time = time.is_none().then(Arc::<AtomicBool>::default);
         let call = Call {
-            caller: caller.clone(),
-            time: env::wall_time(),
+            caller: self.invocation.caller.clone(),
+            time: time.unwrap_or_else(env::wall_time),
+            has_read_unconfirmed_time: has_read_time.clone(),
         };
-        let body = Arc::clone(body);
-        let span = tracing::info_span!(target: LOG, "procedure", name);
-        let work = move || {
-            let _permit = permit;
-            span.in_scope(|| execute(&*body, attempt, &call))
-        };
-        // A blocking job takes no simulated time either, and would start a thread.
-        if env::is_simulated() {
-            return Ok(work());
+        self.awaited = Awaited::Closure;
+        let attempt = Attempt::new(self.handle.clone(), state);
+        let (commit, took) = self.invocation.run_once(attempt, call, thread).await?;
+        if has_read_time.is_some_and(|has_read| has_read.load(Ordering::Relaxed)) {
+            return Err(WriteError::Unavailable { value: () });
         }
-        spawn_blocking(work)
+        self.cost.run = took;
+        closure.record_run(&commit, took);
+        Ok((base, commit))
+    }
+
+    async fn read(&mut self, read: Read) -> Result<Snapshot, WriteError<()>> {
+        self.awaited = Awaited::Group;
+        self.handle
+            .snapshot(read)
+            .timeout(self.timeout)
             .await
-            .map_err(|_| WriteError::Closed { value: () })
+            .map_err(unreadable)
     }
 
     /// Returns the record of a timeout, or an error if the call is better sent again.
-    fn give_up(&mut self, limit: Duration) -> Result<CallCommit, WriteError<()>> {
+    fn give_up(&mut self) -> Result<CallCommit, WriteError<()>> {
         self.turn = None;
-        let why = match &self.contended {
-            Some((collection, _)) => {
+        let (closure, limit) = (&self.invocation.closure, self.last_attempt() - self.began);
+        let why = match (&self.contended, self.awaited) {
+            (Some(((collection, _), _)), _) => {
+                locked(&closure.statistics).starved =
+                    Some((Instant::now(), Arc::clone(collection)));
                 format!("other writers kept changing {collection:?} for {limit:.1?}")
             }
-            None if self.has_run => format!("the closure did not return within {limit:.1?}"),
-            None => format!("other calls held all threads of the closure for {limit:.1?}"),
+            (None, Awaited::Closure) => format!("the closure did not return within {limit:.1?}"),
+            (None, Awaited::Thread) => {
+                format!("other calls held all threads of the closure for {limit:.1?}")
+            }
+            (None, _) => return Err(WriteError::Unavailable { value: () }),
         };
-        tracing::warn!(target: LOG, name = self.invocation.name, "a call timed out: {why}");
+        tracing::warn!(target: LOG, name = closure.name, "a call timed out: {why}");
         if self.target.is_outbox() {
             return Err(WriteError::Unknown);
         }
-        if !self.has_run {
-            // Another peer may have a free thread.
+        // A stored timeout would also be the result of every retry.
+        let is_retried = match self.contended {
+            Some(_) => self.target.has_callers_key(),
+            None => self.awaited == Awaited::Thread,
+        };
+        if is_retried {
             return Err(WriteError::Busy { value: () });
         }
         Ok(CallCommit::failed(Failure::TimedOut, &why))
     }
 
-    fn count(&self, done: Option<&Committed<Bytes>>, took: Duration) {
-        let Invocation { kind, name, .. } = self.invocation;
+    fn count(&self, done: Option<&Committed<Bytes>>) {
+        let Closure { kind, name, .. } = *self.invocation.closure;
+        let mut statistics = locked(&self.invocation.closure.statistics);
+        statistics.calls += 1;
+        statistics.conflicts += self.conflicts;
+        drop(statistics);
         let group = self.handle.group_shared.log_label.clone();
         let outcome = match done.map(result_of) {
             Some(Ok(_)) => "applied",
@@ -235,7 +314,7 @@ impl Run<'_> {
         metrics
             .seconds
             .get_or_create(&labels)
-            .observe(took.as_secs_f64());
+            .observe(self.began.elapsed().as_secs_f64());
         let labels = OfOutcome {
             group: labels.group,
             kind,
@@ -246,25 +325,7 @@ impl Run<'_> {
     }
 }
 
-fn execute(body: &Body, mut attempt: Attempt, call: &Call) -> CallCommit {
-    // The panic hook has printed the message, which may hold data that the caller must not see.
-    let result = catch_unwind(AssertUnwindSafe(|| body(&mut attempt, call))).unwrap_or_else(|_| {
-        Err(Failed::new(
-            Failure::Failed,
-            "it panicked; see the peer's output",
-        ))
-    });
-    let result =
-        result.map_err(|failed| failed.after_using(attempt.reads.latest_collection().as_deref()));
-    let result = result
-        .as_deref()
-        .map_err(|failed| (failed.failure, failed.message.as_str()));
-    attempt
-        .into_call(result)
-        .unwrap_or_else(|error| CallCommit::failed(Failure::Failed, &error.to_string()))
-}
-
-fn unreadable(error: ReadError) -> WriteError<()> {
+pub(super) fn unreadable(error: ReadError) -> WriteError<()> {
     match error {
         ReadError::Busy => WriteError::Busy { value: () },
         ReadError::Closed => WriteError::Closed { value: () },

@@ -19,6 +19,7 @@ use crate::{
     },
     base::name::IdempotencyKey,
     limits::LEASE_RETRY,
+    mailbox::request::WriteClass,
 };
 
 /// The record in the group that applies a call at most once.
@@ -59,6 +60,10 @@ impl Target {
         matches!(self.key, Key::Outbox(..))
     }
 
+    pub(super) fn has_callers_key(&self) -> bool {
+        matches!(self.key, Key::Caller(_))
+    }
+
     /// Returns the error of the whole call, given that of its last step.
     pub(super) fn failure(&self, error: WriteError<()>) -> WriteError<()> {
         let is_final = matches!(error, WriteError::KeyReused { .. });
@@ -83,6 +88,7 @@ impl Target {
                 *own = Some((client, number));
             }
             let write = self.write(procedures, &command).guarded(self.guard);
+            let write = write.class(WriteClass::Undelayed);
             let error = match write.timeout(deadline - Instant::now()).await {
                 Ok(done) => {
                     self.has_sent = true;

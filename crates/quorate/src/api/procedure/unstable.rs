@@ -11,6 +11,11 @@ use super::{
     locked,
     target::{Key, Target},
 };
+pub use super::{
+    failed_jobs::{FailedJob, failed_jobs, resolve_jobs},
+    overview::{Overview, ProcedureRow, QueueRow, ScheduleRow, overview},
+    schedule::resume_schedule,
+};
 use crate::{api::write::Committed, base::name::IdempotencyKey, limits::PROCEDURE_NAME};
 
 /// The rule of [`is_name`].
@@ -61,7 +66,15 @@ pub async fn call(
 ) -> Result<Committed<String>, CallError> {
     let invocation = procedures.invocation(name, arguments, sender.name)?;
     let target = Target::new(key.map_or(Key::Own(None), Key::Caller), sender.guard);
-    result_of(&procedures.run(invocation, target, sender.timeout).await?)
+    let done = match key {
+        Some(_) => {
+            procedures
+                .run_detached(invocation, target, sender.timeout)
+                .await
+        }
+        None => procedures.run(invocation, target, sender.timeout).await,
+    };
+    result_of(&done?)
 }
 
 /// Returns the bytes that stand for a call in an outbox, in place of a command.

@@ -4,7 +4,7 @@
 //! closure therefore sees its own writes and their outcomes. An outcome counts as a read, so it is
 //! the real one if the commit succeeds.
 //!
-//! No other peer holds any state for an open transaction.
+//! No other peer holds any state for an open transaction, unless it has asked for precedence.
 
 use std::{fmt, sync::Arc};
 
@@ -59,6 +59,8 @@ pub(crate) struct CallCommit {
     /// The reads, in the order of their conditions.
     pub(crate) reads: Vec<NamedPart>,
     pub(crate) written: Vec<NamedPart>,
+    /// Whether a read has no condition, so that the attempt needs a linearizable snapshot.
+    pub(crate) has_unchecked_reads: bool,
 }
 
 impl CallCommit {
@@ -73,6 +75,7 @@ impl CallCommit {
         Self {
             command: Command::Call(commit).encode(),
             reads: Vec::new(),
+            has_unchecked_reads: false,
             written: Vec::new(),
         }
     }
@@ -151,12 +154,30 @@ impl Attempt {
     /// # Errors
     /// [`ReadError::WrongKind`] if the name belongs to another kind of collection.
     pub fn view<C: Collection>(&self, collection: &C) -> Result<C::View, TransactError> {
+        let name = self.name_of(collection)?;
+        Ok(Source::view::<C>(&self.current, name, Some(&self.reads))?)
+    }
+
+    /// As [`Self::view`], but the reads cause no conflict and have no limit.
+    ///
+    /// The view has every write that was acknowledged before the transaction began. Another writer
+    /// may change it before the commit, so read an item again with [`Self::view`] if a write
+    /// depends on its value.
+    ///
+    /// # Errors
+    /// [`ReadError::WrongKind`] if the name belongs to another kind of collection.
+    pub fn snapshot_view<C: Collection>(&self, collection: &C) -> Result<C::View, TransactError> {
+        let name = self.name_of(collection)?;
+        self.reads.record_snapshot_read(name);
+        Ok(Source::view::<C>(&self.current, name, None)?)
+    }
+
+    fn name_of<'a>(&self, collection: &'a impl Collection) -> Result<&'a Arc<str>, Rejected> {
         let handle = collection.as_handle();
         if handle.group_shared.group != self.writes.group {
-            return Err(Rejected::Invalid("a read belongs to another group").into());
+            return Err(Rejected::Invalid("a read belongs to another group"));
         }
-        let reads = Some(&self.reads);
-        Ok(Source::view::<C>(&self.current, &handle.name, reads)?)
+        Ok(&handle.name)
     }
 
     /// Adds `operations` to the transaction, and returns the outcome that they have if it commits.
@@ -207,7 +228,7 @@ impl Attempt {
         self.required.push(condition);
     }
 
-    /// Returns the commit of a procedure's call. A failure keeps only the reads that justify it.
+    /// Returns the commit of a procedure's call. Without writes, it has no conditions.
     pub(crate) fn into_call(
         mut self,
         result: CallResult<'_>,
@@ -219,7 +240,12 @@ impl Attempt {
             self.written.clear();
             self.required.clear();
         }
-        let reads = Vec::from_iter(self.reads.take());
+        let mut reads = Vec::from_iter(self.reads.take());
+        let mut has_unchecked_reads = self.reads.has_snapshot_reads();
+        if self.writes.is_empty() && self.required.is_empty() {
+            has_unchecked_reads |= !reads.is_empty();
+            reads.clear();
+        }
         let conditions = reads
             .iter()
             .map(|(name, part)| unchanged(&self.handle, &self.base, name, part));
@@ -242,6 +268,7 @@ impl Attempt {
             command,
             reads,
             written: self.written,
+            has_unchecked_reads,
         })
     }
 

@@ -11,8 +11,10 @@ use std::{
 
 use futures::future::BoxFuture;
 use quorate_env::unstable as env;
+use quorate_state::unstable::call;
 use tokio::time::{Instant, sleep};
 
+use super::reservation::{Cost, Reservation};
 use crate::{
     api::{
         client::Client,
@@ -22,8 +24,12 @@ use crate::{
         write::{Committed, Rejected, Write, WriteError},
     },
     limits::CONFLICT_BACKOFF,
-    model::{query::ReadError, snapshot::Snapshot},
+    mailbox::request::WriteClass,
+    model::{precedence::footprint::Footprint, query::ReadError, snapshot::Snapshot},
 };
+
+/// The time of lost attempts after which a transaction asks for precedence.
+const STARVING: Duration = Duration::from_secs(1);
 
 /// The future of [`crate::Group::transact`] and of an `update`.
 ///
@@ -154,14 +160,21 @@ async fn run<T>(
         upgrade::require(handle, upgrade::VERSION, timeout).await?;
     }
     let (mut read, mut attempts) = (Read::Linearizable, 0);
+    let (mut reservation, mut requests) = (None::<Reservation>, 0);
     loop {
         attempts += 1;
         let snapshot = handle.snapshot(read).timeout(timeout).await?;
         let cursor = snapshot.cursor();
+        let began = Instant::now();
         let (outcome, write) = plan(snapshot)?;
-        let Some(write) = write.map(|write| write.timeout(timeout)) else {
+        let Some(mut write) = write.map(|write| write.timeout(timeout)) else {
             return Ok(Committed { cursor, outcome });
         };
+        if reservation.is_some() {
+            write = write.class(WriteClass::Undelayed);
+        }
+        let command = write.command().unwrap_or_default();
+        let sent = Instant::now();
         let done = match &settings.client {
             Some(client) => client.write(write).await?,
             None => write.await?,
@@ -176,7 +189,34 @@ async fn run<T>(
             // The conflict was committed after the start, so a later state is still linearizable.
             Verdict::Conflict => read = Read::AtLeast(cursor),
         }
-        sleep(backoff(attempts)).await;
+        // Backoff settles most conflicts without the two writes that precedence costs.
+        let is_starving = attempts > 1 && start.elapsed() > STARVING.min(timeout / 8);
+        if !is_starving || handle.group_shared.status.borrow().version < call::VERSION {
+            sleep(backoff(attempts)).await;
+            continue;
+        }
+        let cost = Cost {
+            run: sent - began,
+            commit: sent.elapsed(),
+        };
+        reservation.take_if(|own| !own.has_time_for(cost));
+        if reservation.is_none() {
+            let reserving = async {
+                let own =
+                    Reservation::request(handle, Footprint::of(&command), cost, requests).await?;
+                own.granted(cost).await;
+                Some(own)
+            };
+            let patience = timeout.saturating_sub(start.elapsed()) / 2;
+            reservation = tokio::time::timeout(patience, reserving)
+                .await
+                .ok()
+                .flatten();
+            requests += u32::from(reservation.is_some());
+        }
+        if reservation.is_none() {
+            sleep(backoff(attempts)).await;
+        }
     }
 }
 

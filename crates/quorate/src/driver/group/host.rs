@@ -29,12 +29,7 @@ use quorate_state::{
     tree::{Assembly, Tree},
     unstable::guard::ClientCommand,
 };
-use tokio::{
-    runtime::Handle,
-    sync::{Semaphore, watch},
-    task::JoinHandle,
-    time::Instant,
-};
+use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::Instant};
 
 use self::{evicted::EvictedReads, last_known::LastKnownState, readiness::Readiness};
 use super::{
@@ -59,7 +54,7 @@ use crate::{
         quota::Writes,
         trace,
     },
-    limits::{SUBMITTED_COMMANDS, SUBSCRIBER_EVENTS},
+    limits::SUBSCRIBER_EVENTS,
     mailbox::{group_shared::GroupShared, shared::Shared},
     model::{
         access::{AccessView, Contact},
@@ -72,7 +67,7 @@ use crate::{
         peers::PeerStatus,
         progress::Sessions,
         query::{Answer, Query},
-        snapshot::{Published, Snapshot},
+        snapshot::Snapshot,
         status::{GroupStatus, Shown},
         status_gauges::StatusGauges,
     },
@@ -160,28 +155,14 @@ impl Host {
             Replays::new(shared, group, Arc::clone(&machine), vaults, shown, log)
         });
         let access = watch::Sender::default();
-        let group_shared = GroupShared {
-            access: access.subscribe(),
-            access_turn: Default::default(),
-            admits_joiners: false.into(),
-            leader_clock: Default::default(),
-            problem_sources: Default::default(),
+        let group_shared = GroupShared::new(
             group,
-            label: open.key.label().to_owned(),
-            log_label: label.to_owned(),
-            procedures: Default::default(),
+            open.key.label(),
+            label,
             status,
-            published: Published::default(),
+            access.subscribe(),
             checkpoints,
-            feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
-            upgrade_turn: Semaphore::new(1),
-            upgrade_is_late: false.into(),
-            leaves_on_close: false.into(),
-            slow_registrations: 0.into(),
-            safeguards: Default::default(),
-            #[cfg(feature = "outbox")]
-            outbox: Default::default(),
-        };
+        );
         let mut replica = Replica::new(RowAlarm::new(&shared.meters, label).watching(machine));
         replica.watch(true);
         Self {

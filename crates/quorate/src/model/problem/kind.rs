@@ -56,6 +56,16 @@ pub enum ProblemKind {
     AuditLog,
     /// The server's changed certificate files are unusable.
     Certificate,
+    /// No majority of the voters has the same wall time, so schedules and timers for a date wait.
+    NoAgreedTime,
+    /// A schedule's run is overdue.
+    LateSchedule,
+    /// A queue `NAME.failed` has jobs.
+    FailedJobs,
+    /// A closure has run out of time in the last minute, because of other writers.
+    StarvingProcedure,
+    /// Several processes have ended during the runs of one job, schedule or queued call.
+    CrashingClosure,
 }
 
 /// The urgency of a [`Problem`](super::Problem).
@@ -314,6 +324,51 @@ pub const KINDS: &[Description] = &[
         severity: Severity::Warning,
         delay: Duration::ZERO,
         ended: "the certificate files are usable again",
+    },
+    Description {
+        kind: ProblemKind::NoAgreedTime,
+        name: "no_agreed_time",
+        label: "CLOCK",
+        title: "The voters agree on no time",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "a majority of the voters agrees on the time again",
+    },
+    Description {
+        kind: ProblemKind::LateSchedule,
+        name: "late_schedule",
+        label: "LATE",
+        title: "A schedule is late",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no schedule is late any more",
+    },
+    Description {
+        kind: ProblemKind::FailedJobs,
+        name: "failed_jobs",
+        label: "JOBS",
+        title: "Jobs have failed",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no failed job is left",
+    },
+    Description {
+        kind: ProblemKind::StarvingProcedure,
+        name: "starving_procedure",
+        label: "STARVING",
+        title: "A procedure is starving",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no procedure is starving any more",
+    },
+    Description {
+        kind: ProblemKind::CrashingClosure,
+        name: "crashing_closure",
+        label: "SUSPECT",
+        title: "A closure may be ending processes",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no closure is suspected any more",
     },
 ];
 
