@@ -302,6 +302,8 @@ fn a_watcher_gets_the_difference_when_its_peer_installs_a_snapshot() {
     for _ in 0..12 {
         put(other, "big", &large);
     }
+    // A restore that takes 5 s ends the watch, so the snapshot must be small.
+    put(other, "big", "small");
     put(other, "changes", "2");
     delete(other, "goes");
     let living: Vec<&Up> = peers.iter().filter(|it| it.pid() != late.pid()).collect();
