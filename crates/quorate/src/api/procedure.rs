@@ -86,6 +86,8 @@ struct Inner {
     offered: Mutex<BTreeMap<&'static str, Offered>>,
     clock: AgreedClock,
     monitor: Monitor,
+    /// The queues whose timers a task moves. True makes the task look again before it ends.
+    timer_queues: Mutex<BTreeMap<Arc<str>, bool>>,
     /// Held while a job or a schedule runs whose last run may have ended its process.
     suspect: tokio::sync::Mutex<()>,
     /// Suspected jobs queue here first, so that a schedule waits for at most one of them.
@@ -172,6 +174,7 @@ impl Group {
             offered: Mutex::default(),
             clock: AgreedClock::default(),
             monitor: Monitor::default(),
+            timer_queues: Mutex::default(),
             suspect: tokio::sync::Mutex::default(),
             next_suspected_job: tokio::sync::Mutex::default(),
             is_stopping: watch::Sender::default(),

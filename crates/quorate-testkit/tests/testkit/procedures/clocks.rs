@@ -147,3 +147,25 @@ fn a_date_passes_during_an_outage_and_a_last_run_in_the_future_stops_nothing() {
         });
     });
 }
+
+#[test]
+fn a_date_reaches_a_worker_that_only_claims() {
+    check(0..2, |sim| {
+        sim.hosts("peer", 3, peer);
+        sim.client("user", |host| async move {
+            let user = Peer::with(&host, GroupBuilder::reader).await?;
+            let queue = user.group.queue::<u8>("without a closure");
+            for number in [1, 2] {
+                let worker = tokio::spawn(queue.claim(secs(10)));
+                sleep(secs(3)).await;
+                let date = host.wall_time() + secs(3);
+                queue.push_at(number, date).await?;
+                let claim = tokio::time::timeout(secs(5), worker).await???;
+                assert_eq!(*claim.value(), number);
+                assert!(host.wall_time() >= date);
+                claim.ack().await?;
+            }
+            Ok(())
+        });
+    });
+}

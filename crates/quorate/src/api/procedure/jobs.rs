@@ -79,7 +79,6 @@ impl Procedures {
         };
         let closure = self.closure("job", name, PROCEDURE_THREADS);
         self.spawn(self.clone().work(closure, Arc::new(body)));
-        self.spawn(self.clone().release_timers(name));
         self
     }
 

@@ -1,26 +1,35 @@
 //! Timers for a date.
 //!
 //! The lease clock stops without a quorum, so a delay cannot stand for a date. Such a job waits in
-//! the map [`TIMERS`] instead. The peers that handle its queue move it there once the group's time
-//! has reached the date.
+//! the map [`TIMERS`] instead. The peers whose workers wait for its queue move it there once the
+//! group's time has reached the date.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    mem,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use quorate_core::Role;
 use quorate_env::unstable as env;
-use quorate_state::collections::{Command, Kind, MapOp, Op, Raw, Refusal, decode_key, encode_key};
+use quorate_state::collections::{
+    self, Collections, Command, Kind, MapOp, Op, Raw, Refusal, decode_key, encode_key,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
 use super::{
     LOG, Procedures,
     clock::{GroupTime, from_millis, to_millis},
+    locked,
     run::unreadable,
 };
 use crate::{
     api::{
         collection::{codec, handle::Handle},
+        group::Group,
         queue::Queue,
         read::Read,
         write::{Rejected, Write, WriteError, single},
@@ -70,8 +79,9 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
     /// Adds a job that joins the queue once a majority of the voters' clocks has reached `date`.
     /// Unlike a delay, a date also passes while the group is stopped.
     ///
-    /// Some peer must handle the queue with [`Procedures::on_job`]. Until the date, the job is not
-    /// part of the queue's length, views or `clear`. A value of over 1,000,000 bytes is refused.
+    /// The job joins once a worker waits in [`Self::claim`] or [`Procedures::on_job`]. Until then,
+    /// it is not part of the queue's length, views, `try_claim` or `clear`. A value of over
+    /// 1,000,000 bytes is refused.
     pub fn push_at(&self, value: T, date: SystemTime) -> Write<T, Timer> {
         let millis = to_millis(date);
         let timer = Timer {
@@ -107,33 +117,69 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
     }
 }
 
+/// Returns the prefix of the tree's keys for the timers of `queue`.
+pub(crate) fn prefix(queue: &str) -> Bytes {
+    let bytes = Timer::FIRST
+        .key(queue)
+        .into_iter()
+        .zip(Timer::LAST.key(queue));
+    let mut prefix = collections::prefix(Kind::Map, TIMERS).unwrap_or_default();
+    prefix.extend(bytes.map_while(|(first, last)| (first == last).then_some(first)));
+    prefix.into()
+}
+
+/// Ensures that this peer moves the timers that `queue` has in `state`, each at its date.
+pub(crate) fn start(queue: &Handle, state: &Snapshot) {
+    if first(state, &queue.name).is_none() {
+        return;
+    }
+    let group = Group::new(
+        Arc::clone(&queue.shared),
+        Arc::clone(&queue.group_shared),
+        Arc::new(Collections),
+        Arc::new(Collections),
+    );
+    let procedures = group.procedures();
+    let earlier = locked(&procedures.0.timer_queues).insert(Arc::clone(&queue.name), true);
+    if earlier.is_none() {
+        procedures.spawn(procedures.clone().release_timers(Arc::clone(&queue.name)));
+    }
+}
+
 impl Procedures {
-    /// Moves the timers of `queue` into it, each at its date.
-    pub(super) async fn release_timers(self, queue: &'static str) {
+    /// Moves the timers of `queue` into it, until none is left.
+    async fn release_timers(self, queue: Arc<str>) {
+        let queue = &*queue;
         self.upgraded(queue).await;
         loop {
-            if let Err(error) = self.release_next(queue).await {
-                if let WriteError::Refused(_) = error {
-                    tracing::warn!(target: LOG, queue, %error, "cannot start a timer");
+            match self.release_next(queue).await {
+                Ok(true) => {}
+                Ok(false) => {
+                    let mut queues = locked(&self.0.timer_queues);
+                    if !queues.get_mut(queue).is_some_and(mem::take) {
+                        queues.remove(queue);
+                        return;
+                    }
                 }
-                sleep(SCHEDULE_CHECK).await;
+                Err(error) => {
+                    if let WriteError::Refused(_) = error {
+                        tracing::warn!(target: LOG, queue, %error, "cannot start a timer");
+                    }
+                    sleep(SCHEDULE_CHECK).await;
+                }
             }
         }
     }
 
-    /// Moves the timers that are due, or waits until that may have changed.
-    async fn release_next(&self, queue: &str) -> Result<(), WriteError<()>> {
+    /// Moves the timers that are due, or waits until that may have changed. Returns false if the
+    /// queue has no timer.
+    async fn release_next(&self, queue: &str) -> Result<bool, WriteError<()>> {
         let group = &self.0.group;
         let handle = Handle::new(group, TIMERS);
-        let prefix = handle.prefix(Kind::Map, &[]).unwrap_or_default();
-        let mut changes = handle.subscribe(prefix, Since::Now).in_slices();
+        let mut changes = handle.subscribe(prefix(queue), Since::Now).in_slices();
         let local = async || group.snapshot(Read::Local).await.map_err(unreadable);
         let Some(first) = first(&local().await?, queue) else {
-            return changes
-                .next()
-                .await
-                .map(drop)
-                .ok_or(WriteError::Closed { value: () });
+            return Ok(false);
         };
         let GroupTime::Agreed(mut now) = self.time().await else {
             return Err(WriteError::Unavailable { value: () });
@@ -144,12 +190,12 @@ impl Procedures {
         let wait = Duration::from_millis(first.date.saturating_sub(to_millis(now)));
         if !wait.is_zero() {
             drop(timeout(wait.min(SCHEDULE_CHECK), changes.next()).await);
-            return Ok(());
+            return Ok(true);
         }
         let write = self.move_due(&local().await?, queue, now);
         let done = write.class(WriteClass::Bookkeeping).await?;
         drop(group.snapshot(Read::AtLeast(done.cursor)).await);
-        Ok(())
+        Ok(true)
     }
 
     fn move_due(&self, state: &Snapshot, queue: &str, now: SystemTime) -> Write<(), ()> {

@@ -35,9 +35,9 @@ use tokio::{
 
 use super::Queue;
 use crate::{
-    api::{collection::handle::Handle, group::Group, read::Read},
+    api::{collection::handle::Handle, group::Group, procedure::timers, read::Read},
     limits::{CLAIM_BACKOFF, CLAIM_TURN, LEASE_RETRY},
-    model::{changes::Since, query::ReadError},
+    model::{batches::Batches, changes::Since, query::ReadError},
 };
 
 /// The address of a group's shared state, which a line keeps alive, and the name of a queue.
@@ -218,8 +218,14 @@ impl State {
 /// wakes all workers.
 async fn run(queue: Queue<()>, line: Weak<Line>, mut state: watch::Receiver<State>) -> Option<()> {
     let update = |change: &mut dyn FnMut(&mut State)| line.upgrade().map(|it| it.update(change));
-    let prefix = queue.handle.prefix(Kind::Queue, &[])?;
-    let mut changes = queue.handle.subscribe(prefix, Since::Now).in_slices();
+    let prefixes = [
+        queue.handle.prefix(Kind::Queue, &[])?,
+        timers::prefix(queue.name()),
+    ];
+    let feed = queue
+        .handle
+        .feed_of(prefixes.into_iter().collect(), Since::Now);
+    let mut changes = Batches::new(feed).in_slices();
     let (mut change, mut has_backed_off) = (None, false);
     loop {
         state.mark_unchanged();
@@ -231,7 +237,10 @@ async fn run(queue: Queue<()>, line: Weak<Line>, mut state: watch::Receiver<Stat
             }
         }
         let (available, index) = match queue.handle.snapshot(Read::Local).await {
-            Ok(at) => (at.view(&queue).ok()?.available(), at.cursor().index),
+            Ok(at) => {
+                timers::start(&queue.handle, &at);
+                (at.view(&queue).ok()?.available(), at.cursor().index)
+            }
             Err(ReadError::Busy | ReadError::Unavailable | ReadError::NotCaughtUp) => {
                 update(&mut |_| ())?;
                 sleep(LEASE_RETRY).await;
