@@ -231,7 +231,10 @@ impl Run<'_> {
         self.awaited = Awaited::Group;
         let time = self.procedures.time().await.estimate();
         let after = self.after.max(self.turn.as_ref().and_then(Turn::cursor));
-        let state = self.read(after.map_or(Read::Local, Read::AtLeast)).await?;
+        let state = match after {
+            Some(cursor) => self.read_after(cursor).await?,
+            None => self.read(Read::Local).await?,
+        };
         let base = state.cursor();
 
         let has_read_time = time.is_none().then(Arc::<AtomicBool>::default);
@@ -258,6 +261,20 @@ impl Run<'_> {
             .timeout(self.timeout)
             .await
             .map_err(unreadable)
+    }
+
+    /// Returns a state with the committed entry at `cursor`.
+    ///
+    /// An idle leader delays its commit notice by a tenth of a heartbeat, and the group is idle
+    /// while a follower has precedence. A linearizable read makes the leader send it at once.
+    async fn read_after(&mut self, cursor: Cursor) -> Result<Snapshot, WriteError<()>> {
+        let is_behind = self.handle.group_shared.status.borrow().applied.index < cursor.index;
+        let confirmed = self.handle.snapshot(Read::Linearizable);
+        tokio::select! {
+            biased;
+            state = self.read(Read::AtLeast(cursor)) => state,
+            Ok(state) = confirmed, if is_behind => Ok(state),
+        }
     }
 
     /// Returns the record of a timeout, or an error if the call is better sent again.
