@@ -79,9 +79,9 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
     /// Adds a job that joins the queue once a majority of the voters' clocks has reached `date`.
     /// Unlike a delay, a date also passes while the group is stopped.
     ///
-    /// The job joins once a worker waits in [`Self::claim`] or [`Procedures::on_job`]. Until then,
-    /// it is not part of the queue's length, views, `try_claim` or `clear`. A value of over
-    /// 1,000,000 bytes is refused.
+    /// A worker must also wait in [`Self::claim`] or [`Procedures::on_job`]; `try_claim` is not
+    /// enough. Until the job joins, it is not part of the queue's length, views or `clear`. A value
+    /// of over 1,000,000 bytes is refused.
     pub fn push_at(&self, value: T, date: SystemTime) -> Write<T, Timer> {
         let millis = to_millis(date);
         let timer = Timer {
