@@ -102,7 +102,10 @@ export class Follower {
     const failures: unknown[] = [];
     const work = async () => {
       for (let part = queue.shift(); part; part = queue.shift()) {
-        await this.#load(part, signal).catch((error: unknown) => failures.push(error));
+        await this.#load(part, signal).catch((error: unknown) => {
+          part.hasFailedToLoad = true;
+          failures.push(error);
+        });
         if (failures.length >= LOADS) return;
       }
     };

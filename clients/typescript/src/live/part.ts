@@ -33,6 +33,10 @@ export interface Part {
   readonly scope: Scope;
   /** Whether the storage has been searched for a copy. */
   isRestored: boolean;
+  /** The parts that were opened at the same time, including this one. */
+  openedWith?: readonly Part[];
+  /** Whether a load has failed. The part then no longer holds up those of `openedWith`. */
+  hasFailedToLoad?: boolean;
   shown?: Copy;
   /** Absent while the part needs a load. */
   feed?: Feed;

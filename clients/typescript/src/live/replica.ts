@@ -73,6 +73,7 @@ export class Replica {
     found.sort((left, right) => (right.copy?.time ?? 0) - (left.copy?.time ?? 0));
     for (const { part, copy } of found) {
       part.isRestored = true;
+      part.openedWith = parts;
       if (!copy || part.error) continue;
       const known = latest([this.#since, ...[...this.parts].map((other) => other.feed?.head)]);
       if (known && known.history !== copy.cursor.history) continue;
@@ -96,7 +97,7 @@ export class Replica {
     const updates = [];
     for (const part of this.parts) {
       const { scope, feed } = part;
-      if (!feed?.covers(cursor)) continue;
+      if (!feed || !isReady(part, cursor)) continue;
       const copy = feed.copyAt(cursor);
       if (copy.rows.bytes > PART_BYTES) fail(part, tooLarge(scope));
       else updates.push({ part, scope, feed, copy });
@@ -137,7 +138,7 @@ export class Replica {
     if (isAfter(this.floor, cursor)) return false;
     if (!this.#required().every((part) => part.feed?.covers(cursor))) return false;
     return [...this.parts].some(
-      (part) => part.feed?.covers(cursor) && !hasReached(part.shown?.cursor, cursor),
+      (part) => isReady(part, cursor) && !hasReached(part.shown?.cursor, cursor),
     );
   }
 
@@ -168,4 +169,12 @@ export class Replica {
     this.#undecidedAt = received;
     this.task.wake();
   }
+}
+
+/** A loading part reads as empty, which would look like half a transaction beside a shown one. */
+function isReady(part: Part, cursor: Cursor): boolean {
+  if (!part.feed?.covers(cursor)) return false;
+  const isAwaited = (other: Part) =>
+    !other.shown && !other.error && !other.hasFailedToLoad && !other.feed?.covers(cursor);
+  return !!part.shown || !part.openedWith?.some(isAwaited);
 }

@@ -21,6 +21,30 @@ worldTest("a derived Svelte store never sees half of a transaction", async (worl
   assert.deepEqual(seen, ["0=0", "1=1"]);
 });
 
+worldTest("parts that are opened together appear together, beside writes", async (world) => {
+  // The map takes many pages, and each write prompts a new look at the loaded counter.
+  for (let value = 0; value < 300; value += 1) {
+    world.group.append({ kind: "map", type: "put", key: `z/${value}`, value });
+  }
+  const { live } = await world.openTab();
+  const parts = [live.counter("counter"), live.map("map")];
+  const seen: string[] = [];
+  const loading = derived(parts, (views) => views.map((view) => view.loading).join());
+  loading.subscribe((text) => seen.push(text));
+  let tag = 0;
+  while (seen.at(-1) !== "false,false") await live.call("post", { tag: (tag += 1) });
+  assert(tag > 3);
+  assert.deepEqual(seen, ["true,true", "false,false"]);
+});
+
+worldTest("a part whose load keeps failing holds up no other", async (world) => {
+  world.network.intercept = (url) => url.pathname.includes("map") && new Refusal(500, "internal");
+  const { live } = await world.openTab();
+  const [map, cell] = [live.map("map"), live.cell("cell")];
+  await world.until("the other part", () => !cell.get().loading);
+  assert(map.get().loading);
+});
+
 worldTest("views and rows keep their identity, and cannot be changed", async (world) => {
   world.group.append({ kind: "map", type: "put", key: "z", value: 0 });
   world.group.isFull = true;
