@@ -146,7 +146,7 @@ pub(crate) struct Admitted {
 impl Admitted {
     /// Records that `client` was active, and keeps the command's number free for another command.
     pub(crate) fn leave_unused(self, table: &mut WriteBehind, client: Index) {
-        owners::count_numbers(table.machines_mut(), client, 0, self.closed);
+        table.count_numbers(client, 0, self.closed);
         table.set_record(client, self.record);
         table.set_totals(self.totals);
     }
@@ -295,7 +295,7 @@ impl ClientLimits {
             closed,
             ..
         } = admitted;
-        owners::count_numbers(table.machines_mut(), name.client, 1, closed);
+        table.count_numbers(name.client, 1, closed);
         totals.numbers = totals.numbers.saturating_add(1);
         let size = outcome.len() as u64;
         // An outcome that fits must also fit with its echo.

@@ -213,6 +213,10 @@ impl Replica {
         self.state.written()
     }
 
+    pub(crate) fn unflushed_tree(&self) -> &Tree {
+        self.state.machines()
+    }
+
     /// As [`Replica::tree`], for observers: the pending changes are written only to the returned
     /// copy.
     ///

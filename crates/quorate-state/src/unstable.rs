@@ -4,7 +4,7 @@ pub mod call;
 pub mod devices;
 pub mod guard;
 
-use std::io;
+use std::{borrow::Cow, io};
 
 use quorate_core::{GenesisId, Index};
 
@@ -13,7 +13,7 @@ use crate::{
     BlockingJob, Replica, View,
     collections::lease::{self, LeaseId},
     replica::JobKind,
-    tree::{Assembly, Tree, Weighing},
+    tree::{Assembly, Tree, ValueRef, Weighing},
 };
 
 /// Returns true if an owner may take one more of a resource of which `total` are taken, `own` by
@@ -29,6 +29,16 @@ pub fn has_room(limit: u64, total: u64, own: impl FnOnce() -> u64) -> bool {
 /// Returns true if the version of the replica's machine has guards.
 pub fn has_guards(replica: &Replica) -> bool {
     replica.has_guards()
+}
+
+/// Returns the replica's tree, in which only the client table may be stale; O(1).
+pub fn unflushed_tree(replica: &Replica) -> &Tree {
+    replica.unflushed_tree()
+}
+
+/// Returns the bytes of `value`, and copies only those of a large one.
+pub fn in_one_piece(value: ValueRef<'_>) -> Cow<'_, [u8]> {
+    value.in_one_piece()
 }
 
 /// Returns true if only a later version of the replica's machine has guards.

@@ -66,7 +66,10 @@ use crate::{
         clock::Clock,
     },
     data_dir::applied::{AppliedFiles, Records},
-    limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
+    limits::{
+        CHECKPOINT_RESULTS, GATHER_YIELDS, GATHERED_BYTES, GATHERED_REQUESTS, LONG_TURN,
+        SUBSCRIBER_EVENTS, TURN_EXTENSION,
+    },
     mailbox::{call::CallError, request::Request, shared::Shared},
     model::{
         peers::PeerStatus,
@@ -297,32 +300,26 @@ impl Driver {
         }
     }
 
-    /// Yields once, so that the clients that are ready to run can queue their requests.
+    /// Yields while clients keep queueing requests, so that those share a round and an fsync.
     ///
     /// The first client wakes the driver, and tokio's multi-threaded runtime runs the task that was
-    /// woken last. Without the yield, each request would get a turn and an AppendEntries of its
+    /// woken last. Without a yield, each request would get a turn and an AppendEntries of its
     /// own. A lone client is not delayed: it leaves no other request open.
     async fn yield_to_clients(&mut self) {
-        let (answered, queued) = (
-            std::mem::take(&mut self.answered),
-            self.shared.mailbox.waiting().0,
-        );
-        if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
-            if queued < answered {
-                tokio::task::yield_now().await;
+        let answered = std::mem::take(&mut self.answered);
+        let (mut queued, _) = self.shared.mailbox.waiting();
+        if queued >= answered && (queued == 0 || self.waiters.is_empty()) {
+            return;
+        }
+        let began = Instant::now();
+        for _ in 0..GATHER_YIELDS {
+            yield_to_all().await;
+            let (requests, bytes) = self.shared.mailbox.waiting();
+            let is_enough = requests >= GATHERED_REQUESTS || bytes >= GATHERED_BYTES;
+            if requests == queued || is_enough || began.elapsed() >= TURN_EXTENSION {
+                return;
             }
-        } else if queued < answered || (queued > 0 && !self.waiters.is_empty()) {
-            // A task that wakes itself goes to the back of the run queue. After `yield_now`, it
-            // would return to the front as soon as the worker polls for I/O.
-            let mut has_yielded = false;
-            poll_fn(|cx| {
-                if std::mem::replace(&mut has_yielded, true) {
-                    return Poll::Ready(());
-                }
-                cx.waker().wake_by_ref();
-                Poll::Pending
-            })
-            .await;
+            queued = requests;
         }
     }
 
@@ -358,6 +355,24 @@ impl Drop for Driver {
             host.close();
         }
     }
+}
+
+/// Lets every task run that is ready.
+async fn yield_to_all() {
+    if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+        return tokio::task::yield_now().await;
+    }
+    // A task that wakes itself goes to the back of the run queue. After `yield_now`, it would
+    // return to the front as soon as the worker polls for I/O.
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Returns the other members of all open groups.

@@ -109,6 +109,15 @@ pub const TURN_STATE: Duration = Duration::from_millis(2);
 /// The most time that a turn gains because other tasks have delayed it.
 pub(crate) const TURN_EXTENSION: Duration = Duration::from_millis(25);
 
+/// The passes through the runtime's run queue for which a busy driver gathers requests.
+pub(crate) const GATHER_YIELDS: usize = 4;
+
+/// The requests from which the fixed cost of a round is a small part of theirs.
+pub(crate) const GATHERED_REQUESTS: usize = 32;
+
+/// The same in bytes.
+pub(crate) const GATHERED_BYTES: usize = 64 << 10;
+
 /// The duration of a turn after which the driver yields: long relative to a task switch, and short
 /// relative to a network round trip.
 pub const LONG_TURN: Duration = Duration::from_micros(200);

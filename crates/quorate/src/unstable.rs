@@ -6,7 +6,7 @@ use quorate_core::{Cursor, GenesisId, NetworkId};
 use quorate_net::rendezvous::Rendezvous;
 use quorate_state::{
     collections::{
-        Command, OpOutcome, Outcome, Raw,
+        Command, Kind, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw,
         outbox::{Action, Device, Position},
     },
     unstable::{devices, guard::Guard},
@@ -15,9 +15,15 @@ use quorate_state::{
 use crate::api::{
     collection::handle::Handle,
     group::Group,
+    map::Map,
     outbox_batch::{BatchError, Decision},
+    read::{Read, Reading, mismatch},
     watch::GroupBatch,
-    write::{Undecoded, Write},
+    write::{Undecoded, Write, single},
+};
+use crate::model::{
+    query::{Answer, Query},
+    snapshot::Snapshot,
 };
 
 pub use crate::api::client::{acknowledge_results, register_client, release_client};
@@ -28,6 +34,7 @@ pub use crate::api::queue::turn::Turn;
 pub use crate::base::json;
 pub use crate::base::memory::{Memory, Pressure};
 pub use crate::data_dir::{inventory::RESCUED, recovery::recover_with};
+pub use crate::model::query::Inspect;
 pub use quorate_core::unstable::FILES_LOST;
 
 /// The fields of a [`crate::GroupStatus`] that the server reads in every request.
@@ -53,6 +60,46 @@ pub fn applied<M>(group: &Group<M>) -> Applied {
         epoch: status.epoch,
         version: status.version,
     }
+}
+
+/// As [`Group::snapshot`], but cheaper beside writes, because its client table may be stale.
+pub fn items<M>(group: &Group<M>, read: Read) -> Reading<Snapshot> {
+    Reading::items(&group.shared, &group.group_shared, read)
+}
+
+/// Shows a linearizable state to `reader`, and returns that state's cursor.
+pub fn inspect<M>(group: &Group<M>, reader: Arc<dyn Inspect>) -> Reading<Cursor> {
+    let (read, query) = (Read::Linearizable, Query::Inspect(reader));
+    let decode = |answer| match answer {
+        Answer::Inspected(cursor) => Ok(cursor),
+        other => Err(mismatch(&other)),
+    };
+    Reading::new(&group.shared, &group.group_shared, read, query, decode)
+}
+
+/// Returns the tree of a snapshot.
+pub fn tree(snapshot: &Snapshot) -> &quorate_state::tree::Tree {
+    snapshot.tree()
+}
+
+/// Checks that `name` is a map, or unused.
+///
+/// # Errors
+/// [`crate::ReadError::WrongKind`].
+pub fn check_map(snapshot: &Snapshot, name: &str) -> Result<(), crate::ReadError> {
+    snapshot.check_kind(Kind::Map, name)
+}
+
+/// As [`Map::insert`], with an encoded key and value. The outcome is true if the key existed.
+pub fn insert_encoded<K, V>(map: &Map<K, V>, key: &[u8], value: &[u8]) -> Write<(), bool> {
+    let (key, value) = (Raw(key), Raw(value));
+    let (name, op) = (map.name(), MapOp::Insert { key, value });
+    let decode = |bytes: &bytes::Bytes| match single(bytes)? {
+        OpOutcome::Value(old) | OpOutcome::Map(MapOutcome::Previous(old)) => Ok(old.is_some()),
+        _ => Err(Undecoded::unexpected()),
+    };
+    map.handle
+        .write_v1(Ok(Command::One(Op::Map { name, op }).encode()), (), decode)
 }
 
 /// Sets the checks of `write` that are decided in the log. Has no effect after the first poll.

@@ -86,13 +86,13 @@ pub(super) fn forget(tree: &mut Tree, client: Index) {
     }
 }
 
-/// Counts the numbers that a client has gained and lost.
-pub(super) fn count_numbers(tree: &mut Tree, client: Index, gained: u64, lost: u64) {
-    if gained != lost
-        && let Some(owner) = of(tree, client)
-    {
-        change_count(tree, &owner, 0, gained.wrapping_sub(lost).cast_signed());
-    }
+/// Counts the numbers that a client has gained and lost. Returns false if it has no owner.
+pub(super) fn count_numbers(tree: &mut Tree, client: Index, gained: u64, lost: u64) -> bool {
+    let Some(owner) = of(tree, client) else {
+        return false;
+    };
+    change_count(tree, &owner, 0, gained.wrapping_sub(lost).cast_signed());
+    true
 }
 
 /// Returns the bytes of the awaited outcomes of `owner`, or of all owners if `owner` is empty.

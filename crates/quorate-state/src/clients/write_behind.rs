@@ -3,19 +3,22 @@
 //! A command with an idempotency key changes a dozen small items of the table, and later commands
 //! of its client remove or overwrite them. Writing those items would cost several times as much as
 //! the command. The totals, the active clients and their recent commands therefore stay here,
-//! decoded, until there are many or a snapshot, a digest or a reader needs the whole tree. Most
+//! decoded, until there are many or a snapshot or a digest needs the whole tree. Most
 //! commands are forgotten before that. Expiry and eviction are rare, so they flush the cache and
 //! then work on the tree.
 //!
 //! Invariant: the tree and the cache together are the state, and the time of a flush changes no
-//! result. Only the machine sees the tree without the cache, and it cannot read the table's items.
+//! result. The machine and readers see the tree without the cache, and never read the table.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use quorate_core::{ClientSequence, Cursor, Index, Recalled, Remembered};
 
-use super::items::{self, Command, Forgotten, Record, Totals};
+use super::{
+    items::{self, Command, Forgotten, Record, Totals},
+    owners,
+};
 use crate::{limits, tree::Tree};
 
 /// The tree, and the changes of the client table that it does not have yet.
@@ -30,6 +33,8 @@ pub(crate) struct WriteBehind {
     pub(super) least_recent: Option<Record>,
     /// False if no client belongs to a revoked token, which saves a lookup for each command.
     pub(super) may_have_revoked: bool,
+    /// A client that belongs to no token. A client gets its owner only when it registers.
+    unowned: Option<Index>,
 }
 
 /// A client that has changed since the last flush.
@@ -75,6 +80,7 @@ impl WriteBehind {
             pending: Pending::default(),
             least_recent: None,
             may_have_revoked: true,
+            unowned: None,
         }
     }
 
@@ -132,6 +138,16 @@ impl WriteBehind {
     /// Returns the bytes of all keys and values, including cached ones.
     pub(crate) fn bytes(&self) -> u64 {
         self.tree.bytes() + self.pending.bytes
+    }
+
+    /// Counts the numbers that a registered client has gained and lost towards its owner.
+    pub(super) fn count_numbers(&mut self, client: Index, gained: u64, lost: u64) {
+        if gained != lost
+            && self.unowned != Some(client)
+            && !owners::count_numbers(&mut self.tree, client, gained, lost)
+        {
+            self.unowned = Some(client);
+        }
     }
 
     pub(super) fn totals(&self) -> Totals {

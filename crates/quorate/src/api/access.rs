@@ -113,7 +113,7 @@ impl Access {
     }
 
     async fn read(&self, read: Read) -> Result<Snapshot, AccessError> {
-        let snapshot = Reading::snapshot(&self.shared, &self.group, read).await;
+        let snapshot = Reading::items(&self.shared, &self.group, read).await;
         snapshot.map_err(|error| match error {
             ReadError::Closed => AccessError::Closed,
             _ => AccessError::Unavailable,

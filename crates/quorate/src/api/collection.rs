@@ -152,7 +152,7 @@ impl Group {
     /// # Errors
     /// See [`ReadError`].
     pub fn collections(&self, read: Read) -> Reading<Vec<CollectionInfo>> {
-        self.snapshot(read)
+        Reading::items(&self.shared, &self.group_shared, read)
             .looking(|snapshot| Ok(snapshot.collections()))
     }
 

@@ -123,7 +123,7 @@ impl<M: StateMachine> Group<M> {
     /// See [`ReadError`].
     pub fn query(&self, query: M::Query, read: Read) -> Querying<M> {
         Querying {
-            reading: Reading::snapshot(&self.shared, &self.group_shared, read),
+            reading: Reading::items(&self.shared, &self.group_shared, read),
             group: self.clone(),
             query: Some(query),
         }

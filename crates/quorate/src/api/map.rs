@@ -48,7 +48,7 @@ use crate::{
 /// [`crate::WriteError::Encoding`] unless the value comes back unchanged. Wrap `V` in `Cbor` for
 /// JSON values, for serde attributes that need field names, and for structs that will gain fields.
 pub struct Map<K, V, A = ReadWrite> {
-    pub(super) handle: Handle,
+    pub(crate) handle: Handle,
     types: PhantomData<fn(A) -> (K, V)>,
 }
 
@@ -395,7 +395,7 @@ where
     ) -> impl Future<Output = Result<MapIter<K, V>, ReadError>> + Send + use<K, V, A> {
         let (name, taking) = (
             Arc::clone(&self.handle.name),
-            Reading::snapshot(&self.handle.shared, &self.handle.group_shared, read),
+            Reading::items(&self.handle.shared, &self.handle.group_shared, read),
         );
         async move {
             let snapshot = taking.await?;

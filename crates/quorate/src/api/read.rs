@@ -119,7 +119,7 @@ impl<T> Reading<T> {
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<Answer, ReadError>> {
         if let Stage::Local(local) = &self.stage {
-            if let Some(snapshot) = local.group_shared.published.get() {
+            if let Some(snapshot) = local.group_shared.published.get(&local.query) {
                 return Poll::Ready(Ok(snapshot.answer(&local.query)));
             }
             let mut sent = call(
@@ -148,21 +148,17 @@ impl<T> Reading<T> {
 }
 
 impl Reading<Snapshot> {
+    /// Takes a snapshot for this crate's own reads; see [`Query::Items`].
+    pub(crate) fn items(shared: &Arc<Shared>, group_shared: &Arc<GroupShared>, read: Read) -> Self {
+        Self::new(shared, group_shared, read, Query::Items, snapshot_of)
+    }
+
     pub(crate) fn snapshot(
         shared: &Arc<Shared>,
         group_shared: &Arc<GroupShared>,
         read: Read,
     ) -> Self {
-        Self::new(
-            shared,
-            group_shared,
-            read,
-            Query::Snapshot,
-            |answer| match answer {
-                Answer::Snapshot(snapshot) => Ok(snapshot),
-                other => Err(mismatch(&other)),
-            },
-        )
+        Self::new(shared, group_shared, read, Query::Snapshot, snapshot_of)
     }
 
     /// Runs `look` on the snapshot, in the task that awaits the read.
@@ -174,6 +170,13 @@ impl Reading<Snapshot> {
             stage: self.stage,
             decode: Decoder::Snapshot(Some(Box::new(look))),
         }
+    }
+}
+
+fn snapshot_of(answer: Answer) -> Result<Snapshot, ReadError> {
+    match answer {
+        Answer::Snapshot(snapshot) => Ok(snapshot),
+        other => Err(mismatch(&other)),
     }
 }
 
@@ -221,6 +224,7 @@ pub(crate) fn mismatch(answer: &Answer) -> ReadError {
         Answer::Len(_) => "a length",
         Answer::Page(..) => "a page",
         Answer::Snapshot(_) => "a snapshot",
+        Answer::Inspected(_) => "a cursor",
         Answer::Failed(error) => return error.clone(),
     };
     ReadError::Decoding {

@@ -50,6 +50,7 @@ pub enum Pressure {
 struct Gauge {
     pressure: Pressure,
     reported: Pressure,
+    spare: u64,
     /// The time until which `pressure` is taken to hold.
     expires: Option<Instant>,
     /// The thresholds of high, critical and extreme pressure.
@@ -102,6 +103,17 @@ impl Memory {
         self.gauge(Instant::now()).pressure
     }
 
+    /// Returns the bytes that may be borrowed beyond a share, which are none once the process uses
+    /// half of its limit, or if its use is unknown.
+    pub fn spare(&self) -> usize {
+        usize::try_from(self.gauge(Instant::now()).spare).unwrap_or(usize::MAX)
+    }
+
+    /// Returns true if `bytes` fit into `share` and the spare memory.
+    pub fn fits(&self, bytes: usize, share: usize) -> bool {
+        bytes <= share || bytes - share <= self.spare()
+    }
+
     /// Returns the time until the pressure can change, which is never zero.
     pub fn next_check(&self) -> Duration {
         let now = Instant::now();
@@ -135,6 +147,8 @@ impl Gauge {
         let raised = used + (limit.saturating_sub(used) / 3).max(limit / 32);
         self.pressure = Pressure::Normal;
         self.reported = Pressure::Normal;
+        // The state may grow while memory is borrowed, so it keeps half of the room.
+        self.spare = (limit / 2).saturating_sub(used) / 2;
         let levels = [Pressure::High, Pressure::Critical, Pressure::Extreme];
         for (level, pressure) in levels.into_iter().enumerate() {
             if used > least[level] {

@@ -127,10 +127,11 @@ impl FromStr for IdempotencyKey {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
-        // Split into at most one part too many, so that a long input does not allocate many parts.
-        let (genesis, index, sequence, open) = match text.splitn(5, '/').collect::<Vec<_>>()[..] {
-            [genesis, index, sequence] => (genesis, index, sequence, sequence),
-            [genesis, index, sequence, open] => (genesis, index, sequence, open),
+        let mut parts = text.split('/');
+        let (genesis, index, sequence, open) = match [(); 5].map(|()| parts.next()) {
+            [Some(genesis), Some(index), Some(sequence), open, None] => {
+                (genesis, index, sequence, open.unwrap_or(sequence))
+            }
             _ => return Err(NameError::Parts),
         };
         let name = Self {

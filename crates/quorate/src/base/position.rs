@@ -79,19 +79,13 @@ impl FromStr for Position {
 /// Parses a genesis id. Only the displayed spelling is accepted, so that ids can be compared as
 /// text.
 pub(crate) fn parse_genesis(text: &str) -> Option<GenesisId> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let mut genesis = [0; 16];
-    if text.len() != 2 * genesis.len() {
-        return None;
-    }
-    for (byte, pair) in genesis.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(GenesisId(genesis))
+    let digits: &[u8; 32] = text.as_bytes().try_into().ok()?;
+    // Every idempotency key has an id, and the compiler vectorizes only loops without an exit.
+    let is_digit = |byte: &u8| byte.is_ascii_digit() | (b'a'..=b'f').contains(byte);
+    let is_valid = digits.iter().fold(true, |all, byte| all & is_digit(byte));
+    let values = digits.map(|byte| (byte & 0xf) + 9 * u8::from(byte > b'9'));
+    let genesis = std::array::from_fn(|at| values[2 * at] << 4 | values[2 * at + 1]);
+    is_valid.then_some(GenesisId(genesis))
 }
 
 /// Parses a decimal number that consists only of digits, without a sign.

@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use quorate_core::Cursor;
 use quorate_state::collections::Kind;
 
 use super::{range::PageQuery, snapshot::Snapshot};
@@ -16,8 +17,25 @@ pub(crate) enum Query {
     Len { map: Arc<str> },
     /// One page of a map. The driver only takes the snapshot; the caller's task reads the page.
     Page(Arc<PageQuery>),
-    /// A snapshot of the whole state; O(1).
+    /// A snapshot whose client table may be stale; O(1). It must not reach the application, which
+    /// could hash or store it.
+    Items,
+    /// A snapshot of the whole state. The driver first flushes the cache of the client table.
     Snapshot,
+    /// A short look at the same state as [`Self::Items`].
+    Inspect(Arc<dyn Inspect>),
+}
+
+/// A read that runs in the driver. It holds no snapshot, so the next writes copy no nodes.
+pub trait Inspect: fmt::Debug + Send + Sync {
+    /// Reads `state`. Must neither block nor panic, and may take at most about a millisecond.
+    fn inspect(&self, state: &Snapshot);
+}
+
+impl Query {
+    pub(crate) fn needs_client_table(&self) -> bool {
+        matches!(self, Self::Snapshot)
+    }
 }
 
 /// The answer to a [`Query`].
@@ -27,6 +45,7 @@ pub(crate) enum Answer {
     Len(u64),
     Page(Snapshot, Arc<PageQuery>),
     Snapshot(Snapshot),
+    Inspected(Cursor),
     Failed(ReadError),
 }
 

@@ -55,7 +55,13 @@ const BATCH: usize = 256;
 /// copy no nodes for a snapshot that is not in use. The next read publishes a new one.
 #[derive(Debug, Default)]
 pub(crate) struct Published {
-    snapshot: Mutex<Option<Snapshot>>,
+    snapshot: Mutex<Option<Publication>>,
+}
+
+#[derive(Debug)]
+struct Publication {
+    snapshot: Snapshot,
+    has_client_table: bool,
 }
 
 /// Gives the state that [`crate::data_dir::NewHistory`] takes.
@@ -176,7 +182,11 @@ impl Snapshot {
                 len => Answer::Len(len),
             },
             Query::Page(page) => Answer::Page(self.clone(), Arc::clone(page)),
-            Query::Snapshot => Answer::Snapshot(self.clone()),
+            Query::Items | Query::Snapshot => Answer::Snapshot(self.clone()),
+            Query::Inspect(reader) => {
+                reader.inspect(self);
+                Answer::Inspected(self.cursor)
+            }
         }
     }
 
@@ -229,12 +239,20 @@ impl<K, V> fmt::Debug for MapIter<K, V> {
 }
 
 impl Published {
-    pub(crate) fn get(&self) -> Option<Snapshot> {
-        self.lock().clone()
+    /// Returns a snapshot that can answer `query`.
+    pub(crate) fn get(&self, query: &Query) -> Option<Snapshot> {
+        let published = self.lock();
+        let published = published.as_ref()?;
+        (published.has_client_table || !query.needs_client_table())
+            .then(|| published.snapshot.clone())
     }
 
-    pub(crate) fn put(&self, snapshot: Snapshot) {
-        let old = self.lock().replace(snapshot);
+    /// Publishes the snapshot that has answered `query`.
+    pub(crate) fn put(&self, snapshot: Snapshot, query: &Query) {
+        let old = self.lock().replace(Publication {
+            snapshot,
+            has_client_table: query.needs_client_table(),
+        });
         drop(old);
     }
 
@@ -243,7 +261,7 @@ impl Published {
         drop(old);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Snapshot>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Publication>> {
         self.snapshot
             .lock()
             .expect("nothing panics while it holds the published snapshot")

@@ -126,7 +126,7 @@ impl Handle {
     }
 
     pub(crate) fn snapshot(&self, read: Read) -> Reading<Snapshot> {
-        Reading::snapshot(&self.shared, &self.group_shared, read)
+        Reading::items(&self.shared, &self.group_shared, read)
     }
 
     /// Returns the beginning of the collection's keys that begin with `keys`.

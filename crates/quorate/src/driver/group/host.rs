@@ -27,7 +27,7 @@ use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
 use quorate_state::{
     BlockingJob, HostEffect, Machine, Replica, StateHost,
     tree::{Assembly, Tree},
-    unstable::guard::ClientCommand,
+    unstable::{guard::ClientCommand, unflushed_tree},
 };
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::Instant};
 
@@ -477,11 +477,16 @@ impl Host {
             return Err(refusal);
         }
         let replica = self.state.replica_mut();
-        let snapshot = Snapshot::new(replica.applied(), replica.tree().clone());
+        let tree = if query.needs_client_table() {
+            replica.tree().clone()
+        } else {
+            unflushed_tree(replica).clone()
+        };
+        let snapshot = Snapshot::new(replica.applied(), tree);
         let answer = snapshot.answer(query);
         // Local reads take the published snapshot without asking the driver.
         if self.readiness.is_ready() {
-            self.group_shared.published.put(snapshot);
+            self.group_shared.published.put(snapshot, query);
         }
         Ok(answer)
     }
