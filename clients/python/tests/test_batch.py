@@ -88,6 +88,29 @@ class Batches(unittest.IsolatedAsyncioTestCase):
             self.assertCountEqual(re.findall("quorate-request: (.*)", batch), self.server.keys[3:])
             self.assertCountEqual(re.findall("quorate-nonce: (.*)", batch), self.server.nonces[3:])
 
+    async def test_the_writes_of_a_busy_batch_wait_and_batching_goes_on(self) -> None:
+        counter = await self.start(lambda _: (*error(429, "busy"), "86400"))
+        with mock.patch("quorate._batch._WAIT", 0):
+            tasks = await self.queue(counter, 3)
+            with mock.patch("quorate._log.Warnings.log") as log:
+                await asyncio.to_thread(wait_until, "three refusals", lambda: log.call_count >= 3)
+            tasks += await self.queue(counter, 3)
+            await asyncio.to_thread(wait_until, "another batch", lambda: len(self.batches) == 2)
+        self.assertEqual(self.server.paths[2:], ["/v1/batch"] * 2)
+        await self.client.close()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def test_batching_goes_on_at_a_peer_without_a_quorum(self) -> None:
+        counter = await self.start(lambda _: error(503, "out_of_contact"))
+        with mock.patch("quorate._batch._WAIT", 0), mock.patch("quorate._backoff.PAUSE", 86400):
+            tasks = await self.queue(counter, 3)
+            with mock.patch("quorate._log.Warnings.log") as log:
+                await asyncio.to_thread(wait_until, "three refusals", lambda: log.call_count >= 3)
+            tasks += await self.queue(counter, 3)
+            await asyncio.to_thread(wait_until, "another batch", lambda: len(self.batches) == 2)
+        await self.client.close()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
     async def test_a_write_that_is_queued_at_the_close_is_surely_not_applied(self) -> None:
         tasks = await self.queue(await self.start(hang), 2)
         await self.client.close()

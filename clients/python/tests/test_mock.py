@@ -79,8 +79,10 @@ class Handler(BaseHTTPRequestHandler):
     def do_HEAD(self) -> None:
         self.respond(self.server.probe_status, "")
 
-    def respond(self, status, body):
+    def respond(self, status, body, retry_after=None):
         self.send_response(status)
+        if retry_after:
+            self.send_header("retry-after", retry_after)
         self.send_header("quorate-cursor", f"{self.server.genesis}/1/1")
         self.end_headers()
         self.wfile.write((body if isinstance(body, str) else json.dumps(body)).encode())
@@ -126,6 +128,24 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
             group.list("work").pop("front")
             wait_until("another acknowledgement", lambda: len(server.acknowledged) == 2)
         self.assertEqual(server.acknowledged, [{"last": 2, "open": [2]}, {"last": 3, "open": []}])
+
+    def test_a_call_backs_off_and_waits_for_retry_after(self):
+        busy, down = (*error(429, "busy"), "1"), error(503, "no_quorum")
+        for script, least in [([busy], 1), ([down] * 4, 0.1 + 0.15 + 0.225 + 0.337)]:
+            group, began = self.client(self.serve(*script, result(1))), time.monotonic()
+            self.assertEqual(group.counter("n").get(), 1)
+            self.assertGreaterEqual(time.monotonic() - began, least)
+
+    def test_retry_after_holds_only_its_own_peer(self):
+        def busy(handler):
+            handler.server.behind = "it is busy"
+            other.behind = None
+            return *error(429, "busy"), "86400"
+
+        first, other = self.serve(busy), self.serve(result(1))
+        other.behind = "it starts"
+        self.assertEqual(self.client(first, other).counter("n").get(), 1)
+        self.assertEqual(len(first.paths), 1)
 
     def test_a_fragile_key_is_escaped_unless_the_peer_lacks_that_form(self):
         done, unknown = (200, {"existed": False}), error(404, "no_such_address")

@@ -5,6 +5,7 @@ import { foreign, QuorateError } from "./error.js";
 import { exchange, type Failure, failureOf, type Reply, type Request } from "./http.js";
 import { BATCH_BYTES, BATCH_OPERATIONS, RESPONSE_BYTES } from "./limits.js";
 import { onAbort, Stopwatch } from "./time.js";
+import type { Patience } from "./transfer.js";
 import type { Route } from "./transport.js";
 
 /** The status of an operation that has changed nothing, and needs a request of its own. */
@@ -18,9 +19,14 @@ type Outcome = Reply | Failure | undefined;
 
 interface Operation {
   message: Message;
-  onProgress?: () => void;
+  patience: Patience;
+  /** Ends an attempt that has less time than the batch. */
+  timer?: ReturnType<typeof setTimeout>;
   end(outcome: Outcome): void;
 }
+
+/** What a batch shows of its route: it works, it is refused, or its response is missing. */
+export type Verdict = "served" | "refused" | "lost";
 
 /** The request of one operation. Its head is ASCII. */
 export class Message {
@@ -41,7 +47,7 @@ export class Message {
   }
 }
 
-/** Attempts with one token and one timeout. */
+/** Attempts with one token. */
 export class Batch {
   readonly #began = new Stopwatch();
   readonly #waiting = new Set<Operation>();
@@ -53,11 +59,9 @@ export class Batch {
   #received: Uint8Array[] = [];
   #missing = 0;
 
-  /** `onUnserved` runs if the batch leaves an operation without a result. */
   constructor(
     readonly authorization: string | undefined,
-    readonly responseMs: number,
-    readonly onUnserved: () => void,
+    readonly report: (verdict: Verdict) => void,
   ) {}
 
   hasRoom(message: Message): boolean {
@@ -65,18 +69,20 @@ export class Batch {
   }
 
   /** Adds an attempt. One that is aborted before the batch leaves is never sent. */
-  add(message: Message, signal?: AbortSignal, onProgress?: () => void): Promise<Outcome> {
+  add(message: Message, patience: Patience, signal?: AbortSignal): Promise<Outcome> {
     return new Promise((resolve, reject) => {
       const end = (outcome: Outcome) => {
         this.#waiting.delete(operation);
+        clearTimeout(operation.timer);
         unsubscribe();
         resolve(outcome);
       };
-      const operation = { message, onProgress, end };
+      const operation: Operation = { message, patience, end };
       this.#waiting.add(operation);
       this.#size += message.size;
       const unsubscribe = onAbort(signal, () => {
         this.#waiting.delete(operation);
+        clearTimeout(operation.timer);
         if (this.#sent && this.#waiting.size === 0) this.#abandoned.abort();
         reject(signal?.reason as Error);
       });
@@ -90,9 +96,14 @@ export class Batch {
     if (this.#sent.length > 1) {
       // Only an abort rejects, and then no attempt is left.
       const ended = await this.#exchange(route).catch(() => undefined);
-      if (!ended || this.#waiting.size === 0) return;
-      this.onUnserved();
-      outcome = withoutResponse(ended);
+      if (!ended) return;
+      if (this.#waiting.size === 0) return this.report("error" in ended ? "lost" : "served");
+      // Single requests would only add to the load of a busy peer.
+      if ("error" in ended && isBusy(ended)) outcome = ended;
+      else {
+        outcome = withoutResponse(ended);
+        this.report(outcome ? "lost" : "refused");
+      }
     }
     for (const operation of this.#waiting) operation.end(outcome);
   }
@@ -110,10 +121,25 @@ export class Batch {
     };
     let hasProgressed = false;
     const onProgress = () => void (hasProgressed = true);
+    const responseMs = this.#startTimers(route.peer);
     // The batch gets no longer silence, so a hung peer is left as soon as without a batch.
-    const ended = await exchange(route, request, { responseMs: this.responseMs, onProgress });
-    if (hasProgressed) this.#waiting.forEach((operation) => operation.onProgress?.());
+    const ended = await exchange(route, request, { responseMs, onProgress });
+    if (hasProgressed) this.#waiting.forEach((operation) => operation.patience.onProgress?.());
     return ended;
+  }
+
+  /** Returns the longest time of any attempt, and starts a timer for each with less. */
+  #startTimers(peer: string): number {
+    const longest = Math.max(...[...this.#waiting].map(({ patience }) => patience.responseMs));
+    for (const operation of this.#waiting) {
+      const { responseMs } = operation.patience;
+      if (responseMs === longest) continue;
+      operation.timer = setTimeout(() => {
+        const error = new QuorateError("unavailable", `${peer} did not respond in time`);
+        operation.end({ error, mayBeApplied: true, timedOut: true });
+      }, responseMs);
+    }
+    return longest;
   }
 
   #encode(): Uint8Array<ArrayBuffer> {
@@ -147,9 +173,11 @@ export class Batch {
       const cursor = /\nquorate-cursor: (.*)/.exec(head)?.[1];
       const body = rest.slice(start, end);
       if (status === 200) operation.end({ peer, sent: this.#began, cursor, body });
-      else if (status !== SEND_ALONE) operation.end(failureOf(status, body, cursor));
-      else {
-        this.onUnserved();
+      else if (status !== SEND_ALONE) {
+        const retryAfter = /\nretry-after: (.*)/.exec(head)?.[1];
+        operation.end({ ...failureOf(status, body, cursor), retryAfter });
+      } else {
+        this.report("refused");
         operation.end(undefined);
       }
       rest = rest.subarray(end + 1);
@@ -157,6 +185,11 @@ export class Batch {
     if (this.#missing <= 0 && rest.length > BATCH_BYTES) throw foreign("it is not that of a batch");
     this.#received = [rest];
   }
+}
+
+/** A proxy's error without `Retry-After` may also mean that it blocks the route. */
+function isBusy({ error, retryAfter }: Failure): boolean {
+  return error.kind === "unavailable" && !!(retryAfter ?? error.code);
 }
 
 /** Returns the position after the first empty line, if there is one. */

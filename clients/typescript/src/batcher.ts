@@ -6,7 +6,7 @@
 //
 // This happens below the retries: each attempt gets its own result, as if it had been sent alone.
 
-import { Batch, Message } from "./batch.js";
+import { Batch, Message, type Verdict } from "./batch.js";
 import { escapePath, lacksRoute, PROBE } from "./escaping.js";
 import { exchange, type Failure, type Reply, type Request, sizeOf } from "./http.js";
 import { BATCH_PAUSE, BATCH_SLOTS, BATCH_WAIT, LARGE_REQUEST } from "./limits.js";
@@ -67,6 +67,7 @@ class Queue {
   #next?: Batch;
   #timer?: ReturnType<typeof setTimeout>;
   #pausedUntil = 0;
+  #servedAt = -Infinity;
 
   constructor(readonly route: Route) {}
 
@@ -74,25 +75,33 @@ class Queue {
     if ((this.#next || this.#msToSlot() > 0) && performance.now() >= this.#pausedUntil) {
       const message = new Message(request);
       if (message.size < LARGE_REQUEST) {
-        const batch = this.#batchFor(message, request.headers?.authorization, patience.responseMs);
-        const outcome = await batch.add(message, request.signal, patience.onProgress);
+        const batch = this.#batchFor(message, request.headers?.authorization);
+        const outcome = await batch.add(message, patience, request.signal);
         if (outcome) return outcome;
       }
     }
     return this.#counted(exchange(this.route, request, patience));
   }
 
-  #batchFor(message: Message, authorization: string | undefined, responseMs: number): Batch {
+  #batchFor(message: Message, authorization: string | undefined): Batch {
     const next = this.#next;
-    const isAlike = next?.authorization === authorization && next?.responseMs === responseMs;
-    if (isAlike && next.hasRoom(message)) return next;
+    if (next?.hasRoom(message) && next.authorization === authorization) return next;
     this.#dispatch();
-    // The peer may run an older release, or a proxy may block the route in any way. Further large
-    // values would each take two requests.
-    const pause = () => void (this.#pausedUntil = performance.now() + BATCH_PAUSE);
-    this.#next = new Batch(authorization, responseMs, pause);
+    this.#next = new Batch(authorization, (verdict) => this.#judge(verdict));
     this.#timer = setTimeout(() => this.#dispatch(), this.#msToSlot());
     return this.#next;
+  }
+
+  /**
+   * The peer may run an older release, a proxy may block the route in any way, and further large
+   * values would each take two requests. A loss on a route that has just worked is none of these.
+   */
+  #judge(verdict: Verdict): void {
+    const now = performance.now();
+    if (verdict === "served") this.#servedAt = now;
+    else if (verdict === "refused" || now > this.#servedAt + BATCH_PAUSE) {
+      this.#pausedUntil = now + BATCH_PAUSE;
+    }
   }
 
   #dispatch(): void {

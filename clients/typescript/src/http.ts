@@ -36,6 +36,8 @@ export interface Failure {
   cursor?: string;
   mayBeApplied: boolean;
   timedOut?: boolean;
+  /** The header `Retry-After`. */
+  retryAfter?: string;
 }
 
 /** Returns the base URL for `HOST:PORT` or a URL. An error omits the text, which may be secret. */
@@ -106,7 +108,9 @@ export async function exchange(
       onChunk(chunk);
     });
     const bytes = concat(chunks);
-    return status === 200 ? { peer, sent, cursor, body: bytes } : failureOf(status, bytes, cursor);
+    if (status === 200) return { peer, sent, cursor, body: bytes };
+    const retryAfter = response.headers.get("retry-after") ?? undefined;
+    return { ...failureOf(status, bytes, cursor), retryAfter };
   } catch (error) {
     signal?.throwIfAborted();
     if (error instanceof QuorateError) return { error, mayBeApplied: true };

@@ -6,6 +6,9 @@ export const CALL_TIME = 10_000;
 /** The least time between the starts of two attempts. */
 export const PAUSE = 100;
 
+/** The time to which that grows, apart from jitter. A call notices a recovery this much later. */
+export const PAUSE_MOST = 1000;
+
 /** The longest pause before a transfer is repeated: about an election on a slow link. */
 export const TRANSFER_PAUSE_MOST = 5000;
 

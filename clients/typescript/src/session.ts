@@ -1,6 +1,7 @@
 // Requests that are repeated on the best available peer, and the idempotency keys of writes.
 
 import { Acknowledger } from "./acknowledger.js";
+import { Backoff } from "./backoff.js";
 import { Batcher } from "./batcher.js";
 import { DECIDED, hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
 import {
@@ -18,9 +19,7 @@ import {
   KEY_WINDOW,
   LARGE_REQUEST,
   OVERTIME,
-  PAUSE,
   PEER_SHARE,
-  TRANSFER_PAUSE_MOST,
 } from "./limits.js";
 import { nonce } from "./nonce.js";
 import { type Choice, survey } from "./survey.js";
@@ -36,6 +35,8 @@ export interface Call extends Request {
   isCleanup?: boolean;
   /** Runs whenever the transfer of an attempt makes progress. */
   onProgress?: () => void;
+  /** Learns of a `Retry-After`. */
+  backoff?: Backoff;
   /** The credentials of every attempt. By default, each attempt takes the current ones. */
   credentials?: Credentials;
 }
@@ -96,6 +97,8 @@ export class Session {
   readonly #batchers = new Map<string, Batcher>();
   #freeCalls: number;
   #waits = 0;
+  /** The error of the last call that has run out of time. */
+  #outage?: QuorateError;
   #genesis?: string;
   #peer?: string;
   #failed?: string;
@@ -225,7 +228,8 @@ export class Session {
 
   async #repeat(call: Call, deadline: number, write?: Write): Promise<Reply> {
     let isExtended = false;
-    let backoff = PAUSE;
+    let refusal: QuorateError | undefined;
+    const backoff = new Backoff();
     for (;;) {
       call.signal?.throwIfAborted();
       const began = performance.now();
@@ -235,7 +239,12 @@ export class Session {
       try {
         const peer = this.#peer ?? (await within(left(deadline), this.#choose(), call.signal));
         if (!peer) throw new QuorateError("unavailable", this.problem ?? "no peer responded");
-        return await this.sendTo(peer, { ...call, onProgress }, deadline, write);
+        const heldUntil = backoff.heldUntil(peer);
+        if (refusal && heldUntil > performance.now()) {
+          await sleep(Math.min(heldUntil, deadline) - performance.now(), call.signal);
+          if (heldUntil >= deadline) throw refusal;
+        }
+        return await this.sendTo(peer, { ...call, onProgress, backoff }, deadline, write);
       } catch (error) {
         call.signal?.throwIfAborted();
         if (!call.credentials && this.#isOutdated(credentials, error)) continue;
@@ -252,14 +261,13 @@ export class Session {
           isExtended = true;
           deadline += now - began;
         }
-        let pause = began + PAUSE - now;
-        // Repeating a transfer is expensive on a thin link.
-        if (hasProgressed || sizeOf(call) >= LARGE_REQUEST) {
-          pause = Math.min(backoff, deadline - now);
-          backoff = Math.min(backoff * 2, TRANSFER_PAUSE_MOST);
-        }
+        const pause =
+          hasProgressed || sizeOf(call) >= LARGE_REQUEST
+            ? backoff.nextTransfer(deadline - now)
+            : backoff.next(now - began, deadline - now);
         await sleep(pause, call.signal);
         if (performance.now() >= deadline) throw error;
+        refusal = error;
       }
     }
   }
@@ -292,6 +300,7 @@ export class Session {
     }
     if ("stream" in reply) reply.stream?.cancel().catch(() => {});
     if (failure.timedOut) this.onTimeout.forEach((listener) => listener(peer, sent));
+    call.backoff?.hold(peer, failure.retryAfter);
     // The group may lack room for the result.
     if (error.code === "busy") write?.acknowledger?.request();
     // A peer that does not know the client may have restarted in another history.
@@ -431,10 +440,10 @@ export class Session {
     }
   }
 
-  /** Limits the calls in progress. The wait counts towards the timeout, which bounds the queue. */
+  /** Limits the calls in progress. A timeout starts with the turn, so any burst can succeed. */
   async #inTurn<T>(signal: AbortSignal | undefined, run: (deadline: number) => Promise<T>) {
     signal?.throwIfAborted();
-    const deadline = performance.now() + this.timeoutMs;
+    const outage = this.#outage;
     const passOn = () => {
       const [next] = this.#queued;
       if (next && this.#queued.delete(next)) next();
@@ -448,10 +457,18 @@ export class Session {
         throw error;
       });
     }
+    const deadline = performance.now() + this.timeoutMs;
     try {
-      if (performance.now() < deadline) return await run(deadline);
-      const why = this.problem ?? "start fewer calls at once";
+      // Otherwise each queued call would add its own timeout to the wait of the others.
+      if (this.#outage === outage) return await run(deadline);
+      const why = this.problem ?? "run `quorate status`";
       throw new QuorateError("unavailable", `the call timed out behind earlier calls: ${why}`);
+    } catch (error) {
+      const isOutage = is(error, "unavailable", "outcome_unknown", "split_brain");
+      if (isOutage && error.code !== "no_such_procedure" && performance.now() >= deadline) {
+        this.#outage = error;
+      }
+      throw error;
     } finally {
       passOn();
     }

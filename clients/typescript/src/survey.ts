@@ -5,7 +5,7 @@ import { type Failure, json, type Reply } from "./http.js";
 import { SURVEY_GRACE } from "./limits.js";
 
 type StatusField = "genesis" | "leader" | "standstill" | "behind" | "poisoned" | "conflict";
-type Status = Record<StatusField, string | null>;
+type Status = Partial<Record<StatusField, string | null>>;
 
 export interface Choice {
   peer: string;
@@ -27,7 +27,7 @@ export async function survey(
   const replacement = await new Promise<string | void>((resolve) => {
     const askOne = async (peer: string) => {
       const status = await ask(peer, ended.signal)
-        .then((reply) => ("error" in reply ? reply.error : json<Status>(reply, "genesis")))
+        .then(statusOf)
         .catch((error: QuorateError) => error);
       if (ended.signal.aborted) return;
       results.set(peer, status);
@@ -42,6 +42,12 @@ export async function survey(
   clearTimeout(grace);
   ended.abort();
   return replacement ? { ...last, peer: replacement } : choose(peers, results);
+}
+
+/** A busy peer ranks low but can be chosen, so that calls wait for it instead of asking again. */
+function statusOf(reply: Reply | Failure): Status | QuorateError {
+  if (!("error" in reply)) return json<Status>(reply, "genesis");
+  return reply.retryAfter && reply.error.kind === "unavailable" ? {} : reply.error;
 }
 
 function choose(peers: readonly string[], results: Map<string, Status | QuorateError>): Choice {

@@ -60,6 +60,29 @@ for (const status of [404, 501, 200]) {
   });
 }
 
+for (const fault of ["busy", "lost"]) {
+  void test(`a ${fault} batch does not end the batching`, async (context) => {
+    const { peer, counter } = await start(context, "reads");
+    const served = message(0, 200, { result: 1 }) + message(1, 200, { result: 1 });
+    await Promise.all([counter.get(), counter.get(), peer.answer(served)]);
+    const reads = Promise.all([counter.get(), counter.get()]);
+    const { response } = await peer.next();
+    if (fault === "lost") response.destroy();
+    else response.writeHead(429, { "retry-after": "0" }).end(JSON.stringify(refusal("busy")));
+    // The two retries may be too far apart for one batch.
+    for (let left = 2; left > 0; ) {
+      const retry = await peer.next();
+      const isBatch = retry.url === "/v1/batch";
+      peer.respond(retry, isBatch ? served : { result: 1 });
+      left -= isBatch ? 2 : 1;
+    }
+    assert.deepEqual(await reads, [1, 1]);
+    const later = Promise.all([counter.get(), counter.get()]);
+    assert.equal((await peer.answer(served)).url, "/v1/batch");
+    await later;
+  });
+}
+
 void test("a batch has one token, and no operation that was aborted", async (context) => {
   const { peer, client, counter } = await start(context, "reads");
   const cancel = new AbortController();

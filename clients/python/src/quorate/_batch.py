@@ -42,7 +42,7 @@ BATCHABLE = re.compile(
     r"/v1/(kv/|txn$|collections/(transaction$|[^/]+/[^/]+/(?!(watch|list|claim|available)$)))"
 )
 _START = re.compile(rb"(\d{1,3}) (\d{3}) (\d{1,9})\n")
-_CURSOR = re.compile(rb"\n(quorate-cursor): (.*)")
+_HEADERS = re.compile(rb"\n(quorate-cursor|retry-after): (.*)")
 
 
 class Operation:
@@ -73,7 +73,7 @@ class _Batch:
 
 
 class Batcher:
-    """The reads, or the writes, of one runtime at one peer. All must have the same patience."""
+    """The reads, or the writes, of one runtime at one peer."""
 
     def __init__(
         self, runtime: Runtime, transfers: Transfers, peer: str, headers: dict[str, str]
@@ -90,6 +90,7 @@ class Batcher:
         self._operations: set[Operation] = set()
         self._next: _Batch | None = None
         self._paused_until = -math.inf
+        self._served_at = -math.inf
 
     @property
     def is_paused(self) -> bool:
@@ -112,21 +113,28 @@ class Batcher:
                 if self._next and self._open_requests < _SLOTS:
                     self._next.may_leave.set()
 
-    async def send(self, operation: Operation, patience: Patience) -> httpx.Response | None:
-        """Returns the response, or None if the operation needs a request of its own."""
+    async def send(
+        self, operation: Operation, patience: Patience, step: float
+    ) -> httpx.Response | None:
+        """Returns the response, or None if the operation needs a request of its own.
+
+        `step` is the time of a usual attempt, which is also that of a batch.
+        """
         try:
             self._operations.add(operation)
             with self._mutex:
                 batch = self._next
                 if batch is None or not batch.has_room(operation):
                     try:
-                        batch = self._start(patience)
+                        batch = self._start(step)
                     except RuntimeError:
                         # The interpreter can start no further thread.
                         return None
                 batch.operations.append(operation)
                 batch.size += len(operation.message)
-            await self._runtime.wait(operation.ended, math.inf)
+            timeout = patience.response if patience.response < step else math.inf
+            if not await self._runtime.wait(operation.ended, timeout):
+                raise httpx.ReadTimeout("timed out")
         finally:
             # An operation that is cancelled before its batch leaves is never sent.
             operation.ended.set()
@@ -136,9 +144,9 @@ class Batcher:
             raise operation.error
         return operation.response
 
-    def _start(self, patience: Patience) -> _Batch:
+    def _start(self, step: float) -> _Batch:
         # The batch gets no longer silence, so a hung peer is left as soon as without a batch.
-        batch = _Batch(dataclasses.replace(patience, silence=patience.response))
+        batch = _Batch(Patience(step, step, step))
         if isinstance(self._runtime, Tasks):
             # A task that is cancelled before its first step runs no `finally`.
             task = self._runtime.spawn(self._dispatch(batch))
@@ -168,7 +176,9 @@ class Batcher:
             failure = httpx.ReadError(str(error))
         finally:
             # The peer may run an older release, or a proxy may block the route in any way.
-            if len(batch.operations) > 1 and batch.waiting():
+            # A loss on a route that has just worked is neither.
+            is_trusted = failure is not None and monotonic() < self._served_at + _PAUSE
+            if len(batch.operations) > 1 and batch.waiting() and not is_trusted:
                 self._pause()
             self._end(batch, failure)
 
@@ -201,11 +211,20 @@ class Batcher:
             )
         else:
             content = await self._transfers.read(response, chunks, batch.patience, _MESSAGE_BYTES)
+            # Single requests would only add to the load of a busy peer.
+            pause = response.headers.get("retry-after", "")
+            is_declined = status == 503 and refusal(status, content).code
+            if is_declined or (status in (429, 503) and pause):
+                headers = {"retry-after": pause}
+                for operation in batch.waiting():
+                    operation.response = httpx.Response(status, headers=headers, content=content)
+                    operation.ended.set()
             # A proxy may answer with a server error after it has forwarded the request.
-            if 400 <= status < 500 or (status == 503 and refusal(status, content).code):
+            if 400 <= status < 500 or is_declined:
                 return
         if batch.waiting():
             raise foreign(f"it has the status {status}, and lacks an operation of the batch")
+        self._served_at = monotonic()
 
     def _receive(self, batch: _Batch, chunk: bytes) -> None:
         """Passes on each message that `chunk` completes."""
@@ -226,7 +245,7 @@ class Batcher:
                 self._pause()
             else:
                 content = bytes(received[len(head) : end])
-                headers = _CURSOR.findall(head)
+                headers = _HEADERS.findall(head)
                 operation.response = httpx.Response(status, headers=headers, content=content)
             operation.ended.set()
             del received[: end + 1]

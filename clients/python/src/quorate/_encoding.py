@@ -61,10 +61,12 @@ def dump(value: object) -> bytes:
             f"an argument is not JSON: {error}; use None, bool, int, finite float, Unicode text, "
             "list and dict"
         ) from None
-    pending = [value]
-    while pending:
+    # The walk is slower than the encoder, so it ends once no further dict can exist.
+    pending, unchecked = [value], content.count(b"{")
+    while pending and unchecked:
         item = pending.pop()
         if isinstance(item, dict):
+            unchecked -= 1
             for name in item:
                 if not isinstance(name, str):
                     raise InvalidInputError(f"the dict key {name!r} is not a str; convert it")

@@ -260,14 +260,17 @@ class Tasks:
             with contextlib.suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(woken.set)
 
-        timer = self._loop.call_later(min(timeout, threading.TIMEOUT_MAX), woken.set)
+        # A backlog can have thousands of calls, which wait without a timeout.
+        has_end = timeout < threading.TIMEOUT_MAX
+        timer = self._loop.call_later(timeout, woken.set) if has_end else None
         event.waiters.add(wake)
         try:
             if not event.is_set:
                 await woken.wait()
         finally:
             event.waiters.discard(wake)
-            timer.cancel()
+            if timer:
+                timer.cancel()
         return event.is_set
 
     async def exchange(self, work: Work[T]) -> T:

@@ -15,6 +15,7 @@ from urllib.parse import quote
 
 import httpx
 
+from ._backoff import PAUSE, Backoff
 from ._batch import BATCHABLE, Batcher, Operation
 from ._clock import Stopwatch
 from ._encoding import dump, duration, load, query, seconds
@@ -50,10 +51,6 @@ _KEY_WINDOW = 4096
 _ACKNOWLEDGE_BYTES = 16 << 10
 # The pause after an acknowledgement, so that a busy client adds few entries to the log.
 _ACKNOWLEDGE_PAUSE = 0.05
-# The least time between the starts of two attempts.
-_PAUSE = 0.1
-# The longest pause before a transfer is repeated: about the time of an election on a slow link.
-_TRANSFER_PAUSE_MOST = 5.0
 # The part of an attempt's time that the peer gets. Its explanation of a timeout needs the rest.
 _PEER_SHARE = 0.8
 # How long a step may last beyond its deadline. With less, a write's outcome would often be unknown.
@@ -86,6 +83,7 @@ class Request:
     may_be_applied: bool = False
     # Whether the transfer of the last attempt has made progress.
     has_progressed: bool = False
+    backoff: Backoff = dataclasses.field(default_factory=Backoff)
     # The time since the last attempt began.
     sent: Stopwatch = dataclasses.field(default_factory=Stopwatch)
 
@@ -348,11 +346,17 @@ class Session:
         """Repeats a request until a peer serves or refuses it, or `deadline` has passed."""
         if deadline is None:
             deadline = monotonic() + self.timeout + request.wait
-        is_extended, backoff = False, _PAUSE
+        is_extended = False
+        failure: QuorateError | None = None
+        backoff = request.backoff = Backoff()
         while not self.is_closed:
             began, request.has_progressed = monotonic(), False
             try:
                 peer = self._peer or await self._choose(deadline)
+                if failure and (held_until := backoff.held_until(peer)) > monotonic():
+                    await self._sleep_until(min(held_until, deadline), request)
+                    if monotonic() < held_until:
+                        raise failure
                 return await self.attempt(peer, request, deadline)
             except (UnavailableError, SplitBrainError) as error:
                 if self.is_closed:
@@ -366,17 +370,26 @@ class Session:
                 if request.has_progressed and not is_extended:
                     is_extended = True
                     deadline = min(deadline + monotonic() - began, request.until)
-                # Repeating a transfer is expensive on a thin link.
+                now = monotonic()
                 if request.has_progressed or len(request.content) >= LARGE_REQUEST:
-                    await self.runtime.wait(Event(), min(backoff, deadline - monotonic()))
-                    backoff = min(backoff * 2, _TRANSFER_PAUSE_MOST)
-                await self.pause(began)
+                    pause = backoff.next_transfer(deadline - now)
+                else:
+                    pause = backoff.next(now - began, deadline - now)
+                await self._sleep_until(now + pause, request)
                 if monotonic() >= deadline or (request.is_abandoned and request.is_abandoned()):
                     raise
+                failure = error
         raise closed()
 
+    async def _sleep_until(self, end: float, request: Request) -> None:
+        """Ends early if the client closes, or if the caller abandons the request."""
+        while not self.is_closed and (left := end - monotonic()) > 0:
+            await self.runtime.wait(Event(), min(left, PAUSE))
+            if request.is_abandoned and request.is_abandoned():
+                return
+
     async def pause(self, began: float) -> None:
-        await self.runtime.wait(Event(), began + _PAUSE - monotonic())
+        await self.runtime.wait(Event(), began + PAUSE - monotonic())
 
     def avoid(self, peer: str, failure: object) -> None:
         """Makes the next request choose its peer anew, if it would go to `peer`."""
@@ -410,9 +423,8 @@ class Session:
         target = f"{request.path}?{query(parameters)}timeout_ms={int(limit * 1000)}"
         before, request.may_be_applied, request.sent = request.may_be_applied, True, Stopwatch()
         patience = self._patience(request, limit / _PEER_SHARE, wait)
-        # An attempt that has less time than usual could not wait as long as its batch.
-        is_usual = limit == self.timeout / 3 and len(target) + len(request.content) < LARGE_REQUEST
-        batcher = self._batcher(peer, request) if is_usual else None
+        is_small = len(target) + len(request.content) < LARGE_REQUEST
+        batcher = self._batcher(peer, request) if is_small and not request.attempt_time else None
         try:
             reply = await self._deliver(batcher, peer, target, request, patience)
         except httpx.InvalidURL:
@@ -436,6 +448,7 @@ class Session:
             await self.runtime.discard(response)
             raise _other_history(peer, genesis, self._genesis)
         if refused:
+            request.backoff.hold(peer, response.headers.get("retry-after", ""))
             raise refused
         if slash:
             self._genesis = genesis
@@ -483,7 +496,8 @@ class Session:
         """Sends a request in a batch, or else alone."""
         if batcher and batcher.is_busy():
             operation = Operation(request.method, target, request.headers, request.content)
-            if response := await batcher.send(operation, patience):
+            step = self.timeout / 3 / _PEER_SHARE
+            if response := await batcher.send(operation, patience, step):
                 return Reply(response, None, peer, response.content)
             if self.is_closed:
                 raise httpx.ConnectError("the client was closed")
@@ -517,7 +531,7 @@ class Session:
             if (survey := loop.survey) is None:
                 survey = Survey(self.peers, self._failed, self._genesis)
                 loop.survey = survey.start(loop.runtime, self._status)
-        await survey.wait(loop.runtime, min(_left(deadline), self.timeout / 3 + _PAUSE))
+        await survey.wait(loop.runtime, min(_left(deadline), self.timeout / 3 + PAUSE))
         with self.mutex:
             is_first = loop.survey is survey
             if is_first:
