@@ -10,7 +10,7 @@ mod keys;
 mod leases;
 mod locks;
 mod members;
-mod metadata;
+pub mod metadata;
 mod outbox;
 mod procedures;
 mod status;

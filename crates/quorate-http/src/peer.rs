@@ -6,6 +6,7 @@ pub(crate) mod data_state;
 pub(crate) mod event_cache;
 pub(crate) mod fingerprint;
 pub(crate) mod idle_watches;
+pub(crate) mod key_reads;
 pub(crate) mod local_peer;
 pub(crate) mod page_snapshots;
 pub(crate) mod registrations;

@@ -1,6 +1,6 @@
 //! A key's revisions and expiry, as headers and as JSON fields.
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName};
 use serde::{Deserialize, Serialize};
 
 /// When a key was written, and when it expires.
@@ -23,30 +23,14 @@ pub struct MetadataBody {
     pub lease: Option<String>,
 }
 
-const CREATED: HeaderName = HeaderName::from_static("quorate-created");
-const MODIFIED: HeaderName = HeaderName::from_static("quorate-modified");
-const TTL: HeaderName = HeaderName::from_static("quorate-ttl-ms");
-const REMAINING: HeaderName = HeaderName::from_static("quorate-remaining-ms");
-const LEASE: HeaderName = HeaderName::from_static("quorate-lease");
+pub const CREATED: HeaderName = HeaderName::from_static("quorate-created");
+pub const MODIFIED: HeaderName = HeaderName::from_static("quorate-modified");
+pub const TTL: HeaderName = HeaderName::from_static("quorate-ttl-ms");
+pub const REMAINING: HeaderName = HeaderName::from_static("quorate-remaining-ms");
+pub const LEASE: HeaderName = HeaderName::from_static("quorate-lease");
 
 impl MetadataBody {
-    /// Adds the fields to a response whose body is the bare value.
-    pub fn write_headers(self, headers: &mut HeaderMap) {
-        let fields = [
-            (CREATED, self.created),
-            (MODIFIED, self.modified),
-            (TTL, self.ttl_ms.map(|it| it.to_string())),
-            (REMAINING, self.remaining_ms.map(|it| it.to_string())),
-            (LEASE, self.lease),
-        ];
-        for (name, value) in fields {
-            if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
-                headers.insert(name, value);
-            }
-        }
-    }
-
-    /// Reads what [`Self::write_headers`] wrote.
+    /// Reads the headers of a response whose body is the bare value.
     pub fn from_headers(headers: &HeaderMap) -> Self {
         let text = |name| Some(headers.get(name)?.to_str().ok()?.to_owned());
         Self {

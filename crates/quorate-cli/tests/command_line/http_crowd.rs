@@ -1,9 +1,10 @@
 //! A peer serves thousands of watches, and takes over those of a dead peer.
 
-use std::net::TcpStream;
+use std::{io::Write as _, net::TcpStream};
 
 use quorate_tests::{Request, Stream, Up, World, eventually, rounds};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::json;
 
 /// Lets this process open as many connections as the peer takes.
 fn raise_open_files() {
@@ -81,6 +82,7 @@ fn the_soft_limit_on_files_is_raised_and_the_hard_one_is_named() {
         "--memory",
         "--bootstrap=alone",
         "--http-max-connections=300",
+        "--http-allow-origin=http://page.invalid",
     ];
     let under = |limit| world.under(&["sh", "-c", limit, "sh"], &up);
     let mut refused = Up::spawn(under("ulimit -n 256 && exec \"$@\""));
@@ -94,6 +96,77 @@ fn the_soft_limit_on_files_is_raised_and_the_hard_one_is_named() {
     let _idle = Vec::from_iter((0..310).map(|_| TcpStream::connect(up.http).unwrap()));
     let get = world.run(&["get", "k"]);
     get.fails(1, "limit of 300 open HTTP connections", "try again");
+
+    // A page must be able to read the refusal.
+    let preflight =
+        Request::new("OPTIONS", "/v1/kv/k").header("Access-Control-Request-Method", "PUT");
+    for (request, status) in [(preflight, 204), (Request::get("/v1/kv/k"), 429)] {
+        let response = request
+            .header("Origin", "http://page.invalid")
+            .send(up.http)
+            .unwrap();
+        assert_eq!(response.status, status);
+        assert_eq!(
+            response.header("access-control-allow-origin"),
+            Some("http://page.invalid")
+        );
+    }
+}
+
+/// Starts an upload of 512 KiB, and sends `sent` bytes of it.
+fn upload(up: &Up, sent: usize) -> TcpStream {
+    let head = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 524288\r\n\r\n";
+    let mut socket = TcpStream::connect(up.http).unwrap();
+    // The peer may refuse the upload before it has arrived.
+    socket
+        .write_all(&[&head[..], &vec![0; sent]].concat())
+        .unwrap_or_default();
+    socket
+}
+
+/// Waits until the peer counts at least `least` bytes of bodies, and returns their number.
+#[cfg(target_os = "linux")]
+fn body_bytes(up: &Up, least: u64) -> u64 {
+    eventually("the uploads are counted", || {
+        let status = Request::get("/v1/status").send(up.http)?.json();
+        status["memory"]["kinds"]["bodies"]
+            .as_u64()
+            .filter(|bytes| *bytes >= least)
+    })
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn uploads_count_as_they_arrive_and_borrow_spare_memory() {
+    let world = World::new();
+    let up = world.up(&["--bootstrap=alone", "--max-memory=1GiB"]);
+    up.wait_ready();
+    let _slow = Vec::from_iter((0..100).map(|_| upload(&up, 1)));
+    assert_eq!(body_bytes(&up, 400), 400);
+    // These take more than the share of 128 MiB.
+    let _stalled = Vec::from_iter((0..130).map(|_| upload(&up, 524_287)));
+    body_bytes(&up, 129 << 20);
+    assert_eq!(Request::get("/v1/kv").send(up.http).unwrap().status, 200);
+}
+
+#[test]
+fn a_write_commits_while_a_batch_computes() {
+    let world = World::new();
+    let up = world.alone();
+    let set = |value| {
+        let request = Request::post("/v1/collections/cell/c/set", &json!({ "value": value }));
+        assert_eq!(request.send(up.http).unwrap().status, 200);
+    };
+    set(json!(vec![[0]; 15_000]));
+    // This read publishes a snapshot, so that no read of the batch waits for anything.
+    let path = "/v1/collections/cell/c/get?consistency=local";
+    assert_eq!(Request::get(path).send(up.http).unwrap().status, 200);
+    let batch = Request::new("POST", "/v1/batch").body(format!("GET {path} 0\n\n\n").repeat(256));
+    let mut responses = batch.open(up.http).unwrap();
+    let mut lines = std::iter::from_fn(|| responses.line());
+    assert!(lines.any(|line| line.contains("[0],[0]")));
+    set(json!("replaced"));
+    assert!(lines.any(|line| line.contains("replaced")));
 }
 
 #[test]
@@ -101,16 +174,10 @@ fn large_bodies_are_limited_and_small_requests_go_on() {
     let world = World::new();
     let up = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);
     up.wait_ready();
-    put(&up, "large", vec![0; 100_000]);
-    let head = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 524288\r\n\r\nx";
-    let upload = |_| {
-        let mut socket = TcpStream::connect(up.http).unwrap();
-        std::io::Write::write_all(&mut socket, head).unwrap();
-        socket
-    };
+    put(&up, "large", vec![0; 1_000_000]);
     let get = || Request::get("/v1/kv/large").send(up.http);
-    // Each upload reserves 1 MiB.
-    let uploads = Vec::from_iter((0..40).map(upload));
+    // Each upload reserves 1 MiB. One token gets 24 MiB of the share, and at most 64 are spare.
+    let uploads = Vec::from_iter((0..100).map(|_| upload(&up, 524_287)));
     let refused = eventually("there is no room", || get().filter(|it| it.status != 200));
     assert_eq!(refused.error(429), "busy");
     let message = refused.json()["message"].to_string();

@@ -3,10 +3,7 @@
 //! A route can only be registered with an [`Action`]. The keys in a body are checked by the one
 //! function that parses each kind of element.
 
-use axum::{
-    extract::Request,
-    http::{HeaderMap, Uri, header},
-};
+use axum::{extract::Request, http::Uri};
 use percent_encoding::percent_decode_str;
 use quorate::{ClientId, access::Grant};
 
@@ -19,6 +16,7 @@ use crate::{
     base::{
         blob::KV,
         error::ApiError,
+        fields::Fields,
         params::{self, Params},
         parse,
     },
@@ -45,7 +43,7 @@ impl Action {
         }
     }
 
-    /// Returns a read that is a POST, because it needs a body.
+    /// Returns an action that only reads, even if it is a POST because it needs a body.
     pub(crate) const fn read(name: &'static str, needs: Needs) -> Self {
         Self {
             is_read: true,
@@ -117,9 +115,9 @@ impl Needs {
             }
             Self::Monitor => grant("monitor", |it| matches!(it, Grant::Monitor | Grant::Admin)),
             Self::Admin | Self::AdminOfName => caller.require(Right::Admin),
-            Self::ReadKey => kv(Usage::Read, &params::key(uri, "")?),
-            Self::WriteKey if is_conditional(headers) => kv(Usage::Both, &params::key(uri, "")?),
-            Self::WriteKey => kv(Usage::Write, &params::key(uri, "")?),
+            Self::ReadKey | Self::WriteKey => {
+                kv(self.key_usage(&Fields::of(headers)), &params::key(uri, "")?)
+            }
             Self::SwapKey => kv(Usage::Both, &params::key(uri, "/cas")?),
             Self::Prefix(usage) => {
                 let params = Params::unchecked(uri);
@@ -130,6 +128,15 @@ impl Needs {
             Self::AllLocks => caller.require(Right::Lock(b"")),
             Self::Leases => caller.require(Right::Leases),
             Self::Custom(check) => check(uri, caller),
+        }
+    }
+
+    /// Returns what an operation with `ReadKey` or `WriteKey` does with its key.
+    pub(crate) fn key_usage(self, fields: &Fields<'_>) -> Usage {
+        match self {
+            Self::ReadKey => Usage::Read,
+            _ if fields.is_conditional() => Usage::Both,
+            _ => Usage::Write,
         }
     }
 
@@ -145,8 +152,4 @@ impl Needs {
             trail.add_unverified(name.as_bytes());
         }
     }
-}
-
-fn is_conditional(headers: &HeaderMap) -> bool {
-    headers.contains_key(header::IF_MATCH) || headers.contains_key(header::IF_NONE_MATCH)
 }

@@ -112,16 +112,18 @@ impl Guard {
                 "start the peer with --http-allow-origin ORIGIN, or use the dashboard at /ui",
             ));
         }
-        let check_host = |host: &str| match self.token {
+        let check_host = |host: &[u8]| match self.token {
             Some(_) => Ok(()),
-            None => local(host),
+            None => local(
+                &str::from_utf8(host).map_or_else(|_| String::from_utf8_lossy(host), Into::into),
+            ),
         };
         if let Some(authority) = uri.authority() {
-            check_host(authority.as_str())?;
+            check_host(authority.as_str().as_bytes())?;
         }
         let mut hosts = headers.get_all(header::HOST).iter();
         match (hosts.next(), hosts.next()) {
-            (Some(host), None) => check_host(&String::from_utf8_lossy(host.as_bytes()))?,
+            (Some(host), None) => check_host(host.as_bytes())?,
             (None, _) if uri.authority().is_some() => {}
             _ => {
                 return Err(ApiError::malformed(
@@ -135,6 +137,9 @@ impl Guard {
 
     /// Returns true unless a page of another origin made the request.
     fn is_same_origin(&self, headers: &HeaderMap) -> bool {
+        if !headers.contains_key(header::ORIGIN) {
+            return true;
+        }
         let host = headers.get(header::HOST).map(|host| host.as_bytes());
         let matches_host = |origin: &header::HeaderValue| {
             let origin = origin.as_bytes();

@@ -6,14 +6,22 @@
 
 use std::fmt;
 
-use axum::{extract::Request, http::StatusCode};
+use axum::{
+    extract::Request,
+    http::{Method, StatusCode},
+};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use quorate::{ClientId, Expiry, IdempotencyKey, LeaseId};
 use subtle::ConstantTimeEq as _;
 
 use crate::{
     auth::{authenticate::Identity, caller::Caller, rights::Right},
-    base::{error::ApiError, params::Params, parse},
+    base::{
+        error::ApiError,
+        fields::{Field, Fields},
+        params::Params,
+        parse,
+    },
     peer::{fingerprint, writer::WriteOptions},
 };
 
@@ -38,7 +46,7 @@ impl<T: fmt::Display> fmt::Display for Tagged<T> {
 impl<T> Tagged<T> {
     /// Takes the tag out of `text`, and parses the rest. A malformed tag stays in the rest.
     pub(crate) fn parse<E>(text: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<Self, E> {
-        let split = text.split_once('-').and_then(|(head, rest)| {
+        let split = quorate_api::batch::split(text, b'-').and_then(|(head, rest)| {
             let (tag, tail) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
             let tag = Tag::try_from(HEX.decode(tag.as_bytes()).ok()?).ok()?;
             Some((format!("{head}{tail}"), tag))
@@ -136,9 +144,26 @@ impl Params {
 
 impl WriteOptions {
     pub(crate) fn of(params: &Params, request: &Request) -> Result<Self, ApiError> {
-        let (timeout, key) = (params.timeout()?, idempotency_key(request)?);
-        let mut guard = Caller::of(request).guard();
-        guard.fingerprint = key.map(|_| fingerprint::of_head(request, params));
+        let (fields, caller) = (Fields::of(request.headers()), Caller::of(request));
+        Self::new(
+            request.method(),
+            request.uri().path(),
+            params,
+            &fields,
+            &caller,
+        )
+    }
+
+    pub(crate) fn new(
+        method: &Method,
+        path: &str,
+        params: &Params,
+        fields: &Fields<'_>,
+        caller: &Caller,
+    ) -> Result<Self, ApiError> {
+        let (timeout, key) = (params.timeout()?, idempotency_key(fields, caller)?);
+        let mut guard = caller.guard();
+        guard.fingerprint = key.map(|_| fingerprint::of_head(method, path, params, fields));
         Ok(Self {
             key,
             timeout,
@@ -154,15 +179,18 @@ pub(crate) fn tagged_lease(text: &str) -> Result<Tagged<LeaseId>, String> {
 }
 
 /// Returns the request's idempotency key, if it has one. The key must be the caller's own.
-fn idempotency_key(request: &Request) -> Result<Option<IdempotencyKey>, ApiError> {
-    let mut names = request.headers().get_all("quorate-request").iter();
+fn idempotency_key(
+    fields: &Fields<'_>,
+    caller: &Caller,
+) -> Result<Option<IdempotencyKey>, ApiError> {
+    let mut names = fields.all(Field::IdempotencyKey);
     let Some(text) = names.next() else {
         return Ok(None);
     };
-    let text = String::from_utf8_lossy(text.as_bytes());
+    let text = str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Into::into);
     let name = Tagged::parse(&text, str::parse::<IdempotencyKey>);
     match (name, names.next()) {
-        (Ok(name), None) => Caller::of(request).own_key(name).map(Some),
+        (Ok(name), None) => caller.own_key(name).map(Some),
         (Ok(_), Some(_)) => Err(ApiError::malformed(
             "the request has more than one Quorate-Request header",
             "send only one",

@@ -33,8 +33,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn of(request: &Request, trusted: &[TrustedProxy]) -> Self {
-        let origin = request.extensions().get::<Origin>();
+    pub(crate) fn of(request: &Request, origin: Option<&Origin>, trusted: &[TrustedProxy]) -> Self {
         let direct = origin.and_then(Origin::source);
         // A client that dials by key writes all of its headers itself.
         let tcp = direct.filter(|_| matches!(origin, Some(Origin::Tcp(_))));

@@ -13,6 +13,20 @@ pub const KV: &str = "kv";
 #[allow(clippy::exhaustive_structs, reason = "unstable")]
 pub struct Blob(pub Bytes);
 
+impl Blob {
+    /// Returns the stored form.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        // The length takes at most ten bytes.
+        let encoded = Vec::with_capacity(self.0.len() + 10);
+        postcard::to_extend(self, encoded).expect("a vector takes every write")
+    }
+}
+
+/// Returns the stored form of a key.
+pub(crate) fn encode_key(key: &[u8]) -> Vec<u8> {
+    quorate_state::collections::encode_lookup::<Vec<u8>>(key)
+}
+
 impl Serialize for Blob {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.0)

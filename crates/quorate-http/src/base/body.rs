@@ -12,7 +12,7 @@ use axum::{
     extract::Request,
     http::{HeaderMap, StatusCode, header},
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use quorate_api::limits::{LEAST_RATE, TRICKLE_RATE};
@@ -42,7 +42,7 @@ pub async fn json<T: DeserializeOwned>(
         .map_err(|error| ApiError::malformed(format!("invalid request body: {error}"), shape))
 }
 
-/// As [`take`], but a large body first waits for the request's reservation.
+/// As [`take`], but a large body counts in the request's reservation.
 pub(crate) fn read(
     mut request: Request,
     most: usize,
@@ -64,10 +64,11 @@ pub async fn take(body: Body, most: usize) -> Result<Bytes, ApiError> {
     gather(body, most, None).await
 }
 
-async fn gather(
+/// As [`take`], and counts a large body in `reservation`.
+pub(crate) async fn gather(
     mut body: Body,
     most: usize,
-    mut reservation: Option<Reservation>,
+    reservation: Option<Reservation>,
 ) -> Result<Bytes, ApiError> {
     let expected = body
         .size_hint()
@@ -78,7 +79,7 @@ async fn gather(
         tokio::spawn(drain(body));
         return Err(ApiError::too_large(most));
     }
-    let (mut gathered, mut deadline) = (BytesMut::new(), Instant::now() + BODY_TIME);
+    let (mut gathered, mut deadline) = (Vec::new(), Instant::now() + BODY_TIME);
     while let Some(frame) = timeout_at(deadline, body.frame())
         .await
         .map_err(|_| slow())?
@@ -90,20 +91,31 @@ async fn gather(
             tokio::spawn(drain(body));
             return Err(ApiError::too_large(most));
         }
-        let is_large = said.max((gathered.len() + data.len()) as u64) > LARGE_BODY;
-        if let Some(reservation) = reservation.take_if(|_| is_large) {
+        let length = gathered.len() + data.len();
+        if gathered.is_empty() && body.is_end_stream() && length as u64 <= LARGE_BODY {
+            return Ok(data);
+        }
+        if length > gathered.capacity() {
+            let capacity = (2 * length).min(expected).max(length);
             // The command is a second copy of the body.
-            if let Err(refused) = reservation.resize(2 * expected).await {
+            if said.max(length as u64) > LARGE_BODY
+                && let Some(reservation) = &reservation
+                && let Err(refused) =
+                    Box::pin(reservation.grow_towards(2 * capacity, 2 * expected)).await
+            {
                 tokio::spawn(drain(body));
                 return Err(refused);
             }
-            gathered.reserve(said as usize);
+            gathered.reserve_exact(capacity - gathered.len());
         }
         gathered.extend_from_slice(&data);
+        if body.is_end_stream() {
+            break;
+        }
         let earned = Duration::from_secs(data.len() as u64) / TRICKLE_RATE;
         deadline = (deadline + earned).min(Instant::now() + BODY_TIME);
     }
-    Ok(gathered.freeze())
+    Ok(gathered.into())
 }
 
 fn interrupted(error: axum::Error) -> ApiError {

@@ -7,10 +7,17 @@
 //! One token gets three quarters of the budget, so its slow transfers cannot lock out the others.
 //! Under high pressure on the peer's memory, no reservation grows once a quarter is in use. Under
 //! critical pressure none grows, which holds back the large writes that make forks expensive.
+//!
+//! While the process has spare memory, a request borrows what the budget lacks. An upload borrows
+//! its bytes as they arrive. It takes from the budget only all at once, because uploads that each
+//! hold a part would wait for each other.
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use axum::{extract::Request, http::StatusCode};
@@ -35,6 +42,8 @@ pub(crate) struct Budget {
     free: Arc<Semaphore>,
     /// The free bytes of each token that holds some. Callers without a stored token count as one.
     owners: Mutex<BTreeMap<Option<Owner>, Weak<Semaphore>>>,
+    /// The bytes beyond `limit`.
+    borrowed: AtomicUsize,
     memory: Arc<Memory>,
 }
 
@@ -43,7 +52,20 @@ pub(crate) struct Budget {
 pub(crate) struct Reservation {
     budget: Arc<Budget>,
     owner: Option<Owner>,
-    held: Arc<Mutex<Option<Permits>>>,
+    held: Arc<Mutex<Option<Held>>>,
+}
+
+#[derive(Debug)]
+enum Held {
+    Permits(Permits),
+    Loan(Loan),
+}
+
+/// Bytes of the process's spare memory.
+#[derive(Debug)]
+struct Loan {
+    budget: Arc<Budget>,
+    bytes: usize,
 }
 
 /// The same bytes, of the token's part and of the whole budget.
@@ -65,12 +87,13 @@ impl Budget {
             limit,
             free: Arc::new(Semaphore::new(limit)),
             owners: Mutex::default(),
+            borrowed: AtomicUsize::new(0),
             memory,
         })
     }
 
     pub(crate) fn used(&self) -> usize {
-        self.limit - self.free.available_permits()
+        self.limit - self.free.available_permits() + self.borrowed.load(Relaxed)
     }
 
     /// Returns a reservation of no bytes.
@@ -145,6 +168,37 @@ impl Permits {
     }
 }
 
+impl Loan {
+    /// Returns false, and changes nothing, if the process cannot spare `bytes`.
+    fn resize(&mut self, bytes: usize) -> bool {
+        let most = if bytes > self.bytes {
+            self.budget.memory.spare()
+        } else {
+            usize::MAX
+        };
+        let change = |total: usize| {
+            (total - self.bytes)
+                .checked_add(bytes)
+                .filter(|sum| *sum <= most)
+        };
+        let is_granted = self
+            .budget
+            .borrowed
+            .fetch_update(Relaxed, Relaxed, change)
+            .is_ok();
+        if is_granted {
+            self.bytes = bytes;
+        }
+        is_granted
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
 impl Reservation {
     pub(crate) fn of(request: &Request) -> Self {
         let reservation = request.extensions().get::<Self>();
@@ -155,9 +209,38 @@ impl Reservation {
     pub(crate) fn try_resize(&self, bytes: usize) -> bool {
         let wanted = self.budget.permits(bytes);
         let mut held = self.held();
-        let part = held.take().and_then(|all| all.shrink(wanted));
-        *held = part.or_else(|| self.budget.try_take(self.owner, wanted));
+        let kept = match held.take() {
+            Some(Held::Permits(all)) => all.shrink(wanted).map(Held::Permits),
+            Some(Held::Loan(mut loan)) => loan.resize(bytes).then_some(Held::Loan(loan)),
+            None => None,
+        };
+        *held = kept
+            .or_else(|| self.budget.try_take(self.owner, wanted).map(Held::Permits))
+            .or_else(|| self.borrow(bytes));
         held.is_some()
+    }
+
+    fn borrow(&self, bytes: usize) -> Option<Held> {
+        let budget = Arc::clone(&self.budget);
+        let mut loan = Loan { budget, bytes: 0 };
+        loan.resize(bytes).then_some(Held::Loan(loan))
+    }
+
+    /// Raises the reservation to at least `bytes` of spare memory, unless it has as many permits.
+    fn try_grow(&self, bytes: usize) -> bool {
+        match &mut *self.held() {
+            Some(Held::Loan(loan)) => loan.resize(bytes.max(loan.bytes)),
+            Some(Held::Permits(permits)) if permits.own.num_permits() >= bytes => true,
+            held => self.borrow(bytes).map(|loan| *held = Some(loan)).is_some(),
+        }
+    }
+
+    /// Makes room for a `part` of a body, or without spare memory for the `whole`. Cancel-safe.
+    pub(crate) async fn grow_towards(&self, part: usize, whole: usize) -> Result<(), ApiError> {
+        if self.try_grow(part) {
+            return Ok(());
+        }
+        self.grow(whole).await
     }
 
     /// Changes the reservation to `bytes`, or fails with 429 after [`BUDGET_WAIT`]. Cancel-safe.
@@ -171,24 +254,35 @@ impl Reservation {
     /// Raises the reservation to at least `bytes`, and keeps what it has while it waits. Fails with
     /// 429 after [`BUDGET_WAIT`]. Cancel-safe.
     pub(crate) async fn grow(&self, bytes: usize) -> Result<(), ApiError> {
-        let has = self
-            .held()
-            .as_ref()
-            .map_or(0, |held| held.own.num_permits());
+        if self.try_grow(bytes) {
+            return Ok(());
+        }
+        let has = match &*self.held() {
+            Some(Held::Permits(permits)) => permits.own.num_permits(),
+            _ => 0,
+        };
         let missing = self.budget.permits(bytes).saturating_sub(has as u32);
         if missing == 0 {
             return Ok(());
         }
-        let acquired = self.budget.take(self.owner, missing);
-        let Ok(Some(mut permits)) = Box::pin(timeout(BUDGET_WAIT, acquired)).await else {
-            return Err(self.refusal());
+        let acquired = Box::pin(timeout(BUDGET_WAIT, self.budget.take(self.owner, missing)));
+        // Other requests may return their loans first.
+        let borrowed = Box::pin(async {
+            while !self.try_grow(bytes) {
+                sleep(BUDGET_POLL).await;
+            }
+        });
+        let mut permits = tokio::select! {
+            biased;
+            acquired = acquired => acquired.ok().flatten().ok_or_else(|| self.refusal())?,
+            () = borrowed => return Ok(()),
         };
         let mut held = self.held();
-        if let Some(earlier) = held.take() {
+        if let Some(Held::Permits(earlier)) = held.take() {
             permits.own.merge(earlier.own);
             permits.shared.merge(earlier.shared);
         }
-        *held = Some(permits);
+        *held = Some(Held::Permits(permits));
         Ok(())
     }
 
@@ -247,12 +341,12 @@ impl Reservation {
         let [limit, own] =
             [self.budget.limit, self.budget.owner_limit()].map(|bytes| size(bytes as u64));
         ApiError::busy(format_args!(
-            "this peer is at its limit for large requests and responses: {limit}, and {own} \
-             per token"
+            "this peer has no spare memory, and is at its limit for large requests and responses: \
+             {limit}, and {own} per token"
         ))
     }
 
-    fn held(&self) -> MutexGuard<'_, Option<Permits>> {
+    fn held(&self) -> MutexGuard<'_, Option<Held>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

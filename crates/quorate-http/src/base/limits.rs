@@ -171,6 +171,24 @@ pub(crate) const OPERATION_MEMORY: usize = 8 << 10;
 /// Bytes of such a small response's body. A larger one needs its own reservation.
 pub(crate) const SMALL_RESULT: usize = 1 << 10;
 
+/// A poll of a connection or a batch that takes a noticeable part of a heartbeat interval.
+pub(crate) const SLOW_POLL: Duration = Duration::from_millis(20);
+
+/// The time after such a poll in which only the driver and its links run.
+pub(crate) const SLOW_POLL_PAUSE: Duration = Duration::from_millis(1);
+
+/// The time for which a batch runs its operations before other tasks get a turn.
+pub(crate) const BATCH_SLICE: Duration = RUN_QUEUE_TIME;
+
+/// Keys from which a round of reads takes no more. The driver looks them up in under 1 ms.
+pub(crate) const ROUND_KEYS: usize = 256;
+
+/// Bytes of a value that the driver copies for such a round. No budget counts these copies.
+pub(crate) const ROUND_VALUE: u64 = 4 << 10;
+
+/// How long a round gathers keys while another is open. A long link must not cost two round trips.
+pub(crate) const ROUND_WAIT: Duration = Duration::from_millis(1);
+
 /// Nodes of a snapshot that are weighed before the task yields: a few milliseconds.
 pub(crate) const WEIGHED_NODES: usize = 4_096;
 

@@ -1,17 +1,9 @@
-//! A key's revisions and expiry, as headers and as JSON fields.
+//! A key's revisions and expiry, as JSON fields.
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderValue, header};
-use quorate::{Entry, ItemExpiry, Revision};
+use quorate::{Entry, ItemExpiry};
 use quorate_api::wire::MetadataBody;
-
-/// Adds the entity tag of a value that was written at `revision`.
-pub(crate) fn write_etag(headers: &mut HeaderMap, revision: Option<Revision>) {
-    if let Some(Ok(tag)) = revision.map(|it| HeaderValue::try_from(format!("\"{it}\""))) {
-        headers.insert(header::ETAG, tag);
-    }
-}
 
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)

@@ -2,11 +2,12 @@
 //!
 //! Unknown parameters are refused: `?consistancy=local` must not silently mean something else.
 
-use std::time::Duration;
+use std::{ops::Range, sync::OnceLock, time::Duration};
 
 use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use quorate_api::{
+    batch::split,
     escaped_path,
     limits::{LONGEST_TIMEOUT, PAGE_ITEMS_DEFAULT, TIMEOUT},
 };
@@ -14,17 +15,28 @@ use quorate_api::{
 use crate::base::{error::ApiError, limits::PAGE_ITEMS, parse};
 
 /// The parameters of a request, decoded, each at most once.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(crate) struct Params {
-    pairs: Vec<(String, Vec<u8>)>,
+    decoded: Vec<u8>,
+    /// The places of each name and its value in `decoded`.
+    pairs: Vec<[Range<usize>; 2]>,
+    /// The operations of a batch share their parameters, and each asks for this.
+    timeout: OnceLock<Duration>,
 }
 
 impl Params {
-    /// Parses the parameters of `uri`. Refuses a duplicate, and any name that is not in `known`.
+    /// Parses the parameters of `uri`, and [checks](Self::check) them.
     pub(crate) fn of(uri: &Uri, known: &[&str]) -> Result<Self, ApiError> {
-        let mut pairs: Vec<(String, Vec<u8>)> = Vec::new();
-        for (name, value) in Self::unchecked(uri).pairs {
-            if !known.contains(&name.as_str()) {
+        let params = Self::unchecked(uri);
+        params.check(known)?;
+        Ok(params)
+    }
+
+    /// Refuses a duplicate, and any name that is not in `known`.
+    pub(crate) fn check(&self, known: &[&str]) -> Result<(), ApiError> {
+        for (index, (name, _)) in self.pairs().enumerate() {
+            if !known.iter().any(|known| known.as_bytes() == name) {
+                let name = String::from_utf8_lossy(name);
                 return Err(ApiError::malformed(
                     format!("unknown parameter {name:?}"),
                     match known {
@@ -33,38 +45,50 @@ impl Params {
                     },
                 ));
             }
-            if pairs.iter().any(|(seen, _)| *seen == name) {
+            if self.pairs().take(index).any(|(seen, _)| seen == name) {
+                let name = String::from_utf8_lossy(name);
                 return Err(ApiError::malformed(
                     format!("the parameter {name:?} is given twice"),
                     "give it once",
                 ));
             }
-            pairs.push((name, value));
         }
-        Ok(Self { pairs })
+        Ok(())
     }
 
     /// Parses the parameters of `uri` for a check that precedes the handler's [`Self::of`].
     pub(crate) fn unchecked(uri: &Uri) -> Self {
-        let parts = uri.query().unwrap_or_default().split('&');
-        let pairs = parts.filter(|part| !part.is_empty()).map(|part| {
-            let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            let name = String::from_utf8_lossy(&decoded(name)).into_owned();
-            (name, decoded(value))
-        });
-        let pairs = pairs.collect();
-        Self { pairs }
+        Self::of_query(uri.query().unwrap_or_default())
+    }
+
+    /// As [`Self::unchecked`], for the text after the question mark.
+    pub(crate) fn of_query(mut query: &str) -> Self {
+        let (mut decoded, mut pairs) = (Vec::with_capacity(query.len()), Vec::new());
+        while !query.is_empty() {
+            let (part, rest) = split(query, b'&').unwrap_or((query, ""));
+            if !part.is_empty() {
+                let (name, value) = split(part, b'=').unwrap_or((part, ""));
+                pairs.push([decode(name, &mut decoded), decode(value, &mut decoded)]);
+            }
+            query = rest;
+        }
+        Self {
+            decoded,
+            pairs,
+            timeout: OnceLock::new(),
+        }
     }
 
     /// Iterates over the names and values.
-    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.pairs.iter().map(|(name, it)| (&name[..], &it[..]))
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let pairs = self.pairs.iter();
+        pairs.map(|[name, value]| (&self.decoded[name.clone()], &self.decoded[value.clone()]))
     }
 
     /// Returns the bytes of a parameter.
     pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
-        let found = self.pairs.iter().find(|(known, _)| known == name);
-        found.map(|(_, value)| value.as_slice())
+        let found = self.pairs().find(|(known, _)| *known == name.as_bytes());
+        found.map(|(_, value)| value)
     }
 
     /// Returns the bytes of a parameter, treating an empty one as absent.
@@ -91,12 +115,19 @@ impl Params {
 
     /// Returns how long the operation may take.
     pub(crate) fn timeout(&self) -> Result<Duration, ApiError> {
-        let Some(text) = self.text("timeout_ms") else {
+        if let Some(timeout) = self.timeout.get() {
+            return Ok(*timeout);
+        }
+        let Some(text) = self.bytes("timeout_ms").map(String::from_utf8_lossy) else {
             return Ok(TIMEOUT);
         };
         let most = LONGEST_TIMEOUT.as_millis();
-        match parse::duration_in(&text, "ms") {
-            Ok(time) if (1..=most).contains(&time.as_millis()) => Ok(time),
+        // Every client sends a bare number, which needs no parser of units.
+        let number = text.parse().map(Duration::from_millis);
+        match number.or_else(|_| parse::duration_in(&text, "ms")) {
+            Ok(time) if (1..=most).contains(&time.as_millis()) => {
+                Ok(*self.timeout.get_or_init(|| time))
+            }
             _ => Err(ApiError::malformed(
                 format!("timeout_ms={text:?} is not a valid timeout"),
                 format!("use a number from 1 to {most}, such as timeout_ms=5000"),
@@ -167,7 +198,14 @@ pub(crate) fn key(uri: &Uri, tail: &str) -> Result<Vec<u8>, ApiError> {
 /// Returns the part of the path between `head` and `tail`, percent-decoded.
 pub(crate) fn path_part(uri: &Uri, head: &str, tail: &str) -> Result<Vec<u8>, ApiError> {
     let path = uri.path().strip_prefix(head).unwrap_or_default();
-    let path = path.strip_suffix(tail).unwrap_or(path);
+    decode_part(path.strip_suffix(tail).unwrap_or(path))
+}
+
+/// Percent-decodes a key or a name in a path.
+pub(crate) fn decode_part(path: &str) -> Result<Vec<u8>, ApiError> {
+    if !path.is_empty() && !path.as_bytes().contains(&b'%') {
+        return Ok(path.into());
+    }
     let bad_escape = path.split('%').skip(1).any(|rest| {
         let digits = rest.as_bytes().get(..2);
         !digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
@@ -185,9 +223,15 @@ pub(crate) fn path_part(uri: &Uri, head: &str, tail: &str) -> Result<Vec<u8>, Ap
     Ok(percent_decode_str(path).collect())
 }
 
-/// Percent-decodes a parameter, in which `+` is a space and `%2B` is a plus sign.
-fn decoded(text: &str) -> Vec<u8> {
-    percent_decode_str(&text.replace('+', " ")).collect()
+/// Appends a parameter, in which `+` is a space and `%2B` is a plus sign. Returns its place.
+fn decode(text: &str, output: &mut Vec<u8>) -> Range<usize> {
+    let start = output.len();
+    if text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
+        output.extend(percent_decode_str(&text.replace('+', " ")));
+    } else {
+        output.extend_from_slice(text.as_bytes());
+    }
+    start..output.len()
 }
 
 #[cfg(test)]

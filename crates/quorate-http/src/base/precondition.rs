@@ -4,11 +4,14 @@
 //! write with `If-Unmodified-Since` fails with 412. Ignoring the condition would overwrite a value
 //! that the client meant to protect. Beside `If-Match` the date is ignored (section 13.1.4).
 
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use quorate::Revision;
 use quorate_api::escape;
 
-use crate::base::error::ApiError;
+use crate::base::{
+    error::ApiError,
+    fields::{Field, Fields},
+};
 
 /// What a request requires of its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,11 +38,11 @@ enum Tags {
 }
 
 impl Tags {
-    fn of(headers: &HeaderMap, name: &HeaderName) -> Option<Self> {
-        headers.get(name)?;
+    fn of(fields: &Fields<'_>, field: Field) -> Option<Self> {
+        fields.all(field).next()?;
         let mut revisions = Vec::new();
-        for value in headers.get_all(name) {
-            for tag in String::from_utf8_lossy(value.as_bytes()).split(',') {
+        for value in fields.all(field) {
+            for tag in String::from_utf8_lossy(value).split(',') {
                 // Proxies that compress make tags weak, but a revision still names exact bytes.
                 // Shells drop the quotes of a tag, and some clients quote the star.
                 match tag.trim().trim_start_matches("W/").trim_matches('"') {
@@ -59,23 +62,51 @@ impl Tags {
     }
 }
 
-/// Evaluates the conditions of a `GET` for a key that exists. Returns true for 304.
-pub(crate) fn is_not_modified(
-    headers: &HeaderMap,
-    key: &[u8],
-    revision: Option<Revision>,
-) -> Result<bool, ApiError> {
-    if Tags::of(headers, &header::IF_MATCH).is_some_and(|tags| !tags.contains(revision)) {
-        return Err(changed(key));
+/// The conditions of a `GET`.
+#[derive(Debug)]
+pub(crate) struct ReadCondition {
+    required: Option<Tags>,
+    excluded: Option<Tags>,
+}
+
+impl ReadCondition {
+    /// Returns `None` without a condition. Fails if no key could satisfy `If-Match`.
+    pub(crate) fn of(fields: &Fields<'_>) -> Result<Option<Self>, ApiError> {
+        if !fields.is_conditional() {
+            return Ok(None);
+        }
+        Precondition::of(fields)?;
+        Ok(Some(Self {
+            required: Tags::of(fields, Field::IfMatch),
+            excluded: Tags::of(fields, Field::IfNoneMatch),
+        }))
     }
-    Ok(Tags::of(headers, &header::IF_NONE_MATCH).is_some_and(|tags| tags.contains(revision)))
+
+    /// Evaluates the conditions for a key that exists. Returns true for 304.
+    pub(crate) fn is_not_modified(
+        &self,
+        key: &[u8],
+        tag: Option<Revision>,
+    ) -> Result<bool, ApiError> {
+        if self
+            .required
+            .as_ref()
+            .is_some_and(|tags| !tags.contains(tag))
+        {
+            return Err(changed(key));
+        }
+        Ok(self
+            .excluded
+            .as_ref()
+            .is_some_and(|tags| tags.contains(tag)))
+    }
 }
 
 impl Precondition {
     /// Reads the condition of a request. Fails if no key could satisfy `If-Match`.
-    pub(crate) fn of_read(headers: &HeaderMap) -> Result<Self, ApiError> {
-        let excluded = Tags::of(headers, &header::IF_NONE_MATCH);
-        let required = Tags::of(headers, &header::IF_MATCH);
+    fn of(fields: &Fields<'_>) -> Result<Self, ApiError> {
+        let excluded = Tags::of(fields, Field::IfNoneMatch);
+        let required = Tags::of(fields, Field::IfMatch);
         let must_exist = required.is_some();
         match (required, excluded.unwrap_or(Tags::List(Vec::new()))) {
             (Some(Tags::List(tags)), _) if tags.is_empty() => Err(failed(
@@ -101,16 +132,14 @@ impl Precondition {
     }
 
     /// Reads the condition of a `PUT` or `DELETE`.
-    pub(crate) fn of_write(headers: &HeaderMap) -> Result<Self, ApiError> {
-        if headers.contains_key(header::IF_UNMODIFIED_SINCE)
-            && !headers.contains_key(header::IF_MATCH)
-        {
+    pub(crate) fn of_write(fields: &Fields<'_>) -> Result<Self, ApiError> {
+        if fields.has(Field::IfUnmodifiedSince) && !fields.has(Field::IfMatch) {
             return Err(failed(
                 "If-Unmodified-Since cannot hold: values have no modification time".to_owned(),
                 "send If-Match with the ETag of a GET for this key",
             ));
         }
-        Self::of_read(headers)
+        Self::of(fields)
     }
 
     /// Returns the error of a write for which this condition did not hold.
@@ -136,7 +165,7 @@ impl Precondition {
 
 /// Refuses every condition, for writes that are not about one key.
 pub(crate) fn refuse_any(headers: &HeaderMap) -> Result<(), ApiError> {
-    match Precondition::of_write(headers)? {
+    match Precondition::of_write(&Fields::of(headers))? {
         Precondition::None => Ok(()),
         _ => Err(failed(
             "this route does not accept If-Match or If-None-Match".to_owned(),

@@ -7,7 +7,7 @@ use axum::{
 use bytes::Bytes;
 use quorate::Position;
 
-use crate::base::error::ApiError;
+use crate::base::{error::ApiError, short_text::ShortText};
 
 /// The header that carries a response's position in the group's log.
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("quorate-cursor");
@@ -20,8 +20,7 @@ pub(crate) const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
 /// Sets the `Quorate-Cursor` header of `response`, if `position` is known.
 pub(crate) fn mark(response: &mut Response, position: Option<Position>) {
     let Some(position) = position else { return };
-    let text = position.to_string();
-    if let Ok(value) = HeaderValue::try_from(text) {
+    if let Ok(value) = HeaderValue::from_bytes(&ShortText::position(position)) {
         response.headers_mut().insert(CURSOR, value);
     }
 }

@@ -10,24 +10,26 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate::unstable::Memory;
 use tokio::sync::Notify;
 
 #[derive(Debug)]
 pub(crate) struct Backlog {
     limit: usize,
+    memory: Arc<Memory>,
     chunks: Mutex<Chunks>,
 }
 
 /// The address and the length of a chunk. Watchers share the memory of a large event.
-type Memory = (usize, usize);
+type Region = (usize, usize);
 
 #[derive(Debug, Default)]
 struct Chunks {
     /// The unsent chunks, oldest first, each with the signal that closes its connection.
-    unsent: BTreeMap<u64, (Memory, Arc<Notify>)>,
+    unsent: BTreeMap<u64, (Region, Arc<Notify>)>,
     next: u64,
-    /// The number of unsent chunks that use each memory.
-    users: HashMap<Memory, usize>,
+    /// The number of unsent chunks that use each region.
+    users: HashMap<Region, usize>,
     bytes: usize,
 }
 
@@ -39,28 +41,32 @@ struct Unsent {
 }
 
 impl Backlog {
-    /// Creates a backlog of at most `limit` bytes.
-    pub(crate) fn new(limit: usize) -> Arc<Self> {
+    /// Creates a backlog of at most `limit` bytes and the spare part of `memory`.
+    pub(crate) fn new(limit: usize, memory: Arc<Memory>) -> Arc<Self> {
         let chunks = Mutex::default();
-        Arc::new(Self { limit, chunks })
+        Arc::new(Self {
+            limit,
+            memory,
+            chunks,
+        })
     }
 
     /// Counts `chunk` for as long as the result exists. `close` ends the connection that has it.
     pub(crate) fn track(self: &Arc<Self>, chunk: Bytes, close: &Arc<Notify>) -> Bytes {
-        let (mut chunks, memory) = (self.chunks(), (chunk.as_ptr().addr(), chunk.len()));
-        if !chunks.users.contains_key(&memory) {
+        let (mut chunks, region) = (self.chunks(), (chunk.as_ptr().addr(), chunk.len()));
+        if !chunks.users.contains_key(&region) {
             chunks.bytes += chunk.len();
         }
-        *chunks.users.entry(memory).or_default() += 1;
-        while chunks.bytes > self.limit
-            && let Some((_, (memory, close))) = chunks.unsent.pop_first()
+        *chunks.users.entry(region).or_default() += 1;
+        while !self.memory.fits(chunks.bytes, self.limit)
+            && let Some((_, (region, close))) = chunks.unsent.pop_first()
         {
-            chunks.release(memory);
+            chunks.release(region);
             close.notify_one();
         }
         let number = chunks.next;
         chunks.next += 1;
-        chunks.unsent.insert(number, (memory, Arc::clone(close)));
+        chunks.unsent.insert(number, (region, Arc::clone(close)));
         Bytes::from_owner(Unsent {
             chunk,
             number,
@@ -78,12 +84,12 @@ impl Backlog {
 }
 
 impl Chunks {
-    fn release(&mut self, memory: Memory) {
-        if let Entry::Occupied(mut users) = self.users.entry(memory) {
+    fn release(&mut self, region: Region) {
+        if let Entry::Occupied(mut users) = self.users.entry(region) {
             *users.get_mut() -= 1;
             if *users.get() == 0 {
                 users.remove();
-                self.bytes -= memory.1;
+                self.bytes -= region.1;
             }
         }
     }
@@ -98,8 +104,8 @@ impl AsRef<[u8]> for Unsent {
 impl Drop for Unsent {
     fn drop(&mut self) {
         let mut chunks = self.backlog.chunks();
-        if let Some((memory, _)) = chunks.unsent.remove(&self.number) {
-            chunks.release(memory);
+        if let Some((region, _)) = chunks.unsent.remove(&self.number) {
+            chunks.release(region);
         }
     }
 }
@@ -112,7 +118,7 @@ mod tests {
 
     #[test]
     fn the_oldest_connections_are_closed_and_a_shared_event_counts_once() {
-        let backlog = Backlog::new(100);
+        let backlog = Backlog::new(100, Arc::default());
         let event = || Bytes::from(vec![0; 50]);
         let [old, sharing, new] = [(); 3].map(|()| Arc::new(Notify::new()));
         let is_closed = |it: &Notify| it.notified().now_or_never().is_some();

@@ -8,12 +8,13 @@ use tokio::{sync::Semaphore, task::yield_now};
 use crate::{
     base::{
         blob::{Blob, KV},
+        budget::Budget,
         limits::{EXPORTS, LARGE_RESPONSE, LONG_POLLS},
     },
     peer::{
         backlog::Backlog, event_cache::SharedEvents, idle_watches::IdleWatches,
-        local_peer::LocalPeer, page_snapshots::PageSnapshots, registrations::Registrations,
-        slots::Slots, writer::Writer,
+        key_reads::KeyReads, local_peer::LocalPeer, page_snapshots::PageSnapshots,
+        registrations::Registrations, slots::Slots, writer::Writer,
     },
 };
 
@@ -25,6 +26,9 @@ pub(crate) struct App {
     pub(crate) group: Group,
     /// The map `kv` of the group.
     pub(crate) kv: Map<Vec<u8>, Blob>,
+    pub(crate) key_reads: Arc<KeyReads>,
+    /// The memory for large requests and responses.
+    pub(crate) bodies: Arc<Budget>,
     /// Supplies idempotency keys for writes that arrive without one.
     pub(crate) writer: Writer,
     pub(crate) registrations: Registrations,
@@ -48,9 +52,16 @@ pub(crate) struct App {
 }
 
 impl App {
-    pub(crate) fn new(peer: Arc<LocalPeer>, group: Group, backlog: Arc<Backlog>) -> Self {
+    pub(crate) fn new(
+        peer: Arc<LocalPeer>,
+        group: Group,
+        backlog: Arc<Backlog>,
+        bodies: Arc<Budget>,
+    ) -> Self {
         Self {
             kv: group.map(KV),
+            key_reads: KeyReads::new(group.clone()),
+            bodies,
             group,
             writer: Writer::default(),
             registrations: Registrations::default(),

@@ -6,15 +6,15 @@
 //!
 //! A retry may reach a peer of another release, so the fingerprint of a request must never change.
 
-use axum::{extract::Request, http::header};
+use axum::http::Method;
 use percent_encoding::percent_decode_str;
 use quorate_state::unstable::guard::{Fingerprint, fingerprint};
 use serde_json::Value;
 
-use crate::base::params::Params;
-
-/// The header with which a client tells its write from an equal write of a copy of itself.
-const NONCE: &str = "quorate-nonce";
+use crate::base::{
+    fields::{Field, Fields},
+    params::Params,
+};
 
 fn push(bytes: &mut Vec<u8>, tag: u8, part: &[u8]) {
     bytes.push(tag);
@@ -23,22 +23,29 @@ fn push(bytes: &mut Vec<u8>, tag: u8, part: &[u8]) {
 }
 
 /// Returns the fingerprint of everything but the body.
-pub(crate) fn of_head(request: &Request, params: &Params) -> Fingerprint {
+pub(crate) fn of_head(
+    method: &Method,
+    path: &str,
+    params: &Params,
+    fields: &Fields<'_>,
+) -> Fingerprint {
     let mut bytes = Vec::with_capacity(256);
-    push(&mut bytes, b'm', request.method().as_str().as_bytes());
-    let path = std::borrow::Cow::from(percent_decode_str(request.uri().path()));
-    push(&mut bytes, b'p', &path);
-    let is_covered = |(name, _): &(&str, _)| !matches!(*name, "timeout_ms" | "wait");
+    push(&mut bytes, b'm', method.as_str().as_bytes());
+    if path.contains('%') {
+        push(&mut bytes, b'p', &Vec::from_iter(percent_decode_str(path)));
+    } else {
+        push(&mut bytes, b'p', path.as_bytes());
+    }
+    let is_covered = |(name, _): &(&[u8], _)| !matches!(*name, b"timeout_ms" | b"wait");
     let mut pairs = Vec::from_iter(params.pairs().filter(is_covered));
     pairs.sort_unstable();
     for (name, value) in pairs {
-        push(&mut bytes, b'k', name.as_bytes());
+        push(&mut bytes, b'k', name);
         push(&mut bytes, b'v', value);
     }
-    let names = [header::IF_MATCH.as_str(), header::IF_NONE_MATCH.as_str()];
-    for (tag, name) in (0..).zip(names.into_iter().chain([NONCE])) {
-        for value in request.headers().get_all(name) {
-            push(&mut bytes, tag, value.as_bytes());
+    for (tag, field) in (0..).zip([Field::IfMatch, Field::IfNoneMatch, Field::Nonce]) {
+        for value in fields.all(field) {
+            push(&mut bytes, tag, value);
         }
     }
     fingerprint(&bytes)
@@ -96,9 +103,9 @@ mod tests {
     use super::*;
 
     fn of(uri: &str, nonce: &str, json: &str) -> u64 {
-        let request = Request::post(uri).header(NONCE, nonce);
-        let request = request.body(Default::default()).unwrap();
-        let head = of_head(&request, &Params::unchecked(request.uri()));
+        let uri: axum::http::Uri = uri.parse().unwrap();
+        let fields = Fields(vec![(Field::Nonce, nonce.as_bytes())]);
+        let head = of_head(&Method::POST, uri.path(), &Params::unchecked(&uri), &fields);
         u64::from_be_bytes(with_json(head, json.as_bytes()))
     }
 

@@ -25,7 +25,7 @@ use crate::{
         codec::Codec,
         consistency::{Consistency, note_known},
         error::{ApiError, json},
-        response::mark,
+        response::{CURSOR, mark},
     },
     peer::{shared_read, write_limit::WriteLimit},
 };
@@ -131,6 +131,14 @@ impl LocalPeer {
         response
     }
 
+    /// Adds this peer's applied position to a response that has none.
+    pub(crate) fn with_cursor(&self, mut response: Response) -> Response {
+        if !response.headers().contains_key(CURSOR) {
+            mark(&mut response, self.position());
+        }
+        response
+    }
+
     /// Returns true if writes record revisions.
     pub(crate) fn has_revisions(&self) -> bool {
         unstable::applied(&self.group).version >= REVISIONS_VERSION
@@ -172,7 +180,7 @@ impl LocalPeer {
         }
     }
 
-    /// Takes a snapshot that is as fresh as `read` asks for.
+    /// Takes a snapshot that is as fresh as `read` asks for. Its client table may be stale.
     pub(crate) async fn read(
         &self,
         read: impl Into<Consistency>,
@@ -191,7 +199,7 @@ impl LocalPeer {
     async fn read_alone(&self, read: Consistency, timeout: Duration) -> Result<Snapshot, ApiError> {
         self.joined()?;
         let taken = match read {
-            Consistency::Read(read) => self.group.snapshot(read).timeout(timeout).await,
+            Consistency::Read(read) => unstable::items(&self.group, read).timeout(timeout).await,
             Consistency::LastKnown => {
                 let known = tokio::time::timeout(timeout, self.group.last_known()).await;
                 known.unwrap_or(Err(ReadError::Unavailable)).map(|known| {
@@ -200,21 +208,24 @@ impl LocalPeer {
                 })
             }
         };
-        taken.map_err(|error| {
-            let status = self.group.status();
-            if let Some(reason) = status.poisoned {
-                return ApiError::poisoned(reason);
+        taken.map_err(|error| self.read_error(&error, read))
+    }
+
+    /// Converts the error of a read, and adds the cause if this peer is poisoned or stalled.
+    pub(crate) fn read_error(&self, error: &ReadError, read: Consistency) -> ApiError {
+        let status = self.group.status();
+        if let Some(reason) = status.poisoned {
+            return ApiError::poisoned(reason);
+        }
+        match (error, read) {
+            // The group has a leader, but this peer has not applied the cursor yet.
+            (ReadError::Unavailable, Consistency::Read(Read::AtLeast(cursor)))
+                if status.leader.is_some() =>
+            {
+                ApiError::not_here_yet(cursor, status.applied)
             }
-            match (&error, read) {
-                // The group has a leader, but this peer has not applied the cursor yet.
-                (ReadError::Unavailable, Consistency::Read(Read::AtLeast(cursor)))
-                    if status.leader.is_some() =>
-                {
-                    ApiError::not_here_yet(cursor, status.applied)
-                }
-                _ => ApiError::of_read(&error, self.why()),
-            }
-        })
+            _ => ApiError::of_read(error, self.why()),
+        }
     }
 
     /// Converts the error of a write, and adds the cause if this peer is poisoned or stalled.

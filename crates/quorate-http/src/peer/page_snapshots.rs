@@ -44,7 +44,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct PageSnapshots<S = Snapshot> {
     table: Arc<Mutex<Table<S>>>,
-    /// The limit on the weights of all snapshots, in bytes.
+    /// The limit on the weights of all snapshots, in bytes, apart from spare memory.
     limit: usize,
     memory: Arc<Memory>,
     /// Keeps concurrent requests from weighing the same snapshots.
@@ -272,7 +272,9 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
             let (id, successor, weighing) = {
                 let mut table = locked(&self.table);
                 let Some([older, newer]) = table.unweighed() else {
-                    if table.bytes() <= self.limit && table.entries.len() <= PAGE_SNAPSHOTS {
+                    if self.memory.fits(table.bytes(), self.limit)
+                        && table.entries.len() <= PAGE_SNAPSHOTS
+                    {
                         return;
                     }
                     table.evict();

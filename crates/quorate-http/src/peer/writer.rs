@@ -12,14 +12,16 @@
 //! Each write is one log entry, so every request keeps its own cursor, outcome and deadline.
 //! Concurrent requests share a frame and an fsync through the driver's turn.
 
-use std::time::Duration;
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use quorate::{
     Client, ClientError, Committed, IdempotencyKey, Write, WriteError, unstable::guarded,
 };
 use quorate_state::unstable::guard::Guard;
-use tokio::time::Instant;
-use tokio::{sync::Mutex, time::timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::{
     base::{error::ApiError, limits::OWN_CLIENT_IDLE},
@@ -55,6 +57,13 @@ impl WriteOptions {
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     own: Mutex<Option<Own>>,
+    registering: tokio::sync::Mutex<()>,
+}
+
+impl Writer {
+    fn own(&self) -> MutexGuard<'_, Option<Own>> {
+        self.own.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[derive(Debug)]
@@ -85,7 +94,7 @@ impl App {
                 error => self.write_error(&error),
             });
         }
-        let done = self.commit(write, options).await?;
+        let done = Box::pin(self.commit(write, options)).await?;
         done.ok_or_else(|| self.write_error(&WriteError::<I>::Unknown))
     }
 
@@ -99,7 +108,7 @@ impl App {
     where
         WriteError<I>: std::fmt::Display,
     {
-        let (began, within) = (Instant::now(), options.timeout);
+        let (began, mut within) = (Instant::now(), options.timeout);
         let write = guarded(
             write,
             Guard {
@@ -107,8 +116,14 @@ impl App {
                 ..options.guard
             },
         );
-        let client = timeout(within, self.own_client()).await;
-        let write = write.timeout(within.saturating_sub(began.elapsed()));
+        let client = if let Some(client) = self.own_client(began) {
+            Ok(Ok(client))
+        } else {
+            let registered = Box::pin(timeout(within, self.register_own_client())).await;
+            within = within.saturating_sub(began.elapsed());
+            registered
+        };
+        let write = write.timeout(within);
         let done = match client {
             Ok(Ok(client)) => client.write(write).await,
             Ok(Err(ClientError::Busy)) => write.await,
@@ -120,7 +135,7 @@ impl App {
             Ok(done) => Ok(Some(done)),
             // The HTTP caller does not know this client, so report a retryable error instead.
             Err(WriteError::Expired { .. }) => {
-                *self.writer.own.lock().await = None;
+                self.writer.own().take();
                 Err(ApiError::busy("this peer must register as a client again"))
             }
             Err(WriteError::Dropped { .. }) => Ok(None),
@@ -128,23 +143,27 @@ impl App {
         }
     }
 
-    /// Returns this peer's own client. Registers a new one if necessary, which waits for a leader.
-    ///
-    /// Cancel-safe: the next call continues an abandoned registration.
-    async fn own_client(&self) -> Result<Client, ClientError> {
-        let mut own = self.writer.own.lock().await;
-        let genesis = quorate::unstable::applied(&self.group).genesis;
-        if let Some(own) = own.as_mut()
-            && Some(own.client.id().genesis) == genesis
-            && own.used.elapsed() < OWN_CLIENT_IDLE
-        {
-            own.used = Instant::now();
-            return Ok(own.client.clone());
+    /// Returns this peer's own client, unless a new one must be registered.
+    fn own_client(&self, now: Instant) -> Option<Client> {
+        let genesis = quorate::unstable::applied(&self.group).genesis?;
+        let mut own = self.writer.own();
+        let is_usable =
+            |own: &&mut Own| own.client.id().genesis == genesis && now - own.used < OWN_CLIENT_IDLE;
+        let own = own.as_mut().filter(is_usable)?;
+        own.used = now;
+        Some(own.client.clone())
+    }
+
+    /// Waits for a leader. Cancel-safe: the next call continues an abandoned registration.
+    async fn register_own_client(&self) -> Result<Client, ClientError> {
+        let _turn = self.writer.registering.lock().await;
+        if let Some(client) = self.own_client(Instant::now()) {
+            return Ok(client);
         }
         loop {
-            match self.registrations.register(&self.group, None, true).await {
+            match Box::pin(self.registrations.register(&self.group, None, true)).await {
                 Ok(client) => {
-                    *own = Some(Own {
+                    *self.writer.own() = Some(Own {
                         client: client.clone(),
                         used: Instant::now(),
                     });

@@ -7,40 +7,30 @@ pub(crate) mod clients;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod list;
+pub(crate) mod operation;
+mod read;
+pub(crate) mod reply;
 pub(crate) mod txn;
+mod write;
 
 use std::sync::Arc;
 
 use axum::{
-    body::{Body, HttpBody as _},
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
-    response::{IntoResponse as _, Response},
+    response::Response,
 };
-use quorate::{Branch, Committed, Cursor, KeyRange, Read, Revision, Snapshot, Write};
-use quorate_api::{
-    entry::largest,
-    escape,
-    wire::{DeletedBody, Written},
-};
-use quorate_state::{Fork, space};
-use tokio::time::Instant;
+use quorate::KeyRange;
+use quorate_api::wire::{DeletedBody, Written};
 
+use self::operation::Verb;
 use crate::{
-    auth::caller::Caller,
     base::{
-        blob::{Blob, KV},
-        body,
-        budget::Reservation,
         error::ApiError,
-        limits::LARGE_RESPONSE,
-        metadata::{metadata_body, write_etag},
         parameter::{self, RawValue},
-        params::{self, Params},
-        precondition::{self, Precondition},
-        response::mark,
+        params::Params,
+        precondition,
     },
-    peer::{data_state::App, local_peer::REVISIONS_VERSION, writer::WriteOptions},
+    peer::{data_state::App, writer::WriteOptions},
 };
 
 /// Reads a value as raw bytes.
@@ -66,59 +56,8 @@ use crate::{
         (status = 304, description = "The key matches `If-None-Match`."),
     ),
 )]
-pub(crate) async fn get(
-    State(app): State<Arc<App>>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let reservation = Reservation::of(&request);
-    let (head, _) = request.into_parts();
-    loop {
-        let response = read_value(&app, &head).await?;
-        let bytes = response.body().size_hint().lower() as usize;
-        if bytes <= LARGE_RESPONSE || reservation.try_resize(bytes) {
-            return Ok(response);
-        }
-        // A request must not hold its copy while it waits. The value may grow meanwhile.
-        drop(response);
-        reservation.resize(bytes.next_power_of_two()).await?;
-    }
-}
-
-async fn read_value(app: &App, head: &Parts) -> Result<Response, ApiError> {
-    let key = params::key(&head.uri, "")?;
-    let params = Params::of(&head.uri, &["consistency", "timeout_ms"])?;
-    let read = params.read(app)?;
-    Precondition::of_read(&head.headers)?;
-    let snapshot = app.read(read, params.timeout()?).await?;
-    let position = app.place(snapshot.cursor());
-    let view = snapshot.view(&app.kv);
-    let view = view.map_err(|error| ApiError::of_read(&error, None))?;
-    let (entry, expiry) = (view.entry(&key), view.expiry(&key));
-    let Some(entry) = entry.map_err(|error| ApiError::of_read(&error, None))? else {
-        let mut response = not_found(&key);
-        mark(&mut response, position);
-        return Ok(response);
-    };
-    // Once revisions are recorded, every write replaces the zero of an older key.
-    let unknown = || has_revisions(&snapshot).then_some(Revision::ZERO);
-    let tag = entry.modified.or_else(unknown);
-    let metadata = metadata_body(&entry, expiry);
-    let mut response = if precondition::is_not_modified(&head.headers, &key, tag)? {
-        StatusCode::NOT_MODIFIED.into_response()
-    } else {
-        let kind = HeaderValue::from_static("application/octet-stream");
-        ([(header::CONTENT_TYPE, kind)], Body::from(entry.value.0)).into_response()
-    };
-    write_etag(response.headers_mut(), tag);
-    metadata.write_headers(response.headers_mut());
-    mark(&mut response, position);
-    Ok(response)
-}
-
-/// Returns true if writes to this state record revisions. The peer's status can be older than the
-/// state, if the read has waited for a catch-up.
-fn has_revisions(snapshot: &Snapshot) -> bool {
-    space::machine_version(&Fork::from(snapshot.clone()).tree) >= REVISIONS_VERSION
+pub(crate) async fn get(State(app): State<Arc<App>>, request: Request) -> Response {
+    operation::execute_routed(Verb::Get, &app, request).await
 }
 
 /// Writes the body as the key's value.
@@ -136,130 +75,8 @@ fn has_revisions(snapshot: &Snapshot) -> bool {
         headers(("ETag" = String, description = "The tag of the new value.")),
     )),
 )]
-pub(crate) async fn put(
-    State(app): State<Arc<App>>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let key = params::key(request.uri(), "")?;
-    let params = Params::of(request.uri(), &["ttl", "lease", "timeout_ms"])?;
-    let options = WriteOptions::of(&params, &request)?;
-    let condition = Precondition::of_write(request.headers());
-    let range = content_range(request.headers());
-    let expiry = params.expiry(&Caller::of(&request));
-    // The body is read first, so that a client that is still sending receives the refusal.
-    let value = Blob(body::read(request, largest(&key)).await?);
-    check_whole(range.as_deref(), value.0.len())?;
-    let (condition, expiry, options) = (condition?, expiry?, options.with_bytes(&value.0));
-    let has_revisions = app.has_revisions();
-    let done = match (&condition, expiry) {
-        (Precondition::Absent, None) => {
-            let write = app.kv.compare_exchange(key.clone(), None, Some(value));
-            let write = write.map_outcome(|it| it.swapped.then_some(false));
-            app.write(write, options).await?
-        }
-        (Precondition::Present, None) if options.key.is_none() && !has_revisions => {
-            replace(&app, &key, value, options).await?
-        }
-        _ => {
-            let write = match expiry {
-                Some(expiry) => app.kv.insert_with(key.clone(), value, expiry),
-                None => app.kv.insert(key.clone(), value),
-            };
-            let write = guarded(&app, &key, &condition, write.without_input());
-            app.write(write, options).await?
-        }
-    };
-    let existed = done.outcome.ok_or_else(|| condition.failure(&key))?;
-    let mut response = written(&app, done.cursor, existed);
-    let epoch = quorate::unstable::applied(&app.group).epoch;
-    let revision = Revision::new(epoch, done.cursor);
-    write_etag(response.headers_mut(), has_revisions.then_some(revision));
-    Ok(response)
-}
-
-fn content_range(headers: &HeaderMap) -> Option<String> {
-    let range = headers.get(header::CONTENT_RANGE)?.as_bytes();
-    Some(String::from_utf8_lossy(range).to_ascii_lowercase())
-}
-
-/// Refuses a partial `PUT`, whose fragment would replace the value (RFC 9110, section 14.5).
-fn check_whole(range: Option<&str>, len: usize) -> Result<(), ApiError> {
-    match range {
-        Some(range) if range != format!("bytes 0-{}/{len}", len.saturating_sub(1)) => {
-            Err(ApiError::malformed(
-                format!("Content-Range is {range:?}, but a PUT cannot write a part of a value"),
-                "send the whole value without Content-Range; nothing was changed",
-            ))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Makes `write` depend on `condition`. The outcome says whether the key existed, and is `None` if
-/// the condition did not hold.
-fn guarded(
-    app: &App,
-    key: &[u8],
-    condition: &Precondition,
-    write: Write<(), Option<Blob>>,
-) -> Write<(), Option<bool>> {
-    let (revisions, existence) = match condition {
-        Precondition::None => return write.map_outcome(|old| Some(old.is_some())),
-        Precondition::Absent => (&[][..], Some(app.kv.lacks_key(key))),
-        Precondition::Present => (&[][..], Some(app.kv.has_key(key))),
-        Precondition::OneOf(revisions) => (&revisions[..], None),
-        Precondition::NoneOf {
-            revisions,
-            must_exist,
-        } => (&revisions[..], must_exist.then(|| app.kv.has_key(key))),
-    };
-    let differs = revisions.iter().map(|it| !app.kv.modified_at(key, *it));
-    let conditions = differs.chain(existence);
-    let transaction = conditions.fold(app.group.transaction(), |all, one| all.when(one));
-    // Conditions are a conjunction, so "one of" is the other branch of "none of".
-    let (then, otherwise) = match condition {
-        Precondition::OneOf(_) => (Vec::new(), vec![write]),
-        _ => (vec![write], Vec::new()),
-    };
-    let write = transaction.then(then).otherwise(otherwise).commit();
-    write.map_outcome(|(Branch::Then(old) | Branch::Otherwise(old))| {
-        old.first().map(Option::is_some)
-    })
-}
-
-/// Writes a value only if the key exists, in a group that has no transactions yet. Swaps against
-/// the current value until no other writer interferes.
-async fn replace(
-    app: &App,
-    key: &[u8],
-    value: Blob,
-    options: WriteOptions,
-) -> Result<Committed<Option<bool>>, ApiError> {
-    let (began, timeout) = (Instant::now(), options.timeout);
-    let snapshot = app.read(Read::Linearizable, timeout).await?;
-    let current = snapshot.get::<Vec<u8>, Blob>(KV, key);
-    let mut current = current.map_err(|error| ApiError::of_read(&error, None))?;
-    drop(snapshot);
-    while current.is_some() {
-        let timeout = timeout.checked_sub(began.elapsed()).ok_or_else(|| {
-            let ms = timeout.as_millis();
-            ApiError::busy(format!("other writes kept changing the key for {ms} ms"))
-        })?;
-        let write = app
-            .kv
-            .compare_exchange(key.to_vec(), current, Some(value.clone()));
-        let done = app
-            .write(write, WriteOptions { timeout, ..options })
-            .await?;
-        if done.outcome.swapped {
-            return Ok(Committed {
-                cursor: done.cursor,
-                outcome: Some(true),
-            });
-        }
-        current = done.outcome.current;
-    }
-    Err(Precondition::Present.failure(key))
+pub(crate) async fn put(State(app): State<Arc<App>>, request: Request) -> Response {
+    operation::execute_routed(Verb::Put, &app, request).await
 }
 
 /// Deletes a key, if it exists.
@@ -271,32 +88,8 @@ async fn replace(
     ),
     responses((status = 200, description = "The write is committed.", body = Written)),
 )]
-pub(crate) async fn delete(
-    State(app): State<Arc<App>>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let key = params::key(request.uri(), "")?;
-    let params = Params::of(request.uri(), &["timeout_ms"])?;
-    let options = WriteOptions::of(&params, &request)?;
-    let condition = Precondition::of_write(request.headers())?;
-    let remove = || app.kv.remove(key.clone()).without_input();
-    let done = match condition {
-        Precondition::Absent => {
-            let write = app.kv.compare_exchange(key.clone(), None, None);
-            let write = write.map_outcome(|it| it.swapped.then_some(false));
-            app.write(write, options).await?
-        }
-        Precondition::Present => {
-            let write = remove().map_outcome(|old| old.map(|_| true));
-            app.write(write, options).await?
-        }
-        _ => {
-            app.write(guarded(&app, &key, &condition, remove()), options)
-                .await?
-        }
-    };
-    let existed = done.outcome.ok_or_else(|| condition.failure(&key))?;
-    Ok(written(&app, done.cursor, existed))
+pub(crate) async fn delete(State(app): State<Arc<App>>, request: Request) -> Response {
+    operation::execute_routed(Verb::Delete, &app, request).await
 }
 
 /// Deletes all keys with a prefix, atomically.
@@ -334,18 +127,4 @@ pub(crate) async fn delete_prefix(
         cursor,
         deleted: done.outcome,
     }))
-}
-
-fn written(app: &App, cursor: Cursor, existed: bool) -> Response {
-    app.respond(cursor, |cursor| Written { cursor, existed })
-}
-
-fn not_found(key: &[u8]) -> Response {
-    ApiError::new(
-        StatusCode::NOT_FOUND,
-        "not_found",
-        format!("there is no key {}", escape::quoted(key)),
-        "create it with `quorate put KEY VALUE`",
-    )
-    .into_response()
 }

@@ -23,17 +23,14 @@ use crate::{
     routes::{
         access, batch, cluster, collections,
         coordination::{lease, lock::handlers as lock},
-        jobs, kv,
+        jobs,
+        kv::{self, operation::Verb},
         openapi::{document, with_procedures},
         procedures,
         route::{Route, routes},
         watch,
     },
 };
-
-// The service calls these two routes without the router.
-pub(crate) const GET_KEY: Action = Action::new("get", ReadKey);
-pub(crate) const PUT_KEY: Action = Action::new("put", WriteKey);
 
 /// The action of all operations on a collection, which have their own table.
 pub(super) const COLLECTION: Action =
@@ -48,9 +45,9 @@ const BATCH: Action = Action {
 /// Returns the routes that need the built-in collections.
 pub(super) fn data_routes() -> Vec<Route<Arc<App>>> {
     routes! {
-        kv::get => GET_KEY,
-        kv::put => PUT_KEY,
-        kv::delete => Action::new("delete", WriteKey),
+        kv::get => Verb::Get.action(),
+        kv::put => Verb::Put.action(),
+        kv::delete => Verb::Delete.action(),
         kv::cas::cas => Action::new("compare_and_swap", SwapKey),
         kv::list::list => Action::new("list", Prefix(Usage::Read)),
         kv::delete_prefix => Action::new("delete_prefix", Prefix(Usage::Write)),

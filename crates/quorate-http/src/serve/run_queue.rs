@@ -7,6 +7,9 @@
 //!
 //! Large requests take milliseconds each. There are fewer places then, because a joiner's transfer
 //! gets only one step for each pass through the run queue.
+//!
+//! A heartbeat passes several tasks, and tokio looks at sockets and timers only every few polls.
+//! After a slow poll, all connections therefore pause briefly.
 
 use std::{
     collections::VecDeque,
@@ -17,13 +20,16 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
-    task::{Context, Poll, Wake, Waker},
+    task::{Context, Poll, Wake, Waker, ready},
     time::Duration,
 };
 
-use tokio::{runtime::Handle, time::Instant};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep_until},
+};
 
-use crate::base::limits::RUN_QUEUE_TIME;
+use crate::base::limits::{RUN_QUEUE_TIME, SLOW_POLL, SLOW_POLL_PAUSE};
 
 /// The number of recent polls that make up the mean time.
 const SAMPLES: u32 = 256;
@@ -40,10 +46,17 @@ struct Shard {
     places: usize,
     taken: usize,
     mean_poll_time: Duration,
+    paused_until: Option<Instant>,
     waiting: VecDeque<Arc<Task>>,
 }
 
 impl Shard {
+    fn record_poll(&mut self, began: Instant, ended: Instant) {
+        let time = ended - began;
+        self.mean_poll_time = (self.mean_poll_time * (SAMPLES - 1) + time) / SAMPLES;
+        self.paused_until = (time >= SLOW_POLL).then(|| ended + SLOW_POLL_PAUSE);
+    }
+
     fn has_room(&self) -> bool {
         self.taken < self.places && self.mean_poll_time * (self.taken as u32) < RUN_QUEUE_TIME
     }
@@ -73,6 +86,7 @@ impl RunQueue {
                 places,
                 taken: 0,
                 mean_poll_time: Duration::ZERO,
+                paused_until: None,
                 waiting: VecDeque::new(),
             }))
         };
@@ -102,17 +116,21 @@ impl RunQueue {
             waker.wake_by_ref();
             // A place that is used at once would be free again for every other new task.
             let mut is_first = true;
-            poll_fn(|_| {
-                if mem::take(&mut is_first) || !task.has_place.swap(false, Ordering::AcqRel) {
+            let mut pause = None;
+            poll_fn(|cx| {
+                if mem::take(&mut is_first) || !task.has_place.load(Ordering::Acquire) {
                     return Poll::Pending;
                 }
+                let (began, shard) = (Instant::now(), task.shard());
+                if let Some(end) = shard.paused_until.filter(|end| began < *end) {
+                    ready!(pause.insert(Box::pin(sleep_until(end))).as_mut().poll(cx));
+                }
+                task.has_place.store(false, Ordering::Release);
                 task.is_woken.swap(false, Ordering::AcqRel);
-                pass_on(task.shard());
-                let began = Instant::now();
+                pass_on(shard);
                 let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
                 let mut shard = task.shard();
-                shard.mean_poll_time =
-                    (shard.mean_poll_time * (SAMPLES - 1) + began.elapsed()) / SAMPLES;
+                shard.record_poll(began, Instant::now());
                 admit_next(shard);
                 polled
             })
@@ -201,6 +219,22 @@ mod tests {
             PLACES
         );
         assert_eq!(connections_before_another_task(RUN_QUEUE_TIME / 4).await, 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_chain_of_other_tasks_completes_after_a_slow_poll() {
+        let (queue, began) = (RunQueue::new(PLACES), Instant::now());
+        tokio::time::advance(SLOW_POLL).await;
+        queue.shards[0]
+            .lock()
+            .unwrap()
+            .record_poll(began, Instant::now());
+        let connection = tokio::spawn(queue.limit(async {}));
+        for _ in 0..20 {
+            tokio::spawn(async {}).await.unwrap();
+        }
+        assert!(!connection.is_finished());
+        connection.await.unwrap();
     }
 
     async fn connections_before_another_task(mean_poll_time: Duration) -> usize {

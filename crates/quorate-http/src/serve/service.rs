@@ -4,13 +4,14 @@
 //! layers below it for every request.
 
 mod batch;
+mod common_steps;
 
 use std::{net::IpAddr, sync::Arc};
 
 use axum::{
     Router,
-    extract::{Request, State},
-    http::{HeaderMap, HeaderValue, Method, StatusCode, header},
+    extract::Request,
+    http::{HeaderMap, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
 use hyper::{body::Body as _, service::Service as _};
@@ -22,33 +23,33 @@ use tokio::{
     time::timeout,
 };
 
+use self::common_steps::CommonSteps;
 use crate::{
     auth::{
         audit::{record::Record, refused_body},
         authenticate::{Guard, Identity, TokenFailure},
-        authorize,
         caller::Caller,
-        cors,
         proxy::Source,
         rate_limit::Attempts,
     },
     base::{
+        body,
         budget::Budget,
         capacity::Capacity,
+        connection::Origin,
         error::ApiError,
-        event_source::{end_at_outage, is_event_source},
-        limits::{LARGE_BODY, READ_BYTES, RUNNABLE_CONNECTIONS},
+        limits::{LARGE_BODY, RUNNABLE_CONNECTIONS},
         params,
-        response::{CURSOR, mark},
+        response::CURSOR,
     },
     peer::{backlog::Backlog, data_state::App, local_peer::LocalPeer},
     routes::{
         batch::Batch,
         cluster::{health, metrics::Usage},
-        dashboard, kv,
+        dashboard,
+        kv::operation::{Operation, Verb},
         public::{PublicRoute, PublicRoutes},
         router::router,
-        table::{GET_KEY, PUT_KEY},
     },
     serve::{
         by_key::KeyStream, large_response::RequestMemory, run_queue::RunQueue, startup::Startup,
@@ -90,14 +91,22 @@ pub(super) fn with_public_routes(
     public: PublicRoutes,
     connections: Arc<Semaphore>,
 ) -> Arc<Service> {
-    let backlog = Backlog::new(peer.capacity.unsent_bytes);
-    let app = data.map(|group| Arc::new(App::new(Arc::clone(&peer), group, Arc::clone(&backlog))));
+    let backlog = Backlog::new(peer.capacity.unsent_bytes, Arc::clone(peer.memory()));
+    let bodies = Budget::new(peer.capacity.body_bytes, Arc::clone(peer.memory()));
+    let app = data.map(|group| {
+        Arc::new(App::new(
+            Arc::clone(&peer),
+            group,
+            Arc::clone(&backlog),
+            Arc::clone(&bodies),
+        ))
+    });
     let routes = router(&peer, app.as_ref(), guard.token.is_some());
     let plain = Service::without_peer(routes, guard, peer.capacity);
     Arc::new(Service {
         public,
         connections,
-        bodies: Budget::new(peer.capacity.body_bytes, Arc::clone(peer.memory())),
+        bodies,
         backlog,
         peer: Some(peer),
         app,
@@ -113,9 +122,13 @@ impl Service {
 
     /// Returns a service that passes all requests to `startup`.
     pub(super) fn starting(startup: Arc<Startup>, capacity: Capacity) -> Arc<Self> {
+        let guard = Guard {
+            origins: startup.origins(),
+            ..Guard::default()
+        };
         Arc::new(Self {
             startup: Some(startup),
-            ..Self::without_peer(Router::new(), Guard::default(), capacity)
+            ..Self::without_peer(Router::new(), guard, capacity)
         })
     }
 
@@ -132,7 +145,7 @@ impl Service {
             run_queue: RunQueue::new(RUNNABLE_CONNECTIONS),
             connections: Arc::new(Semaphore::new(capacity.connections)),
             bodies: Budget::new(capacity.body_bytes, Arc::default()),
-            backlog: Backlog::new(capacity.unsent_bytes),
+            backlog: Backlog::new(capacity.unsent_bytes, Arc::default()),
         }
     }
 
@@ -164,43 +177,56 @@ impl Service {
 
     /// Returns the response to a request.
     pub async fn respond(self: &Arc<Self>, mut request: Request) -> Response {
-        if let Some(startup) = &self.startup {
-            return startup.respond(request).await;
-        }
+        let origin = request.extensions_mut().remove();
+        self.respond_on(origin, request).await
+    }
+
+    /// As [`Self::respond`], for a request whose connection is not among its extensions.
+    pub(super) async fn respond_on(
+        self: &Arc<Self>,
+        origin: Option<Origin>,
+        mut request: Request,
+    ) -> Response {
         params::unescape(request.uri_mut());
-        let origin = cors::allowed(&self.guard.origins, request.headers()).cloned();
-        let preflight = origin.as_ref().and_then(|_| cors::preflight(&request));
-        let is_event_source = is_event_source(&request);
-        let headers = request.headers().iter();
-        let header_bytes = headers.map(|(name, value)| name.as_str().len() + value.len());
-        let has_large_head = header_bytes.sum::<usize>() > READ_BYTES;
+        let steps = CommonSteps::of(&request, &self.guard.origins);
+        let source = Source::of(&request, origin.as_ref(), &self.guard.proxies);
+        let verb = self
+            .app
+            .as_ref()
+            .and(Verb::of(request.method(), request.uri().path()));
+        // An operation on a key needs no extensions, each of which allocates.
+        if let (None, Some(origin)) = (verb, origin) {
+            request.extensions_mut().insert(origin);
+        }
         // A client that has dialed by key needs a token for everything.
         let public = self.public.get(request.uri().path());
         let public = public.filter(|_| request.extensions().get::<Arc<KeyStream>>().is_none());
-        let mut response = match (preflight, public) {
-            (Some(response), _) => response,
-            (None, Some(route)) => Box::pin(self.admit_public(route, request)).await,
-            (None, None) => self.admit(request).await,
+        let response = match (steps.preflight(&request), &self.startup, public) {
+            (Some(response), ..) => response,
+            (_, Some(startup), _) => startup.respond(request).await,
+            (.., Some(route)) => Box::pin(self.admit_public(route, request, source)).await,
+            _ => self.admit(verb, request, source).await,
         };
-        if is_event_source {
-            response = Box::pin(end_at_outage(response)).await;
-        }
-        if let Some(origin) = origin {
-            cors::share(&mut response, origin);
-        }
-        if has_large_head {
-            // The connection would keep the buffer that it has grown for this request.
-            response
-                .headers_mut()
-                .insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        add_common_headers(&mut response);
-        response
+        steps.finish(response).await
+    }
+
+    /// Answers a request with `error`, in a way that its page can read.
+    pub(super) async fn refuse(&self, request: Request, error: ApiError) -> Response {
+        let steps = CommonSteps::of(&request, &self.guard.origins);
+        let response = steps
+            .preflight(&request)
+            .unwrap_or_else(|| error.into_response());
+        tokio::spawn(body::drain(request.into_body()));
+        steps.finish(response).await
     }
 
     /// As [`Self::admit`], but ignores any token.
-    async fn admit_public(&self, route: &PublicRoute, request: Request) -> Response {
-        let source = Source::of(&request, &self.guard.proxies);
+    async fn admit_public(
+        &self,
+        route: &PublicRoute,
+        request: Request,
+        source: Source,
+    ) -> Response {
         let client = source.client;
         let record = Record::new(&self.guard, None, source);
         if let Some(record) = &record {
@@ -220,8 +246,12 @@ impl Service {
     }
 
     /// Identifies the caller, routes the request and records the result.
-    async fn admit(self: &Arc<Self>, mut request: Request) -> Response {
-        let source = Source::of(&request, &self.guard.proxies);
+    async fn admit(
+        self: &Arc<Self>,
+        verb: Option<Verb>,
+        request: Request,
+        source: Source,
+    ) -> Response {
         let by_key = request.extensions().get::<Arc<KeyStream>>().cloned();
         let (path, headers) = (request.uri().path(), request.headers());
         let is_page = dashboard::is_page(path);
@@ -251,25 +281,15 @@ impl Service {
                     caller = Caller::new(Identity::Refused, Arc::clone(peer), trail);
                     refused = Some(at_limit);
                 }
-                if let Some(audit) = &self.guard.audit {
-                    request.extensions_mut().insert(audit.health());
-                    refused_body::note(&mut request, &caller).await;
+                if let Some((verb, app)) = verb.zip(self.app.as_ref()) {
+                    let (operation, payload) = Operation::of(verb, request, app, &caller);
+                    peer.with_cursor(operation.run(payload, app, &caller).await.into_response())
+                } else {
+                    Box::pin(self.route_alone(peer, request, caller, source)).await
                 }
-                request.extensions_mut().insert(caller);
-                let mut response = self.route(peer, request).await;
-                if let Some(batch) = Batch::take(&mut response) {
-                    let runner = batch::Runner {
-                        service: Arc::clone(self),
-                        peer: Arc::clone(peer),
-                        source,
-                        batch,
-                    };
-                    runner.start(&mut response);
-                }
-                response
             }
             None if refused.is_some() => Response::default(),
-            None => self.call_router(request).await,
+            None => Box::pin(self.call_router(request)).await,
         };
         match refused {
             Some(refused) => response = refused.into_response(),
@@ -325,6 +345,26 @@ impl Service {
         Err(failure.into())
     }
 
+    /// Routes a request that is not part of a batch, and so may be one.
+    async fn route_alone(
+        self: &Arc<Self>,
+        peer: &LocalPeer,
+        mut request: Request,
+        caller: Caller,
+        source: Source,
+    ) -> Response {
+        if let Some(audit) = &self.guard.audit {
+            request.extensions_mut().insert(audit.health());
+            refused_body::note(&mut request, &caller).await;
+        }
+        request.extensions_mut().insert(caller);
+        let mut response = self.route(peer, request).await;
+        if let Some(batch) = Batch::take(&mut response) {
+            batch::Runner::start(self, source, batch, &mut response);
+        }
+        response
+    }
+
     async fn route(&self, peer: &LocalPeer, mut request: Request) -> Response {
         if matches!(request.uri().path(), "/metrics" | "/v1/status") {
             request.extensions_mut().insert(Usage {
@@ -340,25 +380,11 @@ impl Service {
             .bodies
             .reservation(caller.and_then(|caller| caller.guard().owner()));
         let memory = RequestMemory::begin(&mut request, reservation);
-        // The router allocates several times per request, so the two busiest routes skip it.
-        let key = request.uri().path().strip_prefix("/v1/kv/");
-        let app = key.filter(|key| !key.is_empty()).and(self.app.as_ref());
-        let state = |app| State(Arc::clone(app));
-        let mut response = match (request.method(), app) {
-            (&Method::GET, Some(app)) => {
-                authorize::run(GET_KEY, request, |it| kv::get(state(app), it)).await
-            }
-            (&Method::PUT, Some(app)) => {
-                authorize::run(PUT_KEY, request, |it| kv::put(state(app), it)).await
-            }
-            _ => self.call_router(request).await,
-        };
+        let mut response = self.call_router(request).await;
         if let Some(memory) = memory {
             response = memory.finish(response, &self.backlog).await;
         }
-        if !response.headers().contains_key(CURSOR) {
-            mark(&mut response, peer.position());
-        }
+        let response = peer.with_cursor(response);
         self.allow_transfer(&response);
         response
     }
@@ -379,13 +405,4 @@ impl Service {
         let Ok(response) = self.routes.call(request).await;
         response
     }
-}
-
-/// Keeps caches from serving stale values, and browsers from running a value as a page.
-pub(super) fn add_common_headers(response: &mut Response) {
-    let headers = response.headers_mut();
-    let no_store = const { HeaderValue::from_static("no-store") };
-    headers.insert(header::CACHE_CONTROL, no_store);
-    let nosniff = const { HeaderValue::from_static("nosniff") };
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
 }

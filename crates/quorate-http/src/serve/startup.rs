@@ -96,6 +96,11 @@ impl Startup {
         })
     }
 
+    /// Returns the foreign origins whose pages may call the API.
+    pub(super) fn origins(&self) -> Vec<String> {
+        self.guard.origins.clone()
+    }
+
     /// Returns `None` if the listener was dropped.
     async fn wait_for_start(&self) -> Option<Arc<Service>> {
         let (mut started, mut stopping) = (self.started.subscribe(), self.stopping.clone());

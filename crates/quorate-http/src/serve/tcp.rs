@@ -15,7 +15,6 @@ use std::{
 use axum::{
     body::Body,
     http::{HeaderValue, Method, StatusCode, header},
-    response::IntoResponse as _,
 };
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::{
@@ -33,7 +32,6 @@ use tokio_io_timeout::TimeoutStream;
 
 use crate::{
     base::{
-        body,
         connection::{Origin, Socket},
         error::ApiError,
         limits::{DRAIN_TIME, HEAD_BYTES, HEAD_TIME, LISTEN_BACKLOG, REFUSALS, TAKE_TIME},
@@ -42,7 +40,7 @@ use crate::{
     routes::cluster::health::is_probe,
     serve::{
         notice::{Notice, Notify},
-        service::{Service, add_common_headers},
+        service::Service,
         tls::{self, Accepted, Stream, Tls},
     },
 };
@@ -115,10 +113,10 @@ pub(super) async fn serve_accepted(
         let handshake = tls::accept(tls.clone(), socket.clone());
         let routes = Arc::clone(&service);
         let close = Arc::clone(&socket.close);
-        let routes = service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(Origin::Tcp(socket.clone()));
-            let routes = Arc::clone(&routes);
-            async move { Ok::<_, Infallible>(routes.respond(request.map(Body::new)).await) }
+        let routes = service_fn(move |request: Request<Incoming>| {
+            let (routes, origin) = (Arc::clone(&routes), Some(Origin::Tcp(socket.clone())));
+            let request = request.map(Body::new);
+            async move { Ok::<_, Infallible>(routes.respond_on(origin, request).await) }
         });
         let (http, watcher) = (http.clone(), graceful.watcher());
         tokio::spawn(async move {
@@ -134,7 +132,7 @@ pub(super) async fn serve_accepted(
                     });
                     serving.await;
                 }
-                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls(), None).await,
+                Accepted::NeedsTls(stream) => answer_once(stream, service, needs_tls(), None).await,
                 Accepted::Failed => {}
             }
             drop(permit);
@@ -167,26 +165,23 @@ fn always_has_room(request: &Request<Body>) -> bool {
 }
 
 /// Answers the first request with `error` and closes the connection, within [`DRAIN_TIME`]. With
-/// `routes`, a request that always has room is served instead.
+/// its `socket`, a request that always has room is served instead.
 async fn answer_once(
     stream: Box<dyn Stream>,
+    service: Arc<Service>,
     error: ApiError,
-    routes: Option<(Arc<Service>, Socket)>,
+    socket: Option<Socket>,
 ) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let (mut request, error) = (request.map(Body::new), error.clone());
-        let routes = routes.clone().filter(|_| always_has_room(&request));
+        let (service, request, error) = (service.current(), request.map(Body::new), error.clone());
+        let socket = socket.clone().filter(|_| always_has_room(&request));
         async move {
-            let mut response = if let Some((service, socket)) = routes {
-                request.extensions_mut().insert(Origin::Tcp(socket));
-                Box::pin(service.respond(request)).await
-            } else {
-                tokio::spawn(body::drain(request.into_body()));
-                error.into_response()
+            let mut response = match socket.map(Origin::Tcp) {
+                None => service.refuse(request, error).await,
+                origin => Box::pin(service.respond_on(origin, request)).await,
             };
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(header::CONNECTION, close);
-            add_common_headers(&mut response);
             Ok::<_, Infallible>(response)
         }
     });
@@ -238,11 +233,11 @@ impl Refusals {
             oldest.abort();
             oldest.await.unwrap_or_default();
         }
-        let routes = Some((Arc::clone(&self.service), socket.clone()));
+        let service = Arc::clone(&self.service);
         self.tasks.push_back(tokio::spawn(async move {
-            match tls::accept(tls, socket).await {
-                Accepted::Ready(stream) => answer_once(stream, error, routes).await,
-                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls(), None).await,
+            match tls::accept(tls, socket.clone()).await {
+                Accepted::Ready(stream) => answer_once(stream, service, error, Some(socket)).await,
+                Accepted::NeedsTls(stream) => answer_once(stream, service, needs_tls(), None).await,
                 Accepted::Failed => {}
             }
         }));

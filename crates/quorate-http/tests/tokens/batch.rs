@@ -189,3 +189,24 @@ async fn nothing_of_a_malformed_batch_runs() {
         .refused(413, "too_large");
     assert_eq!(admin.ask("GET /v1/kv/a", "").await.status, 404);
 }
+
+#[tokio::test]
+async fn a_read_among_others_sees_the_write_before_it() {
+    let cluster = Cluster::memory(3).await.unwrap();
+    let serve = |index| Peer::serve(&cluster, index, Server::builder().token(ADMIN));
+    let peers = [serve(0).await, serve(1).await];
+    let clients = peers.each_ref().map(|peer| peer.client(Some(ADMIN)));
+    let write_and_read = async |key: usize| {
+        let (writer, reader) = (&clients[key % 2], &clients[1 - key % 2]);
+        let get = format!("GET /v1/kv/{key}");
+        // The driver copies only the small values.
+        for size in [1, 5_000, 2, 2_000, 3, 4, 5, 6] {
+            let value = "x".repeat(size);
+            writer.ok(&format!("PUT /v1/kv/{key}"), &value).await;
+            let batch = [operation(&get, "", "")];
+            let (alone, (_, batched)) = tokio::join!(reader.ask(&get, ""), run(reader, &batch));
+            assert_eq!([&alone.text, &batched[0]], [&value; 2]);
+        }
+    };
+    futures::future::join_all((0..16).map(write_and_read)).await;
+}

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use axum::response::Response;
+use axum::{http::StatusCode, response::Response};
 use chrono::{SecondsFormat, Utc};
 use quorate_api::{entry::text_or_base64, text::line};
 use quorate_env::unstable as env;
@@ -161,10 +161,14 @@ impl<'a> Record<'a> {
         })
     }
 
-    pub(crate) fn finish(mut self, response: &Response) {
+    pub(crate) fn finish(self, response: &Response) {
         let cursor = response.headers().get(CURSOR);
-        let cursor = cursor.and_then(|it| it.to_str().ok()).map(str::to_owned);
-        self.response = Some((response.status().as_u16(), cursor));
+        self.finish_with(response.status(), cursor.map(AsRef::as_ref));
+    }
+
+    pub(crate) fn finish_with(mut self, status: StatusCode, cursor: Option<&[u8]>) {
+        let cursor = cursor.map(|text| String::from_utf8_lossy(text).into_owned());
+        self.response = Some((status.as_u16(), cursor));
     }
 }
 

@@ -231,7 +231,9 @@ impl App {
         }
         // The other peer's types need not be JSON. Stored bytes are never wrong, so a state that is
         // stale or missing does no harm.
-        let state = self.group.snapshot(Read::Local).await.map(items::tree);
+        let state = quorate::unstable::items(&self.group, Read::Local)
+            .await
+            .map(items::tree);
         recorded(state.is_ok_and(|tree| holds_json(View::new(&tree), &input.name)))
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the operations of a batch through the routes of single requests.
+//! Runs the operations of a batch with the code of single requests.
 //!
 //! Rights, audit lines, fingerprints, limits and timeouts are therefore those of single requests.
 //! Each response is sent when it is ready, so a slow operation delays no other.
@@ -6,64 +6,113 @@
 //! The operations run in a task of their own. The connection does not poll a body while its client
 //! does not read, and an operation may hold a lock for which other clients wait.
 
-use std::{convert::Infallible, mem, sync::Arc};
+use std::{
+    convert::Infallible,
+    future::poll_fn,
+    mem,
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::Poll,
+    time::Duration,
+};
 
 use axum::{
     body::{Body, to_bytes},
     extract::Request,
-    http::{self, HeaderValue, Method, header},
+    http::{HeaderValue, header},
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
 use futures::{
-    FutureExt as _, StreamExt as _,
+    StreamExt as _,
+    future::join,
     stream::{self, FuturesUnordered},
 };
 use quorate_api::{
     batch::{self, MEDIA_TYPE, SEND_ALONE},
     limits::BATCH_OPERATIONS,
 };
-use tokio::{
-    sync::mpsc,
-    task::{coop::unconstrained, yield_now},
-};
+use tokio::{sync::mpsc, task::coop::unconstrained, time::Instant};
 
 use super::Service;
 use crate::{
-    auth::{audit::record::Record, proxy::Source},
+    auth::{audit::record::Record, caller::Caller, proxy::Source},
     base::{
+        blob::encode_key,
         error::ApiError,
-        limits::{LARGE_RESPONSE, SMALL_RESULT},
+        limits::{BATCH_SLICE, LARGE_RESPONSE, OPERATION_MEMORY, SMALL_RESULT},
     },
-    peer::{local_peer::LocalPeer, shared_read},
-    routes::batch::Batch,
+    peer::shared_read,
+    routes::{
+        batch::{Batch, Line},
+        kv::{
+            operation::Payload,
+            reply::{KeyReply, Reply},
+        },
+    },
 };
 
 /// The chunks of a response's body. An operation adds at most three, so the queue is never full.
 const CHUNKS: usize = 3 * BATCH_OPERATIONS;
 
+/// The first capacity of a slice's output, which the reservation of one operation covers.
+const OUTPUT: usize = OPERATION_MEMORY / 2;
+
 /// A batch, and the service that runs it.
 pub(super) struct Runner {
-    pub(super) service: Arc<Service>,
-    pub(super) peer: Arc<LocalPeer>,
-    pub(super) source: Source,
-    pub(super) batch: Batch,
+    service: Arc<Service>,
+    source: Source,
+    batch: Batch,
+    sender: mpsc::Sender<Bytes>,
+    slice: Mutex<Slice>,
+}
+
+/// One poll of the batch's task.
+struct Slice {
+    /// The time after which no further operation is polled.
+    end: Instant,
+    /// The responses that leave together at the end.
+    output: Vec<u8>,
+}
+
+/// The linearizable reads of keys that have one timeout. A future for each would cost more than
+/// its lookup.
+#[derive(Default)]
+struct Lookups<'a> {
+    timeout: Option<Duration>,
+    keys: Vec<Vec<u8>>,
+    lines: Vec<(usize, &'a mut Line)>,
 }
 
 impl Runner {
     /// Starts the operations, and makes their responses the body of `response`.
-    pub(super) fn start(self, response: &mut Response) {
+    pub(super) fn start(
+        service: &Arc<Service>,
+        source: Source,
+        mut batch: Batch,
+        response: &mut Response,
+    ) {
         let (sender, mut receiver) = mpsc::channel(CHUNKS);
-        let service = Arc::clone(&self.service);
-        let mut stopping = self.peer.stopping.clone();
+        let mut stopping = batch.app.stopping.clone();
+        let mut lines = mem::take(&mut batch.operations);
+        let runner = Self {
+            service: Arc::clone(service),
+            source,
+            batch,
+            sender,
+            slice: Mutex::new(Slice {
+                end: Instant::now(),
+                output: Vec::new(),
+            }),
+        };
         tokio::spawn(service.run_queue.limit(async move {
             // A write is never cancelled because its client has gone.
             let stopped = async {
-                sender.closed().await;
+                runner.sender.closed().await;
                 drop(stopping.wait_for(|stopping| *stopping).await);
             };
             // Once tokio's budget is used up, each turn would poll the other operations in vain.
-            let running = unconstrained(shared_read::scope(self.run(&sender)));
+            let running = unconstrained(shared_read::scope(runner.run(&mut lines)));
             tokio::select! {
                 biased;
                 () = running => {}
@@ -80,64 +129,162 @@ impl Runner {
         headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     }
 
-    async fn run(mut self, sender: &mpsc::Sender<Bytes>) {
-        let operations = mem::take(&mut self.batch.operations);
-        let mut running = FuturesUnordered::new();
-        for (index, request) in operations.into_iter().enumerate() {
-            running.push(self.operate(index, request.map(Body::from)));
-        }
-        // Sending fails only if the client has gone.
-        let send =
-            |chunk: Bytes| drop(sender.try_send(self.batch.reservation.clone().attach(chunk)));
-        while let Some(first) = running.next().await {
-            let (mut chunk, mut ready) = (Vec::new(), Some(first));
-            while let Some((index, response)) = ready {
-                let (head, body) = response.into_parts();
-                let status = head.status.as_u16();
-                batch::write_head(&mut chunk, [&index, &status], &head.headers, body.len());
-                let is_large = body.len() > LARGE_RESPONSE;
-                if body.len() <= SMALL_RESULT {
-                    chunk.extend_from_slice(&body);
-                } else {
-                    // A copy would not be counted.
-                    send(mem::take(&mut chunk).into());
-                    send(body);
-                }
-                chunk.push(b'\n');
-                if is_large {
-                    // The client must not wait in silence until all large results are encoded.
-                    send(mem::take(&mut chunk).into());
-                    yield_now().await;
-                }
-                ready = running.next().now_or_never().flatten();
-            }
-            if !chunk.is_empty() {
-                send(chunk.into());
+    async fn run(&self, lines: &mut [Line]) {
+        let Batch { app, caller, .. } = &self.batch;
+        let may_look_up = app.joined().is_ok() && !caller.is_unconfirmed();
+        let (mut lookups, running) = (Lookups::default(), FuturesUnordered::new());
+        for (index, line) in lines.iter_mut().enumerate() {
+            if let Line::Key(operation, _) = line
+                && let Some((key, timeout)) = operation.lookup(caller).filter(|_| may_look_up)
+                && timeout == *lookups.timeout.get_or_insert(timeout)
+            {
+                lookups.keys.push(encode_key(key));
+                lookups.lines.push((index, line));
+            } else {
+                running.push(self.operate_in_slices(index, line));
             }
         }
+        let mut all = pin!(join(self.look_up(lookups), running.count()));
+        poll_fn(|cx| {
+            self.slice().end = Instant::now() + BATCH_SLICE;
+            let polled = all.as_mut().poll(cx);
+            self.send(mem::take(&mut self.slice().output).into());
+            polled
+        })
+        .await;
     }
 
-    /// Runs one operation. The body of its response is counted until it has been sent.
-    async fn operate(&self, index: usize, mut request: Request) -> (usize, http::Response<Bytes>) {
-        let Batch { caller, origin, .. } = &self.batch;
+    async fn look_up(&self, lookups: Lookups<'_>) {
+        let (Batch { app, caller, .. }, Some(timeout)) = (&self.batch, lookups.timeout) else {
+            return;
+        };
+        let found = app
+            .key_reads
+            .read_small(lookups.keys, timeout, || caller.check())
+            .await;
+        // A caller that is no longer admitted gets its errors from the single operations.
+        let found = found
+            .ok()
+            .filter(|_| !caller.is_unconfirmed() && caller.check().is_ok());
+        let (mut found, others) = (
+            found.unwrap_or_default().into_iter(),
+            FuturesUnordered::new(),
+        );
+        for (index, line) in lookups.lines {
+            let (Line::Key(operation, _), Some(Some(found))) = (&line, found.next()) else {
+                others.push(self.operate_in_slices(index, line));
+                continue;
+            };
+            let (record, audited) = self.record();
+            match operation.run_with(found, app, audited.as_ref().unwrap_or(caller)) {
+                Ok(Reply::Key(reply)) if reply.body.len() <= SMALL_RESULT => {
+                    self.add_small(index, &reply, record)
+                }
+                other => {
+                    let response = app.with_cursor(other.into_response());
+                    Box::pin(self.add(index, response, true, record)).await;
+                }
+            }
+        }
+        others.count().await;
+    }
+
+    /// With an audit log, returns the record of one operation, and the caller that adds to it.
+    fn record(&self) -> (Option<Record<'_>>, Option<Caller>) {
+        let caller = &self.batch.caller;
         let record = Record::new(
             &self.service.guard,
             caller.identity().principal(),
             self.source,
         );
-        request.extensions_mut().insert(match &record {
-            Some(record) => caller.with_trail(record.trail.clone()),
-            None => caller.clone(),
-        });
-        if let Some(origin) = origin {
+        let audited = record
+            .as_ref()
+            .map(|record| caller.with_trail(record.trail.clone()));
+        (record, audited)
+    }
+
+    /// One operation can compute for milliseconds, and all together for longer than an election
+    /// timeout. The driver may share this thread.
+    async fn operate_in_slices(&self, index: usize, line: &mut Line) {
+        let is_read = line.is_read();
+        let mut operating = pin!(self.operate(index, line));
+        poll_fn(|cx| {
+            // An overloaded peer would otherwise spend its time on clients that have given up.
+            if is_read && self.sender.is_closed() {
+                return Poll::Ready(());
+            }
+            if Instant::now() > self.slice().end {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            operating.as_mut().poll(cx)
+        })
+        .await;
+    }
+
+    async fn operate(&self, index: usize, line: &mut Line) {
+        let Batch { app, caller, .. } = &self.batch;
+        let (record, audited) = self.record();
+        let caller = audited.as_ref().unwrap_or(caller);
+        let is_read = line.is_read();
+        let response = match line {
+            Line::Key(operation, body) => {
+                let payload = Payload::Complete(mem::take(body));
+                match operation.run(payload, app, caller).await {
+                    Ok(Reply::Key(reply)) if reply.body.len() <= SMALL_RESULT => {
+                        return self.add_small(index, &reply, record);
+                    }
+                    other => app.with_cursor(other.into_response()),
+                }
+            }
+            Line::Routed(request) => Box::pin(self.route(mem::take(request), caller)).await,
+        };
+        Box::pin(self.add(index, response, is_read, record)).await;
+    }
+
+    async fn route(&self, request: Request<Bytes>, caller: &Caller) -> Response {
+        if !batch::accepts(request.uri().path()) {
+            return send_alone("a batch cannot have a request for this route");
+        }
+        let mut request = request.map(Body::from);
+        request.extensions_mut().insert(caller.clone());
+        if let Some(origin) = &self.batch.origin {
             request.extensions_mut().insert(origin.clone());
         }
-        let is_read = request.method() == Method::GET;
-        let mut response = if batch::accepts(request.uri().path()) {
-            self.service.route(&self.peer, request).await
-        } else {
-            send_alone("a batch cannot have a request for this route")
-        };
+        self.service.route(&self.batch.app, request).await
+    }
+
+    /// Adds a response that the batch's own reservation covers.
+    fn add_small(&self, index: usize, reply: &KeyReply, record: Option<Record<'_>>) {
+        if let Some(record) = record {
+            record.finish_with(reply.status, reply.cursor.as_deref());
+        }
+        let (mut digits, output) = (itoa::Buffer::new(), &mut self.slice().output);
+        if output.is_empty() {
+            output.reserve(OUTPUT);
+        }
+        batch::write_start(
+            output,
+            [digits.format(index), reply.status.as_str()],
+            reply.body.len(),
+        );
+        if let Some(content_type) = &reply.content_type {
+            batch::write_header(output, &header::CONTENT_TYPE, content_type.as_bytes());
+        }
+        reply.headers(|name, value| batch::write_header(output, &name, value));
+        output.push(b'\n');
+        output.extend_from_slice(&reply.body);
+        output.push(b'\n');
+    }
+
+    /// Adds any response. Its body is counted until it has been sent.
+    async fn add(
+        &self,
+        index: usize,
+        mut response: Response,
+        is_read: bool,
+        record: Option<Record<'_>>,
+    ) {
         let body = if let Some(body) = self.count(take_body(&mut response).await, is_read) {
             body
         } else {
@@ -147,7 +294,35 @@ impl Runner {
         if let Some(record) = record {
             record.finish(&response);
         }
-        (index, response.map(|_| body))
+        let (status, output) = (response.status(), &mut self.slice().output);
+        batch::write_head(
+            output,
+            [&index.to_string(), status.as_str()],
+            response.headers(),
+            body.len(),
+        );
+        if body.len() <= SMALL_RESULT {
+            output.extend_from_slice(&body);
+        } else {
+            // A copy would not be counted.
+            self.send(mem::take(output).into());
+            self.send(body);
+        }
+        output.push(b'\n');
+    }
+
+    fn send(&self, chunk: Bytes) {
+        if !chunk.is_empty() {
+            // Sending fails only if the client has gone.
+            drop(
+                self.sender
+                    .try_send(self.batch.reservation.clone().attach(chunk)),
+            );
+        }
+    }
+
+    fn slice(&self) -> MutexGuard<'_, Slice> {
+        self.slice.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts the body of a response. Returns `None` for a read that has no room, or that would
