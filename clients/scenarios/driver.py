@@ -8,13 +8,15 @@ import os
 import sys
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent import futures
 from typing import Any
 
 import httpx
 import quorate
 from quorate import ABSENT
 
+# More than the client runs at once. A blocking call cannot be cancelled.
+THREADS = 160
 ERRORS = {
     quorate.InvalidInputError: "invalid_input",
     quorate.UnauthorizedError: "unauthorized",
@@ -29,6 +31,14 @@ ERRORS = {
 async def done(result):
     """Lets the same lines drive both clients."""
     return await result if inspect.isawaitable(result) else result
+
+
+def block(work: Callable[[int], Any], number: int) -> Any:
+    """Runs `work(number)`. With a blocking client, that coroutine never suspends."""
+    try:
+        work(number).send(None)
+    except StopIteration as stop:
+        return stop.value
 
 
 def text(value):
@@ -129,16 +139,8 @@ class Driver:
         """Runs `work(0)`, `work(1)` and so on, each in a task or a thread of its own."""
         if self.is_async:
             return await asyncio.gather(*map(work, range(count)))
-
-        def block(number: int) -> Any:
-            # With a blocking client, the coroutine never suspends.
-            try:
-                work(number).send(None)
-            except StopIteration as stop:
-                return stop.value
-
-        with ThreadPoolExecutor(count) as threads:
-            return list(threads.map(block, range(count)))
+        with futures.ThreadPoolExecutor(count) as threads:
+            return list(threads.map(lambda number: block(work, number), range(count)))
 
     async def adds(self, name: str, count: int) -> list[list[int]]:
         counter = self.group.counter(name)
@@ -158,6 +160,31 @@ class Driver:
         began = time.perf_counter()
         await self._concurrently(tasks, insert)
         return time.perf_counter() - began
+
+    async def offer(self, name: str, value: Any, count: int, over: float, within: float) -> int:
+        cell, loop = self.group.cell(name), asyncio.get_running_loop()
+        threads, calls, began = futures.ThreadPoolExecutor(THREADS), [], loop.time()
+
+        async def call(number: int) -> bool:
+            try:
+                await done(cell.get() if number % 2 else cell.set(value))
+            except quorate.QuorateError:
+                return False
+            return True
+
+        for number in range(count):
+            if (pause := began + over * number / count - loop.time()) > 0:
+                await asyncio.sleep(pause)
+            if self.is_async:
+                calls.append(asyncio.create_task(call(number)))
+            else:
+                calls.append(threads.submit(block, call, number))
+        wait = asyncio.wait if self.is_async else futures.wait
+        ended, _ = await done(wait(calls, timeout=max(0, began + within - loop.time())))
+        threads.shutdown(wait=False)
+        for unfinished in calls:
+            unfinished.cancel()
+        return sum(call.result() for call in ended)
 
     async def bench(self, name, count, plain):
         found, url = self.group.map(name), f"{self.url}/v1/collections/map/{name}/insert"

@@ -10,6 +10,7 @@ import statistics
 import time
 
 import by_key
+import overload
 import scenarios
 from cluster import PATIENCE, Cluster
 from link import thin_link
@@ -221,9 +222,24 @@ async def compare(cluster: Cluster, commands: dict[str, str], baselines: dict[st
             await asyncio.gather(*(client.stop() for client in clients))
 
 
+async def overload_all(cluster: Cluster, commands: dict[str, str]) -> None:
+    print(overload.HEADER)
+    missed = []
+    for name, command in commands.items():
+        client = Client(name, command, cluster.ready(), overload.TIMEOUT, ADMINISTRATOR)
+        try:
+            driver = await client.start()
+            if not await overload.run(cluster, name, driver.send):
+                missed.append(name)
+        finally:
+            await client.stop()
+    assert not missed, f"a target was missed by {', '.join(missed)}"
+
+
 async def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bench", action="store_true", help="run the benchmark instead")
+    parser.add_argument("--overload", action="store_true", help="overload the group instead")
     parser.add_argument(
         "--baseline",
         action="append",
@@ -251,6 +267,8 @@ async def main():
     with peers as cluster:
         if baselines:
             await compare(cluster, commands, baselines)
+        elif options.overload:
+            await overload_all(cluster, commands)
         elif options.bench:
             await bench(cluster, commands)
         else:

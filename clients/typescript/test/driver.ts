@@ -4,6 +4,7 @@
 // an installed package.
 
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 import {
   type Change,
   type Claim,
@@ -21,7 +22,7 @@ import {
 type Names = "do" | "kind" | "name" | "op" | "test" | "key" | "prefix";
 type Handles = "as" | "watch" | "lease" | "lock" | "claim" | "handle";
 type Request = Record<Names | Handles, string> &
-  Record<"ttl" | "delay" | "delta" | "count" | "tasks", number> &
+  Record<"ttl" | "delay" | "delta" | "count" | "tasks" | "over" | "within", number> &
   Record<"if" | "then" | "else", Request[]> & { value: Json; plain: boolean };
 
 const urls = process.argv.slice(2);
@@ -98,9 +99,27 @@ async function bench({ name, count, plain }: Request): Promise<number> {
   return (performance.now() - began) / 1000;
 }
 
+async function offer({ name, value, count, over, within }: Request): Promise<number> {
+  const [cell, began] = [group.cell(name), performance.now()];
+  const deadline = sleep(within * 1000, undefined, { ref: false });
+  const controllers = Array.from({ length: count }, () => new AbortController());
+  const calls = [];
+  let completed = 0;
+  for (const [number, { signal }] of controllers.entries()) {
+    const pause = began + (1000 * over * number) / count - performance.now();
+    if (pause > 0) await sleep(pause);
+    const call = number % 2 ? cell.get({ signal }) : cell.set(value, { signal });
+    calls.push(call.then(() => (completed += 1)).catch(() => {}));
+  }
+  await Promise.race([Promise.all(calls), deadline]);
+  controllers.forEach((controller) => controller.abort("the time is up"));
+  return completed;
+}
+
 const actions: Record<string, (request: Request) => Promise<unknown>> = {
   call,
   bench,
+  offer,
   async inserts({ name, count, tasks }) {
     const map = group.map(name);
     const insert = async (_: unknown, first: number) => {

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io::{self, Write as _},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -14,8 +15,15 @@ use quorate_client::{
     collections::{self, Claim, End, Op, Prioritized},
 };
 use serde::Serialize;
-use serde_json::{Value, json};
-use tokio::{net::TcpStream, task::spawn_blocking};
+use serde_json::{
+    Value, json,
+    value::{RawValue, to_raw_value},
+};
+use tokio::{
+    net::TcpStream,
+    task::{JoinSet, spawn_blocking},
+    time::{sleep_until, timeout_at},
+};
 
 /// An error that is not the client's is a fault of the harness, and ends the driver.
 type Answer<T = Value> = Result<T, Box<dyn std::error::Error>>;
@@ -138,6 +146,7 @@ impl Driver {
             "transaction" => return self.transact(it).await,
             "next" => return self.next(it.text("watch")).await,
             "adds" => return self.adds(it).await,
+            "offer" => return self.offer(it).await,
             "bench" => return self.bench(it).await,
             "collections" => {
                 let all = client.collections().await?.into_iter();
@@ -291,6 +300,34 @@ impl Driver {
             counter.get().await.map(|read| [added, read])
         });
         Ok(json!(futures::future::try_join_all(calls).await?))
+    }
+
+    async fn offer(&self, request: Request<'_>) -> Answer {
+        let count = u32::try_from(request.unsigned("count"))?;
+        // An unoptimized driver must not take as long to encode a value as the peer to decode it.
+        let value: Arc<RawValue> = to_raw_value(&request.0["value"])?.into();
+        let (mut calls, began) = (JoinSet::new(), tokio::time::Instant::now());
+        for number in 0..count {
+            let cell = self.client.cell::<Box<RawValue>>(request.text("name"));
+            let (value, start) = (
+                Arc::clone(&value),
+                began + request.time("over") * number / count,
+            );
+            calls.spawn(async move {
+                sleep_until(start).await;
+                match number % 2 {
+                    0 => cell.set(&RawValue::to_owned(&value)).await.is_ok(),
+                    _ => cell.get().await.is_ok(),
+                }
+            });
+        }
+        let mut completed = 0;
+        while let Ok(Some(call)) =
+            timeout_at(began + request.time("within"), calls.join_next()).await
+        {
+            completed += u32::from(call?);
+        }
+        Ok(completed.into())
     }
 
     async fn bench(&self, it: Request<'_>) -> Answer {

@@ -30,6 +30,9 @@ pub(crate) const BATCH_SLOTS: usize = 2;
 /// How long an open request can hold a batch back: several commits on a local network.
 pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(20);
 
+/// The batched reads, or writes, that may be open at a peer that has served none lately.
+pub(crate) const BATCH_WINDOW: usize = 128;
+
 /// How long a peer gets no batch after one has failed: the retries of a default call.
 pub(crate) const BATCH_PAUSE: Duration = CALL_TIME;
 

@@ -7,6 +7,7 @@ mod escaping;
 #[cfg(feature = "iroh")]
 mod key;
 mod transfer;
+mod window;
 
 use std::{
     fmt, io,

@@ -6,8 +6,8 @@
 //!
 //! A caller may give up before that choice, by its deadline or by dropping its future. A task then
 //! checks the peer, so that the next call does not wait for the same hung peer.
-//!
-//! Repeating a transfer is expensive on a thin link, so such retries back off.
+
+mod retries;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
@@ -25,7 +25,8 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::limits::{ANSWER_TIME, PROBE_TIME, TRANSFER_PAUSE_MOST, TRANSFER_SILENCE};
+use self::retries::Retries;
+use crate::limits::{ANSWER_TIME, PROBE_TIME};
 
 use super::{
     answer::{Answer, is_error},
@@ -34,9 +35,6 @@ use super::{
     endpoint::CallError,
     selector::Selector,
 };
-
-/// The least time between the starts of two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// A client's connection to whichever peer of its group is available.
 #[derive(Debug)]
@@ -47,6 +45,8 @@ pub struct Session {
     problem: Mutex<Option<String>>,
     /// Held by the task that checks the peer of an abandoned attempt.
     checking: Arc<tokio::sync::Mutex<()>>,
+    /// Held by the call that chooses a successor.
+    choosing: tokio::sync::Mutex<()>,
     this: Weak<Self>,
 }
 
@@ -55,44 +55,6 @@ struct Attempt<'a> {
     session: &'a Session,
     peer: Arc<Peer>,
     is_finished: bool,
-}
-
-/// The attempts of one request.
-struct Retries {
-    call: ApiRequest,
-    began: Instant,
-    /// No attempt starts after this time has passed.
-    patience: Duration,
-    /// Whether the time of a transfer has been added to `patience`.
-    is_extended: bool,
-    /// The pause after the next failed transfer.
-    backoff: Duration,
-}
-
-impl Retries {
-    /// Returns when to repeat an attempt that began at `sent`, or `None` if the time is up.
-    fn next(&mut self, sent: Instant, has_progressed: bool) -> Option<Instant> {
-        // A slow transfer must leave time for a failover. A peer that breaks off every transfer
-        // must not hold the call for ever.
-        if has_progressed && !self.is_extended {
-            self.is_extended = true;
-            self.patience = self.patience.saturating_add(sent.elapsed());
-        }
-        let left = self.patience.saturating_sub(self.began.elapsed());
-        if left.is_zero() {
-            return None;
-        }
-        if !has_progressed && !self.call.is_large() {
-            return Some(sent + PAUSE);
-        }
-        let pause = self.backoff.min(left);
-        self.backoff = (self.backoff * 2).min(TRANSFER_PAUSE_MOST);
-        // Without a time limit, a link whose stalls are a little too long would never get through.
-        if self.patience == Duration::MAX {
-            self.call.silence = (self.call.longest_silence() * 2).min(TRANSFER_SILENCE);
-        }
-        Some(Instant::now() + pause)
-    }
 }
 
 impl Session {
@@ -104,6 +66,7 @@ impl Session {
             peer,
             problem: Mutex::default(),
             checking: Arc::default(),
+            choosing: tokio::sync::Mutex::default(),
             this: this.clone(),
         }))
     }
@@ -151,13 +114,7 @@ impl Session {
         is_temporary: fn(&Answer) -> bool,
         may_be_applied: &mut bool,
     ) -> Result<(Answer, BootInstant), Failure> {
-        let mut retries = Retries {
-            call: call.clone(),
-            began: Instant::now(),
-            patience,
-            is_extended: false,
-            backoff: PAUSE,
-        };
+        let mut retries = Retries::new(call.clone(), patience);
         let mut other_history = None;
         loop {
             let mut attempt = self.attempt().await;
@@ -177,7 +134,12 @@ impl Session {
                     attempt.finish();
                     return Ok((*answer, sent));
                 }
-                Err(error) => error.failure(),
+                Err(error) => {
+                    if let CallError::Status(answer) = &error {
+                        retries.hold(attempt.peer.to_string(), answer);
+                    }
+                    error.failure()
+                }
             };
             if let Some(numbers) = call.numbers.as_ref().filter(|_| is_error(&failure, "busy")) {
                 numbers.acknowledge();
@@ -193,6 +155,9 @@ impl Session {
                 other_history = Box::pin(self.replace(&attempt.peer)).await;
             }
             attempt.finish();
+            if !Box::pin(retries.wait_for(&self.peer().to_string())).await {
+                return Err(failure);
+            }
         }
     }
 
@@ -216,6 +181,11 @@ impl Session {
     pub(super) async fn replace(&self, failed: &Arc<Peer>) -> Option<Failure> {
         // A concurrent request may have replaced the peer already.
         let is_current = || Arc::ptr_eq(failed, &self.peer());
+        if !is_current() {
+            return None;
+        }
+        // Calls that fail together share one survey. Its caller may have stopped polling it.
+        let _choosing = timeout(PROBE_TIME * 2, self.choosing.lock()).await;
         if !is_current() {
             return None;
         }

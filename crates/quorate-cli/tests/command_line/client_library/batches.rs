@@ -1,5 +1,7 @@
 //! Concurrent calls: beside a slow one, and through servers that fail on batches.
 
+use std::time::{Duration, Instant};
+
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use quorate_tests::World;
 use serde_json::json;
@@ -61,4 +63,41 @@ async fn an_unfinished_write_does_not_stop_thousands_of_later_ones() {
     results.sort_unstable();
     assert_eq!(results, Vec::from_iter(1..=count));
     assert_eq!(slow.await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn the_reads_of_a_busy_batch_wait_as_they_are_told_and_share_requests_again() {
+    let mock = Mock::start(|_| {
+        let busy = json!({"error": "busy", "message": "busy", "hint": "wait", "retry_after": 2});
+        Some((429, busy))
+    });
+    let (kv, began) = (
+        client([mock.http], Duration::from_secs(15)).kv(),
+        Instant::now(),
+    );
+    let batches = || {
+        mock.seen()
+            .iter()
+            .filter(|seen| seen.is("POST", "/v1/batch"))
+            .count()
+    };
+    for burst in 1..=2 {
+        let reads = try_join_all((0..50).map(|_| kv.get("k").into_future()));
+        let is_refused = async {
+            while batches() < burst {
+                assert!(
+                    began.elapsed() < PATIENCE,
+                    "the client has stopped batching"
+                );
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        };
+        tokio::select! {
+            ended = reads => panic!("{ended:?}"),
+            () = is_refused => {}
+        }
+    }
+    // Only a machine that has taken longer than the pause can have seen retries.
+    let retries = 50 * (began.elapsed().as_secs() / 2) as usize;
+    assert!(mock.seen().len() < 50 + retries, "{:?}", mock.lines());
 }

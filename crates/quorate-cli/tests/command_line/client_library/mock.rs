@@ -48,10 +48,14 @@ impl Mock {
                 all.lock().unwrap().push(request.clone());
                 if let Some((status, body)) = reply(&request) {
                     let cursor = body["cursor"].as_str().unwrap_or("none").to_owned();
+                    let seconds = body["retry_after"].as_u64();
+                    let retry = seconds.map_or(String::new(), |seconds| {
+                        format!("retry-after: {seconds}\r\n")
+                    });
                     let body = body.to_string();
                     let head = format!(
                         "HTTP/1.1 {status} X\r\nconnection: close\r\nquorate-cursor: {cursor}\r\n\
-                         content-length: {}\r\n\r\n",
+                         {retry}content-length: {}\r\n\r\n",
                         body.len()
                     );
                     (stream.write_all((head + &body).as_bytes())).unwrap_or_default();

@@ -11,6 +11,7 @@ use hyper::{
 };
 use quorate_api::{
     batch::{self, Message},
+    failure::Failure,
     limits::TRICKLE_RATE,
 };
 use tokio::{
@@ -59,7 +60,7 @@ impl Operation {
         let mut message = Vec::with_capacity(call.size() + HEADER_BYTES);
         batch::write_head(
             &mut message,
-            [&call.method, &call.path],
+            [call.method.as_str(), &call.path],
             &call.headers,
             call.body.len(),
         );
@@ -76,6 +77,11 @@ impl Operation {
 
     pub(super) fn size(&self) -> usize {
         self.message.len()
+    }
+
+    pub(super) fn refuse(self, failure: Failure) {
+        let result = Err(CallError::NotSent(failure));
+        drop(self.caller.send(Outcome::Ended(result)));
     }
 }
 
@@ -174,8 +180,7 @@ impl Batch {
             status => Outcome::Ended(Ok(Answer {
                 status,
                 headers: message.headers,
-                // A value that the program keeps must not keep the whole buffer.
-                body: Bytes::copy_from_slice(&message.body),
+                body: message.body,
             })),
         };
         drop(self.callers.get_mut(index)?.take()?.send(outcome));
@@ -185,6 +190,18 @@ impl Batch {
     /// Returns true if the peer has served every operation.
     pub(super) fn is_served(&self) -> bool {
         !self.has_refusal && self.callers.iter().all(Option::is_none)
+    }
+
+    /// Returns true if the peer has asked for an operation to be sent alone.
+    pub(super) fn has_refusal(&self) -> bool {
+        self.has_refusal
+    }
+
+    /// Gives each attempt the response to the whole batch.
+    pub(super) fn answer_all(self, answer: &Answer) {
+        for caller in self.callers.into_iter().flatten() {
+            drop(caller.send(Outcome::Ended(Ok(answer.clone()))));
+        }
     }
 
     /// Ends the attempts that the request has left without a response.

@@ -2,7 +2,8 @@
 //!
 //! An attempt is sent at once while fewer than [`BATCH_SLOTS`] requests are open. Otherwise it
 //! joins a batch, which leaves when one of them ends. A request stops counting after
-//! [`BATCH_WAIT`], so neither a hung request nor a long round trip delays others for longer.
+//! [`BATCH_WAIT`], so neither a hung request nor a long round trip delays others for longer. Only a
+//! full [`Window`] does.
 //!
 //! This happens below the retries: each attempt gets its own result, as if it had been sent alone.
 
@@ -12,7 +13,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use hyper::Method;
+use hyper::{Method, header::RETRY_AFTER};
 use quorate_api::{
     batch,
     failure::{Code, Failure},
@@ -33,6 +34,7 @@ use crate::{
 use super::{
     CallError, Endpoint, Pool,
     batch::{Batch, Operation, Outcome},
+    window::Window,
 };
 
 /// Reads have their own queue, so that they do not wait for the fsync of a write.
@@ -54,11 +56,12 @@ struct State {
     /// The number of each open request, and when it stops counting. The oldest is first.
     open: Vec<(u64, Instant)>,
     last_number: u64,
-    class: Option<Class>,
+    class: Option<(Class, Arc<Window>)>,
     /// The batch that attempts join, and its size in bytes.
     next: Option<(mpsc::Sender<Operation>, usize)>,
     /// Attempts are sent alone until this time, because a batch was not served.
     paused_until: Option<Instant>,
+    served_at: Option<Instant>,
 }
 
 /// What the attempts of one batch have in common.
@@ -109,6 +112,20 @@ pub(super) async fn send(
 }
 
 impl State {
+    /// Returns `None` while the queue serves another class.
+    fn window_of(&mut self, class: Class) -> Option<Arc<Window>> {
+        match &self.class {
+            Some((current, window)) if *current == class => Some(Arc::clone(window)),
+            _ if self.open.is_empty() => {
+                let window = Arc::new(Window::new(class.timeout));
+                self.class = Some((class, Arc::clone(&window)));
+                self.next = None;
+                Some(window)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns when the oldest request stops counting, or `None` if a slot is free.
     fn busy_until(&mut self, now: Instant) -> Option<Instant> {
         self.open.retain(|(_, until)| *until > now);
@@ -134,15 +151,14 @@ impl Queue {
         let now = Instant::now();
         let mut state = locked(&self.state);
         let is_busy = state.busy_until(now).is_some();
-        if state.class != Some(class) && state.open.is_empty() {
-            state.class = Some(class);
-            state.next = None;
-        }
-        if state.class != Some(class) || state.paused_until.is_some_and(|until| now < until) {
+        let Some(window) = state.window_of(class) else {
+            return Admission::Alone(None);
+        };
+        if state.paused_until.is_some_and(|until| now < until) {
             return Admission::Alone(None);
         }
         state.next.take_if(|(sender, _)| sender.is_closed());
-        if !is_busy && state.next.is_none() {
+        if !is_busy && state.next.is_none() && !window.is_full() {
             return Admission::Alone(Some(self.occupy(&mut state)));
         }
         let (operation, outcome) = Operation::new(call);
@@ -155,14 +171,14 @@ impl Queue {
             place.send(operation);
             return Admission::Queued(outcome);
         }
-        let (sender, receiver) = mpsc::channel(BATCH_OPERATIONS);
+        let (sender, receiver) = mpsc::channel(BATCH_OPERATIONS.min(window.size() / 2));
         assert!(sender.try_send(operation).is_ok(), "a new channel has room");
-        // This closes the channel of a full batch, which then leaves at once.
+        // This closes the channel of a full batch, which then waits for no slot.
         state.next = Some((sender, size));
         drop(state);
         self.changed.notify_waiters();
         let sending =
-            Arc::clone(self).dispatch(Arc::clone(pool), endpoint.clone(), class, receiver);
+            Arc::clone(self).dispatch(Arc::clone(pool), endpoint.clone(), class, window, receiver);
         tokio::spawn(sending);
         Admission::Queued(outcome)
     }
@@ -181,6 +197,7 @@ impl Queue {
         pool: Arc<Pool>,
         endpoint: Endpoint,
         class: Class,
+        window: Arc<Window>,
         mut joined: mpsc::Receiver<Operation>,
     ) {
         loop {
@@ -193,25 +210,67 @@ impl Queue {
         }
         // Tasks that are ready to run can still join.
         yield_now().await;
-        let _slot = {
+        let mut close = || {
             // Under the lock, no operation is half-way into the channel.
-            let mut state = locked(&self.state);
+            let _state = locked(&self.state);
             joined.close();
-            self.occupy(&mut state)
+            joined.len()
         };
+        // The calls are then too late for a retry, but still have the time for one attempt.
+        let patience = class.silence.saturating_add(class.timeout / 2);
+        let Some(permit) = window.acquire(patience, &mut close).await else {
+            close();
+            let message = format!("{endpoint} has not served this client's earlier calls in time");
+            let failure = Failure::new(
+                Code::Timeout,
+                message,
+                "start fewer calls; nothing was changed",
+            );
+            while let Ok(operation) = joined.try_recv() {
+                operation.refuse(failure.clone());
+            }
+            return;
+        };
+        let _slot = self.occupy(&mut locked(&self.state));
         let operations = std::iter::from_fn(|| joined.try_recv().ok());
         let Some((mut batch, call)) = Batch::new(operations, class.timeout, class.silence) else {
             return;
         };
         let ended = Box::pin(pool.send(&endpoint, &call, Some(&mut batch))).await;
-        if !batch.is_served() {
-            // The peer may run an older release, or a proxy may block the route in any way.
-            // Further large values would each take two requests.
-            locked(&self.state).paused_until = Some(Instant::now() + BATCH_PAUSE);
-            batch.fail(ended);
+        if batch.is_served() {
+            permit.served();
+        } else if ended.is_err() {
+            permit.lost();
         }
+        self.finish(batch, ended);
         // With a free slot, the first caller to continue would send its next attempt alone.
         yield_now().await;
+    }
+
+    fn finish(&self, batch: Batch, ended: Result<Answer, CallError>) {
+        let (mut state, now) = (locked(&self.state), Instant::now());
+        let has_worked = state.served_at.is_some_and(|at| now < at + BATCH_PAUSE);
+        match ended {
+            _ if batch.is_served() => state.served_at = Some(now),
+            // Single requests would only add to the load of a busy or slow peer.
+            Ok(answer) if is_busy(&answer) => batch.answer_all(&answer),
+            Err(_) if has_worked && !batch.has_refusal() => batch.fail(ended),
+            _ => {
+                // The peer may run an older release, or a proxy may block the route in any way.
+                // Further large values would each take two requests.
+                state.paused_until = Some(now + BATCH_PAUSE);
+                batch.fail(ended);
+            }
+        }
+    }
+}
+
+fn is_busy(answer: &Answer) -> bool {
+    let has_pause = answer.headers.contains_key(RETRY_AFTER);
+    match answer.status.as_u16() {
+        429 => has_pause,
+        503 => has_pause || answer.is_declined(),
+        _ => false,
     }
 }
 
