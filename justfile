@@ -124,6 +124,10 @@ bench-clients:
 bench-against COMMIT *ARGS:
     .ci/bench-against {{COMMIT}} {{ARGS}}
 
+# Count instructions, allocations and syncs (needs valgrind): `just bench-counts target/release/quorate`
+bench-counts QUORATE *ARGS:
+    cargo run --manifest-path bench/counts/Cargo.toml -- {{QUORATE}} {{ARGS}}
+
 # Measure thin links and large groups (needs root): `just bench-links target/release/quorate`
 bench-links QUORATE *ARGS:
     cargo run --release --manifest-path bench/links/Cargo.toml -- {{QUORATE}} {{ARGS}}

@@ -6,6 +6,15 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # The scripts run the binaries that they build, so they need to know where those are.
 unset CARGO_TARGET_DIR CARGO_BUILD_TARGET_DIR
 
+# shellcheck disable=SC2034
+readonly releases=(
+  0.1.0=b14a07e3ae08478de7a13e6e8ed6aba70d50b086
+  0.1.1=6ea7d8f1d6d1e650cfec2acbd59a74e525057cda
+  0.1.2=72cde43ef9e393a8201d93452c0d275086a3729f
+  0.1.3=cf88657878656536bc73f6fbc970ea063a1fe9fa
+  0.1.4=8859f2df8ef946704d44b57b215754f9e1a8cca3
+)
+
 timings=""
 
 # step NAME COMMAND...: runs a command under a heading and records how long it took.
@@ -35,6 +44,22 @@ with_lints() {
 # Runs `cargo test` on the build of .ci/run.
 debug_test() {
   CARGO_INCREMENTAL=0 with_lints cargo test --locked --workspace --features networks "$@"
+}
+
+# build_commit COMMIT: sets `built` to the commit's command, in that commit's release profile.
+build_commit() {
+  local commit directory
+  commit=$(git rev-parse --verify --quiet --end-of-options "$1^{commit}") ||
+    fail "this clone has no commit '$1'; if the clone is shallow, run: git fetch --unshallow"
+  directory=$PWD/target/bench-against/$commit
+  built=$directory/quorate
+  [[ ! -x $built ]] || return 0
+  mkdir -p "$directory/source"
+  git archive "$commit" | tar -xf - -C "$directory/source"
+  (cd "$directory/source" && cargo build --release --locked --bin quorate --target-dir target)
+  # The rename keeps an interrupted run from leaving half a binary in the cache.
+  mv "$directory/source/target/release/quorate" "$built"
+  rm -rf "$directory/source"
 }
 
 # field NAME JSON: prints a scalar from one line of JSON.

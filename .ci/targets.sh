@@ -58,6 +58,8 @@ build() {
     echo "not built: $given names ${!given}"
     return
   fi
+  # Only published binaries get LTO, because it would slow down every `cargo install`.
+  local -x CARGO_PROFILE_RELEASE_LTO=thin
   # iroh also builds a DLL that exports nothing. GNU ld then exports every symbol, and an
   # unoptimized build has more than the 65,535 that a DLL may have.
   CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUSTFLAGS="-C link-arg=-Wl,--exclude-all-symbols" \

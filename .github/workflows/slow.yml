@@ -43,6 +43,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The counts are compared with a build of the last release.
+          fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal -c clippy,rustfmt

@@ -1,4 +1,4 @@
-//! Compares the current `quorate` command with another one on five rows.
+//! Compares the current `quorate` command with another one.
 //!
 //! Each command has a cluster of its own, and the rounds alternate between the clusters. Keys are
 //! loaded with PUTs, which every release has, so the figures can differ from those of a full run.
@@ -12,11 +12,10 @@ use serde_json::json;
 
 use crate::{
     deadline,
-    http::{self, Method, System},
     join::{self, SETTLE},
     keys, memory, process,
     programs::QUORATE,
-    restart,
+    requests, restart,
     sample::median,
     server_memory,
     servers::Servers,
@@ -30,14 +29,8 @@ const DEADLINE: Duration = Duration::from_mins(20);
 const KEYS: u64 = 1_000_000;
 const HTTP_KEYS: u64 = 10_000;
 
-/// The rows, in the order in which [`measure_here`] returns them.
-const ROWS: [&str; 5] = [
-    "memory.idle_ratio",
-    "join.1m_ms",
-    "restart.process_1m_ms",
-    "http.put_c64_per_s",
-    "http.get_c64_per_s",
-];
+/// The first rows of [`measure_here`]. Those of the requests follow.
+const ROWS: [&str; 3] = ["memory.idle_ratio", "join.1m_ms", "restart.process_1m_ms"];
 
 /// Measures both commands, and prints their medians and the ratio of current to `other`.
 pub(crate) fn print(other: &Path, json: bool) -> anyhow::Result<()> {
@@ -53,7 +46,8 @@ pub(crate) fn print(other: &Path, json: bool) -> anyhow::Result<()> {
             "row", "other", "current", "current / other"
         );
     }
-    for (row, &[other, current]) in ROWS.into_iter().zip(values.as_chunks().0) {
+    let rows = ROWS.into_iter().chain(requests::paired_rows());
+    for (row, &[other, current]) in rows.zip(values.as_chunks().0) {
         let ratio = current / other;
         if json {
             let [other, current, ratio] = [other, current, ratio].map(round);
@@ -69,13 +63,13 @@ pub(crate) fn print(other: &Path, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns two medians for each of [`ROWS`]: that of `other`, and that of the current command.
+/// Returns two medians for each row: that of `other`, and that of the current command.
 pub(crate) async fn measure_here(other: PathBuf) -> anyhow::Result<Vec<f64>> {
     let programs = [other, QUORATE.path()?];
     let mut rounds = memory_and_join(&programs).await?;
     rounds.extend(restarts(&programs).await?);
-    rounds.extend(http::on_one_thread(puts_and_gets(programs)).await?);
-    Ok(rounds.into_iter().map(median).collect())
+    let rates = requests::paired_per_s(programs.into(), HTTP_KEYS).await?;
+    Ok(rounds.into_iter().map(median).chain(rates).collect())
 }
 
 /// The values of one command in one row.
@@ -120,21 +114,4 @@ async fn restarts(programs: &[PathBuf; 2]) -> anyhow::Result<[Rounds; 2]> {
         }
     }
     Ok(took)
-}
-
-async fn puts_and_gets(programs: [PathBuf; 2]) -> anyhow::Result<Vec<Rounds>> {
-    let (mut systems, mut rounds) = (Vec::new(), Vec::new());
-    for program in &programs {
-        systems.push(System::start(Servers::quorate(program)?, HTTP_KEYS).await?);
-    }
-    for method in [Method::Put, Method::Get] {
-        let mut rates = [Vec::new(), Vec::new()];
-        for _ in 0..http::ROUNDS {
-            for (system, rates) in systems.iter().zip(&mut rates) {
-                rates.push(system.round(method, 64).await?);
-            }
-        }
-        rounds.extend(rates);
-    }
-    Ok(rounds)
 }

@@ -1,4 +1,4 @@
-//! Loads the leader of Quorate's server processes with PUTs or GETs, from one thread.
+//! Loads the leader of Quorate's server processes with PUTs, from one thread.
 
 use std::{
     net::SocketAddr,
@@ -26,17 +26,10 @@ pub(crate) const ROUND: Duration = Duration::from_millis(1_500);
 /// A prime, so that consecutive requests use distant keys and still reach every key.
 pub(crate) const STRIDE: usize = 7_919;
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Method {
-    Put,
-    Get,
-}
-
 /// A running Quorate cluster, and its encoded requests for every key.
 pub(crate) struct System {
     servers: Arc<Servers>,
     puts: Vec<Vec<u8>>,
-    gets: Vec<Vec<u8>>,
     sent: AtomicUsize,
 }
 
@@ -46,7 +39,7 @@ pub(crate) async fn tls_put_per_s(keys: u64) -> anyhow::Result<f64> {
         let servers = Servers::quorate_with_tls(&QUORATE.path()?)?;
         let (system, mut rates) = (System::start(servers, keys).await?, Vec::new());
         for _ in 0..ROUNDS {
-            rates.push(system.round(Method::Put, 64).await?);
+            rates.push(system.round(64).await?);
         }
         Ok(median(rates))
     })
@@ -72,7 +65,7 @@ pub(crate) async fn two_workers_ratio(keys: u64) -> anyhow::Result<f64> {
         let two = Servers::single_voter_with(&program, &[("TOKIO_WORKER_THREADS", "2")])?;
         let (two, mut ratios) = (System::start(two, keys).await?, Vec::new());
         for _ in 0..2 * ROUNDS + 1 {
-            ratios.push(two.round(Method::Put, 64).await? / one.round(Method::Put, 64).await?);
+            ratios.push(two.round(64).await? / one.round(64).await?);
         }
         Ok(median(ratios))
     })
@@ -102,43 +95,32 @@ pub(crate) fn put(number: u64) -> Vec<u8> {
 impl System {
     /// Writes every key to a new cluster.
     pub(crate) async fn start(servers: Servers, keys: u64) -> anyhow::Result<Arc<Self>> {
-        let encode = |number| {
-            (
-                servers.authorize(put(number)),
-                servers.authorize(get(number)),
-            )
-        };
-        let (puts, gets) = (0..keys).map(encode).unzip();
+        let puts = (0..keys)
+            .map(|number| servers.authorize(put(number)))
+            .collect();
         let system = Arc::new(Self {
             servers: Arc::new(servers),
             puts,
-            gets,
             sent: AtomicUsize::new(0),
         });
         let until = move |sent, _| sent >= keys as usize;
-        system.load(Method::Put, 64, until).await?;
+        system.load(64, until).await?;
         Ok(system)
     }
 
-    /// Returns a client of the same Quorate cluster that only writes, with `token`.
+    /// Returns a client of the same Quorate cluster with `token`.
     pub(crate) fn with_token(&self, token: &str) -> Arc<Self> {
         let puts = (0..self.puts.len() as u64).map(|number| with_bearer(put(number), token));
         Arc::new(Self {
             servers: Arc::clone(&self.servers),
             puts: puts.collect(),
-            gets: Vec::new(),
             sent: AtomicUsize::new(0),
         })
     }
 
     /// Returns the requests per second of one round.
-    pub(crate) async fn round(
-        self: &Arc<Self>,
-        method: Method,
-        connections: usize,
-    ) -> anyhow::Result<f64> {
-        self.load(method, connections, |_, elapsed| elapsed >= ROUND)
-            .await
+    pub(crate) async fn round(self: &Arc<Self>, connections: usize) -> anyhow::Result<f64> {
+        self.load(connections, |_, elapsed| elapsed >= ROUND).await
     }
 
     pub(crate) async fn leader(&self) -> anyhow::Result<SocketAddr> {
@@ -148,7 +130,6 @@ impl System {
     /// Sends requests `until` it is true of their number and the elapsed time. Returns their rate.
     async fn load(
         self: &Arc<Self>,
-        method: Method,
         connections: usize,
         until: impl Fn(usize, Duration) -> bool + Copy + Send + 'static,
     ) -> anyhow::Result<f64> {
@@ -160,10 +141,7 @@ impl System {
         let send = |mut connection: Connection| {
             let system = Arc::clone(self);
             async move {
-                let requests = match method {
-                    Method::Put => &system.puts,
-                    Method::Get => &system.gets,
-                };
+                let requests = &system.puts;
                 while !until(system.sent.load(Ordering::Relaxed) - first, began.elapsed()) {
                     let number = system.sent.fetch_add(1, Ordering::Relaxed);
                     let request = &requests[number * STRIDE % requests.len()];

@@ -6,6 +6,7 @@
 use std::{
     fs,
     net::SocketAddr,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -18,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     cluster, etcd, grpc,
-    http::{self, Method, ROUND, ROUNDS, STRIDE, on_one_thread},
+    http::{self, ROUND, ROUNDS, STRIDE, on_one_thread},
     http_client::Connection,
     keys,
     programs::QUORATE,
@@ -26,13 +27,43 @@ use crate::{
     servers::Servers,
 };
 
-/// The method and the requests in flight of each row.
-const LOADS: [(Method, usize); 4] = [
-    (Method::Put, 1),
-    (Method::Put, 64),
-    (Method::Put, 512),
-    (Method::Get, 64),
+/// The methods, which alternate, and the number of requests in flight.
+type Load = (&'static [Method], usize);
+
+const MIXED: Load = (&[Method::Put, Method::Get], 64);
+
+/// The load of each row.
+const LOADS: [Load; 5] = [
+    (&[Method::Put], 1),
+    (&[Method::Put], 64),
+    (&[Method::Put], 512),
+    (&[Method::Get], 64),
+    MIXED,
 ];
+
+/// The name, the generator and the load of each row in which two commands are compared.
+const PAIRED: [(&str, Generator, Load); 6] = [
+    ("http.put_c1_per_s", Generator::Http, (&[Method::Put], 1)),
+    ("http.put_c64_per_s", Generator::Http, (&[Method::Put], 64)),
+    ("http.get_c64_per_s", Generator::Http, (&[Method::Get], 64)),
+    ("http.mixed_c64_per_s", Generator::Http, MIXED),
+    (
+        "client.put_c512_per_s",
+        Generator::QuorateClient,
+        (&[Method::Put], 512),
+    ),
+    (
+        "client.get_c512_per_s",
+        Generator::QuorateClient,
+        (&[Method::Get], 512),
+    ),
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    Put,
+    Get,
+}
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Generator {
@@ -82,8 +113,8 @@ pub(crate) async fn per_s(keys: u64) -> anyhow::Result<Vec<f64>> {
             generators.extend([(Generator::Grpc, theirs), (Generator::EtcdClient, theirs)]);
         }
         let mut rows = vec![Vec::new(); generators.len()];
-        for (method, in_flight) in LOADS {
-            let rates = compare(&generators, method, in_flight, keys).await?;
+        for load in LOADS {
+            let rates = compare(&generators, load, keys).await?;
             for (rows, rate) in rows.iter_mut().zip(rates) {
                 rows.push(rate);
             }
@@ -93,14 +124,39 @@ pub(crate) async fn per_s(keys: u64) -> anyhow::Result<Vec<f64>> {
     .await
 }
 
+/// Returns the names of the rows of [`paired_per_s`].
+pub(crate) fn paired_rows() -> impl Iterator<Item = &'static str> {
+    PAIRED.into_iter().map(|(name, ..)| name)
+}
+
+/// Returns the requests per second of each of the `quorate` commands, row by row.
+pub(crate) async fn paired_per_s(programs: Vec<PathBuf>, keys: u64) -> anyhow::Result<Vec<f64>> {
+    on_one_thread(async move {
+        let (mut clusters, mut rates) = (Vec::new(), Vec::new());
+        for program in &programs {
+            let servers = Servers::quorate(program)?;
+            keys::put_each(&servers, keys).await?;
+            clusters.push(servers);
+        }
+        for (_, generator, load) in PAIRED {
+            let generators = Vec::from_iter(clusters.iter().map(|servers| (generator, servers)));
+            rates.extend(compare(&generators, load, keys).await?);
+        }
+        Ok(rates)
+    })
+    .await
+}
+
 /// Returns each generator's median rate with its best number of clients.
 async fn compare(
     generators: &[(Generator, &Servers)],
-    method: Method,
-    in_flight: usize,
+    (methods, in_flight): Load,
     keys: u64,
 ) -> anyhow::Result<Vec<f64>> {
-    let requests = (0..keys).map(|key| Request::new(method, key)).collect();
+    let requests = (0..keys)
+        .zip(methods.iter().cycle())
+        .map(|(key, method)| Request::new(*method, key))
+        .collect();
     let mut all = Vec::new();
     for &(generator, servers) in generators {
         for clients in generator.client_counts(in_flight) {
@@ -120,16 +176,18 @@ async fn compare(
     }
     for series in &all {
         eprintln!(
-            "note: {method:?}, {in_flight} in flight, {} x {:?}: {:.0?} /s, {:.1} us of CPU each",
+            "note: {methods:?}, {in_flight} in flight, {} x {:?}: {:.0?} /s, {:.1} us of CPU each",
             series.clients,
             series.generator,
             series.rates,
             median(series.costs_us.clone()),
         );
     }
-    let best = generators.iter().map(|(generator, _)| {
+    let best = generators.iter().map(|(generator, servers)| {
         all.iter()
-            .filter(|series| series.generator == *generator)
+            .filter(|series| {
+                series.generator == *generator && std::ptr::eq(series.servers, *servers)
+            })
             .map(|series| median(series.rates.clone()))
             .fold(0.0, f64::max)
     });

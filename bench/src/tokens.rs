@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use crate::{
-    http::{Method, ROUNDS, System, on_one_thread},
+    http::{ROUNDS, System, on_one_thread},
     http_client::{JSON, request},
     programs::QUORATE,
     sample::median,
@@ -26,7 +26,7 @@ pub(crate) async fn put_ratio(tokens: usize) -> anyhow::Result<f64> {
         for round in 0..3 * ROUNDS {
             let mut rates = [0.0; 2];
             for at in [round % 2, 1 - round % 2] {
-                rates[at] = systems[at].round(Method::Put, CONNECTIONS).await?;
+                rates[at] = systems[at].round(CONNECTIONS).await?;
             }
             ratios.push(rates[0] / rates[1]);
         }

@@ -20,7 +20,7 @@ use tokio::{
 use crate::{
     cluster, etcd,
     grpc::Channel,
-    http::{Method, System, on_one_thread},
+    http::{System, on_one_thread},
     http_client::{JSON, request},
     memory::{RESIDENT, of_process},
     programs::QUORATE,
@@ -127,7 +127,7 @@ async fn put_ratio_beside(count: u32, watch: fn(u32) -> Vec<u8>) -> anyhow::Resu
 async fn total_rate(system: &Arc<System>) -> anyhow::Result<f64> {
     let mut total = 0.0;
     for _ in 0..ROUNDS_PER_INTERVAL {
-        total += system.round(Method::Put, 64).await?;
+        total += system.round(64).await?;
     }
     Ok(total)
 }
