@@ -86,6 +86,7 @@ impl Peer {
     }
 
     /// Waits until a GET of `path` succeeds.
+    #[expect(clippy::disallowed_methods, reason = "this polls for a condition")]
     pub(crate) fn wait_for(&self, path: &str) -> anyhow::Result<()> {
         let (connection, began) = (self.connect(), Instant::now());
         loop {
