@@ -113,13 +113,14 @@ fn the_soft_limit_on_files_is_raised_and_the_hard_one_is_named() {
     }
 }
 
-/// Starts an upload of 512 KiB, and sends `sent` bytes of it.
-fn upload(up: &Up, sent: usize) -> TcpStream {
-    let head = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 524288\r\n\r\n";
+/// Starts an upload of `length` bytes, and sends `sent` of them.
+fn upload(up: &Up, length: usize, sent: usize) -> TcpStream {
+    let head =
+        format!("PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n");
     let mut socket = TcpStream::connect(up.http).unwrap();
     // The peer may refuse the upload before it has arrived.
     socket
-        .write_all(&[&head[..], &vec![0; sent]].concat())
+        .write_all(&[head.as_bytes(), &vec![0; sent]].concat())
         .unwrap_or_default();
     socket
 }
@@ -141,10 +142,10 @@ fn uploads_count_as_they_arrive_and_borrow_spare_memory() {
     let world = World::new();
     let up = world.up(&["--bootstrap=alone", "--max-memory=1GiB"]);
     up.wait_ready();
-    let _slow = Vec::from_iter((0..100).map(|_| upload(&up, 1)));
+    let _slow = Vec::from_iter((0..100).map(|_| upload(&up, 524_288, 1)));
     assert_eq!(body_bytes(&up, 400), 400);
     // These take more than the share of 128 MiB.
-    let _stalled = Vec::from_iter((0..130).map(|_| upload(&up, 524_287)));
+    let _stalled = Vec::from_iter((0..130).map(|_| upload(&up, 524_288, 524_287)));
     body_bytes(&up, 129 << 20);
     assert_eq!(Request::get("/v1/kv").send(up.http).unwrap().status, 200);
 }
@@ -171,14 +172,19 @@ fn a_write_commits_while_a_batch_computes() {
 
 #[test]
 fn large_bodies_are_limited_and_small_requests_go_on() {
+    raise_open_files();
     let world = World::new();
     let up = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);
     up.wait_ready();
     put(&up, "large", vec![0; 1_000_000]);
     let get = || Request::get("/v1/kv/large").send(up.http);
-    // Each upload reserves 1 MiB. One token gets 24 MiB of the share, and at most 64 are spare.
-    let uploads = Vec::from_iter((0..100).map(|_| upload(&up, 524_287)));
-    let refused = eventually("there is no room", || get().filter(|it| it.status != 200));
+    // The spare memory changes with the peer's use, and a refused upload returns what it has
+    // borrowed. So uploads keep coming, each of which needs half the room of the large value.
+    let mut uploads = Vec::new();
+    let refused = eventually("there is no room", || {
+        uploads.extend((0..16).map(|_| upload(&up, 256 << 10, (256 << 10) - 1)));
+        get().filter(|response| response.status != 200)
+    });
     assert_eq!(refused.error(429), "busy");
     let message = refused.json()["message"].to_string();
     assert!(message.contains("for large requests"), "{message}");
