@@ -24,7 +24,7 @@ import {
 import { nonce } from "./nonce.js";
 import { type Choice, survey } from "./survey.js";
 import { abortable, sleep, within, withSignals } from "./time.js";
-import type { Transport } from "./transport.js";
+import type { Route, Transport } from "./transport.js";
 
 export interface Call extends Request {
   /** How long a peer may take for one attempt. By default, a third of the client's timeout. */
@@ -35,6 +35,8 @@ export interface Call extends Request {
   isCleanup?: boolean;
   /** Runs whenever the transfer of an attempt makes progress. */
   onProgress?: () => void;
+  /** Returns true for a failure that the caller retries by itself, with longer pauses. */
+  givesUp?: (error: QuorateError) => boolean;
   /** Learns of a `Retry-After`. */
   backoff?: Backoff;
   /** The credentials of every attempt. By default, each attempt takes the current ones. */
@@ -129,6 +131,15 @@ export class Session {
   /** The current peers. */
   get peers(): readonly string[] {
     return this.#transport?.peers ?? this.#addresses;
+  }
+
+  /** Whether the requests take connections that all windows of a browser share. */
+  get usesBrowserConnections(): boolean {
+    return this.#isBrowser && !this.#transport;
+  }
+
+  route(peer: string): Route {
+    return { peer, transport: this.#transport };
   }
 
   setAddresses(addresses: readonly string[]): void {
@@ -250,7 +261,7 @@ export class Session {
         if (!call.credentials && this.#isOutdated(credentials, error)) continue;
         // The peers of the client's own history may come back.
         const mayPass = is(error, "unavailable") || (is(error, "split_brain") && !!this.#genesis);
-        if (!mayPass) throw error;
+        if (!mayPass || call.givesUp?.(error)) throw error;
         // A peer without a leader refuses a stored token even for its status.
         if (error.code) this.hasReachedPeer = true;
         this.problem = error.message;
@@ -354,7 +365,7 @@ export class Session {
       for (const known of this.#batchers.keys()) {
         if (!this.peers.includes(known)) this.#batchers.delete(known);
       }
-      batcher = new Batcher({ peer, transport: this.#transport });
+      batcher = new Batcher(this.route(peer));
       this.#batchers.set(peer, batcher);
     }
     return batcher;
@@ -372,7 +383,7 @@ export class Session {
   #choose(): Promise<string> {
     const ask = (peer: string, signal: AbortSignal) => {
       const request = { path: "/v1/status", headers: this.#headers({}), signal };
-      const route = { peer, transport: this.#transport };
+      const route = this.route(peer);
       return exchange(route, { method: "GET", ...request }, { responseMs: this.timeoutMs / 2 });
     };
     const take = ({ peer, genesis }: Choice) => {

@@ -133,25 +133,31 @@ class Prober {
   async #run(pauseMs: number): Promise<void> {
     await sleep(FIRST_PROBE, this.#stop.signal);
     for (;;) {
-      if (await this.#isAlive()) {
+      if ((await probe(this.route, ROUND_TRIP_MOST, this.#stop.signal)) === "alive") {
         for (const upload of this.#uploads) upload.onProbeAnswered(this.#uploads.size);
       }
       await sleep(pauseMs, this.#stop.signal);
     }
   }
+}
 
-  async #isAlive(): Promise<boolean> {
-    const ended = new AbortController();
-    const request = { method: "HEAD", path: PROBE_PATH, signal: ended.signal };
-    try {
-      const asking = fetchFrom(this.route, request);
-      const response = await within(ROUND_TRIP_MOST, asking, this.#stop.signal);
-      // A reverse proxy reports with a server error that its peer is gone.
-      if (response) return response.status < 500;
-    } catch {
-      // The upload's own connection shows whether the failure matters.
-    }
+/** Asks a peer for a sign of life. Never rejects. */
+export async function probe(
+  route: Route,
+  ms: number,
+  signal: AbortSignal,
+): Promise<"alive" | "failed" | "silent"> {
+  const ended = new AbortController();
+  const request = { method: "HEAD", path: PROBE_PATH, signal: ended.signal };
+  try {
+    const response = await within(ms, fetchFrom(route, request), signal);
+    // A reverse proxy reports with a server error that its peer is gone.
+    if (response) return response.status < 500 ? "alive" : "failed";
     ended.abort();
-    return false;
+    return "silent";
+  } catch {
+    // The caller's own connection shows whether the failure matters.
+    ended.abort();
+    return "failed";
   }
 }

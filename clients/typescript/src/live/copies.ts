@@ -8,19 +8,21 @@
 // never replaces a copy with an older one.
 
 import type { QuorateError } from "../error.js";
-import { type Cursor, hasReached, isAfter } from "./cursor.js";
+import { type Cursor, hasReached, isAfter, latest } from "./cursor.js";
 import type { Database, Tables } from "./database.js";
 import { COPIES, COPIES_BYTES, COPY_RECORDS, SAVE_PAUSE } from "./limits.js";
-import { type Copy, type Feed, includes, type Scope } from "./part.js";
+import { contains, type Copy, type Feed, narrow, type Part, type Scope, scopeId } from "./part.js";
 import { type Change, Rows } from "./rows.js";
-import { compare, sizeOf } from "./values.js";
+import { sizeOf } from "./values.js";
 
-interface Header {
+export interface Header {
   scope: Scope;
   since: Cursor;
   cursor: Cursor;
   /** The wall time of the save. */
   time: number;
+  /** The wall time of the last save for a store. Absent after `close`, and in release 0.1.4. */
+  usedAt?: number;
   records: number;
   bytes: number;
 }
@@ -31,18 +33,16 @@ export interface StoredCopy extends Copy {
 
 /** A new copy, and the feed that has led to it. */
 export interface Update {
-  scope: Scope;
+  part: Part;
   feed: Feed;
   copy: Copy;
-}
-
-export function scopeId({ kind, name, prefix, start }: Scope): string {
-  return JSON.stringify([kind, name, prefix, start]);
 }
 
 /** The parts also work without stored copies, so a failure only sets `error`. */
 export class Copies {
   error?: QuorateError;
+  /** The catalog as this tab has last seen it. */
+  catalog: readonly Header[] = [];
   readonly #database: Database;
   #pausedUntil = 0;
 
@@ -50,11 +50,17 @@ export class Copies {
     this.#database = database;
   }
 
+  /** The cursor of the last change that any tab has shown. */
+  get since(): Cursor | undefined {
+    return latest(this.catalog.map((header) => header.since).reverse());
+  }
+
   /** Returns the most recent copy that includes each scope. */
   async read(scopes: Scope[]): Promise<(StoredCopy | undefined)[]> {
     try {
       return await this.#database.transact("copies", "readonly", async (tables) => {
         const catalog = await readCatalog(tables);
+        this.catalog = catalog;
         return Promise.all(scopes.map((scope) => readCopy(tables, catalog, scope)));
       });
     } catch (error) {
@@ -65,29 +71,60 @@ export class Copies {
 
   async save(updates: Update[]): Promise<void> {
     if (performance.now() < this.#pausedUntil) return;
-    try {
-      await this.#database.transact("copies", "readwrite", async (tables) => {
-        const catalog = await readCatalog(tables);
-        const others = new Map(catalog.map((header) => [scopeId(header.scope), header]));
-        const saved = updates.map((update) => {
-          const old = others.get(scopeId(update.scope));
-          others.delete(scopeId(update.scope));
-          return (old && append(tables, update, old)) ?? replace(tables, update);
-        });
-        writeCatalog(tables, [...saved, ...others.values()], COPIES);
+    const isSaved = await this.#edit((catalog, tables) => {
+      const others = new Map(catalog.map((header) => [scopeId(header.scope), header]));
+      const saved = updates.map((update) => {
+        const { id, isOpen } = update.part;
+        const old = others.get(id);
+        others.delete(id);
+        const header = (old && append(tables, update, old)) ?? replace(tables, update);
+        return { ...header, usedAt: isOpen ? Date.now() : old?.usedAt };
       });
-      this.error = undefined;
-    } catch (error) {
-      await this.discard(error as QuorateError);
-    }
+      return [...saved, ...others.values()];
+    });
+    if (isSaved) this.error = undefined;
+  }
+
+  /** Tells all tabs not to keep these copies current. */
+  async markUnused(scopes: Scope[]): Promise<void> {
+    if (scopes.length === 0) return;
+    const ids = scopes.map(scopeId);
+    const mark = (header: Header) => {
+      return ids.includes(scopeId(header.scope)) ? { ...header, usedAt: undefined } : header;
+    };
+    await this.#edit((catalog) => catalog.map(mark));
+  }
+
+  /** Deletes the copies from which a part with one of these scopes could be restored. */
+  async delete(scopes: Scope[]): Promise<void> {
+    if (scopes.length === 0) return;
+    await this.#edit((catalog, tables) => {
+      const deleted = catalog.filter((header) => scopes.some((one) => contains(header.scope, one)));
+      deleted.forEach((header) => tables.delete(scopeId(header.scope)));
+      return catalog.filter((header) => !deleted.includes(header));
+    });
   }
 
   /** Deletes all copies. That makes room for writes, and keeps a reload from going back. */
   async discard(cause: QuorateError): Promise<void> {
     this.error = cause;
     this.#pausedUntil = performance.now() + SAVE_PAUSE;
+    this.catalog = [];
     const work = async (tables: Tables) => writeCatalog(tables, await readCatalog(tables), 0);
     await this.#database.transact("copies", "readwrite", work).catch(() => {});
+  }
+
+  /** Replaces the catalog by the result of `edit`. Returns false after a failure. */
+  async #edit(edit: (catalog: Header[], tables: Tables) => Header[]): Promise<boolean> {
+    try {
+      this.catalog = await this.#database.transact("copies", "readwrite", async (tables) => {
+        return writeCatalog(tables, edit(await readCatalog(tables), tables), COPIES);
+      });
+      return true;
+    } catch (error) {
+      await this.discard(error as QuorateError);
+      return false;
+    }
   }
 }
 
@@ -95,8 +132,8 @@ async function readCatalog(tables: Tables): Promise<Header[]> {
   return (await tables.read<Header[]>("catalog")).flat();
 }
 
-/** Keeps the first copies that fit the limits. */
-function writeCatalog(tables: Tables, headers: Header[], most: number): void {
+/** Keeps the first copies that fit the limits, and returns those. */
+function writeCatalog(tables: Tables, headers: Header[], most: number): Header[] {
   const kept: Header[] = [];
   let bytes = 0;
   for (const header of headers) {
@@ -107,27 +144,28 @@ function writeCatalog(tables: Tables, headers: Header[], most: number): void {
   // At its quota, a browser still commits a transaction that only deletes.
   if (kept.length === 0) tables.delete("catalog");
   else tables.put("catalog", 0, kept);
+  return kept;
 }
 
 async function readCopy(tables: Tables, catalog: Header[], scope: Scope) {
   let header: Header | undefined;
   for (const candidate of catalog) {
-    // A `start` such as "yesterday" moves between two visits.
-    const { start } = candidate.scope;
-    if (scopeId({ ...scope, start }) !== scopeId(candidate.scope)) continue;
-    if (compare(start, scope.start) > 0) continue;
-    if (!header || isAfter(candidate.cursor, header.cursor)) header = candidate;
+    if (!contains(candidate.scope, scope)) continue;
+    const isExact = scopeId(candidate.scope) === scopeId(scope);
+    const isBetter = (isExact ? hasReached : isAfter)(candidate.cursor, header?.cursor);
+    if (!header || isBetter) header = candidate;
   }
   if (!header) return undefined;
-  const rows = new Rows();
+  const stored = new Rows();
   for (const change of (await tables.read<Change[]>(scopeId(header.scope))).flat()) {
-    if (includes(scope, change.key)) rows.apply(change);
+    stored.apply(change);
   }
-  return { rows, since: header.since, cursor: header.cursor, time: header.time };
+  const rows = narrow(stored, header.scope, scope);
+  return rows && { rows, since: header.since, cursor: header.cursor, time: header.time };
 }
 
 /** Adds the changes that a stored copy lacks. Returns `undefined` if the copy must be replaced. */
-function append(tables: Tables, { scope, feed, copy }: Update, old: Header): Header | undefined {
+function append(tables: Tables, { part, feed, copy }: Update, old: Header): Header | undefined {
   if (hasReached(old.cursor, copy.cursor)) return old;
   if (!feed.covers(old.cursor)) return undefined;
   const changes = feed.entries
@@ -137,16 +175,17 @@ function append(tables: Tables, { scope, feed, copy }: Update, old: Header): Hea
   if (changes.length === 0) return header;
   const bytes = old.bytes + sizeOf(changes);
   if (old.records > COPY_RECORDS || bytes > 2 * copy.rows.bytes) return undefined;
-  tables.put(scopeId(scope), old.records, changes);
+  tables.put(part.id, old.records, changes);
   return { ...header, since: copy.since, records: old.records + 1, bytes };
 }
 
-function replace(tables: Tables, { scope, copy }: Update): Header {
+function replace(tables: Tables, { part, copy }: Update): Header {
+  const { id, scope } = part;
   const { rows, since, cursor } = copy;
   const changes = rows.all.map(({ key, value }, index): Change => {
     return scope.kind === "list" ? { type: "insert", index, value } : { type: "put", key, value };
   });
-  tables.delete(scopeId(scope));
-  tables.put(scopeId(scope), 0, changes);
+  tables.delete(id);
+  tables.put(id, 0, changes);
   return { scope, since, cursor, time: Date.now(), records: 1, bytes: rows.bytes };
 }

@@ -4,25 +4,26 @@
 //                                                              +--> Overlay --> stores
 //   peer <-- Sender <---- Outbox ---------------> predictions -+
 
-import { invalid, is, QuorateError } from "../error.js";
+import { is, QuorateError } from "../error.js";
 import type { Session } from "../session.js";
 import { onAbort } from "../time.js";
-import { Copies, scopeId } from "./copies.js";
+import { Copies } from "./copies.js";
 import { type Cursor, isAfter, latest } from "./cursor.js";
 import type { Database } from "./database.js";
 import { Follower } from "./follower.js";
-import { PARTS, TICK } from "./limits.js";
-import { Outbox, type Receipt } from "./outbox.js";
+import { EAGER_WRITES, TICK } from "./limits.js";
+import { type Content, Outbox, type Receipt } from "./outbox.js";
 import { Overlay } from "./overlay.js";
-import { fail, type Part, type Scope } from "./part.js";
-import { predictAll } from "./predict.js";
+import { type Scope, scopeId } from "./part.js";
+import { partClosed, Places } from "./places.js";
+import { predictAll, predictOne } from "./predict.js";
 import { Replica } from "./replica.js";
 import { Sender } from "./sender.js";
 import { Source } from "./store.js";
 import { Task } from "./task.js";
 import type { LiveOptions, PartStore, Prediction, Status, View } from "./types.js";
 import { reuse } from "./values.js";
-import { PartView } from "./view.js";
+import { PartView, type ViewOwner } from "./view.js";
 
 const STOP_CAUSES = {
   other_history: "the group was restored or recovered, or is another group",
@@ -47,11 +48,24 @@ export class Engine {
   readonly #follower: Follower;
   /** Reads what other tabs have done to the outbox. */
   readonly #refresher: Task;
-  readonly #views = new Map<string, PartView>();
+  readonly #places: Places;
+  readonly #viewOwner: ViewOwner = {
+    use: (view) => this.#use(view),
+    onSubscribers: () => this.#replica.task.wake(),
+    close: (view) => this.#close(view),
+  };
   /** The callers that wait for a receipt, by the id of their write. */
   readonly #waiters = new Map<number, (receipt: Receipt) => void>();
   #channel?: BroadcastChannel;
+  /** The predictions of the last render. Absent if a view has been added since. */
+  #overlay?: Overlay;
+  /** The writes since the running task began. */
+  #burst = 0;
+  /** Whether the overlay has writes that the views lack. */
+  #areViewsBehind = false;
   #predictionError?: QuorateError;
+  /** Why the last write was rolled back, and when. */
+  #rollback?: { error: QuorateError; time: number };
   #ageMs = 0;
   /** The history of the outbox before its latest change. */
   #history: string | null = null;
@@ -62,6 +76,7 @@ export class Engine {
     this.#closed = closed;
     this.#predictions = new Map(Object.entries(options.predict ?? {}));
     if (options.storage) this.#copies = new Copies(database);
+    this.#places = new Places(this.#copies);
     this.outbox = new Outbox(database, {
       onChange: () => {
         if (this.#isSuperseded()) {
@@ -72,6 +87,12 @@ export class Engine {
         this.#replica.task.wake();
         this.sender.task.wake();
       },
+      onPush: (content) => this.#showWrite(content),
+      onStored: (error) => {
+        this.#rollback = error && { error, time: performance.now() };
+        if (error) this.#render();
+        else this.#publish();
+      },
       onCommit: () => this.#channel?.postMessage(null),
       onFull: (error) => this.#copies?.discard(error),
     });
@@ -80,9 +101,10 @@ export class Engine {
     this.#replica = new Replica(owner, {
       session,
       outbox: this.outbox,
+      places: this.#places,
       copies: this.#copies,
       onShown: () => {
-        if ([...this.#views.values()].some((view) => view.isOutdated)) this.#render();
+        if (!this.#overlay || this.#places.views.some((view) => view.isOutdated)) this.#render();
         else this.#publish();
         this.#follower.update();
       },
@@ -102,26 +124,10 @@ export class Engine {
 
   /** Calls no listener, because React may be rendering. */
   open(scope: Scope): PartStore<View> {
-    const id = scopeId(scope);
-    const existing = this.#views.get(id);
+    const existing = this.#places.use(scopeId(scope));
     if (existing) return existing.store;
     this.#closed.throwIfAborted();
-    if (this.#views.size >= PARTS) {
-      throw invalid(`${PARTS} parts are open, which is the limit: close one, or widen a prefix`);
-    }
-    const part: Part = { scope, isRestored: false };
-    const view: PartView = new PartView(part, () => {
-      if (!this.#replica.parts.delete(part)) return;
-      this.#views.delete(id);
-      fail(part, invalid("the part is closed; open it again"));
-      view.update();
-      queueMicrotask(() => Source.notify([view.source]));
-      this.#replica.task.wake();
-    });
-    this.#views.set(id, view);
-    this.#replica.parts.add(part);
-    this.#replica.task.wake();
-    return view.store;
+    return this.#use(new PartView(scope, this.outbox.state.decided, this.#viewOwner)).store;
   }
 
   /** Waits for the receipt of a write that has just been stored. */
@@ -129,6 +135,48 @@ export class Engine {
     const receipt = new Promise<Receipt>((resolve) => this.#waiters.set(id, resolve));
     this.#settle();
     return receipt;
+  }
+
+  /** Returns the current view of the scope. A view that has lost its place asks for another. */
+  #use(view: PartView): PartView {
+    if (this.#areViewsBehind) this.#updateViews();
+    const current = view.closed ? view : this.#places.use(view.id);
+    if (current) return current;
+    this.#places.add(view);
+    this.#overlay = undefined;
+    this.#replica.task.wake();
+    if (this.#closed.aborted) this.#close(view, this.#closed.reason as QuorateError);
+    return view;
+  }
+
+  #close(view: PartView, reason = partClosed()): void {
+    if (view.closed) return;
+    view.closed = reason;
+    this.#places.close(view);
+    view.update();
+    queueMicrotask(() => Source.notify([view.source]));
+    this.#replica.task.wake();
+  }
+
+  /** Shows a write within its call, because React resets an input whose value has not changed. */
+  #showWrite(content: Content): void {
+    if (this.#overlay && !this.outbox.state.stop) {
+      const error = predictOne(this.#overlay, { id: Infinity, content }, this.#predictions);
+      this.#predictionError ??= error;
+    }
+    this.#areViewsBehind = true;
+    const show = () => {
+      if (this.#areViewsBehind) this.#updateViews();
+      this.#publish();
+    };
+    // Updating a view costs all its rows, so a large burst does that only on `get` and at its end.
+    if (++this.#burst === 1) {
+      queueMicrotask(() => {
+        this.#burst = 0;
+        show();
+      });
+    }
+    if (this.#burst <= EAGER_WRITES) show();
   }
 
   /** Whether another tab has met a history in which this tab could never show its writes. */
@@ -148,6 +196,9 @@ export class Engine {
     globalThis.addEventListener?.("offline", () => streamer.restart(), options);
     const tick = () => {
       this.#ageMs = 0;
+      if (this.#rollback && performance.now() - this.#rollback.time > TICK) {
+        this.#rollback = undefined;
+      }
       this.#refresher.wake();
       if (this.#copies?.error) this.#replica.task.wake();
       this.#follower.update();
@@ -166,8 +217,8 @@ export class Engine {
       clearInterval(ticker);
       this.#channel?.close();
       this.#channel = undefined;
-      for (const part of this.#replica.parts) {
-        if (!part.shown) fail(part, this.#closed.reason as QuorateError);
+      for (const view of this.#places.views) {
+        if (!view.part?.shown) view.closed = this.#closed.reason as QuorateError;
       }
       this.#render();
     });
@@ -183,34 +234,30 @@ export class Engine {
       task.error = undefined;
       task.retry();
     }
+    this.#follower.prefetcher.retry();
     // The open stream has the rights of the old token.
     this.#follower.streamer.restart();
     this.#render();
   }
 
   #awaited(): Cursor | undefined {
-    const isPredicted = [...this.#views.values()].some((view) => view.store.get().pending);
+    const isPredicted = this.#places.views.some((view) => view.source.store.get().pending);
     return latest([this.#replica.floor, isPredicted ? this.outbox.state.decidedAt : undefined]);
   }
 
   /** All tabs share six connections, so a hidden tab streams only to load or to free memory. */
   #wantsStream(): boolean {
     if (!globalThis.document?.hidden) return true;
-    const isLoading = [...this.#replica.parts].some((part) => !part.shown && !part.error);
+    const isLoading = this.#places.views.some(({ part }) => part && !part.shown && !part.error);
     return isLoading || isAfter(this.outbox.state.prunedAt, this.#replica.cursor);
   }
 
   /** Brings all stores up to date. */
   #render(): void {
-    const { parts, cursor } = this.#replica;
     this.#settle();
-    this.outbox.trim(cursor);
-    const overlay = new Overlay(parts);
-    this.#predictionError = cursor && predictAll(overlay, cursor, this.outbox, this.#predictions);
-    for (const view of this.#views.values()) {
-      const keepsLastState = this.#closed.aborted && !view.isOutdated;
-      if (!keepsLastState) view.update(overlay.layers.get(view.part)?.all);
-    }
+    this.outbox.trim(this.#replica.cursor);
+    this.#overlay = undefined;
+    this.#updateViews();
     const old = this.status.store.get();
     const pending = this.outbox.pending.map((write) => write.content);
     this.status.update({
@@ -218,6 +265,23 @@ export class Engine {
       refused: reuse(old.refused, this.outbox.refused),
     });
     this.#publish();
+  }
+
+  /** Gives the views their rows, and calls no listener. */
+  #updateViews(): void {
+    const { parts, views } = this.#places;
+    this.#areViewsBehind = false;
+    let overlay = this.#overlay;
+    if (!overlay) {
+      overlay = new Overlay(parts, views);
+      const { cursor } = this.#replica;
+      this.#predictionError = predictAll(overlay, cursor, this.outbox, this.#predictions);
+      this.#overlay = overlay;
+    }
+    for (const view of views) {
+      const keepsLastState = this.#closed.aborted && !view.isOutdated;
+      if (!keepsLastState) view.update(overlay.rowsOf(view));
+    }
   }
 
   #settle(): void {
@@ -243,7 +307,7 @@ export class Engine {
     const time = Math.max(this.#follower.heardAt ?? 0, this.#replica.time ?? 0);
     if (peer || !time) this.#ageMs = 0;
     else this.#ageMs ||= Math.max(Date.now() - time, 1);
-    const sources = [...this.#views.values()].map((view) => view.source);
+    const sources = this.#places.views.map((view) => view.source);
     sources.forEach((source) => source.update({ ageMs: this.#ageMs }));
     Source.notify([...sources, this.status]);
   }
@@ -263,6 +327,7 @@ export class Engine {
       return new QuorateError(split.kind, split.message.replace("create a new client", RELOAD));
     }
     const unauthorized = errors.find((error) => error.kind === "unauthorized");
-    return unauthorized ?? errors[0] ?? this.#copies?.error ?? this.#predictionError;
+    const own = this.#copies?.error ?? this.#places.error ?? this.#predictionError;
+    return unauthorized ?? this.#rollback?.error ?? errors[0] ?? own;
   }
 }

@@ -1,15 +1,16 @@
-// The tasks that fill the feeds of the parts: one loads them, and one streams their changes.
+// The tasks that fill the feeds of the parts: two load them, and one fetches their changes.
 
 import { is, type QuorateError } from "../error.js";
 import type { Session } from "../session.js";
 import { sleep } from "../time.js";
 import { type Cursor, earliest, hasReached, isAfter, latest } from "./cursor.js";
 import { LOADS, OVERDUE, PART_BYTES } from "./limits.js";
-import { isRefusal, load, readPage } from "./load.js";
+import { isRefusal, load, readCursor, readPage } from "./load.js";
 import { fail, type Feed, includes, type Part } from "./part.js";
 import { APPLICABLE } from "./rows.js";
 import { openStream, readStream, type StreamEntry } from "./stream.js";
 import { type Owner, Task } from "./task.js";
+import { Windows } from "./windows.js";
 
 interface Consumer {
   readonly parts: ReadonlySet<Part>;
@@ -29,6 +30,8 @@ interface Watched {
 
 export class Follower {
   readonly loader: Task;
+  /** Loads the parts that no store shows, one at a time and after the others. */
+  readonly prefetcher: Task;
   readonly streamer: Task;
   /** The peer of the stream. */
   peer?: string;
@@ -40,8 +43,12 @@ export class Follower {
   readonly #session: Session;
   readonly #consumer: Consumer;
   readonly #reopener: Task;
+  readonly #windows: Windows;
+  /** The loads under way. A store can open a part that the prefetcher is loading. */
+  readonly #loads = new Map<Part, Promise<void>>();
   #watched: Watched[] = [];
   #until?: Cursor;
+  #overdue?: ReturnType<typeof setTimeout>;
   #isLoading = false;
   #isReading = false;
 
@@ -50,13 +57,17 @@ export class Follower {
     this.#session = session;
     this.#consumer = consumer;
     this.loader = new Task(owner, (signal) => this.#loadAll(signal));
+    this.prefetcher = new Task(owner, (signal) => this.#prefetch(signal));
     this.streamer = new Task(owner, (signal) => this.#stream(signal));
     this.#reopener = new Task(owner, (signal) => this.#reopenIfIdle(signal));
+    this.#windows = new Windows(session, owner.closed, () => this.streamer.restart());
   }
 
   /** Adapts the loads and the stream to the parts. */
   update(): void {
-    const needsLoad = this.#unloaded().length > 0;
+    const unloaded = this.#unloaded();
+    const needsLoad = unloaded.some((part) => part.isOpen);
+    if (!needsLoad && unloaded.length > 0) this.prefetcher.wake();
     if (needsLoad && !this.#isLoading) this.loader.wake();
     // Parts that load together open one stream. A failing load must not hold up the other parts.
     if (needsLoad && !this.loader.error) return;
@@ -66,7 +77,7 @@ export class Follower {
       this.#watched = wanted;
       this.streamer.restart();
     } else if (this.#lacksAwaited()) {
-      this.#reopener.wake();
+      (this.#windows.pollMs > 0 ? this.streamer : this.#reopener).wake();
     }
   }
 
@@ -98,7 +109,7 @@ export class Follower {
   }
 
   async #loadAll(signal: AbortSignal): Promise<void> {
-    const queue = this.#unloaded();
+    const queue = this.#unloaded().filter((part) => part.isOpen);
     const failures: unknown[] = [];
     const work = async () => {
       for (let part = queue.shift(); part; part = queue.shift()) {
@@ -116,8 +127,23 @@ export class Follower {
     if (failures.length > 0) throw failures[0];
   }
 
-  async #load(part: Part, signal: AbortSignal): Promise<void> {
-    if (part.error) return;
+  async #prefetch(signal: AbortSignal): Promise<void> {
+    for (const part of this.#unloaded()) {
+      if (this.#isLoading) break;
+      await this.#load(part, signal);
+      this.#consumer.onProgress();
+    }
+  }
+
+  #load(part: Part, signal: AbortSignal): Promise<void> {
+    const start = () => this.#startFeed(part, signal).finally(() => this.#loads.delete(part));
+    const loading = this.#loads.get(part) ?? start();
+    this.#loads.set(part, loading);
+    return loading;
+  }
+
+  async #startFeed(part: Part, signal: AbortSignal): Promise<void> {
+    if (part.error || part.feed) return;
     const feed = await failIfRefused(part, load(this.#session, part.scope, signal));
     if (!feed || part.error) return;
     part.feed = feed;
@@ -130,26 +156,15 @@ export class Follower {
   async #stream(signal: AbortSignal): Promise<void> {
     const watched = this.#wanted();
     this.#watched = watched;
-    const from = this.#position();
-    if (!from) return this.#setPeer(undefined);
-    const cursors = watched.flatMap(({ feed }) => [feed.exactFrom, feed.head]);
-    this.#until = latest([this.#consumer.awaited(), ...cursors]);
-    const until = isAfter(this.#until, from) ? this.#until : undefined;
-    const scopes = watched.map(({ part }) => part.scope);
+    this.#windows.compete(watched.length > 0);
+    if (watched.length === 0) return this.#setPeer(undefined);
     // Reopening the stream for another part does not count as a lost connection.
-    const overdue = setTimeout(() => this.#setPeer(undefined), 2 * OVERDUE);
+    this.#overdue = setTimeout(() => this.#setPeer(undefined), 2 * OVERDUE);
+    let free: (() => void) | undefined;
     try {
-      const reply = await openStream(this.#session, { scopes, from, until }, signal);
-      await readStream(this.#session, reply, signal, (entries) => {
-        clearTimeout(overdue);
-        this.#isReading = true;
-        this.heardAt = Date.now();
-        this.history = from.history;
-        entries.forEach((entry) => distribute(entry, watched));
-        this.streamer.markHealthy();
-        this.#setPeer(reply.peer);
-        this.#consumer.onProgress();
-      });
+      if (this.#windows.pollMs > 0) return await this.#poll(watched, signal);
+      free = this.#session.reserveConnection();
+      await this.#read(watched, signal);
     } catch (error) {
       signal.throwIfAborted();
       this.#setPeer(undefined);
@@ -159,8 +174,45 @@ export class Follower {
       this.streamer.wake();
     } finally {
       this.#isReading = false;
-      clearTimeout(overdue);
+      clearTimeout(this.#overdue);
+      free?.();
     }
+  }
+
+  /** Fetches the changes up to now, and leaves the connection to other windows afterwards. */
+  async #poll(watched: Watched[], signal: AbortSignal): Promise<void> {
+    const scopes = watched.map(({ part }) => part.scope);
+    const { cursor, peer } = await readCursor(this.#session, scopes, signal);
+    this.#until = cursor;
+    if (hasReached(this.#position(), cursor)) this.#hear(peer, cursor.history);
+    else await this.#read(watched, signal, cursor);
+    this.streamer.wakeAfter(this.#windows.pollMs);
+  }
+
+  /** Fills the feeds until the stream fails, or until they have reached `end`. */
+  async #read(watched: Watched[], signal: AbortSignal, end?: Cursor): Promise<void> {
+    const from = this.#position();
+    if (!from) return;
+    const cursors = watched.flatMap(({ feed }) => [feed.exactFrom, feed.head]);
+    this.#until = latest([this.#consumer.awaited(), ...cursors, end]);
+    const until = isAfter(this.#until, from) ? this.#until : undefined;
+    const scopes = watched.map(({ part }) => part.scope);
+    const reply = await openStream(this.#session, { scopes, from, until }, signal);
+    await readStream(this.#session, reply, signal, (entries) => {
+      this.#isReading = true;
+      entries.forEach((entry) => distribute(entry, watched));
+      this.#hear(reply.peer, from.history);
+      this.#consumer.onProgress();
+      return hasReached(entries.at(-1)?.cursor, end);
+    });
+  }
+
+  #hear(peer: string, history: string): void {
+    clearTimeout(this.#overdue);
+    this.heardAt = Date.now();
+    this.history = history;
+    this.streamer.markHealthy();
+    this.#setPeer(peer);
   }
 
   /** Takes the parts that have made the stream fail out of the next one. */

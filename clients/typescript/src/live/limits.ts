@@ -1,7 +1,31 @@
 // Every limit of live state, with the reason for its number. Times are in milliseconds.
 
-/** Open parts. A peer accepts no more in one watch. */
+/** Followed parts. A peer accepts no more in one watch. */
 export const PARTS = 64;
+
+/** Bytes of the stored copies that stay current without a store. Each visit reads them all. */
+export const KEPT_BYTES = 16 << 20;
+
+/** How long a copy stays current after its last store. Its changes cost traffic until then. */
+export const KEPT_TIME = 7 * 86_400_000;
+
+/** Streams of all windows to one peer. The browser's three other connections serve requests. */
+export const STREAMS = 3;
+
+/** The pause between the polls of the first `Live` without a stream, and what each further adds. */
+export const POLL = 250;
+
+/** How often a `Live` tells the other windows that it needs changes. */
+export const ANNOUNCE = 2000;
+
+/** The part of the client's timeout after which a quiet peer is probed, and which a probe gets. */
+export const QUIET_SHARE = 0.25;
+
+/** The least of both times, so that a short timeout does not cause a flood of probes. */
+export const QUIET_LEAST = 1000;
+
+/** Writes of one task after which the listeners are called only once more, when the task ends. */
+export const EAGER_WRITES = 8;
 
 /** Bytes of one part, and also of its changes that are not shown yet. A phone must hold both. */
 export const PART_BYTES = 32 << 20;

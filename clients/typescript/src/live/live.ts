@@ -29,7 +29,8 @@ import type {
  * A consistent copy of some collections, with this client's queued writes on top.
  *
  * `map`, `set`, `list`, `cell` and `counter` open a *part*, and return the same store for the same
- * arguments. Up to 64 parts share one connection. A collection that does not exist is empty.
+ * arguments. Up to 64 parts share one connection, and a part without subscribers gives its place to
+ * another. A collection that does not exist is empty.
  */
 export class Live {
   readonly status: Store<Status>;
@@ -54,7 +55,6 @@ export class Live {
     const session = sessionOf(client);
     const closed = new AbortController();
     const close = (reason: unknown) => closed.abort(reason);
-    onAbort(closed.signal, session.reserveConnection());
     const unsubscribe = onAbort(session.closed, () => close(session.closed.reason));
     onAbort(closed.signal, unsubscribe);
     try {
@@ -92,8 +92,9 @@ export class Live {
   }
 
   /**
-   * Queues the call of a procedure, and resolves once it is stored and its prediction is shown.
-   * A rejection, such as `outbox_full` or `storage_full`, means that nothing was queued.
+   * Queues the call of a procedure. Its prediction shows before this returns, and the promise
+   * resolves once the call is stored. A rejection, such as `outbox_full` or `storage_full`, means
+   * that nothing was queued, and that the prediction is gone.
    */
   async call<R = Json>(name: string, args: unknown = null): Promise<Write<R>> {
     const procedure = JSON.stringify(checkName(name, "the procedure's name"));

@@ -11,7 +11,11 @@ import { PART_BYTES } from "./limits.js";
 import { Feed, type Scope, tooLarge } from "./part.js";
 import { Rows } from "./rows.js";
 
+/** A `start` after every text key and every index. */
+const AFTER_ALL = "__________8";
+
 interface Page {
+  peer: string;
   cursor: Cursor;
   items: Fields[];
   next?: string | null;
@@ -56,6 +60,12 @@ export async function load(session: Session, scope: Scope, signal: AbortSignal):
   }
 }
 
+/** Returns the group's latest cursor. Only a cell's value would make the response large. */
+export function readCursor(session: Session, scopes: Scope[], signal: AbortSignal): Promise<Page> {
+  const scope = scopes.reduce((best, next) => (best.kind === "cell" ? next : best));
+  return readPage(session, scope, { limit: "1", start: AFTER_ALL }, signal);
+}
+
 /** Reads one page. A cell or a counter is a page of at most one item. */
 export async function readPage(
   session: Session,
@@ -68,11 +78,12 @@ export async function readPage(
     kind === "cell" || kind === "counter"
       ? `${route}/get?missing=empty`
       : withQuery(`${route}/list?missing=empty`, { ...query, prefix: prefix || undefined });
-  const body = json<Fields>(await session.send({ method: "GET", path, signal }), "result");
-  const cursor = parseCursor(body.cursor);
-  if (kind === "counter") return { cursor, items: [{ value: body.result }] };
-  if (kind === "cell") return { cursor, items: body.result ? [body.result as Fields] : [] };
-  return { ...(body.result as Page), cursor };
+  const reply = await session.send({ method: "GET", path, signal });
+  const { result, cursor } = json<Fields>(reply, "result");
+  const origin = { peer: reply.peer, cursor: parseCursor(cursor) };
+  if (kind === "counter") return { ...origin, items: [{ value: result }] };
+  if (kind === "cell") return { ...origin, items: result ? [result as Fields] : [] };
+  return { ...(result as Page), ...origin };
 }
 
 /** A listing takes its first key as base64url. */

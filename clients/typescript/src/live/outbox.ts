@@ -56,18 +56,23 @@ export interface Receipt {
   results?: unknown[] | null;
 }
 
-interface NewWrite {
-  /** Absent if the outbox has no room. */
-  id?: number;
+export type Content = Omit<QueuedWrite, "id">;
+
+interface StoredWrite {
+  id: number;
   /** The JSON members `transaction` and `call` of the request, without braces. */
   members: string;
   bytes: number;
-}
-
-interface StoredWrite extends NewWrite {
-  id: number;
   chain: string;
   receipt?: Receipt;
+}
+
+interface NewWrite {
+  members: string;
+  bytes: number;
+  content: Content;
+  /** Set by each attempt to store the write, unless the outbox has no room. */
+  stored?: StoredWrite;
 }
 
 export interface OutboxWrite extends StoredWrite {
@@ -77,6 +82,10 @@ export interface OutboxWrite extends StoredWrite {
 interface Listeners {
   /** This tab's copy has changed. */
   onChange(): void;
+  /** A write has been added to `unstored`. */
+  onPush(content: Content): void;
+  /** Some writes have been stored, or have left `unstored` with this error. */
+  onStored(error?: QuorateError): void;
   /** This tab has changed the stored queue. */
   onCommit(): void;
   /** Frees space in the database. */
@@ -97,7 +106,9 @@ export class Outbox {
   readonly #database: Database;
   readonly #listeners: Listeners;
   #queue: Promise<unknown> = Promise.resolve();
-  readonly #unstored: NewWrite[] = [];
+  /** The writes whose `push` has not ended, and those of them whose turn has not come. */
+  readonly #pushed = new Set<NewWrite>();
+  readonly #waiting: NewWrite[] = [];
   #storing?: Promise<void>;
   #unsaved?: Unsaved;
   /** The ids of the refused writes that only this tab knows, because the storage was full. */
@@ -112,20 +123,28 @@ export class Outbox {
     return [...this.writes.values()].filter((write) => !write.receipt);
   }
 
+  /** The writes that are shown before they are stored. They follow all stored ones. */
+  get unstored(): Content[] {
+    return [...this.#pushed].filter((write) => !this.#has(write)).map((write) => write.content);
+  }
+
   refresh(): Promise<void> {
     return this.#inTurn(() => this.#transact());
   }
 
   /** Stores a write durably, and returns its id. Concurrent calls keep their order. */
   async push(members: string, bytes: number): Promise<number> {
-    const write: NewWrite = { members, bytes };
-    // Concurrent writes share one flush of the disk and one run of the predictions.
-    if (this.#unstored.push(write) === 1) {
-      this.#storing = this.#inTurn(() => this.#store(this.#unstored.splice(0)));
+    const write: NewWrite = { members, bytes, content: freeze(parse<Content>(`{${members}}`)) };
+    this.#pushed.add(write);
+    // Concurrent writes share one flush of the disk.
+    if (this.#waiting.push(write) === 1) {
+      this.#storing = this.#inTurn(() => this.#storeOrRollBack(this.#waiting.splice(0)));
     }
-    await this.#storing;
-    if (write.id === undefined) throw outboxFull(this.state);
-    return write.id;
+    const storing = this.#storing;
+    this.#listeners.onPush(write.content);
+    await storing;
+    if (!write.stored) throw outboxFull(this.state);
+    return write.stored.id;
   }
 
   /** Stores the response to a batch that began at `sent`, except what another tab has stored. */
@@ -197,20 +216,42 @@ export class Outbox {
     }
   }
 
+  /** Another tab's write can take the id of a failed attempt, so the chain is compared too. */
+  #has({ stored }: NewWrite): boolean {
+    return !!stored && this.writes.get(stored.id)?.chain === stored.chain;
+  }
+
+  async #storeOrRollBack(writes: NewWrite[]): Promise<void> {
+    let failure: QuorateError | undefined;
+    try {
+      await this.#store(writes);
+      if (writes.some((write) => !write.stored)) failure = outboxFull(this.state);
+    } catch (error) {
+      failure = error as QuorateError;
+      throw error;
+    } finally {
+      writes.forEach((write) => this.#pushed.delete(write));
+      this.#listeners.onStored(failure);
+    }
+  }
+
   async #store(writes: NewWrite[]): Promise<void> {
-    const chains = await Promise.all(writes.map(randomId));
+    const chained = await Promise.all(
+      writes.map(async (write) => ({ write, chain: await randomId() })),
+    );
     const device = await randomId();
     const edit: Edit = async (state, tables) => {
       if (state.needsRecount) await recount(state, tables);
       state.device ||= device;
-      for (const [at, write] of writes.entries()) {
-        const fits = queued(state) < QUEUE_WRITES && state.queuedBytes + write.bytes <= QUEUE_BYTES;
-        write.id = fits ? state.last + 1 : undefined;
-        if (write.id === undefined) continue;
-        state.last = write.id;
-        state.queuedBytes += write.bytes;
-        tables.put("writes", write.id, { ...write, chain: chains[at] });
-        tables.put("chains", write.id, chains[at]);
+      for (const { write, chain } of chained) {
+        const { members, bytes } = write;
+        const fits = queued(state) < QUEUE_WRITES && state.queuedBytes + bytes <= QUEUE_BYTES;
+        write.stored = fits ? { id: state.last + 1, members, bytes, chain } : undefined;
+        if (!write.stored) continue;
+        state.last += 1;
+        state.queuedBytes += bytes;
+        tables.put("writes", state.last, write.stored);
+        tables.put("chains", state.last, chain);
       }
     };
     await this.#commit(edit, async (full) => {

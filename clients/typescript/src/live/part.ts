@@ -30,7 +30,10 @@ export interface Entry {
 }
 
 export interface Part {
+  readonly id: string;
   readonly scope: Scope;
+  /** Whether a store shows the part. Any other part only keeps its stored copy current. */
+  isOpen: boolean;
   /** Whether the storage has been searched for a copy. */
   isRestored: boolean;
   /** The parts that were opened at the same time, including this one. */
@@ -42,6 +45,8 @@ export interface Part {
   feed?: Feed;
   /** A part with an error has neither `shown` nor `feed`. */
   error?: QuorateError;
+  /** The error for which the stored copies of the part's rows have been deleted. */
+  deletedFor?: QuorateError;
 }
 
 /** A copy and the later entries, which give the part's state at any cursor up to `head`. */
@@ -50,8 +55,10 @@ export class Feed {
   entries: Entry[] = [];
   /** The size of `entries`. */
   bytes = 0;
+  /** The wall time of the save, as long as the feed has only a stored copy. */
+  storedAt?: number;
 
-  /** If the pages of a load have different cursors, `exactFrom` is the last of them. */
+  /** `exactFrom` is the first cursor with a known state: for a load, that of its last page. */
   constructor(
     public base: Copy,
     public exactFrom = base.cursor,
@@ -62,6 +69,7 @@ export class Feed {
   /** Adds the next entry after `head`. */
   push(entry: Entry): void {
     this.head = entry.cursor;
+    this.storedAt = undefined;
     if (entry.changes.length === 0) return;
     this.entries.push(entry);
     this.bytes += sizeOf(entry);
@@ -90,6 +98,28 @@ export class Feed {
     this.entries = this.entries.filter((entry) => isAfter(entry.cursor, copy.cursor));
     this.bytes = this.entries.reduce((sum, entry) => sum + sizeOf(entry), 0);
   }
+}
+
+export function scopeId({ kind, name, prefix, start }: Scope): string {
+  return JSON.stringify([kind, name, prefix, start]);
+}
+
+/** Whether `outer` has all the text keys of `inner`. */
+export function contains(outer: Scope, inner: Scope): boolean {
+  const isSame = outer.kind === inner.kind && outer.name === inner.name;
+  const first = inner.start || inner.prefix;
+  return isSame && inner.prefix.startsWith(outer.prefix) && includes(outer, first);
+}
+
+/** Returns the rows of `inner` among those of `outer`, unless only a peer can select them. */
+export function narrow(rows: Rows, outer: Scope, inner: Scope): Rows | undefined {
+  if (scopeId(outer) === scopeId(inner)) return rows;
+  const narrowed = new Rows();
+  for (const row of rows.all) {
+    if (typeof row.key !== "string" && outer.prefix !== inner.prefix) return undefined;
+    if (includes(inner, row.key)) narrowed.apply({ ...row, type: "put" });
+  }
+  return narrowed;
 }
 
 /** A range limits only text keys. */

@@ -3,7 +3,7 @@
 import { invalid, QuorateError } from "../error.js";
 import type { Integer } from "../json.js";
 import { type Cursor, isAfter } from "./cursor.js";
-import type { Outbox, Receipt } from "./outbox.js";
+import type { Content, Outbox, Receipt } from "./outbox.js";
 import { type Collection, draftOf, type Overlay } from "./overlay.js";
 import type { Prediction } from "./types.js";
 import { isEqual } from "./values.js";
@@ -39,36 +39,57 @@ interface Transaction {
   else: Step[];
 }
 
+/** A write to predict. One that is not stored yet has an infinite id. */
+interface Predicted {
+  id: number;
+  content: Content;
+  receipt?: Receipt;
+}
+
 /** Adds the writes after `shown` to the overlay. Returns the first failure of a prediction. */
 export function predictAll(
   overlay: Overlay,
-  shown: Cursor,
+  shown: Cursor | undefined,
   outbox: Outbox,
   predictions: ReadonlyMap<string, Prediction>,
 ): QuorateError | undefined {
-  const draft = draftOf(overlay);
+  const { stop } = outbox.state;
   const withdrawn = new Set(outbox.state.withdrawn);
+  const unstored = outbox.unstored.map((content): Predicted => ({ id: Infinity, content }));
   let failure: QuorateError | undefined;
-  for (const { id, content, receipt } of outbox.writes.values()) {
-    if (receipt && !isAfter(receipt.cursor, shown)) continue;
+  for (const write of [...outbox.writes.values(), ...unstored]) {
+    const { id, receipt } = write;
+    if (receipt && !isAfter(receipt.cursor, shown) && id <= overlay.decidedBefore) continue;
     // After a stop, nobody knows which pending writes the state includes.
-    if (!receipt && (outbox.state.stop || withdrawn.has(id))) continue;
-    const { call, transaction } = content;
-    try {
-      overlay.add(receipt?.cursor, () => {
-        if (!call) predictTransaction(overlay, transaction as unknown as Transaction, receipt);
-        else if (receipt?.state !== "refused") {
-          predictions.get(call.procedure)?.(draft, call.arguments);
-        }
-      });
-    } catch (error) {
-      // A transaction throws if the group would refuse it, which is no fault of the program.
-      if (!call) continue;
-      const message = `the prediction of "${call.procedure}" threw ${String(error)}`;
-      failure ??= new QuorateError("other", `${message}; return instead`, "prediction_failed");
-    }
+    if (!receipt && (stop || withdrawn.has(id))) continue;
+    const error = predictOne(overlay, write, predictions);
+    failure ??= error;
   }
   return failure;
+}
+
+/** Adds one write to the overlay. Returns the failure of its prediction. */
+export function predictOne(
+  overlay: Overlay,
+  { id, content, receipt }: Predicted,
+  predictions: ReadonlyMap<string, Prediction>,
+): QuorateError | undefined {
+  const { call, transaction } = content;
+  try {
+    overlay.add(id, receipt, () => {
+      if (!call) predictTransaction(overlay, transaction as unknown as Transaction, receipt);
+      else if (receipt?.state !== "refused") {
+        predictions.get(call.procedure)?.(draftOf(overlay), call.arguments);
+      }
+    });
+    return undefined;
+  } catch (error) {
+    // A transaction throws if the group would refuse it, which is no fault of the program. Neither
+    // is a prediction that misses the rows of a loading part.
+    if (!call || overlay.decidedBefore < Infinity) return undefined;
+    const message = `the prediction of "${call.procedure}" threw ${String(error)}`;
+    return new QuorateError("other", `${message}; return instead`, "prediction_failed");
+  }
 }
 
 function predictTransaction(overlay: Overlay, transaction: Transaction, receipt?: Receipt): void {
@@ -110,7 +131,6 @@ function evaluate(collection: Collection, condition: Condition): boolean | undef
 
 function run(collection: Collection, step: Step): void {
   const { kind, op, key, value, index, end } = step;
-  if (!collection.knows(key)) return;
   const length = collection.whole?.length ?? 0;
   switch (op) {
     case "insert":
@@ -130,11 +150,12 @@ function run(collection: Collection, step: Step): void {
       if (!step.prefix) throw invalid("the prefix is empty");
       return collection.removePrefix(step.prefix);
     case "push":
-      return collection.apply({ type: "insert", index: end === "front" ? 0 : length, value });
+      return collection.push(value, end);
     case "pop":
       if (length === 0) return;
       return collection.apply({ type: "remove", index: end === "front" ? 0 : length - 1 });
     case "add": {
+      if (!collection.knows()) return;
       const { delta = 0, min = -(2n ** 63n), max = 2n ** 63n - 1n } = step;
       const sum = collection.add(delta);
       if (sum < min || sum > max) throw invalid("the counter would leave its bounds");

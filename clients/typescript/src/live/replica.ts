@@ -3,7 +3,8 @@
 // Invariants:
 //
 // - The shown copies of all parts are the group's state at one cursor.
-// - Within a history, no state is shown that lacks a change that was shown before.
+// - Within a history, no state is shown that lacks a change that was shown before, through any
+//   part and in any earlier visit.
 // - The outbox has the receipt of every write that the shown state includes. A prediction would
 //   otherwise count that write a second time.
 // - A state is stored before it is shown, so that a reload does not go back.
@@ -11,26 +12,28 @@
 import { hasCode } from "../error.js";
 import type { Session } from "../session.js";
 import { sleep } from "../time.js";
-import type { Copies } from "./copies.js";
+import type { Copies, StoredCopy, Update } from "./copies.js";
 import { type Cursor, earliest, hasReached, isAfter, latest } from "./cursor.js";
 import { OVERDUE, PART_BYTES } from "./limits.js";
 import type { Outbox } from "./outbox.js";
-import { type Copy, fail, Feed, type Part, tooLarge } from "./part.js";
+import { contains, type Copy, fail, Feed, narrow, type Part, tooLarge } from "./part.js";
+import type { Places } from "./places.js";
 import { sendBatch } from "./sender.js";
 import { type Owner, Task } from "./task.js";
 
 interface Context {
   session: Session;
   outbox: Outbox;
+  places: Places;
   copies?: Copies;
-  /** The shown copies may have changed. */
+  /** The shown copies or the parts may have changed. */
   onShown: () => void;
   /** The group has decided a write whose receipt the outbox lacks. */
   onMissingReceipt: () => void;
 }
 
 export class Replica {
-  readonly parts = new Set<Part>();
+  readonly parts: ReadonlySet<Part>;
   readonly task: Task;
   /** The wall time at which the shown state was loaded or stored. */
   time?: number;
@@ -43,9 +46,10 @@ export class Replica {
 
   constructor(owner: Owner, context: Context) {
     this.#context = context;
+    this.parts = context.places.parts;
     this.#inquiry = new Task(owner, (signal) => this.#inquire(signal));
     this.task = new Task(owner, async () => {
-      await this.#restore();
+      await this.#arrange();
       await this.#advance();
       if (context.copies?.error) await this.#saveAgain();
       context.onShown();
@@ -62,27 +66,76 @@ export class Replica {
     return latest([this.#context.outbox.floor, this.#since]);
   }
 
-  /** Gives new parts their stored copies, and shows those that fit the shown state. */
-  async #restore(): Promise<void> {
+  /** Adapts the parts to the stores. The open parts come first, because the user waits for them. */
+  async #arrange(): Promise<void> {
+    const { places, copies, onShown } = this.#context;
+    places.assign();
+    for (const part of this.parts) {
+      // The load of a part that nobody looks at must not hold up the others.
+      if (!part.isOpen && !part.feed) part.shown = undefined;
+    }
+    const refused = [...this.parts].filter((part) => part.error && part.error !== part.deletedFor);
+    for (const part of refused) part.deletedFor = part.error;
+    await copies?.delete(refused.map((part) => part.scope));
+    if (await this.#restore()) onShown();
+    await places.keep();
+    await this.#restore();
+  }
+
+  /** Gives new parts the rows that the page has. Returns true if some part is now shown. */
+  async #restore(): Promise<boolean> {
     const parts = [...this.parts].filter((part) => !part.isRestored);
-    if (parts.length === 0) return;
-    const stored = await this.#context.copies?.read(parts.map((part) => part.scope));
-    // The tab that saved a copy had stored the receipts of the writes in it.
-    await this.#context.outbox.refresh();
-    const found = parts.map((part, at) => ({ part, copy: stored?.[at] }));
-    found.sort((left, right) => (right.copy?.time ?? 0) - (left.copy?.time ?? 0));
-    for (const { part, copy } of found) {
+    if (parts.length === 0) return false;
+    const found = await this.#readStored(parts);
+    this.#since ??= this.#context.copies?.since;
+    for (const { part, stored } of found) {
       part.isRestored = true;
-      part.openedWith = parts;
-      if (!copy || part.error) continue;
-      const known = latest([this.#since, ...[...this.parts].map((other) => other.feed?.head)]);
-      if (known && known.history !== copy.cursor.history) continue;
-      part.feed = new Feed(copy);
+      const copy = this.#fromShown(part) ?? stored;
+      if (!copy || !this.#startFeed(part, copy)) continue;
       const fits = hasReached(this.cursor ?? copy.cursor, copy.since);
       if (!fits || isAfter(this.floor, copy.cursor)) continue;
       this.#show(part, copy);
       this.time = Math.min(this.time ?? Infinity, copy.time);
     }
+    const isAhead = ({ isOpen, feed }: Part) => isOpen && isAfter(feed?.exactFrom, this.cursor);
+    if (parts.some(isAhead)) await this.#followOtherTab();
+    return parts.some((part) => part.shown);
+  }
+
+  /** Continues from the later state that another tab has stored, which needs no network. */
+  async #followOtherTab(): Promise<void> {
+    const shown = [...this.parts].filter((part) => part.shown);
+    for (const { part, stored } of await this.#readStored(shown)) {
+      const head = part.feed?.head ?? part.shown?.cursor;
+      if (stored && isAfter(stored.cursor, head)) this.#startFeed(part, stored);
+    }
+  }
+
+  /** Returns the parts with their stored copies, the most recently saved first. */
+  async #readStored(parts: Part[]): Promise<{ part: Part; stored?: StoredCopy }[]> {
+    const copies = await this.#context.copies?.read(parts.map((part) => part.scope));
+    // The tab that saved a copy had stored the receipts of the writes in it.
+    await this.#context.outbox.refresh();
+    const found = parts.map((part, at) => ({ part, stored: copies?.[at] }));
+    return found.sort((left, right) => (right.stored?.time ?? 0) - (left.stored?.time ?? 0));
+  }
+
+  /** Returns the part's rows if a wider part shows them. */
+  #fromShown({ scope }: Part): StoredCopy | undefined {
+    const wider = [...this.parts].find((other) => other.shown && contains(other.scope, scope));
+    if (!wider?.shown) return undefined;
+    const rows = narrow(wider.shown.rows, wider.scope, scope);
+    return rows && { ...wider.shown, rows, time: this.time ?? Date.now() };
+  }
+
+  /** Returns false if the part has failed, or the copy is of a history that has ended. */
+  #startFeed(part: Part, copy: StoredCopy): boolean {
+    const known = latest([this.#since, ...[...this.parts].map((other) => other.feed?.head)]);
+    if (part.error || (known && known.history !== copy.cursor.history)) return false;
+    part.feed = new Feed(copy, copy.since);
+    part.feed.storedAt = copy.time;
+    this.#undecidedAt = latest([this.#undecidedAt, copy.cursor]);
+    return true;
   }
 
   /** Moves all shown parts to one later cursor, and adds the parts that have reached it. */
@@ -94,26 +147,27 @@ export class Replica {
     const cursor = this.#withReceipts(received);
     if (cursor !== received) this.#inquiry.wake();
     if (!cursor || !this.#canShow(cursor)) return;
-    const updates = [];
+    const updates: Update[] = [];
     for (const part of this.parts) {
       const { scope, feed } = part;
       if (!feed || !isReady(part, cursor)) continue;
       const copy = feed.copyAt(cursor);
       if (copy.rows.bytes > PART_BYTES) fail(part, tooLarge(scope));
-      else updates.push({ part, scope, feed, copy });
+      else updates.push({ part, feed, copy });
     }
     await this.#context.copies?.save(updates);
     for (const { part, feed, copy } of updates) {
       feed.rebase(copy);
       if (!part.error) this.#show(part, copy);
     }
-    this.time = Date.now();
+    this.time = Math.min(Date.now(), ...updates.map(({ feed }) => feed.storedAt ?? Infinity));
   }
 
   /** The storage may have recovered while the state stood still. */
   async #saveAgain(): Promise<void> {
-    const updates = [...this.parts].flatMap(({ scope, feed, shown }) => {
-      return shown && feed?.covers(shown.cursor) ? [{ scope, feed, copy: shown }] : [];
+    const updates = [...this.parts].flatMap((part) => {
+      const { feed, shown } = part;
+      return shown && feed?.covers(shown.cursor) ? [{ part, feed, copy: shown }] : [];
     });
     await this.#context.copies?.save(updates);
   }
@@ -126,7 +180,7 @@ export class Replica {
   /** The parts that must move together. A new part does not hold up those that are shown. */
   #required(): Part[] {
     const shown = [...this.parts].filter((part) => part.shown);
-    return shown.length > 0 ? shown : [...this.parts].filter((part) => part.feed);
+    return shown.length > 0 ? shown : [...this.parts].filter((part) => part.isOpen && part.feed);
   }
 
   #received(): Cursor | undefined {

@@ -128,7 +128,11 @@ export async function sendBatch(
     `{"device":"${state.device}","history":${JSON.stringify(state.history)},` +
     `"acknowledged":${state.decided - state.offset},"chain":"${state.chain}",` +
     `"writes":[${writes.map(encode).join()}]}`;
-  const reply = await session.send({ method: "POST", path: "/v1/outbox", body, signal });
+  // A procedure that no peer offers stays unknown until somebody deploys it or withdraws the call.
+  let misses = 0;
+  const givesUp = (error: QuorateError) =>
+    hasCode(error, "no_such_procedure") && ++misses >= session.peers.length;
+  const reply = await session.send({ method: "POST", path: "/v1/outbox", body, signal, givesUp });
   const { history, receipts } = json<BatchResult>(reply, "receipts");
   if (!history || receipts.length > writes.length || (writes.length > 0 && !receipts[0])) {
     throw foreign("its receipts do not match the writes");

@@ -11,6 +11,7 @@ import { onAbort, within } from "../time.js";
 import { type Cursor, formatCursor, parseCursor } from "./cursor.js";
 import type { Scope } from "./part.js";
 import type { Change } from "./rows.js";
+import { untilSilent } from "./silence.js";
 
 export interface Subscription {
   scopes: Scope[];
@@ -63,15 +64,16 @@ function lacksRoute(error: unknown): boolean {
 }
 
 /**
- * Passes on the entries that each chunk completes, until the stream fails. The error's kind is
- * `cursor_expired` if the changes do not suffice, and the parts need a new load.
+ * Passes on the entries that each chunk completes, until `onChunk` returns true or the stream
+ * fails. The error's kind is `cursor_expired` if the parts need a new load.
  */
 export async function readStream(
   session: Session,
-  { peer, stream }: Reply,
+  reply: Reply,
   signal: AbortSignal,
-  onChunk: (entries: StreamEntry[]) => void,
-): Promise<never> {
+  onChunk: (entries: StreamEntry[]) => boolean,
+): Promise<void> {
+  const { peer, stream } = reply;
   let heard = performance.now();
   const cancel = () => void stream?.cancel().catch(() => {});
   // A peer that lets another request time out has probably stopped sending changes too.
@@ -80,6 +82,8 @@ export async function readStream(
   };
   session.onTimeout.add(onTimeout);
   const unsubscribe = onAbort(signal, cancel);
+  const ended = new AbortController();
+  untilSilent(session, reply, () => heard, ended.signal).then(cancel, () => {});
   const decoder = new EntryDecoder();
   try {
     while (!decoder.end) {
@@ -87,13 +91,14 @@ export async function readStream(
       signal.throwIfAborted();
       if (!read?.value) break;
       heard = performance.now();
-      onChunk(decoder.feed(read.value));
+      if (onChunk(decoder.feed(read.value))) return;
     }
     const end = decoder.end ?? new QuorateError("unavailable", `${peer} stopped sending changes`);
     if (end.kind === "unavailable" && end.code !== "too_slow") session.fail(peer);
     throw end;
   } finally {
     cancel();
+    ended.abort();
     unsubscribe();
     session.onTimeout.delete(onTimeout);
   }

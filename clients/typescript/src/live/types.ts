@@ -19,6 +19,8 @@ export interface Store<T> {
 
 /** The store of a collection, or of a range of its keys. */
 export interface PartStore<T> extends Store<T> {
+  /** Returns the first view, which is `loading`. React needs it to render on a server. */
+  readonly getInitial: () => T;
   /** Waits until the part is shown, through any outage. Rejects with the part's `error`. */
   readonly loaded: () => Promise<T>;
   /** Stops following the part, and empties the store for all its users. The stored copy stays. */
@@ -26,7 +28,7 @@ export interface PartStore<T> extends Store<T> {
 }
 
 export interface View {
-  /** Whether the part is still empty because it has no copy that fits the other parts. */
+  /** Whether the group's rows have yet to arrive. The view then has only the page's own writes. */
   readonly loading: boolean;
   /** Whether a predicted write changes the part. */
   readonly pending: boolean;
@@ -66,7 +68,7 @@ export interface KeyRange {
   start?: string;
 }
 
-/** The shown state, for a prediction to change. Data outside the shown parts reads as absent. */
+/** The shown state, for a prediction to change. Data that the page lacks reads as absent. */
 export interface Draft {
   map<V = Json, K = string>(
     name: string,

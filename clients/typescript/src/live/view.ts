@@ -1,6 +1,7 @@
-// The store of one part, whose objects keep their identity until their contents change.
+// The value of one part's store, whose objects keep their identity until their contents change.
 
-import type { Copy, Kind, Part } from "./part.js";
+import type { QuorateError } from "../error.js";
+import { type Copy, type Kind, type Part, type Scope, scopeId } from "./part.js";
 import { find, type Row } from "./rows.js";
 import { Source } from "./store.js";
 import type { PartStore, View } from "./types.js";
@@ -8,37 +9,80 @@ import { isEqual, reuse } from "./values.js";
 
 const EMPTY: readonly Row[] = Object.freeze([]);
 
+/** The calls of a store that reach the engine. None may call a listener: React may be rendering. */
+export interface ViewOwner {
+  /** Returns the current view of the same scope, which is `view` unless that lost its place. */
+  use(view: PartView): PartView;
+  /** A view has gained its first subscriber, or lost its last. */
+  onSubscribers(): void;
+  close(view: PartView): void;
+}
+
 export class PartView {
-  readonly part: Part;
+  readonly id: string;
   readonly source: Source<View>;
   readonly store: PartStore<View>;
+  /** Absent while the view has no place in the stream. */
+  part?: Part;
+  /** Why the view has ended for good. */
+  closed?: QuorateError;
+  subscribers = 0;
+  /** Orders the views by their last use. */
+  lastUse = 0;
   #rows = EMPTY;
   #copy?: Copy;
 
-  constructor(part: Part, close: () => void) {
-    this.part = part;
-    const contents = contentsOf(part.scope.kind, EMPTY);
-    this.source = new Source<View>({ ...contents, loading: true, pending: false, ageMs: 0 });
-    this.store = { ...this.source.store, loaded: () => this.#loaded(), close };
+  /** `decidedBefore` is the id of the last write that was decided before the view was opened. */
+  constructor(
+    readonly scope: Scope,
+    readonly decidedBefore: number,
+    owner: ViewOwner,
+  ) {
+    const initial = { ...contentsOf(scope.kind, EMPTY), loading: true, pending: false, ageMs: 0 };
+    this.id = scopeId(scope);
+    this.source = new Source<View>(initial);
+    this.store = {
+      get: () => owner.use(this).source.store.get(),
+      getInitial: () => initial,
+      subscribe: (listener, invalidate) => owner.use(this).#subscribe(owner, listener, invalidate),
+      loaded: () => this.#loaded(),
+      close: () => owner.close(owner.use(this)),
+    };
+  }
+
+  get error(): QuorateError | undefined {
+    return this.closed ?? this.part?.error;
   }
 
   get isOutdated(): boolean {
-    return this.part.shown !== this.#copy || this.part.error !== this.store.get().error;
+    return this.part?.shown !== this.#copy || this.error !== this.source.store.get().error;
   }
 
-  /** Takes the rows with the predictions, or `undefined` if the part is not shown. */
+  /** Takes the rows with the predictions, or `undefined` if there are none to show. */
   update(predicted = EMPTY): void {
-    const { scope, shown, error } = this.part;
+    const { error } = this;
+    const shown = this.part?.shown;
     const confirmed = shown?.rows.all ?? EMPTY;
     const pending = reuse(confirmed, predicted) !== confirmed;
     const next = pending ? predicted.map((row, at) => this.#previous(row, at)) : confirmed;
     if (reuse(this.#rows, next) !== this.#rows) {
       // An application that sorts its items in place must not reorder the copy.
-      this.source.update(contentsOf(scope.kind, Object.freeze(next.slice())));
+      this.source.update(contentsOf(this.scope.kind, Object.freeze(next.slice())));
     }
     this.#rows = next;
     this.#copy = shown;
     this.source.update({ loading: !shown && !error, pending, error });
+  }
+
+  #subscribe(owner: ViewOwner, listener: (view: View) => void, invalidate?: () => void) {
+    const unsubscribe = this.source.store.subscribe(listener, invalidate);
+    if (++this.subscribers === 1) owner.onSubscribers();
+    let isSubscribed = true;
+    return () => {
+      unsubscribe();
+      if (isSubscribed && --this.subscribers === 0) owner.onSubscribers();
+      isSubscribed = false;
+    };
   }
 
   /** Each run of a prediction makes new rows. Returns the equal row of the last run, if any. */

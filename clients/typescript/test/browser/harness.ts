@@ -19,6 +19,9 @@ import { Client, type ClientOptions } from "quorate";
 const QUORATE = resolve(process.env.QUORATE_BINARY ?? "../../target/debug/quorate");
 export const TOKEN = "the-administrator-of-this-test-group";
 
+/** A name for loopback that is no secure context, like an address on a local network. */
+const INSECURE_HOST = "page.invalid";
+
 /** The deadline of every wait. A busy machine may need much of it. */
 export const PATIENCE_MS = 120_000;
 
@@ -107,6 +110,8 @@ export class Site {
   /** Uncaught exceptions, failed checks and React's warnings, of all pages. */
   readonly errors: string[] = [];
   origin = "";
+  /** What the origin serves, by path. */
+  readonly files = new Map<string, string>();
   /** The timeout of the pages' clients. */
   timeoutMs = 10_000;
   readonly #clients: Client[] = [];
@@ -114,11 +119,16 @@ export class Site {
 
   constructor(readonly report: (figure: string) => void) {}
 
+  get insecureOrigin(): string {
+    return this.origin.replace("127.0.0.1", INSECURE_HOST);
+  }
+
   /** Starts a durable group, and returns a client that bypasses the proxies. */
   async start(size: number): Promise<Client> {
-    this.origin = await servePage();
+    this.origin = await servePage(this.files);
     writeFileSync(join(this.home, "token"), TOKEN, { mode: 0o600 });
-    const args = ["up", "--json", "--http-token-file", "token", "--http-allow-origin", this.origin];
+    const args = ["up", "--json", "--http-token-file", "token"];
+    args.push("--http-allow-origin", this.origin, "--http-allow-origin", this.insecureOrigin);
     args.push(...(size > 1 ? ["--expect", String(size)] : ["--bootstrap", "alone"]));
     for (let at = 0; at < size; at += 1) {
       await this.addPeer(QUORATE, [...args, "--data-dir", `peer-${at}`]);
@@ -155,7 +165,9 @@ export class Site {
   }
 
   async blankTab(): Promise<Page> {
-    const options = { executablePath: CHROMIUM, args: ["--disable-quic"] };
+    const args = ["--disable-quic", "--no-proxy-server"];
+    args.push(`--host-resolver-rules=MAP ${INSECURE_HOST} 127.0.0.1`);
+    const options = { executablePath: CHROMIUM, args };
     this.#browser ??= await chromium.launchPersistentContext(join(this.home, "profile"), options);
     const page = await this.#browser.newPage();
     page.setDefaultTimeout(PATIENCE_MS);
@@ -196,13 +208,13 @@ export class Site {
   }
 }
 
-async function servePage(): Promise<string> {
+async function servePage(files: Map<string, string>): Promise<string> {
   const bundle = await build({ entryPoints: ["test/browser/page.ts"], bundle: true, write: false });
-  const server = createHttpServer((request, response) => {
-    const isScript = request.url === "/page.js";
-    response.setHeader("content-type", isScript ? "text/javascript" : "text/html");
-    const html = '<!doctype html><main></main><script src="/page.js"></script>';
-    response.end(isScript ? bundle.outputFiles[0]!.contents : html);
+  files.set("/", '<!doctype html><main></main><script src="/page.js"></script>');
+  files.set("/page.js", bundle.outputFiles[0]!.text);
+  const server = createHttpServer(({ url = "" }, response) => {
+    response.setHeader("content-type", url.endsWith(".js") ? "text/javascript" : "text/html");
+    response.end(files.get(url));
   });
   return listen(server);
 }

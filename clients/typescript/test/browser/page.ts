@@ -56,7 +56,8 @@ class App {
   async showLog(): Promise<number> {
     const log = this.live.list<string>("log");
     let before: string[] = [];
-    log.subscribe(({ items }) => {
+    log.subscribe(({ items, loading }) => {
+      if (loading) return;
       const values = items.map((item) => item.value);
       const isExtension = before.every((value, at) => value === values[at]);
       check(isExtension, "a row has vanished or moved");

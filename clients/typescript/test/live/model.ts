@@ -10,26 +10,28 @@ type Scope = KeyRange & { kind: Kind };
 type AnyView = View & { value?: unknown; items?: readonly { key?: unknown; value?: unknown }[] };
 
 const CELL: Scope = { kind: "cell" };
+const LIST: Scope = { kind: "list" };
 const SCOPES: Scope[] = [
   CELL,
+  LIST,
   { kind: "counter" },
-  { kind: "list" },
   { kind: "set" },
   { kind: "map" },
   { kind: "map", prefix: "a/" },
   { kind: "map", prefix: "a/", start: "a/3" },
+  { kind: "map", prefix: "b/" },
 ];
 
 interface Tab {
   client: Client;
   live: Live;
   stores: Map<Scope, PartStore<AnyView>>;
-  /** The lowest index of the log that explains everything that the tab has shown. */
+  /** The lowest index of the log that explains all that the tab has shown, also before a reload. */
   index: number;
   /** The id of the last write that the tab has shown. */
   known: number;
-  /** The highest value of the cell that the tab has shown, also before a reload. */
-  version: number;
+  /** The tab's own writes that it has not yet reported as pending. */
+  unstored: Post[];
   unsettled: number;
 }
 
@@ -64,7 +66,7 @@ class Model extends World {
     this.channelLoss = this.pick([0, 0.5]);
     this.network.faults = this.pick([0, 0.05, 0.15]);
     this.network.batchWrites = this.pick([2, Infinity, Infinity]);
-    const count = this.#isStored ? 1 + this.below(3) : 1;
+    const count = this.#isStored ? this.pick([1, 2, 3, 5]) : 1;
     while (this.#tabs.length < count) this.#tabs.push(await this.#open(0));
     for (let step = 0; step < 120; step += 1) {
       await this.#act(this.pick(this.#tabs));
@@ -77,6 +79,7 @@ class Model extends World {
     this.#tabs.forEach((tab) => tab.client.setToken(this.network.token));
     await this.#checkStuckWrite();
     await this.#checkEnd();
+    await this.#checkOffline();
     assert.deepEqual(this.#violations, []);
   }
 
@@ -96,18 +99,20 @@ class Model extends World {
     else this.#tabs.forEach((each) => each.client.setToken(network.token));
   }
 
-  async #open(version: number): Promise<Tab> {
+  async #open(index: number, share = 0.5): Promise<Tab> {
     const opened = await this.openTab(this.#isStored ? {} : { storage: undefined });
-    const tab: Tab = { ...opened, stores: new Map(), index: 0, known: 0, version, unsettled: 0 };
+    const tab: Tab = { ...opened, stores: new Map(), index, known: 0, unstored: [], unsettled: 0 };
     tab.live.status.subscribe(() => this.#check(tab));
-    SCOPES.filter(() => this.chance(0.7)).forEach((scope) => this.#toggle(tab, scope));
+    SCOPES.filter(() => this.chance(share)).forEach((scope) => this.#toggle(tab, scope));
     return tab;
   }
 
-  async #reload(tab: Tab): Promise<void> {
-    if (!this.#isStored) return;
+  async #reload(tab: Tab, share?: number): Promise<Tab> {
+    if (!this.#isStored) return tab;
     await tab.client.close();
-    this.#tabs[this.#tabs.indexOf(tab)] = await this.#open(tab.version);
+    const reloaded = await this.#open(tab.index, share);
+    this.#tabs[this.#tabs.indexOf(tab)] = reloaded;
+    return reloaded;
   }
 
   #toggle(tab: Tab, scope: Scope): void {
@@ -132,10 +137,15 @@ class Model extends World {
       ],
     };
     tab.unsettled += 1;
+    tab.unstored.push({ tag });
     try {
-      const write = this.chance(0.5)
-        ? await live.call("post", { tag, isRefused })
-        : await live.transaction(transaction);
+      const storing = this.chance(0.5)
+        ? live.call("post", { tag, isRefused })
+        : live.transaction(transaction);
+      this.#check(tab);
+      const list = tab.stores.get(LIST)?.get().items;
+      assert(!list || list.at(-1)?.value === tag, "a write does not show within its call");
+      const write = await storing;
       assert(tab.known >= write.id, "a stored write is not shown");
       assert.equal((await write.settled).state, isRefused ? "refused" : "applied");
     } catch (error) {
@@ -166,17 +176,16 @@ class Model extends World {
     tab.known = Math.max(tab.known, pending.at(-1)?.id ?? 0);
     if (stopped === "closed") return;
     if (stopped || error?.message.includes("a task failed")) this.#violations.push(String(error));
-    const cell = tab.stores.get(CELL)?.get();
-    if (cell && !cell.loading) {
-      if (Number(cell.value ?? 0) < tab.version) this.#violations.push("the cell went back");
-      tab.version = Number(cell.value ?? 0);
-    }
+    const stored = new Set(pending.map((write) => postOf(write)!.tag));
+    tab.unstored = tab.unstored.filter(({ tag }) => !stored.has(tag));
     const matches = matcher(tab);
+    const withUnstored = (state: State) =>
+      tab.unstored.reduce((last, post) => applied(last, changesOf(post, last)), state);
     for (; tab.index <= this.group.index; tab.index += 1) {
       let { state } = this.group.log[tab.index]!;
       let id = this.group.decisions.filter(({ index }) => index <= tab.index).length;
       for (;;) {
-        if (id >= tab.known && matches(state)) return;
+        if (id >= tab.known && matches(withUnstored(state))) return;
         const post = this.#posts[id];
         if (!post) break;
         id += 1;
@@ -184,7 +193,7 @@ class Model extends World {
         if (isShown) state = applied(state, changesOf(post, state));
       }
     }
-    this.#violations.push(`at ${this.now} ms, a tab shows a state that the group did not have`);
+    this.#violations.push(`at ${this.now} ms, a tab goes back or shows an invented state`);
   }
 
   async #checkStuckWrite(): Promise<void> {
@@ -198,7 +207,9 @@ class Model extends World {
     await this.until("the write is stored", () => tab.live.status.get().pending.length);
     if (!tab.stores.has(CELL)) this.#toggle(tab, CELL);
     this.#writeElsewhere();
-    await this.until("changes pass a stuck write", () => tab.version === this.group.state.cell);
+    const cell = tab.stores.get(CELL)!;
+    const hasPassed = () => cell.get().value === this.group.state.cell;
+    await this.until("changes pass a stuck write", hasPassed);
     // The other tabs must take over the write.
     if (this.#tabs.length > 1) this.#tabs.splice(this.#tabs.indexOf(tab), 1)[0]!.live.close();
     this.group.isFull = false;
@@ -219,6 +230,25 @@ class Model extends World {
       assert.deepEqual(tags(status.get().refused.map((write) => postOf(write)!)), refused);
     }
     assert.deepEqual(tags(this.group.decisions), tags(this.#posts));
+  }
+
+  /** Each visit opens one part, and the last one must show them all without a network. */
+  async #checkOffline(): Promise<void> {
+    if (!this.#isStored) return;
+    this.network.faults = 0;
+    let tab = this.#tabs[0]!;
+    for (const other of this.#tabs.splice(1)) await other.client.close();
+    for (const scope of SCOPES.filter(({ prefix }) => !prefix)) {
+      tab = await this.#reload(tab, 0);
+      this.#toggle(tab, scope);
+      this.#writeElsewhere();
+      await this.sleep(3000);
+    }
+    this.network.setOffline(true);
+    tab = await this.#reload(tab, 1);
+    const stores = [...tab.stores.values()];
+    await this.until("all parts show offline", () => stores.every((one) => !one.get().loading));
+    assert(matcher(tab)(this.group.state));
   }
 }
 

@@ -1,5 +1,6 @@
 // The HTTP API of the model, in place of `fetch`. It loses, delays and repeats messages.
 
+import assert from "node:assert/strict";
 import { type Batch, type Change, type Group, type Kind, Refusal } from "./group.js";
 import type { Simulation } from "./simulation.js";
 
@@ -14,6 +15,8 @@ export class Network {
   /** The probability of each kind of fault. */
   faults = 0;
   isOffline = false;
+  /** A peer that neither answers nor closes its connections. */
+  silentPeer?: string;
   token = "first";
   /** The lowest index from which a watch can start. */
   compacted = 0;
@@ -60,9 +63,14 @@ export class Network {
     if (this.isOffline || this.#fails()) throw new Error("lost");
   }
 
+  async #hangIfSilent(url: URL): Promise<void> {
+    if (url.origin === this.silentPeer) await new Promise(() => {});
+  }
+
   async #exchange(url: URL, init: RequestInit): Promise<object> {
     this.requests.push(url);
     await this.#travel();
+    await this.#hangIfSilent(url);
     if (url.pathname === "/v1/outbox" && this.#fails()) {
       setTimeout(() => this.#respond(url, init), this.simulation.below(5000));
     }
@@ -92,6 +100,7 @@ export class Network {
     const refusal = this.intercept?.(url, body);
     if (refusal) throw refusal;
     const [, , route, kind] = url.pathname.split("/");
+    if (url.pathname === "/ui") return {};
     if (route === "status") return { genesis: this.group.history, leader: "a" };
     if (route === "outbox") {
       const batch = JSON.parse(body) as Batch;
@@ -105,7 +114,8 @@ export class Network {
     if (isGone) throw new Refusal(410, "gone");
     const until = Number(url.searchParams.get("until")?.split("/")[2]);
     const { parts } = JSON.parse(body) as { parts: WatchedPart[] };
-    return () => this.#watch(parts, Number(from), until);
+    assert(parts.length <= 64);
+    return () => this.#watch(url, parts, Number(from), until);
   }
 
   #page(kind: Kind, query: URLSearchParams): object {
@@ -117,7 +127,7 @@ export class Network {
     if (kind === "cell") return { cursor, result: state.cell ? { value: state.cell } : null };
     const snapshot = String(index);
     if (kind === "list") {
-      const start = Number(query.get("start"));
+      const start = query.get("limit") === "1" ? state.list.length : Number(query.get("start"));
       const end = start + 10 * this.pageItems;
       const items = state.list.slice(start, end).map((value) => ({ value }));
       const next = end < state.list.length ? String(end) : null;
@@ -132,7 +142,7 @@ export class Network {
     return { cursor, result: { items, next, snapshot } };
   }
 
-  #watch(parts: WatchedPart[], from: number, until: number): object {
+  #watch(url: URL, parts: WatchedPart[], from: number, until: number): object {
     const { group, simulation } = this;
     let index = from;
     let unsent = "";
@@ -162,7 +172,9 @@ export class Network {
     sendPosition();
     catchUp();
     const read = async () => {
-      if (!unsent && this.streams.has(cut)) await new Promise<void>((resolve) => (wake = resolve));
+      while (this.streams.has(cut) && (!unsent || url.origin === this.silentPeer)) {
+        await new Promise<void>((resolve) => (wake = resolve));
+      }
       await this.#delay();
       if (simulation.chance(this.faults / 4)) cut();
       if (!this.streams.has(cut)) return {};

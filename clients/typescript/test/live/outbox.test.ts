@@ -125,3 +125,29 @@ worldTest("a tab that has missed a pruned receipt counts the write once", async 
   assert.equal(sleeper.list.get().items.length, 9);
   assert.deepEqual([...counts], [1]);
 });
+
+worldTest("each write of a burst shows within its call, with few renders", async (world) => {
+  const { live, list } = await usedTab(world);
+  let renders = 0;
+  list.subscribe(() => (renders += 1));
+  const writes = [live.call("post", { tag: 2 })];
+  assert.equal(renders, 2);
+  for (let tag = 3; tag <= 100; tag += 1) writes.push(live.call("post", { tag }));
+  assert.equal(list.get().items.length, 100);
+  await Promise.all(writes);
+  assert(renders < 20);
+});
+
+worldTest("a write that cannot be stored is rolled back and reported", async (world) => {
+  const { live, list } = await usedTab(world);
+  let isFull = true;
+  world.limitStorage(() => isFull);
+  const write = live.call("post", { tag: 2 });
+  assert.equal(list.get().items.length, 2);
+  await assert.rejects(write, { code: "storage_full" });
+  assert.equal(list.get().items.length, 1);
+  assert.equal(live.status.get().error?.code, "storage_full");
+  isFull = false;
+  await (await live.call("post", { tag: 3 })).settled;
+  assert.deepEqual(world.group.state.list, [1, 3]);
+});

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { webcrypto } from "node:crypto";
+import { setMaxListeners } from "node:events";
 import { setImmediate } from "node:timers/promises";
 import { IDBFactory, IDBKeyRange, IDBObjectStore } from "fake-indexeddb";
 
@@ -24,6 +25,8 @@ export class Simulation {
 
   constructor(seed: number) {
     this.#state = Math.imul(seed + 1, 0x9e3779b1);
+    // All tabs listen to this one document.
+    setMaxListeners(0, this.document);
     const schedule = (callback: () => void, ms: number, period?: number) => {
       const timer = { due: this.now + ms, callback, period };
       this.timers.add(timer);
@@ -36,6 +39,7 @@ export class Simulation {
       clearInterval: (timer: Timer) => this.timers.delete(timer),
       crypto: webcrypto,
       document: this.document,
+      navigator: { userAgent: "Mozilla" },
       indexedDB: new IDBFactory(),
       IDBKeyRange,
       BroadcastChannel: channelClass(this),
@@ -136,16 +140,17 @@ export class Simulation {
 function channelClass(simulation: Simulation): unknown {
   const open = new Set<Channel>();
   class Channel {
-    onmessage?: () => void;
+    onmessage?: (event: { data: unknown }) => void;
 
-    constructor() {
+    constructor(readonly name: string) {
       open.add(this);
     }
 
-    postMessage(): void {
+    postMessage(data: unknown): void {
       for (const other of open) {
-        if (other === this || simulation.chance(simulation.channelLoss)) continue;
-        setTimeout(() => open.has(other) && other.onmessage?.(), simulation.below(200));
+        if (other === this || other.name !== this.name) continue;
+        if (simulation.chance(simulation.channelLoss)) continue;
+        setTimeout(() => open.has(other) && other.onmessage?.({ data }), simulation.below(200));
       }
     }
 
