@@ -272,7 +272,8 @@ export class Engine {
     const { parts, views } = this.#places;
     this.#areViewsBehind = false;
     let overlay = this.#overlay;
-    if (!overlay) {
+    // A write can come after the replica has moved a part, and before it has reported that.
+    if (!overlay || views.some((view) => view.isOutdated)) {
       overlay = new Overlay(parts, views);
       const { cursor } = this.#replica;
       this.#predictionError = predictAll(overlay, cursor, this.outbox, this.#predictions);

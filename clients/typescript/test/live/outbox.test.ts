@@ -151,3 +151,21 @@ worldTest("a write that cannot be stored is rolled back and reported", async (wo
   await (await live.call("post", { tag: 3 })).settled;
   assert.deepEqual(world.group.state.list, [1, 3]);
 });
+
+worldTest("a write at any moment of a part's arrival shows all its rows", async (world) => {
+  const { live } = await world.openTab({ storage: undefined });
+  await live.map("map").loaded();
+  world.group.append({ kind: "map", type: "put", key: "z/1", value: 1 });
+  await world.until("the row", () => live.map("map").get().items.length === 1);
+  world.network.setOffline(true);
+  for (let microtasks = 0; microtasks < 40; microtasks += 1) {
+    const part = live.map("map", { prefix: "z/" });
+    const writes = [live.call("post", { tag: 1 })];
+    for (let count = 0; count < microtasks; count += 1) await Promise.resolve();
+    writes.push(live.call("post", { tag: 1 }));
+    assert.equal(part.get().items.length, part.get().loading ? 0 : 1);
+    await Promise.all(writes);
+    part.close();
+    await world.sleep(10);
+  }
+});
