@@ -205,8 +205,9 @@ fn small_requests_with_large_results_or_many_elements_stay_within_the_memory() {
     assert_eq!(request.send(peer.http).unwrap().error(413), "too_large");
 
     let body = r#"{"then":[{"op":"get","key":"large"}]}"#;
+    // An unoptimized peer can encode the first results for longer than the default timeout.
     let text = format!(
-        "POST /v1/txn HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n\
+        "POST /v1/txn?timeout_ms=60000 HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n\
          Content-Length: {}\r\n\r\n{body}",
         peer.http,
         body.len()
@@ -218,7 +219,8 @@ fn small_requests_with_large_results_or_many_elements_stay_within_the_memory() {
     for mut socket in sockets {
         let mut head = [0; 12];
         socket.read_exact(&mut head).unwrap();
-        assert!(matches!(&head, b"HTTP/1.1 200" | b"HTTP/1.1 429"));
+        let head = String::from_utf8_lossy(&head);
+        assert!(matches!(&*head, "HTTP/1.1 200" | "HTTP/1.1 429"), "{head}");
     }
     assert!(peak_rss(&peer) < 128);
 }
