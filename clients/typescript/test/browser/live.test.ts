@@ -163,7 +163,8 @@ siteTest("a full disk costs only the copy, and an eviction is reported", async (
   await client.list("log").push(large);
   assert.equal(await page.evaluate(() => app.showLog()), 1);
   await page.waitForFunction(() => app.live.status.get().error?.code === "storage_full");
-  await assert.rejects(page.evaluate((value) => app.append(value), large), /quota/);
+  await assert.rejects(page.evaluate((value) => app.append(value), `${large}2`), /quota/);
+  assert.equal(await page.evaluate(() => app.showLog()), 1);
   await page.evaluate(() => app.append("small"));
   await drained(page);
   assert.equal(await client.list("log").size(), 2);

@@ -34,6 +34,8 @@ class App {
   openedAt = 0;
   moved = 0;
   renders = 0;
+  /** The values of the appends that are shown, and may not be stored yet. */
+  readonly #storing = new Set<string>();
 
   async open(peers: string[], options: ClientOptions): Promise<void> {
     this.openedAt = performance.now();
@@ -52,23 +54,31 @@ class App {
     await live.transaction({ then });
   }
 
-  /** Checks that the list `log` only grows at its end, and returns its first length. */
+  /**
+   * Checks that the list `log` only grows at its end, and returns its first length. A write gets
+   * its position when it is stored, because another tab may store one first.
+   */
   async showLog(): Promise<number> {
     const log = this.live.list<string>("log");
     let before: string[] = [];
+    let unplaced = new Set<string>();
     log.subscribe(({ items, loading }) => {
       if (loading) return;
       const values = items.map((item) => item.value);
-      const isExtension = before.every((value, at) => value === values[at]);
+      const placed = values.filter((value) => !unplaced.has(value));
+      const isExtension = before.every((value, at) => value === placed[at]);
       check(isExtension, "a row has vanished or moved");
       check(new Set(values).size === values.length, "a row is doubled");
-      before = values;
+      unplaced = new Set(this.#storing);
+      before = values.filter((value) => !unplaced.has(value));
     });
     return (await log.loaded()).items.length;
   }
 
   async append(value: string): Promise<number> {
-    return (await this.live.transaction({ then: [this.client.list("log").step.push(value)] })).id;
+    const then = [this.client.list("log").step.push(value)];
+    this.#storing.add(value);
+    return (await this.live.transaction({ then }).finally(() => this.#storing.delete(value))).id;
   }
 }
 
