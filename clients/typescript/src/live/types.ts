@@ -19,8 +19,11 @@ export interface Store<T> {
 
 /** The store of a collection, or of a range of its keys. */
 export interface PartStore<T> extends Store<T> {
-  /** Returns the first view, which is `loading`. React needs it to render on a server. */
-  readonly getInitial: () => T;
+  /**
+   * Returns the first view, which is `loading`. React needs it to render on a server. Every store
+   * of a `Live` has it. It is optional so that a program's own `PartStore` still compiles.
+   */
+  readonly getInitial?: () => T;
   /** Waits until the part is shown, through any outage. Rejects with the part's `error`. */
   readonly loaded: () => Promise<T>;
   /** Stops following the part, and empties the store for all its users. The stored copy stays. */
