@@ -13,6 +13,7 @@ pub(crate) mod fields;
 pub(crate) mod forwarded_stream;
 pub(crate) mod limits;
 pub(crate) mod metadata;
+pub(crate) mod offload;
 pub(crate) mod parameter;
 pub(crate) mod params;
 pub(crate) mod parse;

@@ -4,7 +4,7 @@ use std::{io::Write as _, net::TcpStream};
 
 use quorate_tests::{Request, Stream, Up, World, eventually, rounds};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Lets this process open as many connections as the peer takes.
 fn raise_open_files() {
@@ -171,19 +171,68 @@ fn a_write_commits_while_a_batch_computes() {
 }
 
 #[test]
+fn a_large_document_passes_every_route_and_is_not_converted_for_a_batch() {
+    let world = World::new();
+    let up = world.alone();
+    let route = |operation| format!("/v1/collections/list/l/{operation}?timeout_ms=60000");
+    let push = |value: &Value| Request::post(route("push"), &json!({ "value": value }));
+    assert_eq!(push(&json!(0)).send(up.http).unwrap().status, 200);
+    let open = |_| Request::get(route("watch")).open(up.http).unwrap();
+    let watches = [(); 3].map(open);
+    let document = json!(vec![[0]; 40_000]);
+    assert_eq!(push(&document).send(up.http).unwrap().status, 200);
+    for mut changes in watches {
+        assert_eq!(changes.change().unwrap().data.unwrap()["value"], document);
+    }
+    let get = route("get") + "&index=1";
+    let batch = Request::new("POST", "/v1/batch").body(format!("GET {get} 0\n\n\n"));
+    let head = batch.open(up.http).unwrap().line().unwrap();
+    assert!(head.starts_with("0 421 "), "{head}");
+    for request in [Request::get(get), Request::post(route("pop"), &json!({}))] {
+        assert_eq!(
+            request.send(up.http).unwrap().json()["result"]["value"],
+            document
+        );
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn waiting_reads_return_their_memory_when_their_client_hangs_up() {
+    let world = World::new();
+    let up = world.alone();
+    let cursor = put(&up, "k", "v");
+    let (term, _) = cursor.rsplit_once('/').unwrap();
+    let query = format!("consistency=at_least:{term}/99999999&timeout_ms=600000");
+    let mut listing = TcpStream::connect(up.http).unwrap();
+    write!(
+        listing,
+        "GET /v1/kv?{query} HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    )
+    .unwrap();
+    let lines = format!("GET /v1/kv/k?{query} 0\n\n\n").repeat(256);
+    let batch = Request::new("POST", "/v1/batch").body(lines).open(up.http);
+    body_bytes(&up, 2 << 20);
+    drop((listing, batch));
+    eventually("the memory is free", || {
+        (body_bytes(&up, 0) == 0).then_some(())
+    });
+}
+
+#[test]
 fn large_bodies_are_limited_and_small_requests_go_on() {
     raise_open_files();
     let world = World::new();
     let up = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);
     up.wait_ready();
     put(&up, "large", vec![0; 1_000_000]);
-    let get = || Request::get("/v1/kv/large").send(up.http);
+    let put_large = || Request::put("/v1/kv/large", vec![0; 1_000_000]).send(up.http);
     // The spare memory changes with the peer's use, and a refused upload returns what it has
-    // borrowed. So uploads keep coming, each of which needs half the room of the large value.
+    // borrowed. So uploads keep coming, each of which needs a quarter of the large value's room.
     let mut uploads = Vec::new();
     let refused = eventually("there is no room", || {
         uploads.extend((0..16).map(|_| upload(&up, 256 << 10, (256 << 10) - 1)));
-        get().filter(|response| response.status != 200)
+        put_large().filter(|response| response.status != 200)
     });
     assert_eq!(refused.error(429), "busy");
     let message = refused.json()["message"].to_string();
@@ -194,9 +243,16 @@ fn large_bodies_are_limited_and_small_requests_go_on() {
     for request in [removal, Request::get("/readyz"), Request::get("/metrics")] {
         assert_eq!(request.send(up.http).unwrap().status, 200);
     }
+    // These reserve for the worst case, and only Linux reports the spare memory.
+    if cfg!(target_os = "linux") {
+        let swap = Request::post("/v1/kv/small/cas", &json!({"expect": null, "value": ""}));
+        for request in [swap, Request::get("/v1/kv?prefix=small")] {
+            assert_eq!(request.send(up.http).unwrap().status, 200);
+        }
+    }
     drop(uploads);
     eventually("there is room again", || {
-        get().filter(|it| it.status == 200)
+        put_large().filter(|it| it.status == 200)
     });
 }
 
@@ -209,7 +265,7 @@ fn results_beyond_the_budget_do_not_cut_a_batch_off() {
     let body = r#"{"expect":null,"value":""}"#;
     let length = body.len();
     // An unoptimized peer can encode the first results for longer than the default timeout.
-    let path = "/v1/kv/large/cas?timeout_ms=60000";
+    let path = "/v1/kv/large/cas?timeout_ms=600000";
     let swap = format!("POST {path} {length}\nContent-Type: application/json\n\n{body}\n");
     let batch = Request::new("POST", "/v1/batch").body(swap.repeat(40));
     let responses = String::from_utf8(batch.send(up.http).unwrap().body).unwrap();

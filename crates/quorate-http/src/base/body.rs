@@ -23,6 +23,7 @@ use crate::base::{
     budget::Reservation,
     error::ApiError,
     limits::{BODY_TIME, DRAIN, DRAIN_TIME, LARGE_BODY},
+    offload,
 };
 
 /// The error of a body that the server itself has ended, with the response to give.
@@ -51,11 +52,12 @@ pub(crate) fn read(
     gather(request.into_body(), most, reservation)
 }
 
-/// As [`read`], for JSON of any structure, and with room for parsing it.
+/// As [`read`], for JSON of any structure. The caller has room and time to parse it at once.
 pub(crate) async fn read_to_parse(request: Request, most: usize) -> Result<Bytes, ApiError> {
     let reservation = Reservation::of(&request);
     let json = read(request, most).await?;
     reservation.grow_to_parse(&json).await?;
+    offload::before_converting(json.len()).await;
     Ok(json)
 }
 

@@ -10,7 +10,8 @@
 //!
 //! While the process has spare memory, a request borrows what the budget lacks. An upload borrows
 //! its bytes as they arrive. It takes from the budget only all at once, because uploads that each
-//! hold a part would wait for each other.
+//! hold a part would wait for each other. Large uploads can last for minutes, and the process's use
+//! already includes their bytes, so their loans do not count against those of other requests.
 
 use std::{
     collections::BTreeMap,
@@ -42,8 +43,8 @@ pub(crate) struct Budget {
     free: Arc<Semaphore>,
     /// The free bytes of each token that holds some. Callers without a stored token count as one.
     owners: Mutex<BTreeMap<Option<Owner>, Weak<Semaphore>>>,
-    /// The bytes beyond `limit`.
-    borrowed: AtomicUsize,
+    /// The bytes beyond `limit`, for each [`Borrower`].
+    borrowed: [AtomicUsize; 2],
     memory: Arc<Memory>,
 }
 
@@ -65,7 +66,14 @@ enum Held {
 #[derive(Debug)]
 struct Loan {
     budget: Arc<Budget>,
+    borrower: Borrower,
     bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Borrower {
+    LargeUpload,
+    Other,
 }
 
 /// The same bytes, of the token's part and of the whole budget.
@@ -87,13 +95,14 @@ impl Budget {
             limit,
             free: Arc::new(Semaphore::new(limit)),
             owners: Mutex::default(),
-            borrowed: AtomicUsize::new(0),
+            borrowed: Default::default(),
             memory,
         })
     }
 
     pub(crate) fn used(&self) -> usize {
-        self.limit - self.free.available_permits() + self.borrowed.load(Relaxed)
+        let borrowed: usize = self.borrowed.iter().map(|sum| sum.load(Relaxed)).sum();
+        self.limit - self.free.available_permits() + borrowed
     }
 
     /// Returns a reservation of no bytes.
@@ -181,9 +190,7 @@ impl Loan {
                 .checked_add(bytes)
                 .filter(|sum| *sum <= most)
         };
-        let is_granted = self
-            .budget
-            .borrowed
+        let is_granted = self.budget.borrowed[self.borrower as usize]
             .fetch_update(Relaxed, Relaxed, change)
             .is_ok();
         if is_granted {
@@ -216,31 +223,44 @@ impl Reservation {
         };
         *held = kept
             .or_else(|| self.budget.try_take(self.owner, wanted).map(Held::Permits))
-            .or_else(|| self.borrow(bytes));
+            .or_else(|| self.borrow(bytes, Borrower::Other));
         held.is_some()
     }
 
-    fn borrow(&self, bytes: usize) -> Option<Held> {
+    fn borrow(&self, bytes: usize, borrower: Borrower) -> Option<Held> {
         let budget = Arc::clone(&self.budget);
-        let mut loan = Loan { budget, bytes: 0 };
+        let mut loan = Loan {
+            budget,
+            borrower,
+            bytes: 0,
+        };
         loan.resize(bytes).then_some(Held::Loan(loan))
     }
 
     /// Raises the reservation to at least `bytes` of spare memory, unless it has as many permits.
-    fn try_grow(&self, bytes: usize) -> bool {
+    fn try_grow(&self, bytes: usize, borrower: Borrower) -> bool {
         match &mut *self.held() {
             Some(Held::Loan(loan)) => loan.resize(bytes.max(loan.bytes)),
             Some(Held::Permits(permits)) if permits.own.num_permits() >= bytes => true,
-            held => self.borrow(bytes).map(|loan| *held = Some(loan)).is_some(),
+            held => self
+                .borrow(bytes, borrower)
+                .map(|loan| *held = Some(loan))
+                .is_some(),
         }
     }
 
     /// Makes room for a `part` of a body, or without spare memory for the `whole`. Cancel-safe.
     pub(crate) async fn grow_towards(&self, part: usize, whole: usize) -> Result<(), ApiError> {
-        if self.try_grow(part) {
+        // `whole` is twice the body.
+        let borrower = if whole > 2 * LARGE_RESPONSE {
+            Borrower::LargeUpload
+        } else {
+            Borrower::Other
+        };
+        if self.try_grow(part, borrower) {
             return Ok(());
         }
-        self.grow(whole).await
+        self.grow_as(whole, borrower).await
     }
 
     /// Changes the reservation to `bytes`, or fails with 429 after [`BUDGET_WAIT`]. Cancel-safe.
@@ -254,7 +274,11 @@ impl Reservation {
     /// Raises the reservation to at least `bytes`, and keeps what it has while it waits. Fails with
     /// 429 after [`BUDGET_WAIT`]. Cancel-safe.
     pub(crate) async fn grow(&self, bytes: usize) -> Result<(), ApiError> {
-        if self.try_grow(bytes) {
+        self.grow_as(bytes, Borrower::Other).await
+    }
+
+    async fn grow_as(&self, bytes: usize, borrower: Borrower) -> Result<(), ApiError> {
+        if self.try_grow(bytes, borrower) {
             return Ok(());
         }
         let has = match &*self.held() {
@@ -268,7 +292,7 @@ impl Reservation {
         let acquired = Box::pin(timeout(BUDGET_WAIT, self.budget.take(self.owner, missing)));
         // Other requests may return their loans first.
         let borrowed = Box::pin(async {
-            while !self.try_grow(bytes) {
+            while !self.try_grow(bytes, borrower) {
                 sleep(BUDGET_POLL).await;
             }
         });

@@ -13,7 +13,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorate::{Cursor, LeaseRefusal, ReadError, WriteError, WriteRefusal, limits::COMMAND};
-use quorate_api::{limits::KEY, wire::ErrorBody};
+use quorate_api::{batch::SEND_ALONE, limits::KEY, wire::ErrorBody};
 use serde::Serialize;
 
 /// A request that was not served.
@@ -91,6 +91,17 @@ impl ApiError {
     /// The peer has as many of `what` as it allows.
     pub(crate) fn at_limit(limit: usize, what: &str) -> Self {
         Self::busy(format_args!("this peer is at its limit of {limit} {what}"))
+    }
+
+    /// The operation of a batch changed nothing, and needs a request of its own.
+    pub(crate) fn send_alone(why: &str) -> Self {
+        let hint = "send the operation as a request of its own; nothing was changed";
+        Self::new(SEND_ALONE, "send_alone", why, hint)
+    }
+
+    /// As [`Self::send_alone`], for a read.
+    pub(crate) fn too_large_for_batch() -> Self {
+        Self::send_alone("the response is too large for this batch")
     }
 
     /// The request changed nothing and may succeed later. `why` names the limit and its value.

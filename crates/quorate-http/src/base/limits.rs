@@ -86,6 +86,9 @@ pub(crate) const LARGE_BODY: u64 = 16 << 10;
 /// Bytes of a response from which it counts as large. A socket's buffer takes a smaller one.
 pub(crate) const LARGE_RESPONSE: usize = 64 << 10;
 
+/// Bytes of JSON above which a conversion leaves the runtime. At worst, they take about 50 ms.
+pub(crate) const LARGE_JSON: usize = LARGE_RESPONSE;
+
 /// The memory that a server assumes if it cannot find out. It leaves room for 1,024 pages.
 pub(crate) const ASSUMED_MEMORY: u64 = 8 << 30;
 

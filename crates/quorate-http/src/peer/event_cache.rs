@@ -76,6 +76,11 @@ impl SharedEvents {
 }
 
 impl EventCache {
+    pub(crate) fn get(&self, id: &Id) -> Option<Encoded> {
+        let events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        events.by_id.get(id).cloned()
+    }
+
     /// Returns the cached events, or stores and returns those of `encode`.
     pub(crate) fn get_or_encode<E>(
         &self,

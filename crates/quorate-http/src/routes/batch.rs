@@ -46,6 +46,10 @@ pub(crate) enum Line {
     Routed(Request<Bytes>),
 }
 
+/// An extension of a [`Line::Routed`].
+#[derive(Clone, Copy)]
+pub(crate) struct Batched;
+
 /// An admitted batch, of which nothing has run yet.
 pub(crate) struct Batch {
     pub(crate) operations: Vec<Line>,

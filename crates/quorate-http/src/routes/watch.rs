@@ -66,10 +66,10 @@ use crate::{
         connection::Origin,
         error::ApiError,
         limits::{
-            CHUNK_BYTES, PART_BYTES, PART_BYTES_PER_SLOT, SHARED_EVENT_BYTES, WATCH_CHECK,
-            WATCH_STALL,
+            CHUNK_BYTES, LARGE_JSON, PART_BYTES, PART_BYTES_PER_SLOT, SHARED_EVENT_BYTES,
+            WATCH_CHECK, WATCH_STALL,
         },
-        parameter,
+        offload, parameter,
         params::{self, Params},
         response::{EVENT_STREAM, KEEP_ALIVE, mark},
     },
@@ -224,9 +224,11 @@ fn slots_for<E>(subjects: &[Subject<E>], framing: Framing) -> usize {
 }
 
 fn respond(watcher: Watcher<impl Encoder>, start: Position) -> Response {
-    let chunks = stream::unfold(Box::new(watcher), |mut watcher| async {
-        let chunk = watcher.next_chunk().await?;
-        Some((Ok::<_, Infallible>(chunk), watcher))
+    let chunks = stream::unfold(Box::new(watcher), |mut watcher| {
+        offload::scope(async move {
+            let chunk = watcher.next_chunk().await?;
+            Some((Ok::<_, Infallible>(chunk), watcher))
+        })
     });
     let mut response = Response::new(Body::from_stream(chunks));
     let headers = response.headers_mut();
@@ -340,10 +342,12 @@ impl<E: Encoder> Watcher<E> {
     fn start(&mut self) -> Result<(), ApiError> {
         if let Some(ready) = self.changes.next().now_or_never() {
             let first = ready.ok_or_else(ApiError::stopping)?;
+            // Only the events of `kv` have key ranges, and those need no conversion.
             let has_range = |batch| {
                 self.framing == Framing::Single
+                    && self.subjects[0].encoder.bytes_to_convert(batch) == 0
                     && self
-                        .encode(0, batch)
+                        .encode(0, batch, &self.events_id(0, batch))
                         .is_ok_and(|events| events.has_key_range)
             };
             match &first {
@@ -513,7 +517,8 @@ impl<E: Encoder> Watcher<E> {
             self.subjects[part].encoder.prepare(&self.app).await;
         }
         let encoded = self
-            .encode(part, batch)
+            .events(part, batch)
+            .await
             .map_err(|error| interrupted(&error))?;
         if encoded.has_key_range && !self.client.accepts_ranges {
             return Err(range_not_accepted());
@@ -531,24 +536,44 @@ impl<E: Encoder> Watcher<E> {
     }
 
     /// Returns the events of an entry, or of a slice of a difference, which has no id.
-    fn encode(&self, part: usize, batch: &GroupBatch) -> Result<Encoded, ChangesError> {
+    async fn events(&mut self, part: usize, batch: &GroupBatch) -> Result<Encoded, ChangesError> {
+        let id = self.events_id(part, batch);
+        if let Some(cached) = self.cache.get(&id) {
+            return Ok(cached);
+        }
+        let bytes = self.subjects[part].encoder.bytes_to_convert(batch);
+        if bytes <= LARGE_JSON {
+            let encode = || self.encode(part, batch, &id);
+            return self.cache.get_or_encode(id.clone(), encode);
+        }
+        offload::before_converting(bytes).await;
+        // The runtime would wait for the cache's lock, so this conversion does not hold it.
+        let cached = self.cache.get(&id);
+        let encoded = cached.map_or_else(|| self.encode(part, batch, &id), Ok);
+        self.cache.get_or_encode(id, || encoded)
+    }
+
+    fn events_id(&self, part: usize, batch: &GroupBatch) -> Id {
         let subject = &self.subjects[part];
         let entry = Position::new(self.position.genesis, batch.cursor);
         let is_difference = self.phase == Phase::Difference(batch.cursor);
         let has_id = !is_difference && self.framing == Framing::Single;
-        let id = Id {
+        Id {
             has_id,
             entry,
             slice: is_difference.then(|| changed_keys(batch)),
             prefix: subject.prefix.clone(),
             sees_all: subject.window.sees_all(),
             encoding: subject.encoder.name(),
-        };
-        self.cache.get_or_encode(id, || {
-            let mut events = Events::default();
-            let encoded = subject.encoder.encode(batch, &subject.window, &mut events);
-            encoded.map(|()| events.finish(has_id.then_some(entry)))
-        })
+        }
+    }
+
+    fn encode(&self, part: usize, batch: &GroupBatch, id: &Id) -> Result<Encoded, ChangesError> {
+        let (subject, mut events) = (&self.subjects[part], Events::default());
+        subject
+            .encoder
+            .encode(batch, &subject.window, &mut events)?;
+        Ok(events.finish(id.has_id.then_some(id.entry)))
     }
 
     /// Announces that a snapshot replaced log entries. Returns `None` if its history is unknown.

@@ -39,7 +39,7 @@ use crate::{
         connection::Origin,
         error::ApiError,
         limits::{LARGE_BODY, RUNNABLE_CONNECTIONS},
-        params,
+        offload, params,
         response::CURSOR,
     },
     peer::{backlog::Backlog, data_state::App, local_peer::LocalPeer},
@@ -402,7 +402,7 @@ impl Service {
     }
 
     async fn call_router(&self, request: Request) -> Response {
-        let Ok(response) = self.routes.call(request).await;
+        let Ok(response) = offload::scope(self.routes.call(request)).await;
         response
     }
 }

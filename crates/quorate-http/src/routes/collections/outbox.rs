@@ -34,7 +34,7 @@ use crate::{
     base::{
         error::{ApiError, json},
         limits::{OUTBOX_REASON, OUTBOX_RESULTS, OUTBOX_WRITES},
-        parameter,
+        offload, parameter,
         params::Params,
         response::mark,
     },
@@ -255,6 +255,10 @@ async fn respond(
         genesis,
         cursor: it.cursor,
     };
+    let details = decisions
+        .iter()
+        .filter_map(|decision| decision.detail.as_ref());
+    offload::before_converting(details.map(|detail| detail.len()).sum()).await;
     let (mut receipts, mut bytes) = (Vec::new(), 0);
     for (at, (write, decision)) in writes.iter().zip(decisions).enumerate() {
         let (cursor, reason) = (place(decision).to_string(), decision.refusal());

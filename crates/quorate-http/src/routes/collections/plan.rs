@@ -23,6 +23,7 @@ use crate::{
     base::{
         codec::{Codec, Format},
         error::ApiError,
+        offload,
     },
     peer::{data_state::App, writer::WriteOptions},
 };
@@ -209,6 +210,7 @@ impl App {
             _ => return Err(key_in_use()),
         };
         let branch = failed.map_or(then, |_| otherwise);
+        offload::before_converting(done.outcome.len()).await;
         let results = branch.results(self, &outcomes, caller).await;
         Ok(Applied {
             cursor: done.cursor,

@@ -35,12 +35,13 @@ use crate::{
         codec::Codec,
         connection::Origin,
         error::ApiError,
-        limits::{PAGE_MEMORY, RESULT_MEMORY},
+        limits::{LARGE_JSON, LARGE_RESPONSE, PAGE_MEMORY, RESULT_MEMORY},
+        offload,
         params::Params,
         precondition,
     },
     peer::{data_state::App, writer::WriteOptions},
-    routes::watch::Framing,
+    routes::{batch::Batched, watch::Framing},
 };
 
 /// The operation and the collection that a path names.
@@ -82,6 +83,31 @@ pub(crate) fn authorize(uri: &Uri, caller: &Caller) -> Result<(), ApiError> {
 struct Client {
     caller: Caller,
     socket: Option<Origin>,
+    reservation: Reservation,
+    is_batched: bool,
+}
+
+impl Client {
+    fn of(request: &Request) -> Self {
+        Self {
+            caller: Caller::of(request),
+            socket: request.extensions().get().cloned(),
+            reservation: Reservation::of(request),
+            is_batched: request.extensions().get::<Batched>().is_some(),
+        }
+    }
+
+    /// Prepares to convert the outcome of a read, unless the response would be refused anyway.
+    async fn before_converting(&self, bytes: usize) -> Result<(), ApiError> {
+        if self.is_batched && bytes > LARGE_RESPONSE {
+            return Err(ApiError::too_large_for_batch());
+        }
+        if bytes > LARGE_JSON && !self.reservation.try_resize(bytes) {
+            return Err(self.reservation.refusal());
+        }
+        offload::before_converting(bytes).await;
+        Ok(())
+    }
 }
 
 pub(crate) async fn operate(
@@ -125,12 +151,7 @@ pub(crate) async fn operate(
         })?;
         fields.insert(name, outcome::json(&text));
     }
-    let (caller, socket) = (Caller::of(&request), request.extensions().get().cloned());
-    let client = Client { caller, socket };
-    let reservation = Reservation::of(&request);
-    if matches!(operation.run, Run::List) {
-        reservation.resize(PAGE_MEMORY).await?;
-    }
+    let client = Client::of(&request);
     let (cursor, result) = match operation.run {
         Run::Watch => {
             let codec = app.fixed_codec(target.kind, &target.name)?;
@@ -144,7 +165,7 @@ pub(crate) async fn operate(
             let fields = read_json(request, &mut options).await?;
             let step = target.step(codec, fields, &client.caller)?;
             if operation.copies_value() {
-                reservation.grow(RESULT_MEMORY).await?;
+                client.reservation.grow(RESULT_MEMORY).await?;
             }
             write(&app, &step, (options, &client), may_be_missing).await?
         }
@@ -223,8 +244,13 @@ async fn read(
     let result = match operation.run {
         Run::Apply(op) => {
             let version = *Collections.versions().end();
-            let mut cx = ApplyContext::new(&mut tree, cursor, version, None);
-            let encoded = Collections.apply(&mut cx, &Command::One(op(&input)).encode());
+            let encoded = Collections.apply(
+                &mut ApplyContext::new(&mut tree, cursor, version, None),
+                &Command::One(op(&input)).encode(),
+            );
+            // A read that waits for its conversion must not keep an old state alive.
+            drop((tree, snapshot));
+            client.before_converting(encoded.len()).await?;
             let result = match Outcome::decode(&encoded) {
                 Ok(Outcome::One(found)) => {
                     let (returns, codec) = (operation.returns, &input.codec);
@@ -239,6 +265,7 @@ async fn read(
             outcome::json(&queue.map_or(0, |queue| queue.available()))
         }
         Run::List | Run::Watch => {
+            client.reservation.resize(PAGE_MEMORY).await?;
             let page = spawn_blocking(move || page(View::new(&tree), &input));
             let mut page = page.await.map_err(|_| ApiError::stopping())??;
             if page.next.is_some() {

@@ -147,6 +147,18 @@ impl Encoder for Collection {
         Ok(())
     }
 
+    fn bytes_to_convert(&self, batch: &GroupBatch) -> usize {
+        let bytes = batch.raw_events().map(|(.., event)| match event {
+            Event::Put { value, .. }
+            | Event::ListInserted { value, .. }
+            | Event::ListSet { value, .. }
+            | Event::JobPushed { value, .. } => value.len(),
+            Event::Prioritized(item) => item.value.len(),
+            _ => 0,
+        });
+        bytes.sum()
+    }
+
     fn note_drop(&mut self) {
         self.is_current = false;
     }

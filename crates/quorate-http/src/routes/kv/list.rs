@@ -65,8 +65,9 @@ pub(crate) async fn list(
     let (keys_only, with_metadata) = (params.flag("keys_only")?, params.flag("metadata")?);
     let read = params.read(&app)?;
     let reservation = Reservation::of(&request);
-    reservation.resize(PAGE_MEMORY).await?;
+    // A read can wait for minutes, so it reserves only afterwards.
     let snapshot = app.pages.read(&app, &params, read).await?;
+    reservation.resize(PAGE_MEMORY).await?;
     let page = snapshot.page::<Vec<u8>, Blob>(KV, &range, limit);
     let page = page.map_err(|error| ApiError::of_read(&error, None))?;
     let (mut items, mut next, mut bytes) = (Vec::new(), page.next, 0);

@@ -25,7 +25,7 @@ use crate::{
     auth::caller::Caller,
     base::{
         blob::Blob, body, budget::Reservation, error::ApiError, limits::RESULT_MEMORY,
-        metadata::metadata_body, parameter, params::Params, precondition,
+        metadata::metadata_body, offload, parameter, params::Params, precondition,
     },
     peer::{data_state::App, writer::WriteOptions},
 };
@@ -55,6 +55,7 @@ pub(crate) async fn txn(
     let json = body::read(request, TXN_BODY).await;
     let json = json.map_err(|error| error.with_size_hint(SPLIT))?;
     reservation.grow_to_parse(&json).await?;
+    offload::before_converting(json.len()).await;
     let options = options.with_json(&json);
     let plan = input::plan(&app, &caller, json.into())?;
     if plan.reads {

@@ -20,6 +20,11 @@ pub(crate) trait Encoder: Send + 'static {
         events: &mut Events,
     ) -> Result<(), ChangesError>;
 
+    /// Returns the bytes of the values that [`Self::encode`] would convert to JSON.
+    fn bytes_to_convert(&self, _: &GroupBatch) -> usize {
+        0
+    }
+
     /// Records that the collection was dropped.
     fn note_drop(&mut self) {}
 

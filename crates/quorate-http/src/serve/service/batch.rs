@@ -8,10 +8,13 @@
 
 use std::{
     convert::Infallible,
-    future::poll_fn,
+    future::{pending, poll_fn},
     mem,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     task::Poll,
     time::Duration,
 };
@@ -29,10 +32,14 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use quorate_api::{
-    batch::{self, MEDIA_TYPE, SEND_ALONE},
-    limits::BATCH_OPERATIONS,
+    batch::{self, MEDIA_TYPE},
+    limits::{BATCH_OPERATIONS, TIMEOUT},
 };
-use tokio::{sync::mpsc, task::coop::unconstrained, time::Instant};
+use tokio::{
+    sync::mpsc,
+    task::coop::unconstrained,
+    time::{Instant, sleep},
+};
 
 use super::Service;
 use crate::{
@@ -44,7 +51,7 @@ use crate::{
     },
     peer::shared_read,
     routes::{
-        batch::{Batch, Line},
+        batch::{Batch, Batched, Line},
         kv::{
             operation::Payload,
             reply::{KeyReply, Reply},
@@ -65,6 +72,8 @@ pub(super) struct Runner {
     batch: Batch,
     sender: mpsc::Sender<Bytes>,
     slice: Mutex<Slice>,
+    /// The writes that have no response yet.
+    open_writes: AtomicUsize,
 }
 
 /// One poll of the batch's task.
@@ -100,6 +109,7 @@ impl Runner {
             source,
             batch,
             sender,
+            open_writes: lines.iter().filter(|line| !line.is_read()).count().into(),
             slice: Mutex::new(Slice {
                 end: Instant::now(),
                 output: Vec::new(),
@@ -117,6 +127,7 @@ impl Runner {
                 biased;
                 () = running => {}
                 () = stopped => {}
+                () = runner.abandoned() => {}
             }
         }));
         let chunks = stream::poll_fn(move |cx| receiver.poll_recv(cx));
@@ -127,6 +138,30 @@ impl Runner {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
         // nginx would hold the early responses back until the last one.
         headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    }
+
+    /// Waits until only reads are left, for which the client probably no longer waits. They would
+    /// otherwise hold the batch's memory for as long as their timeouts allow.
+    async fn abandoned(&self) {
+        let hung_up = async {
+            match &self.batch.origin {
+                Some(origin) => origin.end_of_input().await,
+                None => pending().await,
+            }
+            // The client may have closed only its sending side, and still read.
+            sleep(TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.sender.closed() => {}
+            () = hung_up => {}
+        }
+        // The writes run in this task, so the end of each is followed by a poll.
+        poll_fn(|_| match self.open_writes.load(Relaxed) {
+            0 => Poll::Ready(()),
+            _ => Poll::Pending,
+        })
+        .await;
     }
 
     async fn run(&self, lines: &mut [Line]) {
@@ -220,6 +255,9 @@ impl Runner {
             operating.as_mut().poll(cx)
         })
         .await;
+        if !is_read {
+            self.open_writes.fetch_sub(1, Relaxed);
+        }
     }
 
     async fn operate(&self, index: usize, line: &mut Line) {
@@ -244,10 +282,12 @@ impl Runner {
 
     async fn route(&self, request: Request<Bytes>, caller: &Caller) -> Response {
         if !batch::accepts(request.uri().path()) {
-            return send_alone("a batch cannot have a request for this route");
+            let why = "a batch cannot have a request for this route";
+            return ApiError::send_alone(why).into_response();
         }
         let mut request = request.map(Body::from);
         request.extensions_mut().insert(caller.clone());
+        request.extensions_mut().insert(Batched);
         if let Some(origin) = &self.batch.origin {
             request.extensions_mut().insert(origin.clone());
         }
@@ -288,7 +328,7 @@ impl Runner {
         let body = if let Some(body) = self.count(take_body(&mut response).await, is_read) {
             body
         } else {
-            response = send_alone("the response is too large for this batch");
+            response = ApiError::too_large_for_batch().into_response();
             take_body(&mut response).await
         };
         if let Some(record) = record {
@@ -349,9 +389,4 @@ impl Runner {
 async fn take_body(response: &mut Response) -> Bytes {
     let body = mem::take(response.body_mut());
     to_bytes(body, usize::MAX).await.unwrap_or_default()
-}
-
-fn send_alone(why: &str) -> Response {
-    let hint = "send the operation as a request of its own; nothing was changed";
-    ApiError::new(SEND_ALONE, "send_alone", why, hint).into_response()
 }
