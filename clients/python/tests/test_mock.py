@@ -136,6 +136,14 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(group.counter("n").get(), 1)
             self.assertGreaterEqual(time.monotonic() - began, least)
 
+    def test_a_long_retry_after_does_not_cost_a_lease(self):
+        granted = (200, {"lease": "ab"})
+        server = self.serve(granted, (*error(503, "no_quorum"), "86400, 1"), granted)
+        lease = self.client(server).lease(12)
+        wait_until("the repeated renewal", lambda: len(server.paths) > 2)
+        self.assertIn("keep-alive", server.paths[2])
+        self.assertFalse(lease.is_lost)
+
     def test_retry_after_holds_only_its_own_peer(self):
         def busy(handler):
             handler.server.behind = "it is busy"

@@ -1,6 +1,6 @@
 // The pauses between the attempts of one call, so that a client in trouble sends fewer requests.
 
-import { PAUSE, PAUSE_MOST, TRANSFER_PAUSE_MOST } from "./limits.js";
+import { HOLD_MOST, PAUSE, PAUSE_MOST, TRANSFER_PAUSE_MOST } from "./limits.js";
 
 /** Calls that have failed together must not return together. */
 const withJitter = (ms: number) => ms * (1 + Math.random() / 4);
@@ -27,10 +27,12 @@ export class Backoff {
   }
 
   /** Takes a `Retry-After`. A date is ignored, because the clocks may differ. */
-  hold(peer: string, seconds = ""): void {
-    if (!/^\d+$/.test(seconds)) return;
+  hold(peer: string, header = "", mostMs = HOLD_MOST): void {
+    // Proxies send fractions too, and two of them can each add the header.
+    const seconds = /^\s*(\d+(\.\d+)?)\s*(,|$)/.exec(header)?.[1];
+    if (!seconds) return;
     this.#holds ??= new Map();
-    this.#holds.set(peer, performance.now() + withJitter(Number(seconds) * 1000));
+    this.#holds.set(peer, performance.now() + withJitter(Math.min(Number(seconds) * 1000, mostMs)));
   }
 
   heldUntil(peer: string): number {

@@ -137,7 +137,10 @@ export class KeepAlive {
   }
 
   async #renew(signal?: AbortSignal, deadline?: number): Promise<void> {
-    const call = { path: `${this.#path()}/keep-alive`, attemptMs: this.attemptMs, signal };
+    const { attemptMs } = this;
+    const path = `${this.#path()}/keep-alive`;
+    // One response of a proxy must not cost the lease.
+    const call = { path, attemptMs, longestHoldMs: attemptMs, signal };
     const reply = await this.session.send({ method: "POST", ...call }, deadline);
     json<{ lease: string }>(reply, "lease");
     this.#renewed = reply.sent;

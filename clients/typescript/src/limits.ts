@@ -12,6 +12,9 @@ export const PAUSE_MOST = 1000;
 /** The longest pause before a transfer is repeated: about an election on a slow link. */
 export const TRANSFER_PAUSE_MOST = 5000;
 
+/** The longest `Retry-After` that counts in full. A call may have no deadline. */
+export const HOLD_MOST = 60_000;
+
 /** Bytes of a request whose upload takes a noticeable time on a thin link: 2 s at `LEAST_RATE`. */
 export const LARGE_REQUEST = 8000;
 

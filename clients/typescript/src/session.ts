@@ -39,6 +39,8 @@ export interface Call extends Request {
   givesUp?: (error: QuorateError) => boolean;
   /** Learns of a `Retry-After`. */
   backoff?: Backoff;
+  /** The longest `Retry-After` that counts in full. */
+  longestHoldMs?: number;
   /** The credentials of every attempt. By default, each attempt takes the current ones. */
   credentials?: Credentials;
 }
@@ -311,7 +313,7 @@ export class Session {
     }
     if ("stream" in reply) reply.stream?.cancel().catch(() => {});
     if (failure.timedOut) this.onTimeout.forEach((listener) => listener(peer, sent));
-    call.backoff?.hold(peer, failure.retryAfter);
+    call.backoff?.hold(peer, failure.retryAfter, call.longestHoldMs);
     // The group may lack room for the result.
     if (error.code === "busy") write?.acknowledger?.request();
     // A peer that does not know the client may have restarted in another history.

@@ -33,6 +33,9 @@ pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(20);
 /// The batched reads, or writes, that may be open at a peer that has served none lately.
 pub(crate) const BATCH_WINDOW: usize = 128;
 
+/// The longest `Retry-After` that counts in full. A call may have no deadline.
+pub(crate) const HOLD_MOST: Duration = Duration::from_secs(60);
+
 /// How long a peer gets no batch after one has failed: the retries of a default call.
 pub(crate) const BATCH_PAUSE: Duration = CALL_TIME;
 

@@ -20,6 +20,7 @@ pub mod contender;
 pub mod endpoint;
 pub mod keep_alive;
 pub mod progress;
+mod retries;
 pub mod selector;
 pub mod session;
 pub mod sse;

@@ -1,6 +1,7 @@
 """The pauses between the attempts of one call, so that a client in trouble sends fewer requests."""
 
 import math
+import re
 import secrets
 from time import monotonic
 
@@ -10,6 +11,10 @@ PAUSE = 0.1
 _PAUSE_MOST = 1.0
 # The longest pause before a transfer is repeated: about the time of an election on a slow link.
 _TRANSFER_PAUSE_MOST = 5.0
+# The longest `Retry-After` that counts in full. A call may have no deadline.
+HOLD_MOST = 60.0
+# Proxies send fractions too, and two of them can each add the header.
+_SECONDS = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*(?:,|$)")
 
 
 class Backoff:
@@ -32,10 +37,10 @@ class Backoff:
         self._transfer_pause = min(self._transfer_pause * 2, _TRANSFER_PAUSE_MOST)
         return pause
 
-    def hold(self, peer: str, seconds: str) -> None:
+    def hold(self, peer: str, header: str, most: float) -> None:
         """Takes a `Retry-After`. A date is ignored, because the clocks may differ."""
-        if seconds.isdecimal():
-            self._holds[peer] = monotonic() + _with_jitter(float(seconds))
+        if seconds := _SECONDS.match(header):
+            self._holds[peer] = monotonic() + _with_jitter(min(float(seconds[1]), most))
 
     def held_until(self, peer: str) -> float:
         return self._holds.get(peer, -math.inf)

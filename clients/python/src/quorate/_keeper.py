@@ -122,6 +122,8 @@ class Keeper:
     ) -> Stopwatch:
         path = f"/v1/leases/{self.lease}/keep-alive"
         request = Request("POST", path, attempt_time=self.attempt_time, is_abandoned=is_abandoned)
+        # One response of a proxy must not cost the lease.
+        request.longest_hold = self.attempt_time
         await self.session.send(request, deadline)
         return request.sent
 

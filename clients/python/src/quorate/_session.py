@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 import httpx
 
-from ._backoff import PAUSE, Backoff
+from ._backoff import HOLD_MOST, PAUSE, Backoff
 from ._batch import BATCHABLE, Batcher, Operation
 from ._clock import Stopwatch
 from ._encoding import dump, duration, load, query, seconds
@@ -70,6 +70,8 @@ class Request:
     headers: dict[str, str] = dataclasses.field(default_factory=dict)
     # How long a peer may take, if not a third of the client's timeout.
     attempt_time: float | None = None
+    # The longest `Retry-After` that counts in full.
+    longest_hold: float = HOLD_MOST
     # The longest time for which a long poll asks the peer to wait.
     wait: float = 0
     # How long the response may be silent, if it is a stream.
@@ -448,7 +450,8 @@ class Session:
             await self.runtime.discard(response)
             raise _other_history(peer, genesis, self._genesis)
         if refused:
-            request.backoff.hold(peer, response.headers.get("retry-after", ""))
+            retry_after = response.headers.get("retry-after", "")
+            request.backoff.hold(peer, retry_after, request.longest_hold)
             raise refused
         if slash:
             self._genesis = genesis

@@ -23,9 +23,6 @@ pub(crate) const PROCESS_CHECK: Duration = Duration::from_millis(20);
 /// wait for slow subscribers: several round trips of a bad link.
 pub(crate) const SUBSCRIBER_STALL: Duration = Duration::from_secs(5);
 
-/// The pause between two attempts to watch a peer that is still joining: too short to notice.
-pub(crate) const WATCH_OPEN_PAUSE: Duration = Duration::from_millis(100);
-
 /// How long `quorate export` waits for more data, or for the peer to measure the export.
 pub(crate) const EXPORT_SILENCE: Duration = Duration::from_secs(60);
 

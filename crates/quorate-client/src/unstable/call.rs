@@ -22,7 +22,7 @@ use quorate_env::unstable as env;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
-use crate::limits::{ANSWER_TIME, LARGE_BODY};
+use crate::limits::{ANSWER_TIME, HOLD_MOST, LARGE_BODY};
 
 use super::{
     answer::Answer,
@@ -63,6 +63,8 @@ pub struct ApiRequest {
     pub timeout: Duration,
     /// How long a transfer that has made progress may be silent, if that is longer than `timeout`.
     pub silence: Duration,
+    /// The longest `Retry-After` that counts in full.
+    pub longest_hold: Duration,
     pub progress: Progress,
     /// The numbers to acknowledge if the group holds this write back.
     pub numbers: Option<Arc<Numbers>>,
@@ -109,6 +111,7 @@ impl ApiRequest {
             body: Bytes::new(),
             timeout,
             silence: Duration::ZERO,
+            longest_hold: HOLD_MOST,
             progress: Progress::default(),
             numbers: None,
         }

@@ -50,7 +50,11 @@ pub fn grant(ttl: Duration, timeout: Duration) -> ApiRequest {
 /// Returns the request that renews a lease.
 pub fn renew(lease: impl Display, timeout: Duration) -> ApiRequest {
     let path = format!("/v1/leases/{lease}/keep-alive");
-    ApiRequest::new(Method::POST, &path, timeout)
+    ApiRequest {
+        // One response of a proxy must not cost the lease.
+        longest_hold: timeout,
+        ..ApiRequest::new(Method::POST, &path, timeout)
+    }
 }
 
 /// Returns the request that revokes a lease.

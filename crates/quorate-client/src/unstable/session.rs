@@ -7,8 +7,6 @@
 //! A caller may give up before that choice, by its deadline or by dropping its future. A task then
 //! checks the peer, so that the next call does not wait for the same hung peer.
 
-mod retries;
-
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
@@ -25,7 +23,6 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use self::retries::Retries;
 use crate::limits::{ANSWER_TIME, PROBE_TIME};
 
 use super::{
@@ -33,6 +30,7 @@ use super::{
     call::{ApiRequest, Peer},
     clock::BootInstant,
     endpoint::CallError,
+    retries::Retries,
     selector::Selector,
 };
 

@@ -23,7 +23,7 @@ use quorate_api::{
 };
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use crate::limits::{ANSWER_TIME, WATCH_BATCH, WATCH_RETRY, WATCH_SILENCE};
@@ -31,15 +31,14 @@ use crate::limits::{ANSWER_TIME, WATCH_BATCH, WATCH_RETRY, WATCH_SILENCE};
 use super::{
     answer::{self, is_error, refuses_token},
     call::{ApiRequest, Peer, parameter},
+    endpoint::CallError,
+    retries::Retries,
     selector::Selector,
     sse::{Event, Events},
 };
 
 /// The route that watches the map `kv`.
-pub(crate) const KV_ROUTE: &str = "/v1/watch";
-
-/// The pause between two attempts to resume.
-const PAUSE: Duration = Duration::from_millis(200);
+pub const KV_ROUTE: &str = "/v1/watch";
 
 /// A watch of one prefix of `kv`, or of one collection.
 #[derive(Debug)]
@@ -99,21 +98,24 @@ enum Item {
 }
 
 impl Watcher {
-    /// Starts to watch `kv` after the cursor `from`, or else at the peer's current cursor.
-    pub async fn open(
-        selector: Selector,
-        prefix: Option<Vec<u8>>,
-        from: Option<String>,
-    ) -> Result<Self, Failure> {
-        Self::open_route(selector, KV_ROUTE, prefix, from).await
-    }
-
-    /// Like [`Self::open`], for an encoded path such as `/v1/collections/map/stock/watch`.
+    /// Starts to watch an encoded path such as `/v1/collections/map/stock/watch`, after the cursor
+    /// `from`, or else at the peer's current cursor.
     pub async fn open_route(
         selector: Selector,
         route: &str,
         prefix: Option<Vec<u8>>,
         from: Option<String>,
+    ) -> Result<Self, Failure> {
+        Self::open_within(selector, route, prefix, from, Duration::ZERO).await
+    }
+
+    /// Like [`Self::open_route`], but retries for `patience` while the peer is unavailable.
+    pub async fn open_within(
+        selector: Selector,
+        route: &str,
+        prefix: Option<Vec<u8>>,
+        from: Option<String>,
+        patience: Duration,
     ) -> Result<Self, Failure> {
         let mut query = Query {
             selector,
@@ -121,8 +123,7 @@ impl Watcher {
             prefix,
             from,
         };
-        let peer = query.selector.peer().await?;
-        let (peer, response) = query.ask_any(peer).await?;
+        let (peer, response) = query.retry(false, patience, is_outage).await?;
         // The connection may break before the first event has given a position.
         let start = response.headers().get("quorate-cursor");
         let start = start.and_then(|it| it.to_str().ok()).map(str::to_owned);
@@ -232,8 +233,7 @@ impl State {
                     Err(_) => format!("{peer} is unreachable; looking for another peer"),
                 });
             }
-            let until = Instant::now() + WATCH_RETRY;
-            query.again(needs_quorum, until).await
+            query.retry(needs_quorum, WATCH_RETRY, may_pass).await
         }));
         Self::Resuming { needs_quorum, task }
     }
@@ -278,31 +278,39 @@ impl Stream {
 }
 
 impl Query {
-    /// Reopens the watch on any available peer, and retries until the time `until`.
-    async fn again(
+    /// Opens the watch on any available peer, and repeats that after a temporary failure.
+    async fn retry(
         &self,
         needs_quorum: bool,
-        until: Instant,
-    ) -> Result<(Peer, Response<Incoming>), Failure> {
+        patience: Duration,
+        is_temporary: fn(&Failure) -> bool,
+    ) -> Resumed {
+        let mut retries = Retries::new(self.request(), patience);
+        let mut last_failure = None;
         loop {
+            let peer = self.selector.peer().await;
+            if let (Ok(peer), Some(failure)) = (&peer, last_failure)
+                && !retries.wait_for(&peer.to_string()).await
+            {
+                return Err(failure);
+            }
+            let began = Instant::now();
             let asked = async {
-                let peer = self.selector.peer().await?;
+                let peer = peer?;
                 if needs_quorum && let Some(why) = status(&peer).await?.standstill {
                     return Err(self.no_quorum(&peer, &why));
                 }
-                self.ask_any(peer).await
+                self.ask_any(peer, &mut retries).await
             };
-            match asked.await {
-                // A retry cannot bring back discarded changes, or resolve a split brain.
-                Err(failure) if failure.code == Code::Damaged => return Err(failure),
-                // The name of a watched collection now belongs to another kind.
-                Err(failure) if is_error(&failure, "wrong_kind") => return Err(failure),
-                // Every peer would refuse the token.
-                Err(failure) if refuses_token(&failure) => return Err(failure),
-                Err(failure) if Instant::now() >= until => return Err(failure),
-                Err(_) => sleep(PAUSE).await,
-                Ok(found) => return Ok(found),
-            }
+            let failure = match asked.await {
+                Err(failure) if is_temporary(&failure) => failure,
+                ended => return ended,
+            };
+            let Some(next) = retries.next(began, false) else {
+                return Err(failure);
+            };
+            sleep_until(next).await;
+            last_failure = Some(failure);
         }
     }
 
@@ -316,11 +324,15 @@ impl Query {
     }
 
     /// Asks `peer`, and all others if it lacks the changes, as it does after installing a snapshot.
-    async fn ask_any(&self, peer: Peer) -> Result<(Peer, Response<Incoming>), Failure> {
-        let failure = match self.ask(&peer).await {
+    async fn ask_any(&self, peer: Peer, retries: &mut Retries) -> Resumed {
+        let error = match peer.open_unjudged(self.request()).await {
             Ok(response) => return Ok((peer, response)),
-            Err(failure) => failure,
+            Err(error) => error,
         };
+        if let CallError::Status(answer) = &error {
+            retries.hold(peer.to_string(), answer);
+        }
+        let failure = error.failure();
         let is_gone = is_error(&failure, "gone");
         let endpoints = is_gone.then(|| self.selector.source.endpoints().ok());
         let Some(endpoints) = endpoints.flatten().filter(|it| it.len() > 1) else {
@@ -329,7 +341,7 @@ impl Query {
         let attempts = endpoints.into_iter().map(|endpoint| {
             Box::pin(async move {
                 let peer = Peer::new(endpoint, None);
-                let response = self.ask(&peer).await?;
+                let response = peer.open(self.request()).await?;
                 Ok::<_, Failure>((peer, response))
             })
         });
@@ -337,7 +349,7 @@ impl Query {
         found.map(|(found, _)| found).map_err(|_| failure)
     }
 
-    async fn ask(&self, peer: &Peer) -> Result<Response<Incoming>, Failure> {
+    fn request(&self) -> ApiRequest {
         let time_limit = self.selector.timeout;
         let mut path = format!("{}?timeout_ms={}", self.route, time_limit.as_millis());
         if let Some(prefix) = &self.prefix {
@@ -350,8 +362,19 @@ impl Query {
         // A header, because peers of release 0.1 refuse unknown parameters.
         let all = HeaderValue::from_static("delete_range");
         question.headers.insert("quorate-events", all);
-        peer.open(question).await
+        question
     }
+}
+
+/// Returns true if a peer, or a proxy before it, cannot serve the request at the moment.
+fn is_outage(failure: &Failure) -> bool {
+    matches!(failure.response, Some((502..=504, _))) && !is_error(failure, "poisoned")
+}
+
+/// Returns false if no retry can resume the watch: its changes are gone, the group has split, its
+/// name belongs to another kind, or every peer would refuse the token.
+fn may_pass(failure: &Failure) -> bool {
+    failure.code != Code::Damaged && !is_error(failure, "wrong_kind") && !refuses_token(failure)
 }
 
 fn too_large() -> Failure {

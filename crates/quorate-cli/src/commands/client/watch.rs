@@ -7,15 +7,13 @@ use quorate_api::{
     wire::{ChangeEvent, CollectionItem, RangeEvent},
 };
 use quorate_client::unstable::{
-    answer::{foreign, is_error},
+    answer::foreign,
     sse::Event,
-    watcher::{Watcher, parse},
+    watcher::{KV_ROUTE, Watcher, parse},
 };
 use serde_json::{Map, Value, json};
-use tokio::time::{Instant, sleep};
 
 use crate::base::{
-    limits::WATCH_OPEN_PAUSE,
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
     runtime::run,
@@ -76,26 +74,12 @@ pub(crate) fn watch(args: WatchArgs) -> Outcome {
 /// Opens the watch. A starting peer serves HTTP before it has joined its group, and declines a
 /// watch at once until then, so the command retries until its timeout.
 async fn open(args: &WatchArgs) -> Result<Watcher, Failure> {
-    let deadline = Instant::now() + args.target.timeout_ms;
-    loop {
-        let prefix = args.prefix.clone().map(String::into_bytes);
-        let from = args.from.as_deref().map(cursor);
-        let selector = args.target.selector();
-        let opened = match args.map.named(&args.target) {
-            Some(map) => Watcher::open_route(selector, &map.path("watch"), prefix, from).await,
-            None => Watcher::open(selector, prefix, from).await,
-        };
-        match opened {
-            Err(failure) if is_outage(&failure) && Instant::now() < deadline => {}
-            ended => return ended,
-        }
-        sleep(WATCH_OPEN_PAUSE).await;
-    }
-}
-
-/// Returns true if a peer, or a proxy before it, cannot serve the request at the moment.
-fn is_outage(failure: &Failure) -> bool {
-    matches!(failure.response, Some((502..=504, _))) && !is_error(failure, "poisoned")
+    let prefix = args.prefix.clone().map(String::into_bytes);
+    let from = args.from.as_deref().map(cursor);
+    let map = args.map.named(&args.target);
+    let route = map.map_or_else(|| KV_ROUTE.to_owned(), |map| map.path("watch"));
+    let (selector, patience) = (args.target.selector(), args.target.timeout_ms);
+    Watcher::open_within(selector, &route, prefix, from, patience).await
 }
 
 struct Printer {

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use quorate_tests::World;
+use serde_json::json;
 use tokio::time::timeout;
 
 use super::{
@@ -43,4 +44,16 @@ async fn a_wait_without_a_limit_survives_an_outage_at_each_step() {
     let script = ["--", "sh", "-c", "exit 9"];
     let words = [&["lock", "other", "--ttl=10m", &http][..], &script].concat();
     world.run(&words).code(9);
+}
+
+#[test]
+fn the_command_watch_waits_for_retry_after() {
+    let mock = Mock::start(|_| {
+        let body = json!({"error": "busy", "message": "wait", "hint": "wait", "retry_after": 30});
+        Some((503, body))
+    });
+    let address = mock.http.to_string();
+    let watched = World::new().run(&["watch", "--http", &address, "--timeout-ms", "2000"]);
+    assert!(watched.success().is_err());
+    assert_eq!(mock.lines(), ["GET /v1/watch"]);
 }

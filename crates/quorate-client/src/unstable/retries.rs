@@ -17,9 +17,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The time to which that grows, apart from jitter. A call notices a recovery this much later.
 const PAUSE_MOST: Duration = Duration::from_secs(1);
 
-/// The longest `Retry-After` that counts in full. A call may have no deadline.
-const HOLD_MOST: Duration = Duration::from_secs(60);
-
 /// The attempts of one request.
 pub(super) struct Retries {
     pub(super) call: ApiRequest,
@@ -52,8 +49,8 @@ impl Retries {
     /// Takes the `Retry-After` of a response. A date is ignored, because the clocks may differ.
     pub(super) fn hold(&mut self, peer: String, answer: &Answer) {
         let header = answer.headers.get(RETRY_AFTER);
-        if let Some(seconds) = header.and_then(|value| value.to_str().ok()?.parse().ok()) {
-            let time = with_jitter(Duration::from_secs(seconds).min(HOLD_MOST));
+        if let Some(wanted) = header.and_then(|value| parse_seconds(value.to_str().ok()?)) {
+            let time = with_jitter(wanted.min(self.call.longest_hold));
             self.holds.insert(peer, Instant::now() + time);
         }
     }
@@ -97,7 +94,48 @@ impl Retries {
     }
 }
 
+/// Proxies send fractions too, and two of them can each add the header.
+fn parse_seconds(header: &str) -> Option<Duration> {
+    let seconds = header.split(',').next()?.trim().parse().ok()?;
+    Duration::try_from_secs_f64(seconds).ok()
+}
+
 /// Calls that have failed together must not return together.
 fn with_jitter(time: Duration) -> Duration {
     time + time * (env::random() % 250) as u32 / 1_000
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::{HeaderMap, StatusCode};
+
+    use super::*;
+    use crate::{limits::HOLD_MOST, unstable::keep_alive::renew};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hold_is_limited_and_lets_a_renewal_through_in_time() {
+        let second = Duration::from_secs(1);
+        let read = ApiRequest::get("/", second);
+        for (call, header, least) in [
+            (&read, "2 , 3", 2 * second),
+            (&read, "1.5", 3 * second / 2),
+            (&read, "86400", HOLD_MOST),
+            (&read, "Fri, 01 Jan 2100 00:00:00 GMT", Duration::ZERO),
+            (&renew("1", second), "30", second),
+        ] {
+            let mut retries = Retries::new(call.clone(), Duration::MAX);
+            let answer = Answer {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                headers: HeaderMap::from_iter([(RETRY_AFTER, header.parse().unwrap())]),
+                body: Default::default(),
+            };
+            let began = Instant::now();
+            retries.hold("peer".to_owned(), &answer);
+            assert!(retries.wait_for("peer").await);
+            assert!(
+                (least..=least * 5 / 4).contains(&began.elapsed()),
+                "{header}"
+            );
+        }
+    }
 }
