@@ -11,7 +11,8 @@ import type { QuorateError } from "../error.js";
 import { type Cursor, hasReached, isAfter, latest } from "./cursor.js";
 import type { Database, Tables } from "./database.js";
 import { COPIES, COPIES_BYTES, COPY_RECORDS, SAVE_PAUSE } from "./limits.js";
-import { contains, type Copy, type Feed, narrow, type Part, type Scope, scopeId } from "./part.js";
+import type { Copy, Feed, Part, Scope } from "./part.js";
+import { contains, narrow, rangeOf, scopeId, within } from "./part.js";
 import { type Change, Rows } from "./rows.js";
 import { sizeOf } from "./values.js";
 
@@ -73,14 +74,19 @@ export class Copies {
     if (performance.now() < this.#pausedUntil) return;
     const isSaved = await this.#edit((catalog, tables) => {
       const others = new Map(catalog.map((header) => [scopeId(header.scope), header]));
-      const saved = updates.map((update) => {
-        const { id, isOpen } = update.part;
-        const old = others.get(id);
+      const saved = new Map<string, Header>();
+      for (const update of updates) {
+        const id = scopeId(update.copy.range);
+        const old = saved.get(id) ?? others.get(id);
         others.delete(id);
-        const header = (old && append(tables, update, old)) ?? replace(tables, update);
-        return { ...header, usedAt: isOpen ? Date.now() : old?.usedAt };
-      });
-      return [...saved, ...others.values()];
+        const header = (old && append(tables, update, old)) ?? replace(tables, update.copy);
+        saved.set(id, { ...header, usedAt: update.part.isOpen ? Date.now() : old?.usedAt });
+      }
+      // A part with `last` may have moved to another range.
+      for (const id of updates.map(({ part }) => scopeId(rangeOf(part)))) {
+        if (others.delete(id)) tables.delete(id);
+      }
+      return [...saved.values(), ...others.values()];
     });
     if (isSaved) this.error = undefined;
   }
@@ -152,36 +158,34 @@ async function readCopy(tables: Tables, catalog: Header[], scope: Scope) {
   for (const candidate of catalog) {
     if (!contains(candidate.scope, scope)) continue;
     const isExact = scopeId(candidate.scope) === scopeId(scope);
-    const isBetter = (isExact ? hasReached : isAfter)(candidate.cursor, header?.cursor);
+    const hasMore = scope.last && header && contains(candidate.scope, header.scope);
+    const isBetter = (isExact || hasMore ? hasReached : isAfter)(candidate.cursor, header?.cursor);
     if (!header || isBetter) header = candidate;
   }
   if (!header) return undefined;
-  const stored = new Rows();
-  for (const change of (await tables.read<Change[]>(scopeId(header.scope))).flat()) {
-    stored.apply(change);
-  }
-  const rows = narrow(stored, header.scope, scope);
-  return rows && { rows, since: header.since, cursor: header.cursor, time: header.time };
+  const { scope: range, since, cursor, time } = header;
+  const rows = new Rows();
+  for (const change of (await tables.read<Change[]>(scopeId(range))).flat()) rows.apply(change);
+  return narrow({ range, rows, since, cursor, time }, scope);
 }
 
 /** Adds the changes that a stored copy lacks. Returns `undefined` if the copy must be replaced. */
-function append(tables: Tables, { part, feed, copy }: Update, old: Header): Header | undefined {
+function append(tables: Tables, { feed, copy }: Update, old: Header): Header | undefined {
   if (hasReached(old.cursor, copy.cursor)) return old;
   if (!feed.covers(old.cursor)) return undefined;
   const changes = feed.entries
     .filter(({ cursor }) => isAfter(cursor, old.cursor) && !isAfter(cursor, copy.cursor))
-    .flatMap((entry) => entry.changes);
+    .flatMap((entry) => within(copy.range, entry.changes));
   const header = { ...old, cursor: copy.cursor, time: Date.now() };
   if (changes.length === 0) return header;
   const bytes = old.bytes + sizeOf(changes);
   if (old.records > COPY_RECORDS || bytes > 2 * copy.rows.bytes) return undefined;
-  tables.put(part.id, old.records, changes);
+  tables.put(scopeId(old.scope), old.records, changes);
   return { ...header, since: copy.since, records: old.records + 1, bytes };
 }
 
-function replace(tables: Tables, { part, copy }: Update): Header {
-  const { id, scope } = part;
-  const { rows, since, cursor } = copy;
+function replace(tables: Tables, { range: scope, rows, since, cursor }: Copy): Header {
+  const id = scopeId(scope);
   const changes = rows.all.map(({ key, value }, index): Change => {
     return scope.kind === "list" ? { type: "insert", index, value } : { type: "put", key, value };
   });

@@ -21,7 +21,7 @@ import { Replica } from "./replica.js";
 import { Sender } from "./sender.js";
 import { Source } from "./store.js";
 import { Task } from "./task.js";
-import type { LiveOptions, PartStore, Prediction, Status, View } from "./types.js";
+import type { LiveOptions, Prediction, Status, TailStore, View } from "./types.js";
 import { reuse } from "./values.js";
 import { PartView, type ViewOwner } from "./view.js";
 
@@ -53,6 +53,10 @@ export class Engine {
     use: (view) => this.#use(view),
     onSubscribers: () => this.#replica.task.wake(),
     close: (view) => this.#close(view),
+    onExtended: () => {
+      this.#overlay = undefined;
+      this.#replica.task.wake();
+    },
   };
   /** The callers that wait for a receipt, by the id of their write. */
   readonly #waiters = new Map<number, (receipt: Receipt) => void>();
@@ -123,7 +127,7 @@ export class Engine {
   }
 
   /** Calls no listener, because React may be rendering. */
-  open(scope: Scope): PartStore<View> {
+  open(scope: Scope): TailStore<View> {
     const existing = this.#places.use(scopeId(scope));
     if (existing) return existing.store;
     this.#closed.throwIfAborted();

@@ -6,7 +6,7 @@ import { sleep } from "../time.js";
 import { type Cursor, earliest, hasReached, isAfter, latest } from "./cursor.js";
 import { LOADS, OVERDUE, PART_BYTES } from "./limits.js";
 import { isRefusal, load, readCursor, readPage } from "./load.js";
-import { fail, type Feed, includes, type Part } from "./part.js";
+import { fail, type Feed, type Part, within } from "./part.js";
 import { APPLICABLE } from "./rows.js";
 import { openStream, readStream, type StreamEntry } from "./stream.js";
 import { type Owner, Task } from "./task.js";
@@ -144,7 +144,7 @@ export class Follower {
 
   async #startFeed(part: Part, signal: AbortSignal): Promise<void> {
     if (part.error || part.feed) return;
-    const feed = await failIfRefused(part, load(this.#session, part.scope, signal));
+    const feed = await failIfRefused(part, load(this.#session, part, signal));
     if (!feed || part.error) return;
     part.feed = feed;
     this.history = feed.head.history;
@@ -253,7 +253,7 @@ function distribute(entry: StreamEntry, watched: Watched[]): void {
     if (feed.bytes > PART_BYTES || changes.some(({ type }) => !APPLICABLE.includes(type))) {
       part.feed = undefined;
     } else {
-      feed.push({ cursor, changes: changes.filter(({ key }) => includes(part.scope, key)) });
+      feed.push({ cursor, changes: within(part.scope, changes) });
     }
   }
 }

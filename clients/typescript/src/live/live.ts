@@ -10,7 +10,7 @@ import { encodeTransaction, type Transaction } from "../transaction.js";
 import { inMemory, openDatabase } from "./database.js";
 import { Engine } from "./engine.js";
 import { WRITE_BYTES } from "./limits.js";
-import type { Kind } from "./part.js";
+import { checkCount, type Kind } from "./part.js";
 import type {
   KeyRange,
   ListView,
@@ -21,6 +21,8 @@ import type {
   SetView,
   Status,
   Store,
+  Tail,
+  TailStore,
   ValueView,
   Write,
 } from "./types.js";
@@ -71,11 +73,15 @@ export class Live {
     }
   }
 
-  map<V = Json, K = string>(name: string, range?: KeyRange): PartStore<MapView<V, K>> {
+  map<V = Json>(name: string, tail: Tail): TailStore<MapView<V>>;
+  map<V = Json, K = string>(name: string, range?: KeyRange): PartStore<MapView<V, K>>;
+  map(name: string, range?: KeyRange): PartStore<MapView> {
     return this.#open("map", name, range);
   }
 
-  set<K = string>(name: string, range?: KeyRange): PartStore<SetView<K>> {
+  set(name: string, tail: Tail): TailStore<SetView>;
+  set<K = string>(name: string, range?: KeyRange): PartStore<SetView<K>>;
+  set(name: string, range?: KeyRange): PartStore<SetView> {
     return this.#open("set", name, range);
   }
 
@@ -162,15 +168,17 @@ export class Live {
     if (!Number.isSafeInteger(id)) throw invalid("the id must be an integer: pass `write.id`");
   }
 
-  #open<T>(kind: Kind, name: string, range: KeyRange = {}): PartStore<T> {
-    check(range, "prefix", "start");
+  #open<T>(kind: Kind, name: string, range: KeyRange & Partial<Tail> = {}): TailStore<T> {
+    check(range, "prefix", "start", "last");
     checkName(name, "the collection's name");
     const prefix = checkText(range.prefix ?? "", "prefix");
     const start = checkText(range.start ?? "", "start");
     if (start && !start.startsWith(prefix)) {
       throw invalid(`start must be a whole key: begin it with ${JSON.stringify(prefix)}`);
     }
-    return this.#engine.open({ kind, name, prefix, start }) as PartStore<T>;
+    const last = range.last === undefined ? undefined : checkCount(range.last, "last");
+    if (last && start) throw invalid("pass either `start` or `last`");
+    return this.#engine.open({ kind, name, prefix, start, last }) as TailStore<T>;
   }
 
   async #push<R>(members: string, convert: (results: unknown[]) => R): Promise<Write<R>> {

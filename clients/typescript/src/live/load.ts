@@ -8,7 +8,7 @@ import { PAGE_ITEMS } from "../limits.js";
 import type { Session } from "../session.js";
 import { type Cursor, parseCursor } from "./cursor.js";
 import { PART_BYTES } from "./limits.js";
-import { Feed, type Scope, tooLarge } from "./part.js";
+import { Feed, type Part, type Scope, startingAt, tooLarge, withSpare } from "./part.js";
 import { Rows } from "./rows.js";
 
 /** A `start` after every text key and every index. */
@@ -24,6 +24,7 @@ interface Page {
 
 interface PageQuery {
   limit: string;
+  reverse?: string;
   start?: string;
   snapshot?: string;
 }
@@ -34,19 +35,28 @@ export function isRefusal(error: unknown): boolean {
   return hasNoRight || hasCode(error, "wrong_kind") || (is(error, "invalid_input") && !!error.code);
 }
 
-export async function load(session: Session, scope: Scope, signal: AbortSignal): Promise<Feed> {
-  const limit = String(PAGE_ITEMS);
+export async function load(session: Session, part: Part, signal: AbortSignal): Promise<Feed> {
+  const { scope, last } = part;
+  // Each load begins at the highest key, so doubling keeps a long scroll from costing its square.
+  const wanted = last ? withSpare(last) * (part.shown ? 2 : 1) : Infinity;
+  const order = { limit: String(Math.min(wanted, PAGE_ITEMS)), reverse: last ? "true" : undefined };
   const rows = new Rows();
-  let page = await readPage(session, scope, { limit, start: encodeStart(scope.start) }, signal);
+  let page = await readPage(session, scope, { ...order, start: encodeStart(scope.start) }, signal);
   const { cursor } = page;
   for (;;) {
     for (const { key, value } of page.items.map(decodeItem)) {
+      if (last && typeof key !== "string") {
+        throw new QuorateError("invalid_input", "`last` needs text keys; omit it", "wrong_kind");
+      }
       const index = scope.kind === "list" ? rows.all.length : undefined;
       rows.apply({ type: "put", key, value, index });
     }
     if (rows.bytes > PART_BYTES) throw tooLarge(scope);
-    if (!page.next) return new Feed({ rows, since: cursor, cursor }, page.cursor);
-    const query = { limit, start: page.next, snapshot: page.snapshot ?? undefined };
+    if (!page.next || rows.all.length >= wanted) {
+      const range = startingAt(scope, page.next ? (rows.all[0]?.key as string) : scope.start);
+      return new Feed({ range, rows, since: cursor, cursor }, page.cursor);
+    }
+    const query = { ...order, start: page.next, snapshot: page.snapshot ?? undefined };
     try {
       page = await readPage(session, scope, query, signal);
     } catch (error) {

@@ -29,9 +29,9 @@ export class Overlay {
 
   constructor(parts: Iterable<Part>, views: PartView[]) {
     for (const part of parts) {
-      const { scope, shown } = part;
-      if (!shown) continue;
-      this.#layers.set(part, { scope, rows: new Rows(shown.rows), cursor: shown.cursor });
+      if (!part.shown) continue;
+      const { range, rows, cursor } = part.shown;
+      this.#layers.set(part, { scope: range, rows: new Rows(rows), cursor });
     }
     const loading = views.filter((view) => !view.part?.shown && !view.error);
     for (const view of loading) {

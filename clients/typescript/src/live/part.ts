@@ -1,6 +1,6 @@
 // One followed collection or range: the copy that is shown, and the changes that are not yet.
 
-import { QuorateError } from "../error.js";
+import { invalid, QuorateError } from "../error.js";
 import { type Cursor, hasReached, isAfter } from "./cursor.js";
 import { PART_BYTES } from "./limits.js";
 import { type Change, Rows } from "./rows.js";
@@ -14,10 +14,14 @@ export interface Scope {
   readonly name: string;
   readonly prefix: string;
   readonly start: string;
+  /** The least number of the highest keys to follow. Each copy then has its own `start`. */
+  readonly last?: number;
 }
 
 /** The rows that the group had at every cursor from `since` to `cursor`. Never changed. */
 export interface Copy {
+  /** The keys that `rows` covers. It has no `last`. */
+  readonly range: Scope;
   readonly rows: Rows;
   readonly since: Cursor;
   readonly cursor: Cursor;
@@ -32,6 +36,8 @@ export interface Entry {
 export interface Part {
   readonly id: string;
   readonly scope: Scope;
+  /** The `last` of the scope, after any `extend`. */
+  last?: number;
   /** Whether a store shows the part. Any other part only keeps its stored copy current. */
   isOpen: boolean;
   /** Whether the storage has been searched for a copy. */
@@ -82,13 +88,14 @@ export class Feed {
   /** Returns the copy at a covered cursor. */
   copyAt(cursor: Cursor): Copy {
     const rows = new Rows(this.base.rows);
+    const { range } = this.base;
     let { since } = this.base;
     for (const entry of this.entries) {
       if (isAfter(entry.cursor, cursor)) break;
-      entry.changes.forEach((change) => rows.apply(change));
+      within(range, entry.changes).forEach((change) => rows.apply(change));
       since = entry.cursor;
     }
-    return { rows, since, cursor };
+    return { range, rows, since, cursor };
   }
 
   /** Continues from a result of `copyAt`. */
@@ -100,26 +107,61 @@ export class Feed {
   }
 }
 
-export function scopeId({ kind, name, prefix, start }: Scope): string {
-  return JSON.stringify([kind, name, prefix, start]);
+export function scopeId({ kind, name, prefix, start, last }: Scope): string {
+  return JSON.stringify([kind, name, prefix, start, ...(last ? [last] : [])]);
 }
 
-/** Whether `outer` has all the text keys of `inner`. */
+/** Returns the keys that a part has, or else those that it wants. */
+export function rangeOf(part: Part): Scope {
+  return part.shown?.range ?? part.scope;
+}
+
+/** Returns the keys of the scope from `start` on. */
+export function startingAt({ kind, name, prefix }: Scope, start: string): Scope {
+  return { kind, name, prefix, start };
+}
+
+/** Whether `outer` has all the text keys of `inner`, or the highest ones if it has a `last`. */
 export function contains(outer: Scope, inner: Scope): boolean {
   const isSame = outer.kind === inner.kind && outer.name === inner.name;
-  const first = inner.start || inner.prefix;
-  return isSame && inner.prefix.startsWith(outer.prefix) && includes(outer, first);
+  const hasHighest = !!inner.last && outer.start.startsWith(inner.prefix);
+  const hasKeys = hasHighest || includes(outer, inner.start || inner.prefix);
+  return isSame && inner.prefix.startsWith(outer.prefix) && hasKeys;
 }
 
-/** Returns the rows of `inner` among those of `outer`, unless only a peer can select them. */
-export function narrow(rows: Rows, outer: Scope, inner: Scope): Rows | undefined {
-  if (scopeId(outer) === scopeId(inner)) return rows;
-  const narrowed = new Rows();
-  for (const row of rows.all) {
-    if (typeof row.key !== "string" && outer.prefix !== inner.prefix) return undefined;
-    if (includes(inner, row.key)) narrowed.apply({ ...row, type: "put" });
+/** Returns the rows of a scope that the copy contains, unless only a peer can select them. */
+export function narrow<C extends Copy>(copy: C, scope: Scope): C | undefined {
+  const outer = copy.range;
+  if (scopeId(outer) === scopeId(scope)) return copy;
+  const isCut = scope.last && !includes(outer, scope.prefix);
+  const range = startingAt(scope, isCut ? outer.start : scope.start);
+  const rows = new Rows();
+  for (const row of copy.rows.all) {
+    if (typeof row.key !== "string" && (scope.last || outer.prefix !== scope.prefix)) return;
+    if (includes(range, row.key)) rows.apply({ ...row, type: "put" });
   }
-  return narrowed;
+  return { ...copy, range, rows };
+}
+
+export function checkCount(count: number, name: string): number {
+  if (Number.isSafeInteger(count) && count > 0) return count;
+  throw invalid(`${name} is ${count}, but must be a positive integer`);
+}
+
+/** Returns the rows to hold for `last`. The spare ones replace removed rows without a load. */
+export function withSpare(last: number): number {
+  return Math.ceil(1.25 * last);
+}
+
+/** Drops a part's oldest rows. That is rare, because the stored copy must then be rewritten. */
+export function trim<C extends Copy>(copy: C, last = Infinity): C {
+  const { all } = copy.rows;
+  const start = all.length > 3 * withSpare(last) && all.at(-withSpare(last))?.key;
+  return (typeof start === "string" && narrow(copy, startingAt(copy.range, start))) || copy;
+}
+
+export function within(range: Scope, changes: Change[]): Change[] {
+  return changes.filter(({ key }) => includes(range, key));
 }
 
 /** A range limits only text keys. */
@@ -135,6 +177,6 @@ export function fail(part: Part, error: QuorateError): void {
 
 export function tooLarge({ kind, name }: Scope): QuorateError {
   const message = `the ${kind} ${JSON.stringify(name)} has more than ${PART_BYTES >> 20} MiB`;
-  const hint = "follow less of it with `prefix` or `start`, or read it with the client";
+  const hint = "follow less of it with `prefix` or `last`, or read it with the client";
   return new QuorateError("invalid_input", `${message}; ${hint}`, "too_large");
 }

@@ -7,7 +7,7 @@
 import { invalid, QuorateError } from "../error.js";
 import type { Copies, Header } from "./copies.js";
 import { KEPT_BYTES, KEPT_TIME, PARTS } from "./limits.js";
-import { contains, fail, type Part, type Scope, scopeId } from "./part.js";
+import { contains, fail, type Part, rangeOf, type Scope, scopeId } from "./part.js";
 import type { PartView } from "./view.js";
 
 export class Places {
@@ -49,7 +49,7 @@ export class Places {
   close(view: PartView): void {
     if (this.#views.get(view.id) !== view) return;
     this.#views.delete(view.id);
-    this.#closed.push(view.scope);
+    this.#closed.push(view.part ? rangeOf(view.part) : view.scope);
     if (view.part) this.#remove(view.part);
   }
 
@@ -72,6 +72,12 @@ export class Places {
       if (!part.feed) part.isRestored = false;
       view.part = part;
       opened.push(part);
+    }
+    for (const { part, last } of ranked) {
+      if (!part || part.last === last) continue;
+      part.last = last;
+      // The page may already have the older rows.
+      part.isRestored = false;
     }
     this.#keepOnly([...this.parts].filter((part) => !part.isOpen).slice(0, PARTS - ranked.length));
   }
@@ -122,7 +128,7 @@ function byPriority(left: PartView, right: PartView): number {
 function chooseKept(catalog: readonly Header[], open: Part[]): Scope[] {
   const candidates = catalog
     .filter(({ usedAt = 0, bytes }) => Date.now() - usedAt < KEPT_TIME && bytes <= KEPT_BYTES)
-    .filter(({ scope }) => !open.some((part) => contains(part.scope, scope)))
+    .filter(({ scope }) => !open.some((part) => contains(rangeOf(part), scope)))
     .sort((left, right) => (right.usedAt ?? 0) - (left.usedAt ?? 0));
   const kept: Scope[] = [];
   let free = KEPT_BYTES;

@@ -16,7 +16,7 @@ import type { Copies, StoredCopy, Update } from "./copies.js";
 import { type Cursor, earliest, hasReached, isAfter, latest } from "./cursor.js";
 import { OVERDUE, PART_BYTES } from "./limits.js";
 import type { Outbox } from "./outbox.js";
-import { contains, type Copy, fail, Feed, narrow, type Part, tooLarge } from "./part.js";
+import { contains, type Copy, fail, Feed, narrow, type Part, tooLarge, trim } from "./part.js";
 import type { Places } from "./places.js";
 import { sendBatch } from "./sender.js";
 import { type Owner, Task } from "./task.js";
@@ -51,6 +51,9 @@ export class Replica {
     this.task = new Task(owner, async () => {
       await this.#arrange();
       await this.#advance();
+      for (const part of this.parts) {
+        if (lacksRows(part)) part.feed = undefined;
+      }
       if (context.copies?.error) await this.#saveAgain();
       context.onShown();
     });
@@ -90,7 +93,7 @@ export class Replica {
     this.#since ??= this.#context.copies?.since;
     for (const { part, stored } of found) {
       part.isRestored = true;
-      const copy = this.#fromShown(part) ?? stored;
+      const copy = this.#fullest(part, stored);
       if (!copy || !this.#startFeed(part, copy)) continue;
       const fits = hasReached(this.cursor ?? copy.cursor, copy.since);
       if (!fits || isAfter(this.floor, copy.cursor)) continue;
@@ -120,12 +123,17 @@ export class Replica {
     return found.sort((left, right) => (right.stored?.time ?? 0) - (left.stored?.time ?? 0));
   }
 
-  /** Returns the part's rows if a wider part shows them. */
-  #fromShown({ scope }: Part): StoredCopy | undefined {
-    const wider = [...this.parts].find((other) => other.shown && contains(other.scope, scope));
-    if (!wider?.shown) return undefined;
-    const rows = narrow(wider.shown.rows, wider.scope, scope);
-    return rows && { ...wider.shown, rows, time: this.time ?? Date.now() };
+  /** Returns the most rows that the page has of the part. Shown ones precede a stored copy. */
+  #fullest({ scope, last }: Part, stored?: StoredCopy): StoredCopy | undefined {
+    const time = this.time ?? Date.now();
+    const copies = [...this.parts].flatMap(({ shown }) => {
+      return (shown && contains(shown.range, scope) && narrow({ ...shown, time }, scope)) || [];
+    });
+    if (stored && (!copies[0] || (last && stored.cursor.index === copies[0].cursor.index))) {
+      copies.push(stored);
+    }
+    const [fullest] = copies.sort((left, right) => right.rows.all.length - left.rows.all.length);
+    return fullest && trim(fullest, last);
   }
 
   /** Returns false if the part has failed, or the copy is of a history that has ended. */
@@ -151,7 +159,7 @@ export class Replica {
     for (const part of this.parts) {
       const { scope, feed } = part;
       if (!feed || !isReady(part, cursor)) continue;
-      const copy = feed.copyAt(cursor);
+      const copy = trim(feed.copyAt(cursor), part.last);
       if (copy.rows.bytes > PART_BYTES) fail(part, tooLarge(scope));
       else updates.push({ part, feed, copy });
     }
@@ -191,9 +199,9 @@ export class Replica {
   #canShow(cursor: Cursor): boolean {
     if (isAfter(this.floor, cursor)) return false;
     if (!this.#required().every((part) => part.feed?.covers(cursor))) return false;
-    return [...this.parts].some(
-      (part) => isReady(part, cursor) && !hasReached(part.shown?.cursor, cursor),
-    );
+    const isCurrent = ({ shown, feed }: Part) =>
+      hasReached(shown?.cursor, cursor) && shown?.range.start === feed?.base.range.start;
+    return [...this.parts].some((part) => isReady(part, cursor) && !isCurrent(part));
   }
 
   /** Returns the latest cursor up to `received` that includes no write without a receipt. */
@@ -223,6 +231,11 @@ export class Replica {
     this.#undecidedAt = received;
     this.task.wake();
   }
+}
+
+/** Whether a part shows fewer than its `last` rows, and the group may have older ones. */
+function lacksRows({ last = 0, shown, feed }: Part): boolean {
+  return shown === feed?.base && !!shown?.range.start && shown.rows.all.length < last;
 }
 
 /** A loading part reads as empty, which would look like half a transaction beside a shown one. */

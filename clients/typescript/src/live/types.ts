@@ -30,6 +30,20 @@ export interface PartStore<T> extends Store<T> {
   readonly close: () => void;
 }
 
+/** The store of the highest keys of a prefix. */
+export interface TailStore<T> extends PartStore<T & Older> {
+  /**
+   * Asks for `count` more rows than the view has now, for all users of the store. Calling it again
+   * before they have arrived asks for the same rows.
+   */
+  readonly extend: (count: number) => void;
+}
+
+export interface Older {
+  /** Whether the group may have rows before the first item. */
+  readonly hasOlder: boolean;
+}
+
 export interface View {
   /** Whether the group's rows have yet to arrive. The view then has only the page's own writes. */
   readonly loading: boolean;
@@ -69,6 +83,13 @@ export interface KeyRange {
   prefix?: string;
   /** The lowest key, including its prefix. */
   start?: string;
+}
+
+/** The highest text keys of a prefix. */
+export interface Tail {
+  prefix?: string;
+  /** The number of rows. */
+  last: number;
 }
 
 /** The shown state, for a prediction to change. Data that the page lacks reads as absent. */

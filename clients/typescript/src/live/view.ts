@@ -1,10 +1,10 @@
 // The value of one part's store, whose objects keep their identity until their contents change.
 
 import type { QuorateError } from "../error.js";
-import { type Copy, type Kind, type Part, type Scope, scopeId } from "./part.js";
+import { checkCount, type Copy, type Kind, type Part, type Scope, scopeId } from "./part.js";
 import { find, type Row } from "./rows.js";
 import { Source } from "./store.js";
-import type { PartStore, View } from "./types.js";
+import type { Older, TailStore, View } from "./types.js";
 import { isEqual, reuse } from "./values.js";
 
 const EMPTY: readonly Row[] = Object.freeze([]);
@@ -16,12 +16,14 @@ export interface ViewOwner {
   /** A view has gained its first subscriber, or lost its last. */
   onSubscribers(): void;
   close(view: PartView): void;
+  /** A view wants more rows. */
+  onExtended(): void;
 }
 
 export class PartView {
   readonly id: string;
-  readonly source: Source<View>;
-  readonly store: PartStore<View>;
+  readonly source: Source<View & Older>;
+  readonly store: TailStore<View>;
   /** Absent while the view has no place in the stream. */
   part?: Part;
   /** Why the view has ended for good. */
@@ -29,6 +31,8 @@ export class PartView {
   subscribers = 0;
   /** Orders the views by their last use. */
   lastUse = 0;
+  /** The most rows to show, counted from the highest key. */
+  last?: number;
   #rows = EMPTY;
   #copy?: Copy;
 
@@ -38,15 +42,22 @@ export class PartView {
     readonly decidedBefore: number,
     owner: ViewOwner,
   ) {
-    const initial = { ...contentsOf(scope.kind, EMPTY), loading: true, pending: false, ageMs: 0 };
+    const state = { loading: true, pending: false, ageMs: 0, hasOlder: false };
+    const initial = { ...contentsOf(scope.kind, EMPTY), ...state };
     this.id = scopeId(scope);
-    this.source = new Source<View>(initial);
+    this.last = scope.last;
+    this.source = new Source<View & Older>(initial);
     this.store = {
       get: () => owner.use(this).source.store.get(),
       getInitial: () => initial,
       subscribe: (listener, invalidate) => owner.use(this).#subscribe(owner, listener, invalidate),
       loaded: () => this.#loaded(),
       close: () => owner.close(owner.use(this)),
+      extend: (count) => {
+        const view = owner.use(this);
+        view.last &&= Math.max(view.last, view.#rows.length + checkCount(count, "count"));
+        owner.onExtended();
+      },
     };
   }
 
@@ -59,10 +70,13 @@ export class PartView {
   }
 
   /** Takes the rows with the predictions, or `undefined` if there are none to show. */
-  update(predicted = EMPTY): void {
-    const { error } = this;
+  update(rows = EMPTY): void {
+    const { error, last } = this;
     const shown = this.part?.shown;
-    const confirmed = shown?.rows.all ?? EMPTY;
+    const highest = (all: readonly Row[]) => (last ? all.slice(-last) : all);
+    const confirmed = highest(shown?.rows.all ?? EMPTY);
+    const predicted = highest(rows);
+    const hasOlder = !!last && (rows.length > last || !!shown?.range.start);
     const pending = reuse(confirmed, predicted) !== confirmed;
     const next = pending ? predicted.map((row, at) => this.#previous(row, at)) : confirmed;
     if (reuse(this.#rows, next) !== this.#rows) {
@@ -71,10 +85,10 @@ export class PartView {
     }
     this.#rows = next;
     this.#copy = shown;
-    this.source.update({ loading: !shown && !error, pending, error });
+    this.source.update({ loading: !shown && !error, pending, error, hasOlder });
   }
 
-  #subscribe(owner: ViewOwner, listener: (view: View) => void, invalidate?: () => void) {
+  #subscribe(owner: ViewOwner, listener: (view: View & Older) => void, invalidate?: () => void) {
     const unsubscribe = this.source.store.subscribe(listener, invalidate);
     if (++this.subscribers === 1) owner.onSubscribers();
     let isSubscribed = true;
@@ -92,9 +106,9 @@ export class PartView {
     return old?.pending && isEqual(old.value, row.value) ? old : row;
   }
 
-  async #loaded(): Promise<View> {
+  async #loaded(): Promise<View & Older> {
     let unsubscribe = () => {};
-    const view = await new Promise<View>((resolve) => {
+    const view = await new Promise<View & Older>((resolve) => {
       unsubscribe = this.store.subscribe((current) => {
         if (!current.loading) resolve(current);
       });

@@ -129,6 +129,37 @@ siteTest("10,000 items reopen offline, and only their changes are fetched", asyn
   assert(bytes < 10_000);
 });
 
+siteTest("the last 50 of many messages cost under 50 kB, and can be extended", async (site) => {
+  const client = await site.start(1);
+  const map = client.map("messages");
+  const count = process.env.QUORATE_SOAK ? 100_000 : 3000;
+  const insert = (at: number) => {
+    return map.step.insert(`room/${String(at).padStart(6, "0")}`, { at, text: "x".repeat(200) });
+  };
+  for (const batch of range(count / 1000)) {
+    await client.transaction({ then: range(1000).map((at) => insert(1000 * batch + at)) });
+  }
+  site.peers.forEach((peer) => (peer.bytes = 0));
+  const page = await site.load();
+  const tail = await page.evaluateHandle(() => {
+    return app.live.map<{ at: number }>("messages", { prefix: "room/", last: 50 });
+  });
+  const expect = async (first: number, end: number) => {
+    const args = [tail, first] as const;
+    await page.waitForFunction(([store, at]) => store.get().items[0]?.value.at === at, args);
+    const shown = await tail.evaluate((store) => store.get().items.map(({ value }) => value.at));
+    assert.deepEqual(shown, range(end).slice(first));
+  };
+  await expect(count - 50, count);
+  const bytes = site.peers.reduce((sum, peer) => sum + peer.bytes, 0);
+  site.report(`${bytes} bytes fetched`);
+  assert(bytes < 50_000);
+  await client.transaction({ then: [insert(count)] });
+  await expect(count - 49, count + 1);
+  await tail.evaluate((store) => store.extend(200));
+  await expect(count - 249, count + 1);
+});
+
 siteTest("an expired token leaves writes pending until a new one", async (site) => {
   const client = await site.start(1);
   const page = await site.load();

@@ -35,6 +35,8 @@ const BUGS: Record<string, [module: string, correct: string | RegExp, wrong: str
   "a stored copy has a gap": ["copies", "!feed.covers(old.cursor)", "false"],
   "late receipts go to later writes": ["outbox", "state.decided - sent.decided", "0"],
   "another tab's progress stops the outbox": ["outbox", "state.decided !== sent.decided", "false"],
+  "the highest keys have a gap": ["part", "within(range, entry.changes)", "entry.changes"],
+  "older rows never arrive": ["replica", "if (lacksRows(part))", "if (false)"],
   "no tab takes over": ["sender", "+ TAKEOVER", "+ Infinity"],
 };
 

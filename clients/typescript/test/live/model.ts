@@ -2,12 +2,17 @@
 
 import assert from "node:assert/strict";
 import type { Client } from "quorate";
-import type { KeyRange, Live, PartStore, View } from "quorate/live";
+import type { KeyRange, Live, PartStore, TailStore, View } from "quorate/live";
 import { applied, changesOf, keyOf, type Kind, type Post, postOf, type State } from "./group.js";
 import { type Library, World } from "./world.js";
 
-type Scope = KeyRange & { kind: Kind };
-type AnyView = View & { value?: unknown; items?: readonly { key?: unknown; value?: unknown }[] };
+type Scope = KeyRange & { kind: Kind; last?: number };
+
+interface AnyView extends View {
+  value?: unknown;
+  items?: readonly { key?: unknown; value?: unknown }[];
+  hasOlder?: boolean;
+}
 
 const CELL: Scope = { kind: "cell" };
 const LIST: Scope = { kind: "list" };
@@ -20,12 +25,16 @@ const SCOPES: Scope[] = [
   { kind: "map", prefix: "a/" },
   { kind: "map", prefix: "a/", start: "a/3" },
   { kind: "map", prefix: "b/" },
+  { kind: "map", last: 1 },
+  { kind: "map", prefix: "a/", last: 2 },
 ];
 
 interface Tab {
   client: Client;
   live: Live;
   stores: Map<Scope, PartStore<AnyView>>;
+  /** The rows that each store with `last` has asked for. */
+  wanted: Map<Scope, number>;
   /** The lowest index of the log that explains all that the tab has shown, also before a reload. */
   index: number;
   /** The id of the last write that the tab has shown. */
@@ -45,12 +54,24 @@ function expected({ kind, prefix = "", start = "" }: Scope, state: State): unkno
 /** Returns a test of whether a state has the contents of all shown parts. */
 function matcher(tab: Tab): (state: State) => boolean {
   const shown = [...tab.stores].flatMap(([scope, store]) => {
-    const { loading, items, value } = store.get();
+    const { loading, items, value, hasOlder } = store.get();
     const json = JSON.stringify(items?.map((item) => [item.key, item.value]) ?? value);
-    return loading ? [] : [{ scope, json }];
+    return loading ? [] : [{ scope, json, highest: hasOlder ? items!.length : undefined }];
   });
   return (state) =>
-    shown.every(({ scope, json }) => JSON.stringify(expected(scope, state)) === json);
+    shown.every(({ scope, json, highest }) => {
+      const all = expected(scope, state) as unknown[];
+      const rows = highest === undefined ? all : all.slice(Math.max(all.length - highest, 0));
+      return JSON.stringify(rows) === json;
+    });
+}
+
+/** Whether each store with `last` has as many rows as it has asked for, or else all. */
+function hasWantedRows(tab: Tab, state: State): boolean {
+  return [...tab.wanted].every(([scope, wanted]) => {
+    const all = expected(scope, state) as unknown[];
+    return tab.stores.get(scope)!.get().items!.length === Math.min(wanted, all.length);
+  });
 }
 
 class Model extends World {
@@ -88,7 +109,8 @@ class Model extends World {
     const choice = this.below(100);
     if (choice < 30) void this.#write(tab);
     else if (choice < 34) await this.freeze(this.below(300));
-    else if (choice < 60) this.#writeElsewhere();
+    else if (choice < 57) this.#writeElsewhere();
+    else if (choice < 60) this.#extend(tab);
     else if (choice < 72) this.#toggle(tab, this.pick(SCOPES));
     else if (choice < 76) await this.#reload(tab);
     else if (choice < 82) network.setOffline(this.chance(0.25));
@@ -101,7 +123,8 @@ class Model extends World {
 
   async #open(index: number, share = 0.5): Promise<Tab> {
     const opened = await this.openTab(this.#isStored ? {} : { storage: undefined });
-    const tab: Tab = { ...opened, stores: new Map(), index, known: 0, unstored: [], unsettled: 0 };
+    const parts = { stores: new Map(), wanted: new Map() };
+    const tab: Tab = { ...opened, ...parts, index, known: 0, unstored: [], unsettled: 0 };
     tab.live.status.subscribe(() => this.#check(tab));
     SCOPES.filter(() => this.chance(share)).forEach((scope) => this.#toggle(tab, scope));
     return tab;
@@ -117,11 +140,21 @@ class Model extends World {
 
   #toggle(tab: Tab, scope: Scope): void {
     tab.stores.get(scope)?.close();
+    tab.wanted.delete(scope);
     if (tab.stores.delete(scope)) return;
+    if (scope.last) tab.wanted.set(scope, scope.last);
     const { kind, ...range } = scope;
     const store = kind === "map" ? tab.live.map(kind, range) : tab.live[kind as "cell"](kind);
     tab.stores.set(scope, store);
     store.subscribe(() => this.#check(tab));
+  }
+
+  #extend(tab: Tab): void {
+    if (tab.wanted.size === 0) return;
+    const [scope, wanted] = this.pick([...tab.wanted]);
+    const store = tab.stores.get(scope) as TailStore<AnyView>;
+    tab.wanted.set(scope, Math.max(wanted, store.get().items!.length + 2));
+    store.extend(2);
   }
 
   async #write(tab: Tab): Promise<void> {
@@ -225,6 +258,7 @@ class Model extends World {
         const views = [...tab.stores.values()].map((store) => store.get());
         if (views.some((view) => view.loading || view.pending)) return false;
         if (tab.unsettled > 0 || status.get().pending.length > 0) return false;
+        if (!hasWantedRows(tab, this.group.state)) return false;
         return status.get().refused.length >= refused.length && matcher(tab)(this.group.state);
       });
       assert.deepEqual(tags(status.get().refused.map((write) => postOf(write)!)), refused);
@@ -238,7 +272,7 @@ class Model extends World {
     this.network.faults = 0;
     let tab = this.#tabs[0]!;
     for (const other of this.#tabs.splice(1)) await other.client.close();
-    for (const scope of SCOPES.filter(({ prefix }) => !prefix)) {
+    for (const scope of SCOPES.filter(({ prefix, last }) => !prefix && !last)) {
       tab = await this.#reload(tab, 0);
       this.#toggle(tab, scope);
       this.#writeElsewhere();

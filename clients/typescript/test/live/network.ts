@@ -21,6 +21,7 @@ export class Network {
   /** The lowest index from which a watch can start. */
   compacted = 0;
   pageItems = 3;
+  listedItems = 0;
   /** A batch with more writes is too large. */
   batchWrites = Infinity;
   /** Returns a refusal for a request. */
@@ -134,11 +135,16 @@ export class Network {
       return { cursor, result: { items, next, snapshot } };
     }
     const start = Buffer.from(query.get("start") ?? "", "base64url").toString();
+    const isReverse = query.has("reverse");
     const keys = Object.keys(state[kind])
-      .filter((key) => key >= start && key.startsWith(query.get("prefix") ?? ""))
+      .filter((key) => key.startsWith(query.get("prefix") ?? ""))
+      .filter((key) => !start || (isReverse ? key <= start : key >= start))
       .sort();
-    const items = keys.slice(0, this.pageItems).map((key) => ({ key, value: state[kind][key] }));
-    const next = Buffer.from(keys[this.pageItems] ?? "").toString("base64url") || null;
+    if (isReverse) keys.reverse();
+    const limit = Math.min(this.pageItems, Number(query.get("limit")));
+    const items = keys.slice(0, limit).map((key) => ({ key, value: state[kind][key] }));
+    const next = Buffer.from(keys[limit] ?? "").toString("base64url") || null;
+    this.listedItems += items.length;
     return { cursor, result: { items, next, snapshot } };
   }
 
