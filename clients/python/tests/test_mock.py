@@ -138,7 +138,7 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
 
     def test_a_long_retry_after_does_not_cost_a_lease(self):
         granted = (200, {"lease": "ab"})
-        server = self.serve(granted, (*error(503, "no_quorum"), "86400, 1"), granted)
+        server = self.serve(granted, (*error(503, "no_quorum"), "86400"), granted)
         lease = self.client(server).lease(12)
         wait_until("the repeated renewal", lambda: len(server.paths) > 2)
         self.assertIn("keep-alive", server.paths[2])

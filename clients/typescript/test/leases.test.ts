@@ -84,7 +84,7 @@ test("a long Retry-After does not cost a lease", async (context) => {
   const peer = await Peer.start(context);
   const granting = new Client(peer.url, PATIENT).lease({ ttlMs: 12_000 });
   const [lease] = await Promise.all([granting, peer.answer({ lease: "1" })]);
-  (await peer.next()).response.writeHead(503, { "retry-after": "86400, 1" }).end();
+  (await peer.next()).response.writeHead(503, { "retry-after": "86400" }).end();
   assert.match((await peer.answer({ lease: "1" })).url, /keep-alive/);
   assert.equal(lease.signal.aborted, false);
 });
