@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{FutureExt as _, TryFutureExt, future::Either};
 use quorate::{
     Client, ClientError, Committed, IdempotencyKey, Write, WriteError, unstable::guarded,
 };
@@ -75,27 +76,33 @@ struct Own {
 impl App {
     /// Sends a write and waits for its outcome. Uses the request's idempotency key, or else a key
     /// of this peer's own client.
-    pub(crate) async fn write<I, O>(
+    ///
+    /// An `async fn` would hold several copies of the write, and each request moves this future.
+    pub(crate) fn write<I, O>(
         &self,
         write: Write<I, O>,
         options: WriteOptions,
-    ) -> Result<Committed<O>, ApiError>
+    ) -> impl Future<Output = Result<Committed<O>, ApiError>>
     where
         WriteError<I>: std::fmt::Display,
     {
-        if let Some(name) = options.key {
-            let write = guarded(write, options.guard).idempotency_key(name);
-            let done = write.timeout(options.timeout).await;
-            return done.map_err(|error| match error {
-                // An outcome without a fingerprint can still belong to a write of another kind.
-                WriteError::KeyReused { .. } | WriteError::Decoding { .. } => {
-                    ApiError::name_in_use(&name.to_string())
-                }
-                error => self.write_error(&error),
-            });
-        }
-        let done = Box::pin(self.commit(write, options)).await?;
-        done.ok_or_else(|| self.write_error(&WriteError::<I>::Unknown))
+        let Some(name) = options.key else {
+            let unknown = || self.write_error(&WriteError::<I>::Unknown);
+            let committing = Box::pin(self.commit(write, options));
+            return Either::Left(committing.map(move |done| done?.ok_or_else(unknown)));
+        };
+        let write = guarded(write, options.guard).idempotency_key(name);
+        let explain = move |error| match error {
+            // An outcome without a fingerprint can still belong to a write of another kind.
+            WriteError::KeyReused { .. } | WriteError::Decoding { .. } => {
+                ApiError::name_in_use(&name.to_string())
+            }
+            error => self.write_error(&error),
+        };
+        Either::Right(TryFutureExt::map_err(
+            write.timeout(options.timeout),
+            explain,
+        ))
     }
 
     /// Sends a write with an idempotency key of this peer's own client. Returns `None` if the write

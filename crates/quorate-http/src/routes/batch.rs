@@ -132,7 +132,8 @@ pub(crate) async fn admit(
 }
 
 fn parse(body: &Bytes, app: &App, caller: &Caller) -> Result<Vec<Line>, ApiError> {
-    let (mut operations, mut rest) = (Vec::new(), &body[..]);
+    // An operation is large, so growing the vector would copy much.
+    let (mut operations, mut rest) = (Vec::with_capacity(32), &body[..]);
     let mut query = Query::default();
     while !rest.is_empty() {
         let index = operations.len();

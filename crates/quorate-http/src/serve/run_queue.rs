@@ -21,7 +21,6 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll, Wake, Waker, ready},
-    time::Duration,
 };
 
 use tokio::{
@@ -32,7 +31,7 @@ use tokio::{
 use crate::base::limits::{RUN_QUEUE_TIME, SLOW_POLL, SLOW_POLL_PAUSE};
 
 /// The number of recent polls that make up the mean time.
-const SAMPLES: u32 = 256;
+const SAMPLES: u128 = 256;
 
 /// The places of one server. Each worker thread adds a shard, so that no lock is shared by all.
 #[derive(Debug)]
@@ -45,7 +44,8 @@ pub(crate) struct RunQueue {
 struct Shard {
     places: usize,
     taken: usize,
-    mean_poll_time: Duration,
+    /// Every wake-up uses the mean, and the arithmetic of a `Duration` costs several times more.
+    mean_poll_nanos: u128,
     paused_until: Option<Instant>,
     waiting: VecDeque<Arc<Task>>,
 }
@@ -53,12 +53,13 @@ struct Shard {
 impl Shard {
     fn record_poll(&mut self, began: Instant, ended: Instant) {
         let time = ended - began;
-        self.mean_poll_time = (self.mean_poll_time * (SAMPLES - 1) + time) / SAMPLES;
+        self.mean_poll_nanos = (self.mean_poll_nanos * (SAMPLES - 1) + time.as_nanos()) / SAMPLES;
         self.paused_until = (time >= SLOW_POLL).then(|| ended + SLOW_POLL_PAUSE);
     }
 
     fn has_room(&self) -> bool {
-        self.taken < self.places && self.mean_poll_time * (self.taken as u32) < RUN_QUEUE_TIME
+        let queued_nanos = self.mean_poll_nanos.wrapping_mul(self.taken as u128);
+        self.taken < self.places && queued_nanos < RUN_QUEUE_TIME.as_nanos()
     }
 }
 
@@ -85,7 +86,7 @@ impl RunQueue {
             Arc::new(Mutex::new(Shard {
                 places,
                 taken: 0,
-                mean_poll_time: Duration::ZERO,
+                mean_poll_nanos: 0,
                 paused_until: None,
                 waiting: VecDeque::new(),
             }))
@@ -203,6 +204,8 @@ fn admit_next(mut shard: MutexGuard<'_, Shard>) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use tokio::{
         sync::{Semaphore, watch},
         task::{JoinSet, yield_now},
@@ -250,7 +253,7 @@ mod tests {
             }));
         }
         drop(parked.acquire_many(10_000).await);
-        queue.shards[0].lock().unwrap().mean_poll_time = mean_poll_time;
+        queue.shards[0].lock().unwrap().mean_poll_nanos = mean_poll_time.as_nanos();
         start.send_replace(true);
         let driver = tokio::spawn(async move { done.load(Ordering::Relaxed) });
         assert_eq!(connections.join_all().await.len(), 10_000);
