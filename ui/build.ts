@@ -1,7 +1,7 @@
 // Bundles the pages into the crates that embed them. With `--check`, only compares.
 
 import { createHash } from "node:crypto";
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { buildSync } from "esbuild";
 
@@ -57,10 +57,12 @@ const outputs = {
 };
 
 for (const [path, text] of Object.entries(outputs)) {
+  // Cargo would rebuild a crate whose file has only a new time.
+  if (existsSync(path) && readFileSync(path, "utf8") === text) continue;
   if (!process.argv.includes("--check")) {
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, text);
-  } else if (readFileSync(path, "utf8") !== text) {
+  } else {
     console.error(`${path} is out of date; run \`just ui\` and commit the result`);
     process.exitCode = 1;
   }

@@ -65,6 +65,11 @@ pub struct Functions;
 #[derive(Debug)]
 pub struct Procedures;
 
+/// Shipping a web application.
+#[doc = include_str!("../../book/src/web.md")]
+#[derive(Debug)]
+pub struct Web;
+
 /// Timers and schedules.
 #[doc = include_str!("../../book/src/timers.md")]
 #[derive(Debug)]

@@ -11,12 +11,12 @@ import { test } from "node:test";
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 
 const QUORATE = resolve(process.env.QUORATE_BINARY ?? "../target/debug/quorate");
-const EXAMPLES = resolve(process.env.QUORATE_EXAMPLES ?? "../target/debug/all-examples");
+export const EXAMPLES = resolve(process.env.QUORATE_EXAMPLES ?? "../target/debug/all-examples");
 
 /** The deadline of every wait. A busy machine may need much of it. */
 const PATIENCE_MS = 90_000;
 
-const CHROMIUM =
+export const CHROMIUM =
   process.env.CHROMIUM ??
   (process.env.PATH ?? "")
     .split(delimiter)
@@ -68,6 +68,14 @@ export class World {
     return child;
   }
 
+  /** Starts any program, with the caller's `PATH`. */
+  spawnProgram([program = "", ...args]: string[]): ChildProcess {
+    const env = { ...this.options.env, PATH: process.env.PATH };
+    const child = spawn(program, args, { ...this.options, env, stdio: ["ignore", "pipe", "pipe"] });
+    this.children.push(child);
+    return child;
+  }
+
   /** Starts a command, and waits until it prints the address of its page. */
   async start(args: string[]): Promise<Started> {
     const child = this.spawn(args);
@@ -79,9 +87,15 @@ export class World {
     throw new Error(`quorate ${args.join(" ")} ended without an address`);
   }
 
+  /** Starts the browser that `open` uses. */
+  async launch(executablePath = CHROMIUM): Promise<Browser> {
+    this.browser ??= await chromium.launch({ executablePath, args: ["--disable-quic"] });
+    return this.browser;
+  }
+
   async open(url: string, colorScheme: "light" | "dark" = "light", width = 1280): Promise<Page> {
-    this.browser ??= await chromium.launch({ executablePath: CHROMIUM, args: ["--disable-quic"] });
-    const page = await this.browser.newPage({ viewport: { width, height: 800 }, colorScheme });
+    const browser = await this.launch();
+    const page = await browser.newPage({ viewport: { width, height: 800 }, colorScheme });
     page.setDefaultTimeout(PATIENCE_MS);
     page.on("console", (it) => it.type() === "error" && this.errors.push(it.text()));
     page.on("pageerror", (error) => this.errors.push(error.message));

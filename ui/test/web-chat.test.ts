@@ -23,7 +23,7 @@ browserTest("an open chat outlives the peer that served it, and an outage", asyn
 
   for (const { host } of [second, third]) {
     await fox.locator(".peers").getByText(host).waitFor();
-    await owl.waitForFunction((wanted) => localStorage.peers.includes(wanted), host);
+    await owl.locator(".peers").getByText(host).waitFor();
   }
   await stop(first.process, "SIGKILL");
   await setHidden(owl, false);
@@ -42,9 +42,17 @@ browserTest("an open chat outlives the peer that served it, and an outage", asyn
   await message(fox, "meanwhile").waitFor();
   // The page must get its next token from another peer than its own.
   const admin = ["--http", second.host, "--http-token-file", "two/admin-token"];
-  world.run(["token", "revoke", "owl.0", ...admin, "--timeout-ms", "60000"]);
+  world.run(["token", "revoke", "user.owl.0", ...admin, "--timeout-ms", "60000"]);
   await owl.context().setOffline(false);
   await message(owl, "offline 2").waitFor();
+
+  // The link to another peer takes the account to that peer's origin.
+  const link = await owl.locator(".peers").getByText(second.host).getAttribute("href");
+  const moved = await world.open(link ?? "");
+  await button(moved, "Join").click();
+  await moved.locator(".sidebar footer").getByText("owl").waitFor();
+  assert.equal(moved.url(), second.url);
+  await moved.close();
 
   await stop(third.process, "SIGKILL");
   await say(owl, "no quorum");

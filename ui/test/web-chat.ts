@@ -15,7 +15,11 @@ export interface Peer {
 }
 
 export async function startPeer(world: World, command: string): Promise<Peer> {
-  const process = world.spawnExample("web-chat", command.split(" "));
+  return follow(world.spawnExample("web-chat", command.split(" ")));
+}
+
+/** Waits until a peer has printed its link. */
+export async function follow(process: ChildProcess): Promise<Peer> {
   assert(process.stdout);
   const lines = createInterface(process.stdout)[Symbol.asyncIterator]();
   async function prints(text: string): Promise<string> {

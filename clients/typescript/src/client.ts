@@ -11,6 +11,7 @@ import {
   QueueHandle,
   SetHandle,
 } from "./collections.js";
+import { Discovery, includesOwnOrigin } from "./discovery.js";
 import { invalid } from "./error.js";
 import { json, parseAddress } from "./http.js";
 import { type Fields, listAll } from "./items.js";
@@ -20,6 +21,7 @@ import { KeepAlive, Lease } from "./lease.js";
 import { ADDRESSES, CALL_TIME, TTL } from "./limits.js";
 import { acquire, type Lock } from "./lock.js";
 import { type CallOptions, check, milliseconds } from "./options.js";
+import type { ProcedureName, ProcedureResult, Rest, UntypedName } from "./procedures.js";
 import { Session } from "./session.js";
 import { Target } from "./target.js";
 import { commit, type Transaction, type TransactionResult } from "./transaction.js";
@@ -33,6 +35,11 @@ export interface ClientOptions {
    * can take about a second more.
    */
   timeoutMs?: number;
+  /**
+   * Whether the client also uses the other members' URLs, which it learns from the group. By
+   * default, it does so in a page that one of its peers has served.
+   */
+  discover?: boolean;
 }
 
 export interface LockOptions extends CallOptions {
@@ -48,10 +55,10 @@ export interface CollectionInfo {
   format: string;
 }
 
-const sessions = new WeakMap<Client, Session>();
+const sessions = new WeakMap<object, Session>();
 
 /** @internal */
-export function sessionOf(client: Client): Session {
+export function sessionOf(client: object): Session {
   const session = sessions.get(client);
   if (!session) throw invalid("the client must be a result of `new Client`");
   return session;
@@ -61,7 +68,8 @@ function isTransport(value: unknown): value is Transport {
   return typeof (value as Partial<Transport> | undefined)?.fetch === "function";
 }
 
-function parseAddresses(addresses: string | readonly string[]): string[] {
+/** @internal */
+export function parseAddresses(addresses: string | readonly string[]): string[] {
   if (addresses instanceof Promise) throw invalid("the addresses are a promise: await it first");
   const peers = [...new Set([addresses].flat().map(parseAddress))];
   if (peers.length >= 1 && peers.length <= ADDRESSES) return peers;
@@ -76,24 +84,44 @@ function checkToken(token: unknown): void {
 /**
  * A client of one group. Reads are linearizable, and each write is applied at most once. Calls
  * reject with a `QuorateError`. The type parameters of handles are not checked at run time.
+ *
+ * `Api` is the type `paths` that `openapi-typescript` generates from the group's
+ * `/v1/openapi.json`. With it, the compiler checks the calls of procedures.
  */
-export class Client {
+export class Client<Api = unknown> {
   /** The map that `quorate put` writes. */
   readonly kv: Kv;
   readonly #session: Session;
+  readonly #discovery?: Discovery;
 
   /**
    * Takes 1 to 64 addresses of peers, or a transport, and fails over among the peers. The first
    * call connects.
    */
   constructor(addresses: string | readonly string[] | Transport, options: ClientOptions = {}) {
-    check(options, "token", "timeoutMs");
+    check(options, "token", "timeoutMs", "discover");
     const peers = isTransport(addresses) ? addresses : parseAddresses(addresses);
     const { token = isTransport(peers) ? peers.token : undefined, timeoutMs = CALL_TIME } = options;
     if (token !== undefined) checkToken(token);
     this.#session = new Session(peers, milliseconds("timeoutMs", timeoutMs, 300, 600_000), token);
     this.kv = new Kv(this.#session);
     sessions.set(this, this.#session);
+    if (!isTransport(peers) && (options.discover ?? includesOwnOrigin(peers))) {
+      this.#discovery = new Discovery(this.#session, peers);
+    }
+  }
+
+  /**
+   * Vue would otherwise wrap the client in a proxy, through which private fields do not work.
+   * @internal
+   */
+  get [Symbol.toStringTag](): string {
+    return "Client";
+  }
+
+  /** The members' URLs that the client has learned, also in earlier visits. */
+  get discovered(): readonly string[] {
+    return this.#discovery?.urls ?? [];
   }
 
   /** The peer in use. It is `undefined` before the first call, and during a failover. */
@@ -105,6 +133,8 @@ export class Client {
    * Replaces the token for later requests. A write that may have reached a peer keeps the previous
    * token, and so does an open watch until it reconnects. Leases, locks and claims belong to the
    * token that created them, so release them first.
+   *
+   * Throws `invalid_input` if a `Live` is open, and the token is that of another signed-in user.
    */
   setToken(token: string): void {
     checkToken(token);
@@ -116,7 +146,9 @@ export class Client {
    * until it reconnects. Throws `invalid_input` if the client has a transport.
    */
   setAddresses(addresses: string | readonly string[]): void {
-    this.#session.setAddresses(parseAddresses(addresses));
+    const given = parseAddresses(addresses);
+    if (this.#discovery) this.#discovery.setGiven(given);
+    else this.#session.setAddresses(given);
   }
 
   map<V = Json, K = string>(name: string): MapHandle<V, K> {
@@ -169,11 +201,16 @@ export class Client {
    * Calls a procedure of the group's program at most once, and returns its result. If the procedure
    * refuses the call, the error's `code` is `refused`.
    */
-  async callProcedure<R = Json>(
-    name: string,
-    args: unknown = null,
-    options: CallOptions = {},
-  ): Promise<R> {
+  callProcedure<Name extends ProcedureName<Api>>(
+    name: Name,
+    ...rest: Rest<Api, Name, [options?: CallOptions]>
+  ): Promise<ProcedureResult<Api, Name>>;
+  callProcedure<R = Json>(
+    name: UntypedName<Api>,
+    args?: unknown,
+    options?: CallOptions,
+  ): Promise<R>;
+  async callProcedure<R>(name: string, args: unknown = null, options: CallOptions = {}) {
     check(options, "signal");
     const path = `/v1/procedures/${segment(name, "the procedure's name")}`;
     const body = `{"arguments":${stringify(args, "arguments")}}`;

@@ -21,6 +21,7 @@ export type { Kv, KvChange, KvEntry } from "./kv.js";
 export type { Lease } from "./lease.js";
 export type { Lock } from "./lock.js";
 export type { CallOptions, ExpiryOptions, WatchOptions } from "./options.js";
+export type { ProcedureArguments, ProcedureName, ProcedureResult } from "./procedures.js";
 export type { Condition, Step, Transaction, TransactionResult } from "./transaction.js";
 export type { Transport } from "./transport.js";
 export type { Watch } from "./watch.js";

@@ -119,3 +119,18 @@ export const WATCH_SILENCE = 15_000;
  * Behind a load balancer that changes the peer for each page, no number would do.
  */
 export const LISTING_RESTARTS = 3;
+
+/** The time between two requests for the members' URLs, while fewer than three are known. */
+export const DISCOVERY_EAGER = 2000;
+
+/** That time once the client can outlive a peer, or while no peer answers. */
+export const DISCOVERY_INTERVAL = 20_000;
+
+/** The members' URLs that a client keeps, as many as a peer lists. */
+export const DISCOVERED = 16;
+
+/** How long a peer may take for a sign-in: its program has 15 s for the check. */
+export const SIGN_IN_TIME = 20_000;
+
+/** The longest pause before a failed renewal is repeated, and between two looks at the clock. */
+export const RENEWAL_PAUSE_MOST = 30_000;

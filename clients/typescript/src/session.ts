@@ -23,7 +23,7 @@ import {
 } from "./limits.js";
 import { nonce } from "./nonce.js";
 import { type Choice, survey } from "./survey.js";
-import { abortable, sleep, within, withSignals } from "./time.js";
+import { abortable, onAbort, sleep, within, withSignals } from "./time.js";
 import type { Route, Transport } from "./transport.js";
 
 export interface Call extends Request {
@@ -77,12 +77,19 @@ function hasRoom({ open, last, isRetired }: Registration): boolean {
   return !isRetired && last + 1 - lowest < KEY_WINDOW;
 }
 
+/** The token of a signed-in user ends in `.USER`. */
+export function userOf(token = ""): string | undefined {
+  return /^qt_\w+\.(.+)$/.exec(token)?.[1];
+}
+
 const left = (deadline: number) => Math.max(deadline - performance.now(), OVERTIME);
 
 /** A client's connection to whichever peer of its group is available. */
 export class Session {
   /** Listeners that learn of a peer that has let a request time out, and when that was sent. */
   readonly onTimeout = new Set<(peer: string, sent: number) => void>();
+  /** Runs when a peer has refused the token as invalid. */
+  onInvalidToken?: () => void;
   /** The cause of the last failed attempt, until one succeeds. */
   problem?: string;
   /** Whether a peer has ever answered. Until then, a failure may be that of a wrong address. */
@@ -96,6 +103,8 @@ export class Session {
   readonly #isBrowser: boolean;
   #credentials: Credentials;
   readonly #tokenListeners = new Set<() => void>();
+  /** The open copies of the user's data. */
+  #copies = 0;
   readonly #hasSixConnections: boolean;
   readonly #queued = new Set<() => void>();
   readonly #batchers = new Map<string, Batcher>();
@@ -157,8 +166,19 @@ export class Session {
 
   /** Replaces the token. The next write registers anew, and the previous registration expires. */
   setToken(token: string): void {
+    if (this.#copies > 0 && userOf(token) !== userOf(this.#credentials.token)) {
+      throw invalid("the token is another user's: close this user's Live, and then open a new one");
+    }
     if (token !== this.#credentials.token) this.#credentials = { token };
     for (const listener of [...this.#tokenListeners]) listener();
+  }
+
+  /** Keeps the user from changing until `closed`, and returns that user's name for `storage`. */
+  bindUser(closed: AbortSignal, storage?: string): string | undefined {
+    this.#copies += 1;
+    onAbort(closed, () => (this.#copies -= 1));
+    const user = userOf(this.#credentials.token);
+    return storage && user ? `${storage}/user/${user}` : storage;
   }
 
   /** Calls `listener` after each `setToken`. Returns a function that unsubscribes. */
@@ -312,6 +332,7 @@ export class Session {
       return reply as Reply;
     }
     if ("stream" in reply) reply.stream?.cancel().catch(() => {});
+    if (error.code === "unauthorized") this.onInvalidToken?.();
     if (failure.timedOut) this.onTimeout.forEach((listener) => listener(peer, sent));
     call.backoff?.hold(peer, failure.retryAfter, call.longestHoldMs);
     // The group may lack room for the result.
@@ -381,13 +402,15 @@ export class Session {
     return headers;
   }
 
+  /** Reads from `peer` once, without any effect on the choice of a peer. */
+  ask(peer: string, path: string, signal: AbortSignal): Promise<Reply | Failure> {
+    const request = { method: "GET", path, headers: this.#headers({}), signal } as const;
+    return exchange(this.route(peer), request, { responseMs: this.timeoutMs / 2 });
+  }
+
   /** Chooses a peer. Concurrent requests share one survey. */
   #choose(): Promise<string> {
-    const ask = (peer: string, signal: AbortSignal) => {
-      const request = { path: "/v1/status", headers: this.#headers({}), signal };
-      const route = this.route(peer);
-      return exchange(route, { method: "GET", ...request }, { responseMs: this.timeoutMs / 2 });
-    };
+    const ask = (peer: string, signal: AbortSignal) => this.ask(peer, "/v1/status", signal);
     const take = ({ peer, genesis }: Choice) => {
       this.hasReachedPeer = true;
       const error = this.#otherHistory(peer, genesis);
@@ -404,6 +427,7 @@ export class Session {
       } catch (error) {
         // A request with the new token may have joined this survey.
         if (this.#isOutdated(credentials, error)) return run();
+        if (hasCode(error, "unauthorized")) this.onInvalidToken?.();
         throw error;
       }
     };

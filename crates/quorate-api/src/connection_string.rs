@@ -186,7 +186,8 @@ mod tests {
             addresses: addresses.iter().map(|&it| it.to_owned()).collect(),
         };
         let members = members.iter().map(member).collect();
-        AddressesBody { members }
+        let urls = Vec::new();
+        AddressesBody { members, urls }
     }
 
     fn example(token: &str) -> ConnectionString {

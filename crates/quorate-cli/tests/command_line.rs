@@ -48,6 +48,7 @@ mod recover;
 mod restore;
 mod rot;
 mod simulate;
+mod site;
 mod streams;
 mod subprocesses;
 mod thin_link;

@@ -39,6 +39,7 @@
 pub mod collections;
 #[cfg(feature = "offline")]
 pub mod offline;
+pub mod sign_in;
 
 mod client;
 mod error;

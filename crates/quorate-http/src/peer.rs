@@ -13,5 +13,6 @@ pub(crate) mod registrations;
 pub(crate) mod shared_read;
 pub(crate) mod slots;
 pub(crate) mod status_text;
+pub(crate) mod urls;
 pub(crate) mod write_limit;
 pub(crate) mod writer;

@@ -20,5 +20,7 @@ mod procedures;
 pub(crate) mod public;
 pub(crate) mod route;
 pub(crate) mod router;
+pub(crate) mod session;
+pub(crate) mod site;
 pub(crate) mod table;
 pub(crate) mod watch;

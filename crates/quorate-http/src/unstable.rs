@@ -20,8 +20,9 @@ pub use crate::{
         peers::{CatalogGroup, CatalogPeer, PeersBody},
         status::status_body,
     },
+    routes::session::SignIn,
     serve::{
-        builder::{Prepared, wanted_files},
+        builder::{Prepared, site_directory, wanted_files, with_sign_in},
         notice::{Notice, Notify, trace},
         rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, LOCAL_TOKEN_NOTE},
         service::{Service, service},

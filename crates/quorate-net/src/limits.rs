@@ -228,6 +228,20 @@ pub const LAN_MIN_INTERVAL: Duration = Duration::from_millis(250);
 #[cfg(feature = "mdns")]
 pub(crate) const LAN_MULTICAST_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long resolvers keep a member's address for the group's name, and the time between the
+/// members' own queries for that name. Chromium keeps an address for another minute.
+#[cfg(feature = "mdns")]
+pub(crate) const LAN_NAME_TTL: Duration = Duration::from_secs(10);
+
+/// How long a peer listens for an owner of the name before it answers: three queries.
+#[cfg(feature = "mdns")]
+pub(crate) const LAN_NAME_PROBE: Duration = Duration::from_secs(3);
+
+/// How long the owner of a name must be silent before another group takes it. A restart of the
+/// owner's last member takes less.
+#[cfg(feature = "mdns")]
+pub(crate) const LAN_NAME_VACANCY: Duration = Duration::from_secs(60);
+
 /// The longest time between queries: 80 % of [`LAN_EXPIRY`], when RFC 6762 renews a record.
 #[cfg(feature = "mdns")]
 pub(crate) const LAN_QUERY_INTERVAL: Duration = Duration::from_secs(12);

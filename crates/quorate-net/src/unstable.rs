@@ -2,6 +2,8 @@
 
 use crate::Transport;
 pub use crate::fixed_address::{fixed_address, lost_address};
+#[cfg(feature = "mdns")]
+pub use crate::lan::name::{LanName, NameState};
 pub use crate::memory::simulated_network;
 
 /// Reports whether every group of this peer has a leader. A dial then makes only one attempt.

@@ -3,15 +3,18 @@
 mod command_line;
 mod run;
 
-use std::{fmt, net::IpAddr, str::FromStr};
+use std::{fmt, net::IpAddr, path::PathBuf, str::FromStr};
 
-use quorate::{Collections, Group, GroupBuilder, Named, NetworkBuilder, StateMachine};
+use quorate::{
+    Collections, Group, GroupBuilder, Named, NetworkBuilder, StateMachine, procedure::Procedure,
+};
 use quorate_http::{Builder, Expose, Server};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     base::names,
     offline::OwnMachine,
+    sign_in::SignIn,
     up::{Hooks, context::Context, options::Program},
 };
 
@@ -187,6 +190,43 @@ impl<M: Send + Sync + 'static> App<M> {
     /// Serves a collection as JSON; see [`Builder::expose`].
     pub fn expose<C: Expose>(self, named: Named<C>) -> Self {
         self.http(|builder| builder.expose(named))
+    }
+
+    /// Describes a procedure's types to clients; see [`Builder::describe`].
+    #[track_caller]
+    pub fn describe<A, R>(
+        mut self,
+        procedure: Procedure<A, R>,
+        arguments: impl Serialize,
+        result: impl Serialize,
+    ) -> Self {
+        self.hooks.http = self.hooks.http.describe(procedure, arguments, result);
+        self
+    }
+
+    /// Serves the built page in `directory`, unless `--http-site` names another; see
+    /// [`Builder::site`].
+    pub fn site(self, directory: impl Into<PathBuf>) -> Self {
+        self.http(|builder| builder.site(directory))
+    }
+
+    /// Adds a file to a page that is part of the program; see [`Builder::site_file`].
+    pub fn site_file(self, path: &str, content: impl Into<Vec<u8>>) -> Self {
+        self.http(|builder| builder.site_file(path, content))
+    }
+
+    /// Adds a header to the page's files; see [`Builder::site_header`].
+    pub fn site_header(self, name: &str, value: &str) -> Self {
+        self.http(|builder| builder.site_header(name, value))
+    }
+
+    /// Lets visitors sign in at `/v1/session`. Each token without admin is then limited to 1,200
+    /// writes a minute, unless the program sets [`Builder::max_token_writes`].
+    pub fn sign_in(mut self, sign_in: SignIn<M>) -> Self {
+        self.hooks.setup.push(Box::new(|context, listener| {
+            Ok(sign_in.add_to(listener, context.clone()))
+        }));
+        self
     }
 
     /// Serves `content` at `GET path`, without a token. The start fails if

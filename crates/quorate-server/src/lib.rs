@@ -38,6 +38,7 @@ mod offline;
 mod peer;
 #[allow(missing_docs, clippy::exhaustive_enums, reason = "unstable")]
 mod platform;
+pub mod sign_in;
 #[doc(hidden)]
 pub mod unstable;
 mod up;

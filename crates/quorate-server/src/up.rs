@@ -20,6 +20,7 @@ mod event_log;
 mod invitation;
 mod memory;
 pub(crate) mod options;
+mod pages;
 mod policy;
 mod problems;
 mod read_only;
@@ -109,6 +110,7 @@ pub(crate) async fn run<M: Send + Sync + 'static>(
     let mut server = listener.serve(context.network(), context.group());
     // Only a simulated host has no endpoint that a client could dial.
     server.serve_by_key().unwrap_or_default();
+    running.answer_for_name();
     running.report_start(context.url(), &mut stop).await?;
     let tasks = Tasks::from_iter(hooks.tasks.into_iter().map(|task| task(context.clone())));
     running.finish(server, tasks, stop).boxed().await

@@ -273,6 +273,11 @@ impl Records {
         self.get(TOKEN, hash)
     }
 
+    /// Returns the token called `name`, even if it has expired.
+    pub fn token_named(&self, name: &str) -> Option<Token> {
+        self.token(&self.get(TOKEN_NAME, name.as_bytes())?)
+    }
+
     /// Returns all tokens, ordered by name.
     pub fn tokens(&self) -> Vec<Token> {
         let hashes = self.all::<Hash>(TOKEN_NAME);

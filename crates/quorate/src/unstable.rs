@@ -27,6 +27,7 @@ use crate::model::{
 };
 
 pub use crate::api::client::{acknowledge_results, register_client, release_client};
+pub use crate::api::lan_name::answer_for_name;
 pub use crate::api::lost_files::{LostFiles, find_lost_files};
 pub use crate::api::network::{DATA_DIR_NOTE, leave::LEAVE_ON_CLOSE_TIME, observer::Observer};
 pub use crate::api::procedure::unstable as procedure;

@@ -6,7 +6,6 @@
 mod accounts;
 mod limits;
 mod names;
-mod peers;
 mod rules;
 mod settings;
 mod web;
@@ -38,6 +37,9 @@ async fn print_links(server: &Context, settings: &Settings, moderator: &str) -> 
     // A browser keeps its account under the page's address, so the port must stay the same.
     settings.save("address", url.rsplit('/').next().unwrap_or_default())?;
     println!("chat:      {url}/");
+    if let Some(port) = settings.lan_port()? {
+        println!("any peer:  http://chat.local:{port}/");
+    }
     println!("moderator: {url}/?moderator#{moderator}");
     if settings.ticket()?.is_none() {
         let mut options = format!("--join {}", server.ticket());

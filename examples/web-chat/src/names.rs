@@ -1,15 +1,16 @@
 //! The names of visitors and rooms.
 
 use quorate::{TransactError, procedure::Call};
+use quorate_server::sign_in;
 
 use super::limits::require;
 
 pub(super) const MODERATOR: &str = "moderator";
 
-/// Returns the visitor's name. A token is called `NAME.NUMBER`.
+/// Returns the visitor's name. Only the administrator has neither a user nor a token's name.
 pub(super) fn of_caller(call: &Call) -> String {
-    let token = call.caller().unwrap_or(MODERATOR);
-    token.split('.').next().unwrap_or(token).to_owned()
+    let name = sign_in::user(call).or(call.caller());
+    name.unwrap_or(MODERATOR).to_owned()
 }
 
 pub(super) fn check(name: &str) -> Result<(), TransactError> {

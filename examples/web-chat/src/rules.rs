@@ -7,6 +7,7 @@ use quorate::{
     prelude::*,
     procedure::{Call, Procedure},
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -40,10 +41,12 @@ fn millis(time: SystemTime) -> u64 {
     elapsed.unwrap_or_default().as_millis() as u64
 }
 
+pub(super) const POST: Procedure<Post> = Procedure::new("chat.post");
+
 pub(super) fn offer(group: &Group) {
     group
         .procedures()
-        .add(Procedure::new("chat.post"), post)
+        .add(POST, post)
         .add(Procedure::new("moderate.delete"), delete)
         .add(Procedure::new("moderate.close"), close)
         .add(Procedure::new("moderate.mute"), mute)
@@ -51,7 +54,7 @@ pub(super) fn offer(group: &Group) {
         .every("cleanup", Duration::from_secs(60 * 60), clean_up);
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct Post {
     pub(super) room: String,
     pub(super) text: String,

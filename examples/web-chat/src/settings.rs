@@ -5,7 +5,7 @@ use std::{
     fmt::Display,
     fs,
     io::{ErrorKind, Write as _},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::PathBuf,
     str::FromStr,
 };
@@ -41,9 +41,12 @@ impl Settings {
         } else {
             SocketAddr::from(([0_u16; 8], 0))
         };
-        let app = app
+        let mut app = app
             .default_option("listen", peers_address)
             .default_option("log-level", "warn");
+        if self.lan_port()?.is_some() {
+            app = app.default_option("lan-name", "chat");
+        }
         let mut options = vec![format!("--http={address}").into()];
         for (flag, name) in [
             ("--data-dir", "data"),
@@ -68,6 +71,13 @@ impl Settings {
             "browsers cannot connect to {address}; give --listen one address of this machine"
         );
         Ok(address)
+    }
+
+    /// Returns the port, if this peer can answer for `chat.local`.
+    pub(super) fn lan_port(&self) -> Result<Option<u16>> {
+        let address = self.address()?;
+        let is_on_lan = matches!(address.ip(), IpAddr::V4(ip) if ip.is_private());
+        Ok(Some(address.port()).filter(|port| is_on_lan && *port != 0))
     }
 
     /// Returns the ticket to join with. The chat's first peer has none.

@@ -1,20 +1,25 @@
 use std::time::Duration;
 
 use quorate::prelude::*;
-use quorate_client::Client;
+use quorate_client::{Client, sign_in::request_token};
 use quorate_testkit::{Fault, FaultKind, Host, Result};
+use serde::Serialize;
 use tokio::time::sleep;
 
 use super::{
-    accounts::{Accounts, Credentials},
     limits,
-    peers::PEERS,
     rules::{MESSAGES, Message, Post, ROOMS},
     web,
 };
 
 const SECRET: &str = "a secret that has more than 32 bytes";
 const MODERATOR_SECRET: &str = "the long secret of the chat's moderator";
+
+#[derive(Serialize)]
+struct Credentials<'a> {
+    name: &'a str,
+    secret: &'a str,
+}
 
 /// A peer on a simulated host.
 struct Peer {
@@ -33,22 +38,10 @@ impl Peer {
         Ok(Self { host, group })
     }
 
-    async fn sign_in_from(&self, address: &str, name: &str, secret: &str) -> Result<Client> {
-        let accounts = Accounts {
-            group: self.group.clone(),
-            moderator_hash: blake3::hash(MODERATOR_SECRET.as_bytes()),
-        };
-        let visitor = Credentials {
-            name: name.to_owned(),
-            secret: secret.to_owned(),
-        };
-        let token = accounts.sign_in(&visitor, Some(address.parse()?), self.host.wall_time());
-        let client = Client::builder().addresses([format!("http://{}:80", self.host.name())]);
-        Ok(client.token(token.await?).build()?)
-    }
-
     async fn sign_in(&self, name: &str, secret: &str) -> Result<Client> {
-        self.sign_in_from("192.0.2.1", name, secret).await
+        let url = format!("http://{}:80", self.host.name());
+        let token = request_token(&url, Credentials { name, secret }).await?;
+        Ok(Client::builder().addresses([url]).token(token).build()?)
     }
 
     async fn lines(&self) -> Result<Vec<String>> {
@@ -118,34 +111,27 @@ fn a_name_and_its_look_alikes_have_one_owner() {
         assert_refused(peer.sign_in("fox", "short").await, "32 bytes");
 
         post(&owl, "lobby", "before").await?;
-        peer.skip_days(2).await;
+        assert_eq!(peer.lines().await?, ["owl: before"]);
+        peer.skip_days(8).await;
         assert_refused(post(&owl, "lobby", "late").await, "expired");
         assert_refused(peer.sign_in("owl", &"x".repeat(32)).await, "taken");
         post(&peer.sign_in("owl", SECRET).await?, "lobby", "after").await?;
-        assert_eq!(peer.lines().await?, ["owl: before", "owl: after"]);
+        assert_eq!(peer.lines().await?, ["owl: after"]);
         Ok(())
     });
 }
 
 #[test]
-fn tokens_and_accounts_are_limited() {
+fn accounts_are_limited() {
     with_peer(async |peer| {
-        for _ in 0..10 {
-            peer.sign_in("owl", SECRET).await?;
-        }
-        assert_refused(peer.sign_in("owl", SECRET).await, "too many sign-ins");
-        assert_eq!(peer.group.access().tokens().len(), 3);
-
         for number in 0..20 {
-            let address = format!("2001:db8::{number}");
-            peer.sign_in_from(&address, &format!("n{number}"), SECRET)
-                .await?;
+            peer.sign_in(&format!("n{number}"), SECRET).await?;
         }
-        let same_network = peer.sign_in_from("2001:db8::ff", "fox", SECRET).await;
-        assert_refused(same_network, "too many new names");
-        peer.sign_in_from("2001:db8:1::", "fox", SECRET).await?;
+        assert_refused(peer.sign_in("fox", SECRET).await, "too many new names");
+        peer.skip_days(1).await;
+        peer.sign_in("fox", SECRET).await?;
 
-        let fillers = (22..limits::ACCOUNTS).map(|number| (number.to_string(), ()));
+        let fillers = (21..limits::ACCOUNTS).map(|number| (number.to_string(), ()));
         peer.group.map("accounts").extend(fillers).await?;
         assert_refused(peer.sign_in("hare", SECRET).await, "full");
         peer.sign_in("fox", SECRET).await?;
@@ -246,7 +232,7 @@ fn the_cleanup_removes_old_messages_and_silent_rooms() {
 }
 
 #[test]
-fn messages_keep_their_order_and_peers_list_themselves_again_after_faults() {
+fn messages_keep_their_order_under_faults() {
     quorate_testkit::check(0..2, |sim| {
         sim.hosts("peer", 3, |host| async move {
             let (app, options) = (web::app(MODERATOR_SECRET), host.app_options(80, "admin")?);
@@ -265,11 +251,9 @@ fn messages_keep_their_order_and_peers_list_themselves_again_after_faults() {
                 sleep(Duration::from_secs(1)).await;
             }
             host.healed().await;
-            sleep(Duration::from_secs(30)).await;
             let stored = client.map::<Message>(MESSAGES.name()).items().await?.items;
             let texts = stored.into_iter().map(|entry| entry.value.text);
             assert_eq!(Vec::from_iter(texts), posted);
-            assert_eq!(client.map::<()>(PEERS.name()).items().await?.items.len(), 3);
             Ok(())
         });
         sim.random_faults(FaultKind::ALL, Duration::from_secs(15));

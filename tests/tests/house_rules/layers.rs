@@ -9,7 +9,10 @@ use super::{
 /// imported by all, and may import none of the listed ones.
 const LAYERS: [(&str, &[&str]); 6] = [
     ("quorate-cli", &["base", "commands"]),
-    ("quorate-server", &["base", "peer", "offline", "up", "app"]),
+    (
+        "quorate-server",
+        &["base", "peer", "offline", "up", "sign_in", "app"],
+    ),
     ("quorate-core", &["raft", "sync", "group", "peer"]),
     ("quorate-http", &["base", "peer", "auth", "routes", "serve"]),
     (

@@ -1,59 +1,36 @@
 // The visitor's account, which the tabs of one browser share.
 
-export interface Account {
-  name: string;
-  secret: string;
-  token: string;
-}
+import { Account } from "quorate/account";
+import type { paths } from "./api";
+import { type Post, predictPost } from "./chat";
 
 /** The moderator has a separate account, so that one browser can also be a visitor. */
 export const isModerator = location.search === "?moderator";
-const KEY = isModerator ? "moderator" : "visitor";
-
-export function storedAccount(): Account | null {
-  return JSON.parse(localStorage.getItem(KEY) ?? "null");
-}
-
-export function forgetAccount(): void {
-  localStorage.removeItem(KEY);
-}
+const SECRET = isModerator ? "moderator-secret" : "secret";
 
 /** The secret is stored before its first use, so a lost response cannot lose the name. */
 export function browserSecret(): string {
-  const secret =
-    localStorage.getItem("secret") ?? crypto.getRandomValues(new Uint8Array(32)).join();
-  localStorage.setItem("secret", secret);
+  const secret = localStorage.getItem(SECRET) ?? crypto.getRandomValues(new Uint8Array(32)).join();
+  localStorage.setItem(SECRET, secret);
   return secret;
 }
 
-export function knownPeers(): string[] {
-  const stored: string[] = JSON.parse(localStorage.getItem("peers") ?? "[]");
-  return [...new Set([...stored, location.origin])];
+export const account: Account<paths> = new Account<paths>(location.origin, {
+  storage: isModerator ? "chat-moderator" : "chat",
+  credentials: (name) => ({ name, secret: browserSecret() }),
+  predict: {
+    "chat.post": (draft, post: Post) => predictPost(draft, account.get().user ?? "", post),
+    "moderate.delete": (draft, key) => draft.map("messages").delete(String(key)),
+  },
+});
+
+/** Signs in with a secret from a link, which becomes this browser's only if it fits the name. */
+export async function signInByLink(name: string, secret: string): Promise<void> {
+  await account.signIn({ name, secret });
+  localStorage.setItem(SECRET, secret);
 }
 
-/** Some earlier peers stay, because they may return while this page is offline. */
-export function rememberPeers(running: string[]): void {
-  const peers = [...new Set([...running, ...knownPeers()])];
-  localStorage.setItem("peers", JSON.stringify(peers.slice(0, 8)));
-}
-
-/** Gets a new token from the first peer that gives one. */
-export async function signIn(name: string, secret: string): Promise<Account> {
-  let reason = "no peer is reachable; check your connection";
-  for (const peer of knownPeers()) {
-    const response = await fetch(`${peer}/sign-in`, {
-      method: "POST",
-      headers: { "content-type": "application/json" },
-      body: JSON.stringify({ name, secret }),
-      signal: AbortSignal.timeout(20_000),
-    }).catch(() => undefined);
-    const body = await response?.json().catch(() => undefined);
-    if (response?.ok && body) {
-      const account = { name, secret, token: body };
-      localStorage.setItem(KEY, JSON.stringify(account));
-      return account;
-    }
-    reason = body?.message ?? reason;
-  }
-  throw new Error(reason);
+/** Returns the link that takes the account to another peer, or to another browser. */
+export function accountLink(peer: string, name: string): string {
+  return `${peer}/${location.search}#${name}:${browserSecret()}`;
 }

@@ -1,14 +1,14 @@
 // Reports of outages and refused writes.
 
 import type { JSX } from "preact";
-import type { Live, RefusedWrite } from "quorate/live";
-import { forgetAccount } from "./account";
+import type { RefusedWrite } from "quorate/live";
+import { account } from "./account";
 import { Action } from "./action";
-import type { Post } from "./chat";
+import type { Chat, Post } from "./chat";
 import { useStore } from "./store";
 
 interface Props {
-  live: Live;
+  live: Chat["live"];
   signInProblem?: string;
 }
 
@@ -18,11 +18,6 @@ export function Notices({ live, signInProblem }: Props): JSX.Element {
 
   async function restart(writes: "resend" | "discard"): Promise<void> {
     await live.restart(writes);
-    location.reload();
-  }
-
-  async function signOut(): Promise<void> {
-    forgetAccount();
     location.reload();
   }
 
@@ -55,7 +50,7 @@ export function Notices({ live, signInProblem }: Props): JSX.Element {
       {signInProblem && (
         <p class="notice error">
           <span>Cannot sign in again: {signInProblem}.</span>
-          <Action label="Change name" run={signOut} />
+          <Action label="Change name" run={() => account.signOut()} />
         </p>
       )}
       {refused.map((write) => (
@@ -65,11 +60,11 @@ export function Notices({ live, signInProblem }: Props): JSX.Element {
   );
 }
 
-function Refusal({ live, write }: { live: Live; write: RefusedWrite }): JSX.Element {
+function Refusal({ live, write }: { live: Chat["live"]; write: RefusedWrite }): JSX.Element {
   const post = write.call?.procedure === "chat.post" ? (write.call.arguments as Post) : undefined;
 
   async function retry(): Promise<void> {
-    await live.call("chat.post", post);
+    if (post) await live.call("chat.post", post);
     await live.dismiss(write.id);
   }
 

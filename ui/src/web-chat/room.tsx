@@ -20,8 +20,8 @@ interface Props {
 }
 
 export function Room({ chat, room, onMenu, children }: Props): JSX.Element {
-  const { items, loading } = useStore(chat.messages);
-  const messages = items.filter(({ key }) => key.startsWith(`${room}/`));
+  const newest = chat.live.map<Message>("messages", { prefix: `${room}/`, last: 50 });
+  const { items: messages, loading, hasOlder } = useStore(newest);
   const days = messages.map(({ value }) => DAY.format(value.time));
   const history = useRef<HTMLDivElement>(null);
 
@@ -48,6 +48,11 @@ export function Room({ chat, room, onMenu, children }: Props): JSX.Element {
       </header>
       <div key={room} class="history" role="log" ref={history}>
         <ol>
+          {hasOlder && !loading && (
+            <li class="day">
+              <Action label="Show older messages" run={async () => newest.extend(50)} />
+            </li>
+          )}
           {messages.map(({ key, value, pending }, index) => (
             <Fragment key={key}>
               {days[index] !== days[index - 1] && <li class="day">{days[index]}</li>}

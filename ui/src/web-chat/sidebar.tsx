@@ -1,8 +1,8 @@
 // The lists of rooms, muted visitors and peers.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { isModerator } from "./account";
+import { useEffect, useState } from "preact/hooks";
+import { accountLink, isModerator } from "./account";
 import { Action } from "./action";
 import type { Chat } from "./chat";
 import { Avatar, Brand, Icon } from "./icons";
@@ -15,7 +15,7 @@ interface Props {
 }
 
 export function Sidebar({ chat, room, onChoose }: Props): JSX.Element {
-  const stored = useStore(chat.rooms).items.map((item) => item.key);
+  const stored = useStore(chat.live.map("rooms")).items.map((item) => item.key);
   const rooms = [...new Set(["lobby", ...[...stored, room].sort()])];
   const [newRoom, setNewRoom] = useState("");
 
@@ -70,7 +70,7 @@ export function Sidebar({ chat, room, onChoose }: Props): JSX.Element {
 }
 
 function Muted({ chat }: { chat: Chat }): JSX.Element {
-  const { items } = useStore(chat.muted);
+  const { items } = useStore(chat.live.map("muted"));
   return (
     <ul>
       {items.map(({ key }) => (
@@ -84,16 +84,25 @@ function Muted({ chat }: { chat: Chat }): JSX.Element {
 
 function Peers({ chat }: { chat: Chat }): JSX.Element {
   const { connected, peer } = useStore(chat.live.status);
-  const { items } = useStore(chat.peers);
+  const [urls, setUrls] = useState(chat.client.discovered);
+  useEffect(() => {
+    const timer = setInterval(() => setUrls(chat.client.discovered), 500);
+    return () => clearInterval(timer);
+  }, [chat.client]);
   return (
     <section class={connected ? "peers" : "peers offline"}>
       <h2>{connected ? "Peers" : "Last known peers"}</h2>
       <ul>
-        {items.map(({ key }) => (
-          <li key={key} class="row">
+        {urls.map((url) => (
+          <li key={url} class="row">
             <span class="dot" />
-            {new URL(key).host}
-            {connected && key === peer && <small>in use</small>}
+            <a
+              href={accountLink(url, chat.name)}
+              title="Your account at this peer. Do not share the link."
+            >
+              {new URL(url).host}
+            </a>
+            {connected && url === peer && <small>in use</small>}
           </li>
         ))}
       </ul>

@@ -2,16 +2,16 @@
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Account, browserSecret, isModerator, signIn } from "./account";
+import { account, browserSecret, isModerator, signInByLink } from "./account";
 import { Brand } from "./icons";
 
 interface Props {
-  linkSecret?: string;
-  onSignIn: (account: Account) => void;
+  link?: { name: string; secret: string };
+  onDone: () => void;
 }
 
-export function Welcome({ linkSecret, onSignIn }: Props): JSX.Element {
-  const [name, setName] = useState(isModerator ? "moderator" : "");
+export function Welcome({ link, onDone }: Props): JSX.Element {
+  const [name, setName] = useState(link?.name ?? (isModerator ? "moderator" : ""));
   const [problem, setProblem] = useState<string>();
   const [isBusy, setBusy] = useState(false);
 
@@ -19,10 +19,11 @@ export function Welcome({ linkSecret, onSignIn }: Props): JSX.Element {
     event.preventDefault();
     setBusy(true);
     try {
-      // A visitor never takes a secret from a link, because the link's author would know it.
-      const secret = isModerator ? linkSecret : browserSecret();
-      if (!secret) throw new Error("open the whole moderator's link that a peer has printed");
-      onSignIn(await signIn(name.trim().toLowerCase(), secret));
+      if (link) await signInByLink(link.name, link.secret);
+      else if (isModerator)
+        throw new Error("open the whole moderator's link that a peer has printed");
+      else await account.signIn({ name: name.trim().toLowerCase(), secret: browserSecret() });
+      onDone();
     } catch (error) {
       setProblem((error as Error).message);
     }
@@ -39,7 +40,7 @@ export function Welcome({ linkSecret, onSignIn }: Props): JSX.Element {
           <input
             value={name}
             onInput={(event) => setName(event.currentTarget.value)}
-            readOnly={isModerator}
+            readOnly={isModerator || !!link}
             autocapitalize="none"
             autocomplete="nickname"
             required
@@ -53,7 +54,11 @@ export function Welcome({ linkSecret, onSignIn }: Props): JSX.Element {
         <button type="submit" class="primary" disabled={isBusy}>
           {isBusy ? "Joining…" : "Join"}
         </button>
-        <small>You need no password. This browser keeps the key to your name.</small>
+        <small>
+          {link
+            ? "Whoever made this link can use the name too. It replaces this browser's own name."
+            : "You need no password. This browser keeps the key to your name."}
+        </small>
       </form>
     </main>
   );

@@ -12,7 +12,8 @@ const FILES = ["/", "/main.js", "/main.css"];
 
 /** Stores all files or none. */
 async function refresh(): Promise<void> {
-  await (await caches.open("page")).addAll(FILES);
+  const requests = FILES.map((file) => new Request(file, { cache: "no-cache" }));
+  await (await caches.open("page")).addAll(requests);
 }
 
 addEventListener("install", (event) => event.waitUntil(refresh()));

@@ -5,6 +5,7 @@ import { type Client, sessionOf } from "../client.js";
 import { invalid, QuorateError } from "../error.js";
 import { type Integer, isPlain, type Json, stringify, wellFormed } from "../json.js";
 import { check } from "../options.js";
+import type { ProcedureName, ProcedureResult, Rest, UntypedName } from "../procedures.js";
 import { onAbort } from "../time.js";
 import { encodeTransaction, type Transaction } from "../transaction.js";
 import { inMemory, openDatabase } from "./database.js";
@@ -34,7 +35,7 @@ import type {
  * arguments. Up to 64 parts share one connection, and a part without subscribers gives its place to
  * another. A collection that does not exist is empty.
  */
-export class Live {
+export class Live<Api = unknown> {
   readonly status: Store<Status>;
   readonly #engine: Engine;
   readonly #closed: AbortController;
@@ -51,11 +52,12 @@ export class Live {
    * Opens the storage, and resumes its pending writes. Needs no connection. Rejects with the code
    * `storage_newer` if a later release has written the storage, or else `storage_failed`.
    */
+  static open<Api = unknown>(client: Client<Api>, options?: LiveOptions<Api>): Promise<Live<Api>>;
   static async open(client: Client, options: LiveOptions = {}): Promise<Live> {
     checkOptions(options);
-    const { storage } = options;
     const session = sessionOf(client);
     const closed = new AbortController();
+    const storage = session.bindUser(closed.signal, options.storage);
     const close = (reason: unknown) => closed.abort(reason);
     const unsubscribe = onAbort(session.closed, () => close(session.closed.reason));
     onAbort(closed.signal, unsubscribe);
@@ -63,7 +65,7 @@ export class Live {
       const database = storage ? await openDatabase(storage, close) : inMemory();
       onAbort(closed.signal, () => database.close());
       closed.signal.throwIfAborted();
-      const engine = new Engine(session, database, options, closed);
+      const engine = new Engine(session, database, { ...options, storage }, closed);
       await engine.outbox.refresh();
       engine.sender.claim();
       return new Live(engine, closed, !!storage);
@@ -71,6 +73,14 @@ export class Live {
       close(error);
       throw error;
     }
+  }
+
+  /**
+   * Vue would otherwise wrap this object in a proxy, through which private fields do not work.
+   * @internal
+   */
+  get [Symbol.toStringTag](): string {
+    return "Live";
   }
 
   map<V = Json>(name: string, tail: Tail): TailStore<MapView<V>>;
@@ -102,7 +112,12 @@ export class Live {
    * resolves once the call is stored. A rejection, such as `outbox_full` or `storage_full`, means
    * that nothing was queued, and that the prediction is gone.
    */
-  async call<R = Json>(name: string, args: unknown = null): Promise<Write<R>> {
+  call<Name extends ProcedureName<Api>>(
+    name: Name,
+    ...rest: Rest<Api, Name>
+  ): Promise<Write<ProcedureResult<Api, Name>>>;
+  call<R = Json>(name: UntypedName<Api>, args?: unknown): Promise<Write<R>>;
+  async call<R>(name: string, args: unknown = null): Promise<Write<R>> {
     const procedure = JSON.stringify(checkName(name, "the procedure's name"));
     const call = `{"procedure":${procedure},"arguments":${stringify(args, "arguments")}}`;
     return this.#push(`"transaction":null,"call":${call}`, ([result]) => result as R);

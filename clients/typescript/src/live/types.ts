@@ -2,6 +2,7 @@
 
 import type { QuorateError } from "../error.js";
 import type { Integer, Json } from "../json.js";
+import type { ProcedureArguments, ProcedureName } from "../procedures.js";
 
 /**
  * A value that changes. It fits React's `useSyncExternalStore`, and is a Svelte store. All stores
@@ -115,11 +116,19 @@ export interface Draft {
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Each procedure has its own type.
 export type Prediction = (draft: Draft, args: any) => void;
 
-export interface LiveOptions {
-  /** The name of an IndexedDB database: one per user and group. By default, nothing is stored. */
+/** Predictions by the name of their procedure. */
+export type Predictions<Api = unknown> = unknown extends Api
+  ? Record<string, Prediction>
+  : { [Name in ProcedureName<Api>]?: (draft: Draft, args: ProcedureArguments<Api, Name>) => void };
+
+export interface LiveOptions<Api = unknown> {
+  /**
+   * The name of an IndexedDB database. By default, nothing is stored. A signed-in user gets a
+   * database of their own. With other tokens, use one name per user and group.
+   */
   storage?: string;
   /** Predictions by the name of their procedure. Other calls show once they are applied. */
-  predict?: Record<string, Prediction>;
+  predict?: Predictions<Api>;
 }
 
 export type Outcome<R = Json> =

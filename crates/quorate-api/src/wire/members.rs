@@ -144,6 +144,9 @@ pub struct LeaderBody {
 pub struct AddressesBody {
     /// The voters, then the learners: at most 16.
     pub members: Vec<MemberAddresses>,
+    /// The URLs of the running members that serve or admit web pages: at most 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

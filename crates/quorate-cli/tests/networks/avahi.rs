@@ -47,6 +47,16 @@ impl<'a> Avahi<'a> {
         Some(Self { host, _processes })
     }
 
+    /// Waits until avahi resolves `name` to `address`.
+    fn wait_for_address(&self, name: &str, address: &str) {
+        settles("avahi resolves the name", || {
+            let mut resolve = on_bus(self.host, "avahi-resolve");
+            resolve.args(["-4", "--name", name]);
+            let found = finish(resolve, b"").out;
+            found.trim().ends_with(address).then_some(()).ok_or(found)
+        });
+    }
+
     /// Waits until avahi lists and resolves the peers at these addresses.
     fn wait_for(&self, addresses: &[&str]) {
         settles("avahi resolves the peers", || {
@@ -113,4 +123,37 @@ fn a_peer_answers_an_avahi_that_starts_later_and_a_plain_dns_client() {
         return;
     };
     avahi.wait_for(&["10.77.0.1"]);
+}
+
+#[test]
+fn a_group_keeps_its_name_when_a_member_closes_beside_a_rival() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let [first, second, visitor] = &lan.hosts[..] else {
+        panic!("a LAN has three hosts");
+    };
+    let Some(avahi) = Avahi::start(visitor) else {
+        return;
+    };
+    let up = |host: &Host, options: &str| {
+        host.world
+            .secret("home/token", "the-administrator-of-this-group");
+        let common = "up --memory --lan --http-token-file token";
+        Up::spawn(host.quorate(&format!("{common} {options}")))
+    };
+    let member = "--key-file secret --expect 2 --lan-name chat --http :8080";
+    let owner = up(first, member);
+    owner.wait_line(|line| line.contains("answering for chat.local"));
+    avahi.wait_for_address("chat.local", "10.77.0.1");
+    let rival = up(visitor, "--network other --lan-name chat --http :8080");
+    rival.wait_line(|line| line.contains("belongs to another group"));
+    let other_member = up(second, member);
+    other_member.wait_line(|line| line.contains("answering for chat.local"));
+    ask(&lan, "224.0.0.251", "chat.local", TYPE::A);
+
+    // The remaining member has no quorum, and still serves the page.
+    lan.switch.run("ip link set p1 nomaster");
+    avahi.wait_for_address("chat.local", "10.77.0.2");
+    assert!(!rival.lines().iter().any(|line| line.contains("answering")));
+    let squatter = up(second, "--network third --lan-name printer --http :8081");
+    squatter.wait_line(|line| line.contains("belongs to another group or host"));
 }

@@ -16,13 +16,14 @@
 use std::sync::Arc;
 use std::{fmt, net::IpAddr};
 
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use quorate::access::{Access, Token, TokenError};
 use subtle::ConstantTimeEq as _;
 
 use crate::{
     auth::{audit::Audit, cors, proxy::TrustedProxy},
     base::{error::ApiError, limits::AUDIT_SECRET_BYTES},
+    peer::urls::MemberOrigins,
 };
 
 /// The credentials that a request needs, and the log of its use of them.
@@ -35,6 +36,8 @@ pub struct Guard {
     pub local_token: Option<String>,
     /// The foreign origins whose pages may call the API, as browsers send them.
     pub origins: Vec<String>,
+    /// The origins of the members' own pages, which may call the API too.
+    pub member_origins: Option<Arc<MemberOrigins>>,
     /// The proxies whose `X-Forwarded-For` names the client.
     pub proxies: Vec<TrustedProxy>,
     /// The log that gets a line for every request.
@@ -104,9 +107,18 @@ impl From<TokenFailure> for ApiError {
 }
 
 impl Guard {
+    /// Returns the request's origin if its pages may call the API.
+    pub(crate) fn allowed_origin<'a>(&self, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
+        cors::allowed(&self.origins, headers).or_else(|| {
+            let members = self.member_origins.as_ref()?;
+            let origin = headers.get(header::ORIGIN)?;
+            members.contains(origin.to_str().ok()?).then_some(origin)
+        })
+    }
+
     /// Refuses a request from a foreign page, or for a foreign name.
     pub(crate) fn check_origin(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
-        if !self.is_same_origin(headers) && cors::allowed(&self.origins, headers).is_none() {
+        if !self.is_same_origin(headers) && self.allowed_origin(headers).is_none() {
             return Err(forbidden(
                 "requests from web pages of another origin are refused",
                 "start the peer with --http-allow-origin ORIGIN, or use the dashboard at /ui",
@@ -114,6 +126,7 @@ impl Guard {
         }
         let check_host = |host: &[u8]| match self.token {
             Some(_) => Ok(()),
+            None if is_usual_host(host) => Ok(()),
             None => local(
                 &str::from_utf8(host).map_or_else(|_| String::from_utf8_lossy(host), Into::into),
             ),
@@ -141,7 +154,7 @@ impl Guard {
             return true;
         }
         let host = headers.get(header::HOST).map(|host| host.as_bytes());
-        let matches_host = |origin: &header::HeaderValue| {
+        let matches_host = |origin: &HeaderValue| {
             let origin = origin.as_bytes();
             let authority = origin.strip_prefix(b"http://");
             let authority = authority.or_else(|| origin.strip_prefix(b"https://"));
@@ -197,11 +210,7 @@ impl Guard {
         access: Option<&Access>,
     ) -> Result<Identity, TokenFailure> {
         let header = headers.get(header::AUTHORIZATION);
-        let shown = header.map(|value| value.as_bytes()).unwrap_or_default();
-        let shown = match shown.split_at_checked(BEARER.len()) {
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case(BEARER) => rest,
-            _ => &[],
-        };
+        let shown = bearer(header);
         let mut own = self.token.iter().chain(&self.local_token);
         if own.any(|token| !shown.is_empty() && bool::from(shown.ct_eq(token.as_bytes()))) {
             return Ok(Identity::Administrator);
@@ -226,6 +235,21 @@ impl Guard {
 const STORED: &str = "qt_";
 
 const BEARER: &[u8] = b"Bearer ";
+
+/// Returns the token of an `Authorization` header, or nothing.
+pub(crate) fn bearer(header: Option<&HeaderValue>) -> &[u8] {
+    let shown = header.map(HeaderValue::as_bytes).unwrap_or_default();
+    match shown.split_at_checked(BEARER.len()) {
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case(BEARER) => rest,
+        _ => &[],
+    }
+}
+
+/// Recognizes the address that a server prints, at a tenth of the cost of parsing it.
+fn is_usual_host(host: &[u8]) -> bool {
+    let port = host.strip_prefix(b"127.0.0.1:");
+    port.is_some_and(|port| port.iter().all(u8::is_ascii_digit))
+}
 
 /// Checks that a host, with or without a port, is a name of this machine.
 fn local(host: &str) -> Result<(), ApiError> {
@@ -300,6 +324,8 @@ mod tests {
         ] {
             assert!(local(host).is_err(), "{host}");
         }
+        assert!(is_usual_host(b"127.0.0.1:8080"));
+        assert!(!is_usual_host(b"127.0.0.1:80.evil.example:80"));
     }
 
     #[test]

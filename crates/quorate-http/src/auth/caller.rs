@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use axum::extract::Request;
-use quorate::access::Grant;
+use quorate::access::{Grant, unstable::users};
 use quorate_state::{
     access::hash,
     unstable::guard::{self, Guard},
@@ -146,7 +146,25 @@ impl Caller {
             if let Err(cause) = self.check() {
                 return cause;
             }
+            if self.has_lost_grant() {
+                return ApiError::busy("a renewal has taken a grant from the token");
+            }
         }
+    }
+
+    fn has_lost_grant(&self) -> bool {
+        let Identity::Stored { token, text } = self.identity() else {
+            return false;
+        };
+        // Only a user's token changes its grants.
+        let current = users::user_of(&token.name).map(|_| self.0.peer.access.authenticate(text));
+        let Some(Ok(current)) = current else {
+            return false;
+        };
+        token
+            .grants
+            .iter()
+            .any(|grant| !current.grants.contains(grant))
     }
 
     /// Returns true if the caller is anonymous, and the peer cannot know yet if that is enough.

@@ -65,7 +65,7 @@ pub(crate) fn preflight(request: &Request) -> Option<Response> {
     (request.method() == Method::OPTIONS).then(|| (StatusCode::NO_CONTENT, headers).into_response())
 }
 
-/// Lets pages of `origin` read the response. No cache stores a response, so `Vary` is not needed.
+/// Lets pages of `origin` read the response. A response that caches may store has `Vary`.
 pub(crate) fn share(response: &mut Response, origin: HeaderValue) {
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);

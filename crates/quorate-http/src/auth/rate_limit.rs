@@ -8,6 +8,7 @@ use std::{
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     net::IpAddr,
     sync::{Mutex, PoisonError},
+    time::Duration,
 };
 
 use quorate_env::unstable as env;
@@ -17,20 +18,26 @@ use crate::base::limits::{BARRIER_INTERVAL, FAILURE_BURST, FAILURE_INTERVAL, FAI
 
 #[derive(Debug)]
 pub(crate) struct Attempts {
-    /// Keeps a client from choosing an address that shares another's slot.
-    salt: [u8; 32],
-    /// When each slot has its whole allowance again.
-    slots: Vec<Mutex<Instant>>,
+    failures: AddressLimit,
     /// The start of the last barrier, and whether it has succeeded.
     barrier: tokio::sync::Mutex<Option<(Instant, bool)>>,
 }
 
+/// Allows each address `burst` events at once, and then one per `interval`.
+#[derive(Debug)]
+pub(crate) struct AddressLimit {
+    burst: u32,
+    interval: Duration,
+    /// Keeps a client from choosing an address that shares another's slot.
+    salt: [u8; 32],
+    /// When each slot has its whole allowance again.
+    slots: Vec<Mutex<Instant>>,
+}
+
 impl Attempts {
     pub(crate) fn new() -> Self {
-        let now = Instant::now();
         Self {
-            salt: env::secret(),
-            slots: (0..FAILURE_SLOTS).map(|_| Mutex::new(now)).collect(),
+            failures: AddressLimit::new(FAILURE_BURST, FAILURE_INTERVAL),
             barrier: tokio::sync::Mutex::default(),
         }
     }
@@ -50,8 +57,25 @@ impl Attempts {
 
     /// Counts a failure. Returns false if it is over the limit.
     pub(crate) fn count(&self, source: Option<IpAddr>) -> bool {
+        self.failures.count(source)
+    }
+}
+
+impl AddressLimit {
+    pub(crate) fn new(burst: u32, interval: Duration) -> Self {
+        let now = Instant::now();
+        Self {
+            burst,
+            interval,
+            salt: env::secret(),
+            slots: (0..FAILURE_SLOTS).map(|_| Mutex::new(now)).collect(),
+        }
+    }
+
+    /// Counts an event. Returns false if it is over the limit.
+    pub(crate) fn count(&self, source: Option<IpAddr>) -> bool {
         // One host often has a whole /64.
-        let network = source.map(|it| match it {
+        let network = source.map(|it| match it.to_canonical() {
             IpAddr::V4(address) => u128::from(address.to_bits()),
             IpAddr::V6(address) => address.to_bits() >> 64,
         });
@@ -59,9 +83,10 @@ impl Attempts {
         let slot = &self.slots[hash as usize % FAILURE_SLOTS];
         let mut restored = slot.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        let is_allowed = *restored <= now + FAILURE_INTERVAL * (FAILURE_BURST - 1);
+        let used = restored.saturating_duration_since(now) + self.interval;
+        let is_allowed = used <= self.interval.saturating_mul(self.burst);
         if is_allowed {
-            *restored = now.max(*restored) + FAILURE_INTERVAL;
+            *restored = now + used;
         }
         is_allowed
     }

@@ -283,3 +283,36 @@ pub(crate) const AUDIT_KEY_BYTES: usize = 1_024;
 
 /// Bytes of a registration or an acknowledgement, which may list a whole window of numbers.
 pub(crate) const CLIENT_BODY: usize = 128 << 10;
+
+/// Bytes of a site's files, all of which the peer keeps in memory beside compressed copies.
+pub(crate) const SITE_BYTES: u64 = 128 << 20;
+
+/// Entries in a site's directories. The limit also ends a cycle of symbolic links.
+pub(crate) const SITE_ENTRIES: usize = 20_000;
+
+/// The least time between two scans of a site's directory.
+pub(crate) const SITE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a request waits for a scan, before it gets the files of the last one.
+pub(crate) const SITE_SCAN_WAIT: Duration = Duration::from_secs(2);
+
+/// The members' URLs that a page learns.
+pub(crate) const MEMBER_URLS: usize = 16;
+
+/// The URLs of a member that listens on every interface.
+pub(crate) const URLS_PER_MEMBER: usize = 3;
+
+/// The origins of current and earlier members that a server without a token admits.
+pub(crate) const MEMBER_ORIGINS: usize = 64;
+
+/// How often that server looks for new members.
+pub(crate) const MEMBER_POLL: Duration = Duration::from_secs(1);
+
+/// The program's checks of visitors that run at once. A password hash takes about 20 MiB.
+pub(crate) const SIGN_IN_CHECKS: usize = 4;
+
+/// The sign-ins that wait for a check, or are in one.
+pub(crate) const SIGN_INS: usize = 256;
+
+/// How long the program may take to check a visitor, or to find a user's grants.
+pub(crate) const SIGN_IN_TIME: Duration = Duration::from_secs(15);

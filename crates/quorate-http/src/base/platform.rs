@@ -1,6 +1,11 @@
 //! Everything in this crate that differs by operating system.
 
-use std::{fs::File, io, path::Path, time::Duration};
+use std::{
+    fs::{File, Metadata},
+    io,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
 pub(crate) use quorate::platform::warn_if_shared;
 
@@ -36,7 +41,7 @@ pub(crate) fn open_to_append(path: &Path) -> io::Result<File> {
 pub(crate) fn standard_stream(path: &Path) -> Option<File> {
     use std::os::{fd::AsFd as _, unix::fs::MetadataExt as _};
 
-    let id = |it: std::fs::Metadata| (it.dev(), it.ino());
+    let id = |it: Metadata| (it.dev(), it.ino());
     let target = id(path.metadata().ok().filter(|_| path.is_symlink())?);
     let (stdout, stderr) = (io::stdout(), io::stderr());
     let streams = [stdout.as_fd(), stderr.as_fd()].map(|it| it.try_clone_to_owned());
@@ -56,6 +61,20 @@ pub(crate) fn truncate(file: &File, path: &Path, length: u64) -> io::Result<()> 
         return File::options().write(true).open(path)?.set_len(length);
     }
     file.set_len(length)
+}
+
+/// Returns the time of a file's last change. On Unix, a tool that restores old times cannot set it.
+pub(crate) fn changed(file: &Metadata) -> Option<SystemTime> {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::MetadataExt as _;
+
+        let seconds = file.ctime().try_into().ok()?;
+        let since_epoch = Duration::new(seconds, file.ctime_nsec().try_into().ok()?);
+        SystemTime::UNIX_EPOCH.checked_add(since_epoch)
+    }
+    #[cfg(not(unix))]
+    file.modified().ok()
 }
 
 /// Returns the limit on open files, if the system has one.

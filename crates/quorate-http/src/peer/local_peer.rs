@@ -60,6 +60,8 @@ pub struct LocalPeer {
     pub(crate) exposed: Exposed,
     /// The program's procedures, if the server offers them.
     pub(crate) procedures: Option<Procedures>,
+    /// The procedures that the program has described.
+    pub(crate) schemas: Schemas,
     /// The limit on each stored token's writes, if the program has set one.
     pub(crate) write_limit: Option<WriteLimit>,
     /// Held while a digest is computed, because each computation pins a snapshot.
@@ -67,6 +69,9 @@ pub struct LocalPeer {
 }
 
 pub(crate) type Exposed = BTreeMap<&'static str, (CollectionKind, Codec)>;
+
+/// The JSON Schemas of each procedure's arguments and result.
+pub(crate) type Schemas = BTreeMap<&'static str, [serde_json::Value; 2]>;
 
 /// Returns the text of the first problem that has one of these kinds.
 pub(crate) fn first_text(problems: &[Problem], kinds: &[Kind]) -> Option<String> {
@@ -92,6 +97,7 @@ impl LocalPeer {
             capacity: Capacity::default(),
             exposed: Exposed::new(),
             procedures: None,
+            schemas: Schemas::new(),
             write_limit: None,
             digest_turn: Semaphore::new(1),
         }

@@ -6,7 +6,7 @@
 // The derive of `OpenApi` qualifies the names of schemas.
 #![allow(unused_qualifications)]
 
-use std::borrow::Cow;
+pub(crate) mod procedures;
 
 use quorate_api::wire::{
     ChangeEvent, CollectionExchange, CollectionItem, CollectionPage, ErrorBody, PositionEvent,
@@ -45,23 +45,6 @@ struct Api;
 pub(crate) fn document(routes: impl Iterator<Item = openapi::OpenApi>) -> String {
     let api = routes.fold(Api::openapi(), openapi::OpenApi::merge_from);
     quorate_api::text::line(&with_collections(&complete(api)))
-}
-
-/// Adds a path for each of this peer's procedures to the result of [`document`].
-pub(crate) fn with_procedures(document: &'static str, names: &[&str]) -> Cow<'static, str> {
-    if names.is_empty() {
-        return document.into();
-    }
-    let mut api: serde_json::Value = serde_json::from_str(document).expect("the document is JSON");
-    let mut common = api["paths"]["/v1/procedures/{name}"].clone();
-    if let Some(parameters) = common["post"]["parameters"].as_array_mut() {
-        parameters.retain(|parameter| parameter["in"] != "path");
-    }
-    for name in names {
-        common["post"]["operationId"] = format!("call_procedure_{name}").into();
-        api["paths"][format!("/v1/procedures/{name}")] = common.clone();
-    }
-    quorate_api::text::line(&api).into()
 }
 
 /// Adds the routes and the conditions of the table of operations.

@@ -13,19 +13,29 @@ use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::base::{body, error::ApiError, limits::PUBLIC_BODY};
-
-/// The first segments of the server's own paths.
-const RESERVED: [&str; 5] = ["v1", "ui", "metrics", "healthz", "readyz"];
+use super::{
+    session::{self, Sessions},
+    site::{Site, files::RESERVED},
+};
+use crate::{
+    auth::audit::record::Trail,
+    base::{body, error::ApiError, limits::PUBLIC_BODY},
+};
 
 type Responding = BoxFuture<'static, Result<Response, ApiError>>;
 
 #[derive(Default)]
-pub(crate) struct PublicRoutes(BTreeMap<String, PublicRoute>);
+pub(crate) struct PublicRoutes {
+    by_path: BTreeMap<String, PublicRoute>,
+    /// Answers all other paths that are not the server's own.
+    site: Option<PublicRoute>,
+}
 
 pub(crate) enum PublicRoute {
     File(HeaderValue, Bytes),
     Handler(Box<dyn Fn(Request, Option<IpAddr>) -> Responding + Send + Sync>),
+    Session(Box<Sessions>),
+    Site(Site),
 }
 
 impl PublicRoutes {
@@ -41,11 +51,35 @@ impl PublicRoutes {
             !RESERVED.contains(&first),
             "the server itself uses /{first}: choose another path than {path:?}"
         );
-        self.0.insert(path.to_owned(), route);
+        self.by_path.insert(path.to_owned(), route);
+    }
+
+    pub(crate) fn with_site(site: Option<Site>) -> Self {
+        Self {
+            by_path: BTreeMap::new(),
+            site: site.map(PublicRoute::Site),
+        }
+    }
+
+    pub(crate) fn insert_sessions(&mut self, sessions: Sessions) {
+        let route = PublicRoute::Session(Box::new(sessions));
+        self.by_path.insert(session::PATH.to_owned(), route);
+    }
+
+    pub(crate) fn has_site(&self) -> bool {
+        self.site.is_some()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_path.is_empty() && !self.has_site()
     }
 
     pub(crate) fn get(&self, path: &str) -> Option<&PublicRoute> {
-        self.0.get(path)
+        self.by_path.get(path).or_else(|| {
+            let site = self.site.as_ref()?;
+            let first = path.split('/').nth(1)?;
+            (!RESERVED.contains(&first)).then_some(site)
+        })
     }
 }
 
@@ -76,15 +110,26 @@ impl PublicRoute {
     }
 
     /// Returns the name in the audit log.
-    pub(crate) fn action(&self) -> &'static str {
+    pub(crate) fn action(&self, method: &Method) -> &'static str {
         match self {
-            Self::File(..) => "get_file",
+            Self::File(..) | Self::Site(_) => "get_file",
+            Self::Session(_) => Sessions::action(method),
             Self::Handler(_) => "call_public_route",
         }
     }
 
-    pub(crate) async fn respond(&self, request: Request, client: Option<IpAddr>) -> Response {
+    pub(crate) async fn respond(
+        &self,
+        request: Request,
+        client: Option<IpAddr>,
+        trail: Option<&Trail>,
+    ) -> Response {
         match (self, request.method()) {
+            (Self::Site(site), _) => site.respond(request).await,
+            (Self::Session(sessions), _) => {
+                let responded = sessions.respond(request, client, trail).await;
+                responded.into_response()
+            }
             (Self::File(content_type, content), &Method::GET | &Method::HEAD) => {
                 let headers = [(header::CONTENT_TYPE, content_type.clone())];
                 (headers, content.clone()).into_response()
@@ -114,6 +159,6 @@ fn panicked() -> ApiError {
 
 impl fmt::Debug for PublicRoutes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+        f.debug_set().entries(self.by_path.keys()).finish()
     }
 }

@@ -25,7 +25,7 @@ use crate::{
         coordination::{lease, lock::handlers as lock},
         jobs,
         kv::{self, operation::Verb},
-        openapi::{document, with_procedures},
+        openapi::{self, document},
         procedures,
         route::{Route, routes},
         watch,
@@ -145,6 +145,6 @@ async fn get_openapi(
         .as_ref()
         .map(procedure::names)
         .unwrap_or_default();
-    let json = with_procedures(&JSON, &names);
+    let json = openapi::procedures::add(&JSON, &names, &peer.schemas);
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }

@@ -2,11 +2,13 @@
 //!
 //! Binding comes before the peer starts, because the peer's rendezvous record has the address.
 
+mod pages;
+
 use std::{
     any::Any,
     fmt, io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -30,13 +32,16 @@ use crate::{
     },
     base::capacity::{Capacity, Wanted},
     peer::{
-        local_peer::{Exposed, LocalPeer},
+        local_peer::{Exposed, LocalPeer, Schemas},
+        urls::{self, MemberOrigins},
         write_limit::WriteLimit,
     },
     routes::{
         cluster::addresses,
         collections::expose::{self, Expose},
         public::{PublicRoute, PublicRoutes},
+        session::{Sessions, SignIn},
+        site::SiteOptions,
     },
     serve::{
         by_key,
@@ -61,6 +66,9 @@ pub struct Builder {
     audit_log: Option<PathBuf>,
     limits: Wanted,
     token_writes: Option<u32>,
+    site: SiteOptions,
+    schemas: Schemas,
+    advertised: Option<String>,
 }
 
 /// A bound port that serves no group yet.
@@ -82,6 +90,9 @@ pub struct Listener {
     capacity: Capacity,
     token_writes: Option<u32>,
     public: PublicRoutes,
+    sign_in: Option<SignIn>,
+    schemas: Schemas,
+    advertised: Option<String>,
 }
 
 /// A running server. Dropping it stops the server in the background.
@@ -162,6 +173,14 @@ pub enum Error {
         /// The limit and its obstacle.
         reason: String,
     },
+    /// The files or the headers of the [site](Builder::site) are unusable, or the URL from
+    /// [`Builder::advertise`] is.
+    #[error("{reason}")]
+    #[non_exhaustive]
+    Site {
+        /// The cause and the next step.
+        reason: String,
+    },
 }
 
 impl From<Error> for quorate::Error {
@@ -194,6 +213,19 @@ impl Prepared {
 /// Returns the number of open files that the server of `builder` can need.
 pub fn wanted_files(builder: &Builder) -> u64 {
     builder.limits.files()
+}
+
+/// Returns the directory whose files the server of `builder` would serve to anybody.
+pub fn site_directory(builder: &Builder) -> Option<&Path> {
+    builder.site.directory.as_deref()
+}
+
+/// Adds the route `/v1/session`. A program that has set no limit on each token's writes gets
+/// `token_writes`, because anybody may now be able to get a token.
+pub fn with_sign_in(mut listener: Listener, sign_in: SignIn, token_writes: u32) -> Listener {
+    listener.sign_in = Some(sign_in);
+    listener.token_writes.get_or_insert(token_writes);
+    listener
 }
 
 impl Builder {
@@ -332,17 +364,15 @@ impl Builder {
         }
         let capacity = self.limits.capacity(prepared.memory);
         let capacity = capacity.map_err(|reason| Error::Limit { reason })?;
-        let origins = self.origins.into_iter().map(|origin| {
-            let checked = match (origin.as_str(), &self.token) {
-                (cors::ANY, Some(_)) => Ok(origin.clone()),
-                (cors::ANY, None) => {
-                    Err("every page would be an administrator; set a token".into())
-                }
-                _ => cors::origin(&origin),
-            };
-            checked.map_err(|reason| Error::InvalidOrigin { origin, reason })
-        });
-        let origins = origins.collect::<Result<_, _>>()?;
+        let mut origins = check_origins(self.origins, self.token.is_some())?;
+        let unusable = |reason| Error::Site { reason };
+        let advertised = self.advertised.as_deref().map(pages::parse_url);
+        let advertised = advertised.transpose().map_err(unusable)?;
+        let public = PublicRoutes::with_site(self.site.load().await.map_err(unusable)?);
+        // A page may come from a member that this peer has never met, or from any of its names.
+        if public.has_site() && self.token.is_some() {
+            origins.push(cors::ANY.to_owned());
+        }
         for proxy in self.proxies {
             let parsed = trusted_proxy(&proxy);
             prepared
@@ -362,6 +392,7 @@ impl Builder {
             token: self.token,
             local_token: prepared.local_token,
             origins,
+            member_origins: None,
             proxies: prepared.proxies,
             audit: audit.map(Arc::new),
         };
@@ -383,9 +414,24 @@ impl Builder {
             backup: None,
             capacity,
             token_writes: self.token_writes,
-            public: PublicRoutes::default(),
+            public,
+            sign_in: None,
+            schemas: self.schemas,
+            advertised,
         })
     }
+}
+
+fn check_origins(origins: Vec<String>, has_token: bool) -> Result<Vec<String>, Error> {
+    let check = |origin: String| {
+        let checked = match origin.as_str() {
+            cors::ANY if has_token => Ok(origin.clone()),
+            cors::ANY => Err("every page would be an administrator; set a token".into()),
+            _ => cors::origin(&origin),
+        };
+        checked.map_err(|reason| Error::InvalidOrigin { origin, reason })
+    };
+    origins.into_iter().map(check).collect()
 }
 
 impl Listener {
@@ -465,7 +511,7 @@ impl Listener {
     /// # Panics
     /// Outside a tokio runtime.
     pub fn serve<M: Send + Sync + 'static>(self, network: &Network, group: &Group<M>) -> Server {
-        let guard = with_local_token(self.guard, network);
+        let mut guard = with_local_token(self.guard, network);
         let audit = guard.audit.as_deref().map(Audit::problem_source);
         let tls = self.tls.as_ref().map(Tls::problem_source);
         for source in audit.into_iter().chain(tls) {
@@ -478,12 +524,23 @@ impl Listener {
         let data = collections.filter(|_| self.has_data_routes).cloned();
         peer.procedures = data.as_ref().map(Group::procedures);
         peer.write_limit = self.token_writes.map(WriteLimit::new);
+        peer.schemas = self.schemas;
         let peer = Arc::new(peer);
-        let (public, connections) = (self.public, self.connections);
+        let (mut public, connections) = (self.public, self.connections);
+        if let Some(sign_in) = self.sign_in {
+            public.insert_sessions(Sessions::new(sign_in, group.access()));
+        }
+        let scheme = self.tls.as_ref().map_or("http", |_| "https");
+        if self.advertised.is_some() || !public.is_empty() || !guard.origins.is_empty() {
+            let bound = format!("{scheme}://{}", self.port.address);
+            urls::publish(&peer, &self.advertised.unwrap_or(bound));
+        }
+        if public.has_site() && guard.token.is_none() {
+            guard.member_origins = MemberOrigins::follow(&peer);
+        }
         let service =
             service::with_public_routes(Arc::clone(&peer), data, guard, public, connections);
         self.startup.finish(Arc::clone(&service));
-        let scheme = self.tls.as_ref().map_or("http", |_| "https");
         Server {
             url: format!("{scheme}://{}", rendezvous::reachable(self.port.address)),
             peer,
@@ -509,6 +566,9 @@ impl Server {
             audit_log: None,
             limits: Wanted::default(),
             token_writes: None,
+            site: SiteOptions::default(),
+            schemas: Schemas::new(),
+            advertised: None,
         }
     }
 

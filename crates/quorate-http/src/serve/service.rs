@@ -188,7 +188,7 @@ impl Service {
         mut request: Request,
     ) -> Response {
         params::unescape(request.uri_mut());
-        let steps = CommonSteps::of(&request, &self.guard.origins);
+        let steps = self.common_steps(&request);
         let source = Source::of(&request, origin.as_ref(), &self.guard.proxies);
         let verb = self
             .app
@@ -210,9 +210,13 @@ impl Service {
         steps.finish(response).await
     }
 
+    fn common_steps(&self, request: &Request) -> CommonSteps {
+        CommonSteps::of(request, &self.guard, self.public.has_site())
+    }
+
     /// Answers a request with `error`, in a way that its page can read.
     pub(super) async fn refuse(&self, request: Request, error: ApiError) -> Response {
-        let steps = CommonSteps::of(&request, &self.guard.origins);
+        let steps = self.common_steps(&request);
         let response = steps
             .preflight(&request)
             .unwrap_or_else(|| error.into_response());
@@ -230,13 +234,16 @@ impl Service {
         let client = source.client;
         let record = Record::new(&self.guard, None, source);
         if let Some(record) = &record {
-            record.trail.set_action(route.action());
+            record.trail.set_action(route.action(request.method()));
             record
                 .trail
                 .add(None, Some(request.uri().path().as_bytes()));
         }
         let response = match self.guard.check_origin(request.uri(), request.headers()) {
-            Ok(()) => route.respond(request, client).await,
+            Ok(()) => {
+                let trail = record.as_ref().map(|record| &record.trail);
+                route.respond(request, client, trail).await
+            }
             Err(refused) => refused.into_response(),
         };
         if let Some(record) = record {

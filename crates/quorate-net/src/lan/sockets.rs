@@ -184,7 +184,7 @@ impl Socket {
 }
 
 /// Joins the mDNS group on the interface with this address and index.
-fn join(ip: IpAddr, index: u32) -> io::Result<(UdpSocket, SocketAddr)> {
+pub(super) fn join(ip: IpAddr, index: u32) -> io::Result<(UdpSocket, SocketAddr)> {
     let domain = Domain::for_address((ip, PORT).into());
     let socket = socket2::Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
     // The port is shared with other peers and with the system's own responder.

@@ -23,3 +23,7 @@ pub const NAME: usize = 64;
 
 /// How often a joiner checks whether discovery has found its inviter at a new address.
 pub(crate) const INVITER_LOOK: Duration = Duration::from_millis(100);
+
+/// The writes a minute of each token once visitors can sign in. A page that writes at each key
+/// press makes about 300.
+pub(crate) const USER_WRITES: u32 = 1_200;

@@ -23,6 +23,7 @@ use crate::{
 
 use super::{
     invitation,
+    pages::PageOptions,
     policy::{Policy, policy},
     tls::TlsOptions,
 };
@@ -164,6 +165,8 @@ pub struct UpArgs {
     pub(crate) http_max_watches: Option<u32>,
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
+    #[command(flatten)]
+    pub(crate) pages: PageOptions,
     /// Read options from a TOML file. Its keys are the flags without their leading dashes.
     ///
     /// Each option also has a variable, such as QUORATE_UP_DATA_DIR for --data-dir. A flag

@@ -78,6 +78,15 @@ impl Running {
         })
     }
 
+    /// Starts to answer for `--lan-name`. The HTTP server must be serving.
+    pub(super) fn answer_for_name(&mut self) {
+        let args = &self.peer.args;
+        let task = args.pages.answer_for_name(&self.group, args.http);
+        if let Some(task) = task.filter(|_| !is_simulated()) {
+            self.background.spawn(task);
+        }
+    }
+
     /// Prints the banner, and logs what the start has found.
     pub(super) async fn report_start(
         &mut self,

@@ -13,7 +13,7 @@ use quorate_http::{
 use super::{
     UpArgs, backup, bind_failure, default_dir,
     discovery::{self, JoinPolicy},
-    invitation, read_only,
+    invitation, pages, read_only,
     start_slot::StartSlot,
     stop::StopRequests,
 };
@@ -143,7 +143,7 @@ async fn prepare(
 }
 
 async fn bind(args: &UpArgs, mut http: Builder, token: &LocalToken) -> Result<Listener, Failure> {
-    http = http.listen(args.http);
+    http = pages::apply(args, http.listen(args.http))?;
     http = args
         .http_allow_origin
         .iter()

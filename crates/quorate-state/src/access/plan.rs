@@ -52,6 +52,10 @@ pub enum Change {
     RetireBefore(Fingerprint),
     /// Stores the names of these peers, and removes those of peers that the group has forgotten.
     Name(Vec<(PeerId, String)>),
+    /// As [`Self::CreateToken`], with a lower limit on the group's tokens.
+    CreateTokenBelow(Hash, Token, usize),
+    /// Replaces the record of a stored token with one of the same name.
+    RenewToken(Hash, Token),
 }
 
 /// The circumstances of a plan.
@@ -129,7 +133,11 @@ pub fn plan(records: &Records, cx: Context, change: &Change) -> Result<Option<Co
         writes: Vec::new(),
     };
     match change {
-        Change::CreateToken(hash, token) => draft.create_token(hash, token)?,
+        Change::CreateToken(hash, token) => draft.create_token(hash, token, limits::TOKENS)?,
+        Change::CreateTokenBelow(hash, token, limit) => {
+            draft.create_token(hash, token, limits::TOKENS.min(*limit))?;
+        }
+        Change::RenewToken(hash, token) => draft.renew_token(hash, token)?,
         Change::RevokeToken(name) => draft.revoke_token(name)?,
         &Change::Invite {
             hash,
@@ -200,7 +208,7 @@ impl EditDraft<'_> {
         self.put(POLICY, &[], &policy);
     }
 
-    fn create_token(&mut self, hash: &Hash, token: &Token) -> Result<(), Refusal> {
+    fn create_token(&mut self, hash: &Hash, token: &Token, limit: usize) -> Result<(), Refusal> {
         validate(token).map_err(Refusal::InvalidToken)?;
         let name = token.name.as_bytes();
         match self.records.get::<Hash>(TOKEN_NAME, name) {
@@ -211,7 +219,7 @@ impl EditDraft<'_> {
                 check(has_expired, Refusal::TokenExists)?;
                 self.remove(TOKEN, &stored);
             }
-            None => below(self.remove_expired_tokens(hash), limits::TOKENS, "tokens")?,
+            None => below(self.remove_expired_tokens(hash, limit), limit, "tokens")?,
         }
         self.put(TOKEN, hash, token);
         self.put(TOKEN_NAME, name, hash);
@@ -219,15 +227,25 @@ impl EditDraft<'_> {
         Ok(())
     }
 
+    fn renew_token(&mut self, hash: &Hash, token: &Token) -> Result<(), Refusal> {
+        validate(token).map_err(Refusal::InvalidToken)?;
+        let stored = self.records.token(hash);
+        let stored = stored.filter(|stored| stored.name == token.name);
+        if stored.ok_or(Refusal::NoSuchToken)? != *token {
+            self.put(TOKEN, hash, token);
+        }
+        Ok(())
+    }
+
     /// Returns the number of tokens that remain.
-    fn remove_expired_tokens(&mut self, new: &Hash) -> usize {
+    fn remove_expired_tokens(&mut self, new: &Hash, limit: usize) -> usize {
         let ([a, b], tree) = (space::ACCESS, &self.records.tree);
         let table = [a, b, TOKEN];
         let ranks = tree.prefix_ranks(&table);
         let count = (ranks.end - ranks.start) as usize;
         let long_ago = self.cx.now.saturating_sub(limits::EXPIRED_TOKEN_TIME);
         let (part, before) = match count {
-            limits::TOKENS.. => (&new[..0], self.cx.now),
+            _ if count >= limit => (&new[..0], self.cx.now),
             // Hashes are random, so each creation searches another 256th of a large table.
             limits::EXPIRED_TOKENS.. => (&new[..1], long_ago),
             _ => (&new[..0], long_ago),

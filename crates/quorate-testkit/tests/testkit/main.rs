@@ -15,6 +15,7 @@ mod mesh;
 mod mirrors;
 mod offline;
 mod procedures;
+mod sessions;
 mod timers;
 mod transfers;
 mod tutorial;

@@ -8,6 +8,7 @@ mod names;
 mod support;
 pub(crate) mod tokens;
 pub(crate) mod unstable;
+pub mod users;
 
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! `GET /v1/addresses`: the members' keys and addresses, for clients that dial by key.
+//! `GET /v1/addresses`: the members' keys and addresses, for pages and clients that dial by key.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use crate::{
         error::{ApiError, json},
         params::Params,
     },
-    peer::local_peer::LocalPeer,
+    peer::{local_peer::LocalPeer, urls},
 };
 
-/// Lists the keys and the peer-to-peer addresses of the members.
+/// Lists the keys, the peer-to-peer addresses and the URLs of the members.
 #[utoipa::path(
     get, path = "/v1/addresses", operation_id = "list_addresses", tag = "members",
     responses((status = 200, description = "The members.", body = AddressesBody)),
@@ -58,7 +58,8 @@ pub(crate) async fn of_members(app: &LocalPeer) -> AddressesBody {
         }
     };
     let members = distinct(peers, MEMBERS).into_iter().map(member).collect();
-    AddressesBody { members }
+    let urls = urls::of_members(app);
+    AddressesBody { members, urls }
 }
 
 /// Returns the first `most` different items.

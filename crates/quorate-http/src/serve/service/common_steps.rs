@@ -7,7 +7,7 @@ use axum::{
 };
 
 use crate::{
-    auth::cors,
+    auth::{authenticate::Guard, cors},
     base::{
         event_source::{end_at_outage, is_event_source},
         limits::READ_BYTES,
@@ -19,17 +19,19 @@ pub(super) struct CommonSteps {
     /// The origin of a foreign page that may read the response.
     origin: Option<HeaderValue>,
     is_event_source: bool,
-    has_large_head: bool,
+    closes_connection: bool,
 }
 
 impl CommonSteps {
-    pub(super) fn of(request: &Request, origins: &[String]) -> Self {
+    pub(super) fn of(request: &Request, guard: &Guard, has_site: bool) -> Self {
         let headers = request.headers().iter();
         let header_bytes = headers.map(|(name, value)| name.as_str().len() + value.len());
+        // The connection would keep the buffer that it has grown for this request.
+        let has_large_head = header_bytes.sum::<usize>() > READ_BYTES;
         Self {
-            origin: cors::allowed(origins, request.headers()).cloned(),
+            origin: guard.allowed_origin(request.headers()).cloned(),
             is_event_source: is_event_source(request),
-            has_large_head: header_bytes.sum::<usize>() > READ_BYTES,
+            closes_connection: has_large_head || (has_site && is_for_lan_name(request)),
         }
     }
 
@@ -46,15 +48,22 @@ impl CommonSteps {
             cors::share(&mut response, origin);
         }
         let headers = response.headers_mut();
-        if self.has_large_head {
-            // The connection would keep the buffer that it has grown for this request.
+        if self.closes_connection {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         // Caches must not serve stale values, and browsers must not run a value as a page.
         let no_store = const { HeaderValue::from_static("no-store") };
-        headers.insert(header::CACHE_CONTROL, no_store);
+        headers.entry(header::CACHE_CONTROL).or_insert(no_store);
         let nosniff = const { HeaderValue::from_static("nosniff") };
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
         response
     }
+}
+
+/// Such a name moves to another member when a laptop closes. A browser would send its next load
+/// over an idle connection to that laptop, and wait for minutes.
+fn is_for_lan_name(request: &Request) -> bool {
+    let host = request.headers().get(header::HOST);
+    let host = host.and_then(|host| host.to_str().ok()?.split(':').next());
+    host.is_some_and(|host| host.trim_end_matches('.').ends_with(".local"))
 }

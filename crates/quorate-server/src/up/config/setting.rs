@@ -108,6 +108,11 @@ pub(super) fn split(option: &Arg, text: &str) -> Vec<String> {
     if !is_list(option) {
         return vec![text.to_owned()];
     }
+    // A header has commas and spaces of its own.
+    if option.get_id() == "http_site_header" {
+        let lines = text.lines().filter(|line| !line.trim().is_empty());
+        return lines.map(str::to_owned).collect();
+    }
     let mut items = Vec::new();
     for item in text.split([',', '\n']).map(str::trim) {
         if item.starts_with('@') || is_path(option) {

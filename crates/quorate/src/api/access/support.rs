@@ -37,7 +37,9 @@ impl Access {
         is_first_edit: bool,
     ) -> Result<(), AccessError> {
         let grants = match change {
-            Change::CreateToken(_, token) => &token.grants[..],
+            Change::CreateToken(_, token)
+            | Change::CreateTokenBelow(_, token, _)
+            | Change::RenewToken(_, token) => &token.grants[..],
             _ => &[],
         };
         if grants

@@ -16,6 +16,10 @@ use crate::{
 /// The start of every token, by which people and secret scanners recognize one.
 const PREFIX: &str = "qt_";
 
+pub(super) fn random_text() -> String {
+    format!("{PREFIX}{}", base32::encode(&entropy()))
+}
+
 /// A token that was just created. `Debug` omits its text.
 #[derive(Clone)]
 #[non_exhaustive]
@@ -41,10 +45,7 @@ impl Access {
         grants: Vec<Grant>,
         ttl: Option<Duration>,
     ) -> Result<NewToken, AccessError> {
-        let (text, now) = (
-            format!("{PREFIX}{}", base32::encode(&entropy())),
-            self.now(),
-        );
+        let (text, now) = (random_text(), self.now());
         let life = (now, ttl.map(|ttl| expiry(now, ttl)));
         let token = Token::new(name, grants, life, entropy());
         let change = Change::CreateToken(hash(text.as_bytes()), token.clone());

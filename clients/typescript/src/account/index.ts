@@ -1,0 +1,3 @@
+// The public names of `quorate/account`.
+
+export { Account, type AccountOptions, type AccountState } from "./account.js";

@@ -1,0 +1,87 @@
+// The requests to `/v1/session`.
+
+import { Backoff } from "../backoff.js";
+import { hasCode, is, QuorateError } from "../error.js";
+import { exchange, json } from "../http.js";
+import { stringify } from "../json.js";
+import { SIGN_IN_TIME } from "../limits.js";
+import type { Session } from "../session.js";
+import { sleep } from "../time.js";
+
+const path = "/v1/session";
+
+export interface Renewal {
+  renew_after_ms: number;
+  grants_changed: boolean;
+}
+
+/** Returns a new token. A survey needs a token, so the probes choose the peer instead. */
+export async function signIn(peers: string[], credentials: unknown, timeoutMs: number) {
+  const body = stringify(credentials, "the credentials");
+  const headers = { "content-type": "application/json" };
+  const request = { method: "POST", path, headers, body } as const;
+  const [deadline, backoff] = [performance.now() + timeoutMs, new Backoff()];
+  let failed: string | undefined;
+  for (;;) {
+    const began = performance.now();
+    const others = peers.filter((peer) => peer !== failed);
+    const peer = await firstReady(others.length ? others : peers, timeoutMs / 4);
+    const reply = await exchange({ peer }, request, { responseMs: SIGN_IN_TIME });
+    if (!("error" in reply)) return json<{ token: string }>(reply, "token").token;
+    const { error } = reply;
+    const now = performance.now();
+    // Another peer would admit the attempt, but the limit exists to slow down guessing.
+    const mayPass = is(error, "unavailable") && error.code !== "too_many_attempts";
+    if (!mayPass || now >= deadline) throw explain(error);
+    failed = peer;
+    await sleep(backoff.next(now - began, deadline - now));
+  }
+}
+
+/** Returns the first peer that says it is ready, or else any. */
+async function firstReady(peers: string[], responseMs: number): Promise<string> {
+  if (peers.length === 1) return peers[0]!;
+  const ended = new AbortController();
+  const request = { method: "GET", path: "/readyz", signal: ended.signal } as const;
+  const probe = async (peer: string) => {
+    const reply = await exchange({ peer }, request, { responseMs });
+    if ("error" in reply) throw reply.error;
+    return peer;
+  };
+  const peer = await Promise.any(peers.map(probe)).catch(() => peers[0]!);
+  ended.abort();
+  return peer;
+}
+
+function explain(error: QuorateError): QuorateError {
+  // The program has worded its reason for the visitor, who needs no hint after it.
+  if (error.code === "refused") {
+    return new QuorateError(error.kind, error.message.replace(/; [^;]*$/, ""), error.code);
+  }
+  if (error.code !== "no_such_address" && error.code !== "unauthorized") return error;
+  return new QuorateError("other", "this server has no sign-in: add `App::sign_in` to its program");
+}
+
+export async function renew(session: Session): Promise<Renewal> {
+  const send = async () => {
+    const reply = await session.send({ method: "PUT", path });
+    return json<Renewal>(reply, "renew_after_ms");
+  };
+  try {
+    return await send();
+  } catch (error) {
+    const { peer } = session;
+    if (!peer || !hasCode(error, "unauthorized")) throw error;
+    // This peer's clock may be wrong, and a survey finds any peer that accepts the token.
+    session.fail(peer);
+    return send().catch((second: unknown) => {
+      throw hasCode(second, "unauthorized") ? error : second;
+    });
+  }
+}
+
+export async function signOut(session: Session): Promise<void> {
+  await session.send({ method: "DELETE", path }).catch((error: unknown) => {
+    if (!hasCode(error, "unauthorized")) throw error;
+  });
+}

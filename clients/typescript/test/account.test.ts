@@ -1,0 +1,130 @@
+// Sessions and their users, against a mock peer.
+
+import "fake-indexeddb/auto";
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { Client } from "quorate";
+import { Account, type AccountOptions, type AccountState } from "quorate/account";
+import { Live } from "quorate/live";
+import { type Exchange, PATIENT, Peer } from "./peer.js";
+
+const stored = new Map<string, string>();
+const window = new EventTarget();
+Object.assign(globalThis, {
+  document: new EventTarget(),
+  addEventListener: window.addEventListener.bind(window),
+  localStorage: {
+    getItem: (key: string) => stored.get(key) ?? null,
+    setItem: (key: string, value: string) => stored.set(key, value),
+    removeItem: (key: string) => stored.delete(key),
+  },
+});
+
+const HOUR = { renew_after_ms: 3_600_000, grants_changed: false };
+const ENDED = { error: "unauthorized", message: "ended", hint: "sign in again" };
+
+function open(context: TestContext, peer: Peer, options: AccountOptions = {}): Account {
+  const account = new Account(peer.url, { storage: context.name, ...PATIENT, ...options });
+  context.after(() => account.close());
+  return account;
+}
+
+function state(account: Account, holds: (state: AccountState) => unknown): Promise<AccountState> {
+  return new Promise((resolve) => account.subscribe((now) => holds(now) && resolve(now)));
+}
+
+/** Returns the next request to `/v1/session` with this method, and leaves the others unanswered. */
+async function session(peer: Peer, method: string): Promise<Exchange> {
+  for (;;) {
+    const exchange = await peer.next();
+    if (exchange.method === method && exchange.url.startsWith("/v1/session")) return exchange;
+  }
+}
+
+async function signIn(account: Account, peer: Peer, token: string): Promise<Live> {
+  const signedIn = account.signIn({ password: "secret" });
+  peer.respond(await session(peer, "POST"), { token });
+  await signedIn;
+  return (await state(account, ({ live }) => live)).live!;
+}
+
+const pending = (live: Live) => live.status.get().pending.map((write) => write.call?.arguments);
+
+test("the next user of a browser gets none of the last one's writes", async (context) => {
+  const peer = await Peer.start(context);
+  const account = open(context, peer);
+  const anns = await signIn(account, peer, "qt_one.ann.lee");
+  await anns.call("post", "private");
+  assert.equal(account.get().user, "ann.lee");
+  assert.throws(() => account.get().client!.setToken("qt_two.bob"), /another user's/);
+
+  assert.deepEqual(pending(await signIn(account, peer, "qt_two.bob")), []);
+  assert.equal(anns.status.get().stopped, "closed");
+  assert.deepEqual(pending(await signIn(account, peer, "qt_three.ann.lee")), ["private"]);
+
+  const signedOut = account.signOut({ erase: true });
+  assert.equal(account.get().user, undefined);
+  const request = await session(peer, "DELETE");
+  assert.equal(request.headers.authorization, "Bearer qt_three.ann.lee");
+  peer.respond(request, HOUR);
+  await signedOut;
+  assert.equal(open(context, peer).get().user, undefined);
+  assert.deepEqual(pending(await signIn(account, peer, "qt_four.ann.lee")), []);
+});
+
+test("a Live of an anonymous client never becomes a user's", async (context) => {
+  const client = new Client((await Peer.start(context)).url);
+  context.after(() => client.close());
+  const live = await Live.open(client, { storage: context.name });
+  client.setToken("qt_operators");
+  assert.throws(() => client.setToken("qt_one.ann"), /another user's/);
+  live.close();
+  client.setToken("qt_one.ann");
+  // Vue wraps only plain objects and collections in its proxies.
+  assert.equal(Object.prototype.toString.call(live), "[object Live]");
+});
+
+test("a reload and other tabs follow the stored session", async (context) => {
+  const peer = await Peer.start(context);
+  const [tab, other] = [open(context, peer), open(context, peer)];
+  await signIn(tab, peer, "qt_one.ann");
+  assert.equal(open(context, peer).get().user, "ann");
+  window.dispatchEvent(Object.assign(new Event("storage"), { key: null }));
+  assert.equal(other.get().user, "ann");
+  stored.clear();
+  window.dispatchEvent(Object.assign(new Event("storage"), { key: null }));
+  assert.deepEqual([tab.get().user, other.get().user], [undefined, undefined]);
+});
+
+test("a token is renewed until its session ends, and the writes then wait", async (context) => {
+  const peer = await Peer.start(context);
+  const account = open(context, peer);
+  const live = await signIn(account, peer, "qt_one.ann");
+  peer.respond(await session(peer, "PUT"), { ...HOUR, renew_after_ms: 10 });
+  // One refusal may come from a peer with a wrong clock.
+  peer.respond(await session(peer, "PUT"), ENDED, 401);
+  peer.respond(await session(peer, "PUT"), { ...HOUR, renew_after_ms: 10 });
+  peer.respond(await session(peer, "PUT"), ENDED, 401);
+  assert.equal(account.get().expired, false);
+  peer.respond(await session(peer, "PUT"), ENDED, 401);
+  await state(account, ({ expired }) => expired);
+  await live.call("post", "later");
+  assert.equal(await signIn(account, peer, "qt_two.ann"), live);
+  assert.deepEqual([account.get().expired, pending(live)], [false, ["later"]]);
+});
+
+test("a page with credentials signs in again by itself, until it is refused", async (context) => {
+  const peer = await Peer.start(context);
+  const account = open(context, peer, { credentials: (user) => `jwt of ${user}` });
+  await signIn(account, peer, "qt_one.ann");
+  const refusal = { error: "refused", message: "banned; for ever", hint: "none" };
+  for (const [body, status] of [[{ token: "qt_two.ann" }, 200], [refusal, 409]] as const) {
+    peer.respond(await session(peer, "PUT"), ENDED, 401);
+    peer.respond(await session(peer, "PUT"), ENDED, 401);
+    const again = await session(peer, "POST");
+    assert.deepEqual([again.body, account.get().expired], ['"jwt of ann"', false]);
+    peer.respond(again, body, status);
+  }
+  const { error } = await state(account, ({ expired }) => expired);
+  assert.equal(error?.message, "banned; for ever");
+});

@@ -1,0 +1,226 @@
+//! `quorate up --http-site`: a built page, and the URLs among which it fails over.
+
+use std::fs;
+
+use quorate_tests::{Request, Response, Up, World, eventually};
+
+const PAGE: &str = "<!doctype html><title>one</title>";
+const SCRIPT: &str = "assets/index-B1xq_9Tz.js";
+
+/// Writes a site, and returns its directory.
+fn build(world: &World) -> String {
+    let script = "console.log(1);\n".repeat(100);
+    for (name, text) in [
+        ("index.html", PAGE),
+        (SCRIPT, &script),
+        ("assets/my-original.js", "1"),
+        ("docs/index.html", "docs"),
+        ("caf\u{e9} 100%.txt", "coffee"),
+        (".env", "secret"),
+        (".git/config", "secret"),
+        ("../outside.txt", "secret"),
+    ] {
+        let path = world.path("dist").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    world.path("dist").to_str().unwrap().to_owned()
+}
+
+fn get(peer: &Up, path: &str, headers: &[(&str, &str)]) -> Response {
+    let add = |request: Request, (name, value): &(&str, &str)| request.header(name, value);
+    let request = headers.iter().fold(Request::get(path), add);
+    request.send(peer.http).unwrap()
+}
+
+#[test]
+fn files_have_types_etags_compression_caching_and_the_given_headers() {
+    let world = World::new();
+    let policy = "default-src 'self', img-src *";
+    let mut command = world.command(&["up", "--memory", "--http-site", &build(&world)]);
+    command.env(
+        "QUORATE_UP_HTTP_SITE_HEADER",
+        format!("Content-Security-Policy: {policy}"),
+    );
+    let peer = Up::start(command);
+
+    let page = get(&peer, "/", &[]);
+    assert_eq!(page.body, PAGE.as_bytes());
+    assert_eq!(
+        page.header("content-type"),
+        Some("text/html; charset=utf-8")
+    );
+    assert_eq!(page.header("cache-control"), Some("no-cache"));
+    assert_eq!(page.header("content-security-policy"), Some(policy));
+    let etag = page.header("etag").unwrap();
+    assert_eq!(get(&peer, "/", &[("If-None-Match", etag)]).status, 304);
+    for (condition, status) in [(etag, 206), ("\"other\"", 200)] {
+        let part = get(
+            &peer,
+            "/",
+            &[("Range", "bytes=0-1"), ("If-Range", condition)],
+        );
+        assert_eq!(part.status, status);
+    }
+
+    let script = get(&peer, &format!("/{SCRIPT}"), &[("Accept-Encoding", "gzip")]);
+    assert_eq!(script.header("content-encoding"), Some("gzip"));
+    assert!(script.body.len() < 100 && script.body.starts_with(&[0x1f, 0x8b]));
+    assert!(
+        script
+            .header("content-type")
+            .unwrap()
+            .contains("javascript")
+    );
+    assert!(
+        script
+            .header("cache-control")
+            .unwrap()
+            .contains("immutable")
+    );
+    let plain = get(&peer, "/assets/my-original.js", &[]);
+    assert_eq!(plain.header("cache-control"), Some("no-cache"));
+    assert_eq!(get(&peer, "/caf%C3%A9%20100%25.txt", &[]).body, b"coffee");
+    let status = get(&peer, "/v1/status", &[]);
+    assert_eq!(status.header("cache-control"), Some("no-store"));
+    assert_eq!(status.header("content-security-policy"), None);
+}
+
+#[test]
+fn deep_links_get_the_page_and_nothing_else_leaves_the_directory() {
+    let world = World::new();
+    let site = build(&world);
+    #[cfg(unix)]
+    for (target, link) in [
+        ("../outside.txt", "out.txt"),
+        (".env", "env.txt"),
+        (".", "loop"),
+    ] {
+        std::os::unix::fs::symlink(target, world.path("dist").join(link)).unwrap();
+    }
+    let peer = world.up(&["--http-site", &site]);
+    let html = [("Accept", "text/html")];
+    assert_eq!(get(&peer, "/rooms/5", &[]).body, PAGE.as_bytes());
+    assert_eq!(get(&peer, "/users/ann.lee", &html).body, PAGE.as_bytes());
+    assert_eq!(get(&peer, "/docs/", &[]).body, b"docs");
+    assert_eq!(
+        get(&peer, "/docs?a", &[]).header("location"),
+        Some("./docs/?a")
+    );
+    for path in [
+        "/assets/gone.js",
+        "/out.txt",
+        "/env.txt",
+        "/loop/index.html",
+    ] {
+        assert_eq!(
+            get(&peer, path, &[]).error(404),
+            "no_such_address",
+            "{path}"
+        );
+    }
+    for path in [
+        "/.env",
+        "/%2egit/config",
+        "/../outside.txt",
+        "/..%2foutside.txt",
+        "/v1/none",
+    ] {
+        assert_eq!(
+            get(&peer, path, &html).error(404),
+            "no_such_address",
+            "{path}"
+        );
+    }
+    assert_eq!(Request::put("/", "x").send(peer.http).unwrap().status, 405);
+}
+
+#[test]
+fn a_new_build_replaces_the_old_one_once_it_has_a_page() {
+    let world = World::new();
+    let peer = world.up(&["--http-site", &build(&world)]);
+    let index = world.path("dist/index.html");
+    let time = fs::metadata(&index).unwrap().modified().unwrap();
+    let etag = get(&peer, "/", &[]).header("etag").unwrap().to_owned();
+    fs::remove_file(&index).unwrap();
+    eventually("the peer misses the page", || {
+        assert_eq!(get(&peer, "/", &[]).body, PAGE.as_bytes());
+        peer.lines()
+            .into_iter()
+            .find(|line| line.contains("old files"))
+    });
+    // A reproducible build gives every version the same time, and here also the same size.
+    fs::write(&index, PAGE.replace("one", "two")).unwrap();
+    let file = fs::File::options().write(true).open(&index).unwrap();
+    file.set_modified(time).unwrap();
+    let new = eventually("the new page is served", || {
+        Some(get(&peer, "/", &[("If-None-Match", &etag)])).filter(|page| page.status == 200)
+    });
+    assert_eq!(new.body, PAGE.replace("one", "two").as_bytes());
+}
+
+#[test]
+fn an_unusable_site_or_name_fails_the_start_with_its_cause() {
+    let world = World::new();
+    let site = build(&world);
+    let (assets, data) = (format!("{site}/assets"), format!("{site}/new/data"));
+    let refuses = |arguments: &[&str], cause: &str| {
+        let ran = world.run(&[&["up"], arguments].concat()).code(2);
+        assert!(ran.err.contains(cause), "{ran:?}");
+    };
+    refuses(&["--http-site", "missing"], "build it first");
+    refuses(&["--http-site", &assets], "has no index.html");
+    refuses(
+        &["--http-site", &site, "--data-dir", &data],
+        "anybody can read",
+    );
+    refuses(
+        &["--http-site", &site, "--http-site-header", "ETag: 1"],
+        "for each file",
+    );
+    refuses(&["--http-site-header", "A: b"], "but no site");
+    refuses(&["--http-advertise", "ftp://a"], "cannot advertise");
+    refuses(&["--lan-name", "a.b"], "inner hyphens");
+    refuses(&["--lan-name", "Chat.local."], "--lan-name");
+    fs::write(world.path("dist/metrics"), "").unwrap();
+    refuses(&["--http-site", &site], "uses that path");
+}
+
+#[test]
+fn members_list_and_admit_each_other_even_after_one_has_stopped() {
+    let world = World::new();
+    let options = ["--expect", "3", "--http-site", &build(&world)];
+    let advertised = [
+        &options[..],
+        &["--http-advertise", "HTTPS://Shop.example:443/a/"],
+    ]
+    .concat();
+    let mut peers = [
+        world.up(&options),
+        world.up(&options),
+        world.up(&advertised),
+    ];
+    let origin = format!("http://{}", peers[0].http);
+    let admits = |peer: &Up, origin: &str| {
+        let response = get(peer, "/v1/status", &[("Origin", origin)]);
+        response.header("access-control-allow-origin") == Some(origin)
+    };
+    let lists = |peer: &Up, url: &str| {
+        let urls = get(peer, "/v1/addresses", &[]).json()["urls"].to_string();
+        urls.contains(&format!("\"{url}\""))
+    };
+    eventually("the members know each other", || {
+        let is_listed = lists(&peers[1], &origin) && lists(&peers[1], "https://shop.example/a");
+        (is_listed && admits(&peers[1], &origin)).then_some(())
+    });
+    let etag = |peer: &Up| get(peer, "/", &[]).header("etag").unwrap().to_owned();
+    assert_eq!(etag(&peers[0]), etag(&peers[1]));
+    peers[0].stop("TERM");
+    eventually("the URL is gone", || {
+        (!lists(&peers[1], &origin)).then_some(())
+    });
+    assert!(admits(&peers[1], &origin.replace("127.0.0.1", "localhost")));
+    for foreign in ["http://127.0.0.1:1", "https://shop.example"] {
+        assert!(!admits(&peers[1], foreign), "{foreign}");
+    }
+}

@@ -1,0 +1,145 @@
+//! The options of `quorate up` for web pages.
+
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use quorate::Group;
+use quorate_http::{Builder, unstable::site_directory};
+
+use super::UpArgs;
+use crate::base::outcome::Failure;
+
+/// The options that serve a page, and that keep its link working.
+#[derive(Debug, Args)]
+pub(crate) struct PageOptions {
+    /// Serve the built page in this directory, such as Vite's dist, without a token.
+    ///
+    /// Its index.html also answers deep links. Dotfiles are left out. A new build needs no restart.
+    #[arg(long, value_name = "DIR")]
+    http_site: Option<PathBuf>,
+    /// Add this header to the site's files, such as 'Cache-Control: max-age=600'. Can be repeated.
+    #[arg(long, value_name = "HEADER", value_parser = parse_header)]
+    http_site_header: Vec<(String, String)>,
+    /// The URL at which pages reach this peer after a failover, such as that of its proxy.
+    ///
+    /// [default: the address of --http]
+    #[arg(long, value_name = "URL")]
+    http_advertise: Option<String>,
+    /// Answer for NAME.local on the local network, through mDNS, so that one link reaches any
+    /// running member. Give all members this option, and the same port in --http.
+    #[arg(long, value_name = "NAME", value_parser = parse_lan_name)]
+    lan_name: Option<String>,
+}
+
+fn parse_header(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once(':').ok_or("expected 'NAME: VALUE'")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Returns the name with its domain.
+fn parse_lan_name(text: &str) -> Result<String, String> {
+    let text = text.trim().trim_end_matches('.').to_ascii_lowercase();
+    let label = text.strip_suffix(".local").unwrap_or(&text);
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let is_label = (1..=63).contains(&label.len()) && label.trim_matches('-') == label;
+    if !is_label || !label.bytes().all(is_plain) {
+        return Err("expected up to 63 letters, digits and inner hyphens, such as chat".to_owned());
+    }
+    Ok(format!("{label}.local"))
+}
+
+/// Checks the options, and adds them to `http`.
+pub(super) fn apply(args: &UpArgs, mut http: Builder) -> Result<Builder, Failure> {
+    let options = &args.pages;
+    if options.lan_name.is_some() {
+        check_lan_name(args.http)?;
+    }
+    if let Some(directory) = &options.http_site {
+        http = http.site(directory);
+    }
+    for (name, value) in &options.http_site_header {
+        http = http.site_header(name, value);
+    }
+    if let Some(url) = &options.http_advertise {
+        http = http.advertise(url);
+    }
+    if let Some(site) = site_directory(&http) {
+        check_secrets(args, site)?;
+    }
+    Ok(http)
+}
+
+fn check_lan_name(http: SocketAddr) -> Result<(), Failure> {
+    if !cfg!(feature = "mdns") {
+        return Err(Failure::usage(
+            "this program was built without support for --lan-name",
+            "build it with `--features mdns`",
+        ));
+    }
+    let is_usable = http.ip().is_unspecified() || (http.is_ipv4() && !http.ip().is_loopback());
+    if !is_usable || http.port() == 0 {
+        return Err(Failure::usage(
+            format!("--lan-name needs a fixed port on the LAN's IPv4, but --http is {http}"),
+            "give every member the same port, such as --http :8080",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses a site that would serve one of the peer's own files.
+fn check_secrets(args: &UpArgs, site: &Path) -> Result<(), Failure> {
+    let private = [
+        ("--data-dir", &args.data_dir),
+        ("--key-file", &args.key_file),
+        ("--http-token-file", &args.http_token_file),
+        ("--http-tls-key", &args.tls.http_tls_key),
+        ("--audit-log", &args.audit_log),
+    ];
+    let Ok(site) = site.canonicalize() else {
+        // The listener reports that.
+        return Ok(());
+    };
+    for (flag, path) in private {
+        let path = path.as_deref().and_then(resolve);
+        let inside = path.as_ref().and_then(|path| path.strip_prefix(&site).ok());
+        let is_hidden = |segment: &std::ffi::OsStr| segment.to_string_lossy().starts_with('.');
+        if inside.is_some_and(|inside| !inside.iter().any(is_hidden)) {
+            return Err(Failure::usage(
+                format!(
+                    "{flag} is inside the site {}, which anybody can read",
+                    site.display()
+                ),
+                "serve only the output of the page's build, such as dist",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Resolves the links in a path that may not exist yet.
+fn resolve(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    path.ancestors().find_map(|ancestor| {
+        let rest = path.strip_prefix(ancestor).ok()?;
+        Some(ancestor.canonicalize().ok()?.join(rest))
+    })
+}
+
+impl PageOptions {
+    /// Returns the task that answers for `--lan-name`, if there is that option.
+    pub(super) fn answer_for_name(
+        &self,
+        group: &Group<()>,
+        http: SocketAddr,
+    ) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let name = self.lan_name.clone()?;
+        Some(quorate::unstable::answer_for_name(
+            group.clone(),
+            name,
+            http,
+        ))
+    }
+}

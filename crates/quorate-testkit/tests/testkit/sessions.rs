@@ -1,0 +1,259 @@
+//! Signing in, renewing and signing out, and the URLs that a page learns.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate::{Error, Read, access::Grant};
+use quorate_client::{
+    Client, ErrorKind,
+    sign_in::request_token,
+    unstable::{
+        call::ApiRequest,
+        endpoint::{CallError, Endpoint},
+    },
+};
+use quorate_server::{
+    App, Context,
+    sign_in::{SignIn, Visitor, refuse},
+};
+use quorate_testkit::{Fault, FaultKind, Host, Result, Sim, check};
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use crate::common::{ADMIN, client, millis, secs, until};
+
+const TTL: Duration = Duration::from_secs(60);
+
+/// A name is its own password.
+async fn admit(_: Context, _: Visitor, name: String) -> std::result::Result<String, Error> {
+    match name.as_str() {
+        "stranger" => Err(refuse("who are you?")),
+        "crash" => Err(Error::other("the secret cause")),
+        _ => Ok(name),
+    }
+}
+
+/// The key `role/USER` changes a user's prefix, or bans the user.
+async fn grants(server: Context, user: String) -> std::result::Result<Vec<Grant>, Error> {
+    let roles = server.group().map::<Vec<u8>, Vec<u8>>("kv");
+    let role = roles.get(&format!("role/{user}").into_bytes(), Read::Linearizable);
+    let prefix = role.await?.unwrap_or(format!("{user}/").into_bytes());
+    if prefix == b"banned" {
+        return Err(refuse("you are banned"));
+    }
+    let collection = "kv".to_owned();
+    Ok(vec![Grant::Read { collection, prefix }])
+}
+
+fn peers(sim: &mut Sim, count: usize, tune: fn(SignIn) -> SignIn) {
+    sim.finish_within(secs(3600));
+    sim.hosts("peer", count, move |host| async move {
+        let sign_in = tune(SignIn::new(admit, grants).token_ttl(TTL));
+        let app = App::new("sessions").sign_in(sign_in);
+        let options = host.app_options(80, ADMIN)?;
+        Ok(app.serve(options, host.stop_requested()).await?)
+    });
+}
+
+/// Returns the status and the body, or `None` without a response.
+async fn send(url: &str, method: &str, path: &str, token: &str) -> Option<(u16, Value)> {
+    let mut endpoint = Endpoint::parse(url).unwrap();
+    endpoint.token = Some(token.to_owned());
+    let request = ApiRequest::new(method.parse().unwrap(), path, secs(5));
+    let answer = match endpoint.exchange(request).await {
+        Ok(answer) => answer,
+        Err(CallError::Status(answer)) => *answer,
+        Err(_) => return None,
+    };
+    Some((answer.status.as_u16(), answer.json().unwrap()))
+}
+
+async fn session(url: &str, method: &str, token: &str) -> Option<u16> {
+    Some(send(url, method, "/v1/session", token).await?.0)
+}
+
+async fn ready(host: &Host) -> (Client, String) {
+    let admin = client(host, ADMIN);
+    until(async || admin.kv().put("first", "").await.ok()).await;
+    (admin, host.urls("peer", 80).remove(0))
+}
+
+async fn refusal(url: &str, credentials: impl serde::Serialize) -> String {
+    request_token(url, credentials)
+        .await
+        .unwrap_err()
+        .to_string()
+}
+
+#[test]
+fn renewals_extend_a_token_up_to_its_age_and_follow_the_grants() {
+    check(0..1, |sim| {
+        peers(sim, 1, |sign_in| sign_in.max_age(3 * TTL));
+        sim.client("page", |host| async move {
+            let (admin, url) = ready(&host).await;
+            let idle = request_token(&url, "idle").await?;
+            let token = request_token(&url, "ann").await?;
+            let ann = client(&host, &token);
+            let error = ann.kv().get("shared/a").await.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Unauthorized);
+            admin.kv().put("role/ann", "shared/").await?;
+            for is_first in [true, false, false, false] {
+                sleep(secs(40)).await;
+                let (_, body) = send(&url, "PUT", "/v1/session", &token).await.unwrap();
+                assert_eq!(body["grants_changed"], is_first, "{body}");
+                assert_eq!(ann.kv().get("shared/a").await?, None);
+            }
+            assert_eq!(session(&url, "PUT", &idle).await, Some(401));
+            sleep(secs(25)).await;
+            assert_eq!(session(&url, "PUT", &token).await, Some(401));
+            assert_eq!(session(&url, "PUT", ADMIN).await, Some(401));
+
+            let token = request_token(&url, "ann").await?;
+            admin.kv().put("role/ann", "banned").await?;
+            assert_eq!(session(&url, "PUT", &token).await, Some(401));
+            assert!(client(&host, &token).kv().get("shared/a").await.is_err());
+            assert!(refusal(&url, "ann").await.contains("you are banned"));
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_renewal_that_takes_a_grant_ends_the_streams_that_use_it() {
+    check(0..1, |sim| {
+        peers(sim, 1, |sign_in| sign_in);
+        sim.client("page", |host| async move {
+            let (admin, url) = ready(&host).await;
+            let token = request_token(&url, "ann").await?;
+            let mut watch = client(&host, &token).kv().watch("ann/").await?;
+            admin.kv().put("role/ann", "other/").await?;
+            assert_eq!(session(&url, "PUT", &token).await, Some(200));
+            sleep(secs(2)).await;
+            admin.kv().put("ann/secret", "").await?;
+            let error = timeout(secs(30), watch.next()).await?.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Unauthorized);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn visitors_are_limited_and_learn_only_the_reasons_of_refusals() {
+    check(0..1, |sim| {
+        peers(sim, 1, |sign_in| {
+            let sign_in = sign_in.max_sessions_per_user(2).max_sessions(4);
+            sign_in.max_attempts(12, secs(10))
+        });
+        sim.client("page", |host| async move {
+            let (_, url) = ready(&host).await;
+            assert!(refusal(&url, "stranger").await.contains("who are you?"));
+            assert!(!refusal(&url, "crash").await.contains("secret"));
+            assert!(refusal(&url, "ann/../bob").await.contains("1 to 56"));
+            assert!(refusal(&url, 7).await.contains("invalid credentials"));
+
+            let both = join_all([request_token(&url, "ann"), request_token(&url, "ann")]).await;
+            sleep(secs(1)).await;
+            request_token(&url, "ann").await?;
+            let mut statuses = Vec::new();
+            for token in both {
+                statuses.extend(session(&url, "PUT", &token?).await);
+            }
+            statuses.sort_unstable();
+            assert_eq!(statuses, [200, 401]);
+            for name in ["bob", "cy"] {
+                request_token(&url, name).await?;
+            }
+            assert!(refusal(&url, "di").await.contains("limit of 4 sessions"));
+            for _ in 0..2 {
+                assert!(refusal(&url, "stranger").await.contains("who are you?"));
+            }
+            assert!(refusal(&url, "bob").await.contains("too often"));
+            sleep(2 * TTL).await;
+            request_token(&url, "di").await?;
+            Ok(())
+        });
+    });
+}
+
+/// Signs in and out through any peer, and returns the number of sessions that it has ended. The
+/// model is one token, which must be valid from its sign-in until its sign-out, and never after.
+async fn come_and_go(host: &Host, user: &str, rounds: impl Fn(usize) -> bool) -> usize {
+    let urls = host.urls("peer", 80);
+    let any = || &urls[host.random(urls.len() as u64) as usize];
+    let mut ended = 0;
+    while rounds(ended) {
+        let token = until(async || request_token(any(), user).await.ok()).await;
+        assert!(token.ends_with(&format!(".{user}")));
+        for _ in 0..3 {
+            sleep(millis(host.random(1500))).await;
+            assert_ne!(session(any(), "PUT", &token).await, Some(401));
+        }
+        // A renewal that races with the sign-out must not bring the token back.
+        let sign_out = until(async || match session(any(), "DELETE", &token).await {
+            Some(200 | 401) => Some(()),
+            _ => None,
+        });
+        let renewal = async {
+            // New grants make the renewal write.
+            let (admin, key) = (client(host, ADMIN), format!("role/{user}"));
+            drop(admin.kv().put(key, format!("{ended}/")).await);
+            session(any(), "PUT", &token).await
+        };
+        let late_sign_out = async {
+            sleep(millis(host.random(20))).await;
+            sign_out.await;
+        };
+        tokio::join!(late_sign_out, renewal);
+        for url in &urls {
+            assert_ne!(session(url, "PUT", &token).await, Some(200));
+        }
+        ended += 1;
+    }
+    ended
+}
+
+/// No token expires or is replaced within a test.
+fn without_limits(sign_in: SignIn) -> SignIn {
+    let sign_in = sign_in.token_ttl(100_000 * TTL).max_age(100_000 * TTL);
+    sign_in
+        .max_sessions_per_user(100)
+        .max_attempts(1000, millis(1))
+}
+
+#[test]
+fn a_session_lasts_from_its_sign_in_to_its_sign_out_under_random_faults() {
+    check(0..4, |sim| {
+        peers(sim, 3, without_limits);
+        sim.random_faults(FaultKind::ALL, secs(20));
+        sim.client("page", |host| async move {
+            let rounds = |ended| !host.is_healed() || ended < 2;
+            join_all(["ann", "bob"].map(|user| come_and_go(&host, user, rounds))).await;
+            Ok(())
+        });
+    });
+}
+
+async fn wait_for_urls(url: &str, count: usize) -> Result {
+    until(async || {
+        let (_, body) = send(url, "GET", "/v1/addresses", ADMIN).await?;
+        (body["urls"].as_array()?.len() == count).then_some(())
+    })
+    .await;
+    Ok(())
+}
+
+#[test]
+fn the_others_sign_users_in_and_list_each_other_while_a_peer_stays_down() {
+    check(0..1, |sim| {
+        peers(sim, 3, without_limits);
+        sim.client("page", |host| async move {
+            let (_, url) = ready(&host).await;
+            wait_for_urls(&url, 3).await?;
+            host.inject(Fault::crash("peer-2"), secs(3000));
+            assert_eq!(come_and_go(&host, "ann", |ended| ended < 3).await, 3);
+            wait_for_urls(&url, 2).await?;
+            assert!(host.elapsed() < secs(3000));
+            Ok(())
+        });
+    });
+}
