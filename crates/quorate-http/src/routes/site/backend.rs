@@ -26,6 +26,8 @@ pub(super) struct OpenFile {
 
 impl InMemory {
     fn find(&self, path: PathBuf) -> io::Result<Content> {
+        // `ServeDir` starts each path with its own directory.
+        let path = path.strip_prefix(".").unwrap_or(&path);
         let segments = Vec::from_iter(path.iter().map(|segment| segment.to_string_lossy()));
         let content = self.0.with_compressed(&segments.join("/"));
         content.cloned().ok_or(io::ErrorKind::NotFound.into())
