@@ -372,9 +372,10 @@ fn is_outage(failure: &Failure) -> bool {
 }
 
 /// Returns false if no retry can resume the watch: its changes are gone, the group has split, its
-/// name belongs to another kind, or every peer would refuse the token.
+/// name belongs to another kind, or every peer would refuse the token or its grants.
 fn may_pass(failure: &Failure) -> bool {
-    failure.code != Code::Damaged && !is_error(failure, "wrong_kind") && !refuses_token(failure)
+    let is_final = is_error(failure, "wrong_kind") || is_error(failure, "missing_right");
+    failure.code != Code::Damaged && !is_final && !refuses_token(failure)
 }
 
 fn too_large() -> Failure {

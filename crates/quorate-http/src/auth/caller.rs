@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use axum::extract::Request;
-use quorate::access::{Grant, unstable::users};
+use quorate::access::Grant;
 use quorate_state::{
     access::hash,
     unstable::guard::{self, Guard},
@@ -128,15 +128,22 @@ impl Caller {
         }
     }
 
-    /// Fails if the caller would no longer be admitted.
+    /// Fails if the caller would no longer be admitted, or has lost a grant.
     pub(crate) fn check(&self) -> Result<(), ApiError> {
         let access = &self.0.peer.access;
-        let failure = match self.identity() {
-            Identity::Anonymous if access.requires_tokens() => Some(TokenFailure::Required),
-            Identity::Stored { text, .. } => access.authenticate(text).err().map(Into::into),
-            _ => None,
-        };
-        failure.map_or(Ok(()), |failure| Err(failure.into()))
+        match self.identity() {
+            Identity::Anonymous if access.requires_tokens() => Err(TokenFailure::Required.into()),
+            Identity::Stored { token, text } => {
+                let current = access.authenticate(text).map_err(TokenFailure::from)?;
+                let is_kept = |grant| current.grants.contains(grant);
+                if current.grants == token.grants || token.grants.iter().all(is_kept) {
+                    return Ok(());
+                }
+                // The client repeats the request, which is then judged by the remaining grants.
+                Err(ApiError::busy("a renewal has taken a grant from the token"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the caller would no longer be admitted, and returns the cause. Cancel-safe.
@@ -146,25 +153,7 @@ impl Caller {
             if let Err(cause) = self.check() {
                 return cause;
             }
-            if self.has_lost_grant() {
-                return ApiError::busy("a renewal has taken a grant from the token");
-            }
         }
-    }
-
-    fn has_lost_grant(&self) -> bool {
-        let Identity::Stored { token, text } = self.identity() else {
-            return false;
-        };
-        // Only a user's token changes its grants.
-        let current = users::user_of(&token.name).map(|_| self.0.peer.access.authenticate(text));
-        let Some(Ok(current)) = current else {
-            return false;
-        };
-        token
-            .grants
-            .iter()
-            .any(|grant| !current.grants.contains(grant))
     }
 
     /// Returns true if the caller is anonymous, and the peer cannot know yet if that is enough.

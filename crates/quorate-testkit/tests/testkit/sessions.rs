@@ -46,7 +46,7 @@ async fn grants(server: Context, user: String) -> std::result::Result<Vec<Grant>
 }
 
 fn peers(sim: &mut Sim, count: usize, tune: fn(SignIn) -> SignIn) {
-    sim.finish_within(secs(3600));
+    sim.finish_within(secs(300));
     sim.hosts("peer", count, move |host| async move {
         let sign_in = tune(SignIn::new(admit, grants).token_ttl(TTL));
         let app = App::new("sessions").sign_in(sign_in);
@@ -59,7 +59,8 @@ fn peers(sim: &mut Sim, count: usize, tune: fn(SignIn) -> SignIn) {
 async fn send(url: &str, method: &str, path: &str, token: &str) -> Option<(u16, Value)> {
     let mut endpoint = Endpoint::parse(url).unwrap();
     endpoint.token = Some(token.to_owned());
-    let request = ApiRequest::new(method.parse().unwrap(), path, secs(5));
+    let mut request = ApiRequest::get(path, secs(5));
+    request.method = method.parse().unwrap();
     let answer = match endpoint.exchange(request).await {
         Ok(answer) => answer,
         Err(CallError::Status(answer)) => *answer,
@@ -234,12 +235,13 @@ fn a_session_lasts_from_its_sign_in_to_its_sign_out_under_random_faults() {
 }
 
 async fn wait_for_urls(url: &str, count: usize) -> Result {
-    until(async || {
-        let (_, body) = send(url, "GET", "/v1/addresses", ADMIN).await?;
-        (body["urls"].as_array()?.len() == count).then_some(())
-    })
-    .await;
-    Ok(())
+    let mut last = None;
+    let listed = until(async || {
+        last = send(url, "GET", "/v1/addresses", ADMIN).await;
+        (last.as_ref()?.1["urls"].as_array()?.len() == count).then_some(())
+    });
+    let listed = timeout(secs(60), listed).await;
+    Ok(listed.map_err(|_| format!("the peer does not list {count} URLs: {last:?}"))?)
 }
 
 #[test]
@@ -249,10 +251,10 @@ fn the_others_sign_users_in_and_list_each_other_while_a_peer_stays_down() {
         sim.client("page", |host| async move {
             let (_, url) = ready(&host).await;
             wait_for_urls(&url, 3).await?;
-            host.inject(Fault::crash("peer-2"), secs(3000));
+            host.inject(Fault::crash("peer-2"), secs(200));
             assert_eq!(come_and_go(&host, "ann", |ended| ended < 3).await, 3);
             wait_for_urls(&url, 2).await?;
-            assert!(host.elapsed() < secs(3000));
+            assert!(host.elapsed() < secs(200));
             Ok(())
         });
     });
