@@ -101,7 +101,7 @@ fn token(name: &str, grants: Vec<Grant>) -> Token {
 
 #[derive(Clone, Default, PartialEq, Debug)]
 struct Model {
-    tokens: BTreeMap<String, Hash>,
+    tokens: BTreeMap<String, (Hash, Token)>,
     invitations: BTreeMap<Hash, InvitationInfo>,
     is_closed: bool,
     listed: BTreeSet<PeerId>,
@@ -114,10 +114,14 @@ impl Model {
     fn after(mut self, (me, now): (PeerId, u64), change: &Change) -> Result<Self, Refusal> {
         match change.clone() {
             _ if self.revoked.contains(&me) => return Err(Refusal::Revoked),
-            Change::CreateToken(hash, token) => {
-                if *self.tokens.entry(token.name).or_insert(hash) != hash {
-                    return Err(Refusal::TokenExists);
-                }
+            Change::CreateToken(hash, token) => self.create_token(hash, token, limits::TOKENS)?,
+            Change::CreateTokenBelow(hash, token, limit) => {
+                self.create_token(hash, token, limit)?;
+            }
+            Change::RenewToken(hash, token) => {
+                let stored = self.tokens.get_mut(&token.name);
+                let stored = stored.filter(|(stored, _)| *stored == hash);
+                *stored.ok_or(Refusal::NoSuchToken)? = (hash, token);
             }
             Change::RevokeToken(name) => {
                 self.tokens.remove(&name).ok_or(Refusal::NoSuchToken)?;
@@ -179,6 +183,19 @@ impl Model {
         Ok(self)
     }
 
+    fn create_token(&mut self, hash: Hash, token: Token, limit: usize) -> Result<(), Refusal> {
+        match self.tokens.get(&token.name) {
+            Some((stored, _)) if *stored == hash => {}
+            Some(_) => return Err(Refusal::TokenExists),
+            None if self.tokens.len() >= limit => {
+                let what = "tokens";
+                return Err(Refusal::Limit { what, limit });
+            }
+            None => _ = self.tokens.insert(token.name.clone(), (hash, token)),
+        }
+        Ok(())
+    }
+
     fn redeem(&mut self, peer: PeerId, hash: &Hash, now: u64) -> Result<(), Refusal> {
         match self.invitations.get_mut(hash) {
             None => return Err(Refusal::NoSuchInvitation),
@@ -195,8 +212,8 @@ impl Model {
     fn assert_matches(&self, records: &Records) {
         let names = records.tokens().into_iter().map(|it| it.name);
         assert!(names.eq(self.tokens.keys().cloned()));
-        for (name, hash) in &self.tokens {
-            assert_eq!(records.token(hash).unwrap().name, *name);
+        for (hash, token) in self.tokens.values() {
+            assert_eq!(records.token(hash).unwrap(), *token);
         }
         assert!(records.invitations().iter().eq(self.invitations.values()));
         let policy = records.policy();
@@ -224,7 +241,13 @@ fn draw(dice: Hash, model: &Model, now: u64) -> Change {
     match dice[0] % 16 {
         0 | 1 => {
             let hash = self::hash(&[dice[2] % 6, dice[3] % 2]);
-            Change::CreateToken(hash, token(&name, vec![Grant::Admin]))
+            let prefix = dice[9].to_string();
+            let token = token(&name, vec![Grant::Call { prefix }]);
+            match dice[4] % 3 {
+                0 => Change::CreateToken(hash, token),
+                1 => Change::CreateTokenBelow(hash, token, 2),
+                _ => Change::RenewToken(hash, token),
+            }
         }
         2 => Change::RevokeToken(name),
         3..=5 => Change::Invite {
