@@ -46,7 +46,7 @@ export class Machine {
   }
 
   get enter(): string[] {
-    return ["nsenter", "--net", "--mount", `--wd=${this.world.directory}`, `--target=${this.pid}`];
+    return ["nsenter", "--net", "--mount", "--wd", `--target=${this.pid}`];
   }
 
   run(script: string): void {
@@ -113,4 +113,13 @@ export async function startAvahi(machine: Machine): Promise<void> {
   const options = "--no-drop-root --no-chroot --no-rlimits -f avahi.conf".split(" ");
   const daemon = machine.spawn(["avahi-daemon", ...options]);
   await prints(daemon, "Server startup complete", daemon.stderr);
+}
+
+/** Gives a machine a DNS server of its own, which knows only `name`. */
+export async function startDns(machine: Machine, name: string, addresses: string[]): Promise<void> {
+  machine.configure("resolv.conf", "nameserver 127.0.0.1\n");
+  const options = "--no-daemon --no-resolv --no-hosts --conf-file=/dev/null --local-ttl=60";
+  const records = addresses.map((address) => `--host-record=${name},${address}`);
+  const server = machine.spawn(["dnsmasq", ...options.split(" "), `--local=/${name}/`, ...records]);
+  await prints(server, "started", server.stderr);
 }

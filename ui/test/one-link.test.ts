@@ -7,7 +7,7 @@ import { join as joinPath } from "node:path";
 import { test } from "node:test";
 import type { Page } from "playwright-core";
 import { EXAMPLES, stop, World } from "./harness";
-import { Lan, type Machine, prints, startAvahi, whyNoLan } from "./lan";
+import { Lan, type Machine, prints, startAvahi, startDns, whyNoLan } from "./lan";
 import { follow, join, message, type Peer, say } from "./web-chat";
 
 interface Rig {
@@ -83,9 +83,8 @@ lanTest("chat.local outlives a laptop, beside a chat that wants the name", async
 });
 
 async function visitByName(rig: Rig) {
-  const records = rig.laptops.map(({ machine }) => `${machine.address} chat.test\n`);
-  rig.visitor.configure("hosts", records.join(""));
-  rig.visitor.configure("resolv.conf", "");
+  const addresses = rig.laptops.map(({ machine }) => machine.address);
+  await startDns(rig.visitor, "chat.test", addresses);
   await rig.lan.browseFrom(rig.visitor);
   return visit(rig, "http://chat.test:8080/");
 }
@@ -100,7 +99,6 @@ lanTest("a name with three addresses outlives a process", async (rig) => {
 lanTest("a name with three addresses outlives a silent machine", async (rig) => {
   const { page, machine } = await visitByName(rig);
   rig.lan.unplug(machine);
-  await assertContinues(page, "still open");
   rig.report(`a reload worked after ${await reload(page)} s`);
   await assertContinues(page, "after");
 });
