@@ -19,8 +19,6 @@ mod chat;
 mod checkout;
 #[path = "../../../examples/counter-mounted/src/main.rs"]
 mod counter_mounted;
-#[path = "../../../examples/dashboard/src/main.rs"]
-mod dashboard;
 #[path = "../../../examples/thumbnails/src/main.rs"]
 mod example_thumbnails;
 #[path = "../../../examples/job-queue/src/main.rs"]
@@ -29,8 +27,6 @@ mod job_queue;
 mod machine;
 #[path = "../../../examples/kv/src/bin/map.rs"]
 mod map;
-#[path = "../../../examples/order-book/src/main.rs"]
-mod order_book;
 #[path = "../../../examples/pipeline/src/main.rs"]
 mod pipeline;
 #[path = "../../../examples/search-index/src/main.rs"]
@@ -51,12 +47,10 @@ fn main() -> ExitCode {
         "chat" => chat::main().report(),
         "checkout" => checkout::main().report(),
         "counter-mounted" => counter_mounted::main().report(),
-        "dashboard" => dashboard::main().report(),
         "example-thumbnails" => example_thumbnails::main().report(),
         "job-queue" => job_queue::main().report(),
         "machine" => machine::main().report(),
         "map" => map::main().report(),
-        "order-book" => order_book::main().report(),
         "pipeline" => pipeline::main().report(),
         "search-index" => search_index::main().report(),
         "shopping-list" => shopping_list::main().report(),

@@ -1,6 +1,7 @@
 //! Transactions: conditions, typed outcomes, atomicity and bad input.
 
 mod optimistic;
+mod order_book;
 
 use quorate::{
     Condition, FirstWrite, KeyRange, WriteRefusal,

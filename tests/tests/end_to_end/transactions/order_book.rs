@@ -3,7 +3,8 @@
 //! One transaction matches an order, moves money and shares, and stores the receipt. So every peer
 //! sees either all of a trade or none of it, and two buyers never get the same shares.
 
-use quorate::{Attempt, prelude::*};
+use futures::future::join_all;
+use quorate::{Attempt, prelude::*, testing::Cluster};
 use serde::{Deserialize, Serialize};
 
 /// Open orders by id. The priority is the price, and equal prices keep their order of arrival.
@@ -15,47 +16,47 @@ const ACCOUNTS: Named<Map<String, Account>> = Named::new("accounts");
 const RECEIPTS: Named<Map<u64, Vec<Trade>>> = Named::new("receipts");
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Side {
+enum Side {
     Buy,
     Sell,
 }
 
 /// A limit order. The trader chooses a unique id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Order {
-    pub(crate) id: u64,
-    pub(crate) trader: String,
-    pub(crate) side: Side,
-    pub(crate) quantity: u16,
-    pub(crate) price: u32,
+struct Order {
+    id: u64,
+    trader: String,
+    side: Side,
+    quantity: u16,
+    price: u32,
 }
 
 /// The part of an order that one open order has filled, at the open order's price.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Trade {
-    pub(crate) with: String,
-    pub(crate) quantity: u16,
-    pub(crate) price: u32,
+struct Trade {
+    with: String,
+    quantity: u16,
+    price: u32,
 }
 
 /// A trader's net position, which starts at zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Account {
-    pub(crate) cash: i64,
-    pub(crate) shares: i64,
+struct Account {
+    cash: i64,
+    shares: i64,
 }
 
 /// The whole book at one cursor, with the best prices first.
 #[derive(Debug)]
-pub(crate) struct Statement {
-    pub(crate) accounts: Vec<(String, Account)>,
-    pub(crate) bids: Vec<Order>,
-    pub(crate) asks: Vec<Order>,
+struct Statement {
+    accounts: Vec<(String, Account)>,
+    bids: Vec<Order>,
+    asks: Vec<Order>,
 }
 
 /// One peer's handle to the book.
 #[derive(Clone, Debug)]
-pub(crate) struct Book {
+struct Book {
     group: Group,
     bids: Orders,
     asks: Orders,
@@ -64,7 +65,7 @@ pub(crate) struct Book {
 }
 
 impl Book {
-    pub(crate) fn new(group: &Group) -> Self {
+    fn new(group: &Group) -> Self {
         Self {
             group: group.clone(),
             bids: group.collection(BIDS),
@@ -76,7 +77,7 @@ impl Book {
 
     /// Places an order and returns its trades. Placing it again, through any peer, returns the same
     /// trades and changes nothing.
-    pub(crate) async fn place(&self, order: &Order) -> Result<Vec<Trade>, TransactError> {
+    async fn place(&self, order: &Order) -> Result<Vec<Trade>, TransactError> {
         loop {
             // The closure runs again if another peer changes what it has read.
             match self.group.transact(|tx| self.execute(tx, order)).await {
@@ -143,7 +144,7 @@ impl Book {
     }
 
     /// Reads the accounts and the open orders from one snapshot.
-    pub(crate) async fn statement(&self) -> Result<Statement, ReadError> {
+    async fn statement(&self) -> Result<Statement, ReadError> {
         let snapshot = self.group.snapshot(Read::Linearizable).await?;
         let (bids, asks) = (snapshot.view(&self.bids)?, snapshot.view(&self.asks)?);
         Ok(Statement {
@@ -163,72 +164,64 @@ impl Book {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use futures::future::join_all;
-    use quorate::testing::Cluster;
+const ORDERS: u64 = 30;
 
-    use super::*;
-
-    const ORDERS: u64 = 30;
-
-    fn order(peer: usize, number: u64) -> Order {
-        Order {
-            id: peer as u64 * ORDERS + number,
-            trader: format!("trader {peer}"),
-            side: [Side::Buy, Side::Sell][(peer + number as usize) % 2],
-            quantity: 1 + (number % 5) as u16,
-            price: 98 + (number * 7 % 5) as u32,
-        }
+fn order(peer: usize, number: u64) -> Order {
+    Order {
+        id: peer as u64 * ORDERS + number,
+        trader: format!("trader {peer}"),
+        side: [Side::Buy, Side::Sell][(peer + number as usize) % 2],
+        quantity: 1 + (number % 5) as u16,
+        price: 98 + (number * 7 % 5) as u32,
     }
+}
 
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn concurrent_traders_lose_and_repeat_nothing_when_the_leader_is_killed() {
-        let mut cluster = Cluster::local(3).await.unwrap();
-        let books = Vec::from_iter((0..3).map(|peer| Book::new(&cluster.peer(peer).group)));
-        let trade = async |first: usize| {
-            let (mut peer, mut receipts) = (first, Vec::new());
-            while receipts.len() < ORDERS as usize {
-                let order = order(first, receipts.len() as u64);
-                match books[peer].place(&order).await {
-                    Ok(trades) => receipts.push((order, trades)),
-                    Err(_) => peer = (peer + 1) % 3,
-                }
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_traders_lose_and_repeat_nothing_when_the_leader_is_killed() {
+    let mut cluster = Cluster::local(3).await.unwrap();
+    let books = Vec::from_iter((0..3).map(|peer| Book::new(&cluster.peer(peer).group)));
+    let trade = async |first: usize| {
+        let (mut peer, mut receipts) = (first, Vec::new());
+        while receipts.len() < ORDERS as usize {
+            let order = order(first, receipts.len() as u64);
+            match books[peer].place(&order).await {
+                Ok(trades) => receipts.push((order, trades)),
+                Err(_) => peer = (peer + 1) % 3,
             }
-            receipts
-        };
-        let kill = async {
-            books[0]
-                .receipts
-                .wait_until(|it| Ok(it.len() >= ORDERS))
-                .await
-                .unwrap();
-            let (leader, _) = cluster.leader().await.unwrap();
-            cluster.kill(leader);
-            (leader + 1) % 3
-        };
-        let (receipts, survivor) = tokio::join!(join_all((0..3).map(trade)), kill);
-
-        let (receipts, book) = (receipts.concat(), &books[survivor]);
-        let (mut placed, mut traded) = (0, 0);
-        for (order, trades) in &receipts {
-            assert_eq!(book.place(order).await.unwrap(), *trades);
-            placed += order.quantity;
-            traded += trades.iter().map(|trade| trade.quantity).sum::<u16>();
         }
-        let Statement {
-            accounts,
-            bids,
-            asks,
-        } = book.statement().await.unwrap();
-        let open: u16 = bids.iter().chain(&asks).map(|order| order.quantity).sum();
-        assert!(traded > 0);
-        assert_eq!(placed, open + 2 * traded);
-        let add = |sum: (i64, i64), (_, it): &(_, Account)| (sum.0 + it.cash, sum.1 + it.shares);
-        assert_eq!(accounts.iter().fold((0, 0), add), (0, 0));
-        assert!(
-            bids.iter()
-                .all(|bid| asks.iter().all(|ask| bid.price < ask.price))
-        );
+        receipts
+    };
+    let kill = async {
+        books[0]
+            .receipts
+            .wait_until(|it| Ok(it.len() >= ORDERS))
+            .await
+            .unwrap();
+        let (leader, _) = cluster.leader().await.unwrap();
+        cluster.kill(leader);
+        (leader + 1) % 3
+    };
+    let (receipts, survivor) = tokio::join!(join_all((0..3).map(trade)), kill);
+
+    let (receipts, book) = (receipts.concat(), &books[survivor]);
+    let (mut placed, mut traded) = (0, 0);
+    for (order, trades) in &receipts {
+        assert_eq!(book.place(order).await.unwrap(), *trades);
+        placed += order.quantity;
+        traded += trades.iter().map(|trade| trade.quantity).sum::<u16>();
     }
+    let Statement {
+        accounts,
+        bids,
+        asks,
+    } = book.statement().await.unwrap();
+    let open: u16 = bids.iter().chain(&asks).map(|order| order.quantity).sum();
+    assert!(traded > 0);
+    assert_eq!(placed, open + 2 * traded);
+    let add = |sum: (i64, i64), (_, it): &(_, Account)| (sum.0 + it.cash, sum.1 + it.shares);
+    assert_eq!(accounts.iter().fold((0, 0), add), (0, 0));
+    assert!(
+        bids.iter()
+            .all(|bid| asks.iter().all(|ask| bid.price < ask.price))
+    );
 }
