@@ -8,5 +8,6 @@ pub(crate) mod demo;
 pub(crate) mod history;
 pub(crate) mod log;
 pub(crate) mod mesh;
+#[cfg(feature = "simulate")]
 pub(crate) mod simulate;
 pub(crate) mod ticket;

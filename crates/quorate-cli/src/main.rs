@@ -18,9 +18,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use quorate_server::unstable::{Replayer, UpArgs, peer, quorate_up, recover, restore};
 
 use base::{outcome, output, process};
-use commands::{
-    backup, checkpoint, client, completions, demo, history, log, mesh, simulate, ticket,
-};
+use commands::{backup, checkpoint, client, completions, demo, history, log, mesh, ticket};
 
 /// Run and use a replicated key-value store: Raft groups of peers, connected over QUIC.
 #[derive(Debug, Parser)]
@@ -130,7 +128,8 @@ enum Command {
     /// Run a local demo: five peers replicate, and a sixth catches up from all of them.
     Demo(demo::DemoArgs),
     /// Run clusters in a deterministic simulator that injects faults and checks invariants.
-    Simulate(simulate::SimulateArgs),
+    #[cfg(feature = "simulate")]
+    Simulate(commands::simulate::SimulateArgs),
     /// Print a shell completion script.
     Completions(completions::CompletionsArgs),
 }
@@ -206,7 +205,8 @@ fn run() -> ExitCode {
         Command::History(args) => history::run(args),
         Command::Restore(args) => restore::run(&args, Replayer::default()),
         Command::Demo(args) => demo::run(args, started),
-        Command::Simulate(args) => simulate::run(&args),
+        #[cfg(feature = "simulate")]
+        Command::Simulate(args) => commands::simulate::run(&args),
         Command::Completions(args) => completions::run(&args, Cli::command()),
     };
     outcome.report()
