@@ -21,7 +21,7 @@ import { KeepAlive, Lease } from "./lease.js";
 import { ADDRESSES, CALL_TIME, TTL } from "./limits.js";
 import { acquire, type Lock } from "./lock.js";
 import { type CallOptions, check, milliseconds } from "./options.js";
-import type { ProcedureName, ProcedureResult, Rest, UntypedName } from "./procedures.js";
+import type { AnyCall, ProcedureName, ProcedureResult, Rest } from "./procedures.js";
 import { Session } from "./session.js";
 import { Target } from "./target.js";
 import { commit, type Transaction, type TransactionResult } from "./transaction.js";
@@ -205,12 +205,9 @@ export class Client<Api = unknown> {
     name: Name,
     ...rest: Rest<Api, Name, [options?: CallOptions]>
   ): Promise<ProcedureResult<Api, Name>>;
-  callProcedure<R = Json>(
-    name: UntypedName<Api>,
-    args?: unknown,
-    options?: CallOptions,
-  ): Promise<R>;
-  async callProcedure<R>(name: string, args: unknown = null, options: CallOptions = {}) {
+  callProcedure<R = Json>(...call: AnyCall<Api, [options?: CallOptions]>): Promise<R>;
+  async callProcedure<R>(...given: unknown[]) {
+    const [name, args = null, options = {}] = given as [string, unknown?, CallOptions?];
     check(options, "signal");
     const path = `/v1/procedures/${segment(name, "the procedure's name")}`;
     const body = `{"arguments":${stringify(args, "arguments")}}`;

@@ -40,15 +40,23 @@ function usable(urls: unknown, given: readonly string[]): string[] {
   });
 }
 
+interface Listing {
+  urls?: unknown;
+  /** A visitor without a token learns only their number. */
+  members: unknown[] | number;
+}
+
 export class Discovery {
   urls: readonly string[];
   readonly #session: Session;
+  readonly #path: string;
   #given: readonly string[];
   #timer?: ReturnType<typeof setTimeout>;
   #isDraining = false;
 
-  constructor(session: Session, given: readonly string[]) {
+  constructor(session: Session, given: readonly string[], path = "/v1/addresses") {
     this.#session = session;
+    this.#path = path;
     this.#given = given;
     this.urls = rememberedUrls(given);
     this.setGiven(given);
@@ -77,13 +85,14 @@ export class Discovery {
   async #ask(): Promise<boolean> {
     // A remembered URL may now be another group's, which keeps the session from choosing a peer.
     const peer = this.#session.peer ?? this.#given[0]!;
-    const reply = await this.#session.ask(peer, "/v1/addresses", this.#session.closed);
+    const reply = await this.#session.ask(peer, this.#path, this.#session.closed);
     if ("error" in reply) return false;
-    const { urls, members } = json<{ urls?: unknown; members: unknown[] }>(reply, "members");
+    const { urls, members } = json<Listing>(reply, "members");
     if (!urls) return false;
     const listed = usable(urls, this.#given);
     // A peer that is cut off lists only itself, just when the page needs the others.
-    const hasMajority = 2 * listed.length > members.length || listed.length === members.length;
+    const count = typeof members === "number" ? members : members.length;
+    const hasMajority = 2 * listed.length > count || listed.length === count;
     const kept = hasMajority ? [] : this.urls;
     this.urls = [...new Set([...listed, ...kept])].slice(0, DISCOVERED);
     writeLocal(keyOf(this.#given), this.urls);

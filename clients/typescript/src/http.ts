@@ -165,9 +165,11 @@ function unreachable({ peer, transport }: Route, error: Error & { wasSent?: bool
   const wasNotSent =
     ["connect", "getaddrinfo"].includes(cause?.syscall ?? "") ||
     ["ECONNREFUSED", "UND_ERR_CONNECT_TIMEOUT"].includes(cause?.code ?? "");
-  const why = cause
-    ? cause.message || cause.code
-    : `${error.message} (a page of another origin needs the server's \`--http-allow-origin\`)`;
+  const isOwn = new URL(peer).origin === globalThis.location?.origin;
+  const hint = isOwn
+    ? ""
+    : " (a page of another origin needs the server's `--http-allow-origin`)";
+  const why = cause ? cause.message || cause.code : error.message + hint;
   const message = `${peer} is unreachable: ${why}`;
   return { error: new QuorateError("unavailable", message), mayBeApplied: !wasNotSent };
 }

@@ -25,5 +25,10 @@ export type Rest<Api, Name extends string, More extends unknown[] = []> =
     ? [args?: ProcedureArguments<Api, Name>, ...more: More]
     : [args: ProcedureArguments<Api, Name>, ...more: More];
 
-/** Any name, unless there are types, so that a misspelt name cannot pass as an untyped call. */
-export type UntypedName<Api> = unknown extends Api ? string : never;
+/**
+ * The parameters of any call. With types, a misspelt name must not pass as an untyped call, and
+ * the compiler may report only the signature with these parameters, so they list all procedures.
+ */
+export type AnyCall<Api, More extends unknown[] = []> = unknown extends Api
+  ? [name: string, args?: unknown, ...more: More]
+  : { [Name in ProcedureName<Api>]: [name: Name, ...Rest<Api, Name, More>] }[ProcedureName<Api>];

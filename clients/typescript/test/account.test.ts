@@ -48,6 +48,12 @@ async function signIn(account: Account, peer: Peer, token: string): Promise<Live
   return (await state(account, ({ live }) => live)).live!;
 }
 
+async function revokes(peer: Peer, token: string): Promise<void> {
+  const request = await session(peer, "DELETE");
+  assert.equal(request.headers.authorization, `Bearer ${token}`);
+  peer.respond(request, HOUR);
+}
+
 const pending = (live: Live) => live.status.get().pending.map((write) => write.call?.arguments);
 
 test("the next user of a browser gets none of the last one's writes", async (context) => {
@@ -60,14 +66,15 @@ test("the next user of a browser gets none of the last one's writes", async (con
 
   assert.deepEqual(pending(await signIn(account, peer, "qt_two.bob")), []);
   assert.equal(anns.status.get().stopped, "closed");
+  await revokes(peer, "qt_one.ann.lee");
   assert.deepEqual(pending(await signIn(account, peer, "qt_three.ann.lee")), ["private"]);
+  await revokes(peer, "qt_two.bob");
 
   const signedOut = account.signOut({ erase: true });
   assert.equal(account.get().user, undefined);
-  const request = await session(peer, "DELETE");
-  assert.equal(request.headers.authorization, "Bearer qt_three.ann.lee");
-  peer.respond(request, HOUR);
+  await revokes(peer, "qt_three.ann.lee");
   await signedOut;
+  await assert.rejects(account.signOut({ erase: true }), /nothing was erased/);
   assert.equal(open(context, peer).get().user, undefined);
   assert.deepEqual(pending(await signIn(account, peer, "qt_four.ann.lee")), []);
 });
@@ -127,4 +134,62 @@ test("a page with credentials signs in again by itself, until it is refused", as
   }
   const { error } = await state(account, ({ expired }) => expired);
   assert.equal(error?.message, "banned; for ever");
+});
+
+test("a sign-out cancels a sign-in that is under way", async (context) => {
+  const peer = await Peer.start(context);
+  const account = open(context, peer);
+  const signedIn = account.signIn({});
+  const request = await session(peer, "POST");
+  await account.signOut();
+  peer.respond(request, { token: "qt_one.ann" });
+  await assert.rejects(signedIn, /signed out meanwhile/);
+  await revokes(peer, "qt_one.ann");
+  assert.equal(account.get().user, undefined);
+});
+
+test("a page without a user learns the other peers, and signs in there", async (context) => {
+  const [peer, other] = [await Peer.start(context), await Peer.start(context)];
+  const account = open(context, peer, { discover: true });
+  peer.respond(await session(peer, "GET"), { urls: [peer.url, other.url], members: 2 });
+  // The page has read the first response when it asks again.
+  await session(peer, "GET");
+  const signedIn = account.signIn({});
+  const probe = await other.next();
+  assert.equal(probe.url, "/readyz");
+  other.respond(probe, {});
+  other.respond(await session(other, "POST"), { token: "qt_one.ann" });
+  assert.equal(await signedIn, "ann");
+});
+
+test("a renewal tells the other tabs, and a refusal keeps its reason", async (context) => {
+  const peer = await Peer.start(context);
+  const account = open(context, peer);
+  await signIn(account, peer, "qt_one.ann");
+  peer.respond(await session(peer, "PUT"), HOUR);
+  const renewed = account.renew();
+  peer.respond(await session(peer, "PUT"), HOUR);
+  await renewed;
+  const key = `quorate/grants/${context.name}`;
+  assert(stored.has(key));
+  const setToken = context.mock.method(account.get().client!, "setToken");
+  window.dispatchEvent(Object.assign(new Event("storage"), { key }));
+  assert.equal(setToken.mock.callCount(), 1);
+
+  const refused = assert.rejects(account.renew(), /banned/);
+  peer.respond(await session(peer, "PUT"), { ...ENDED, message: "banned" }, 401);
+  peer.respond(await session(peer, "PUT"), ENDED, 401);
+  await refused;
+  assert.equal(account.get().error?.message, "banned; sign in again");
+});
+
+test("an erasure that another tab blocks is reported", async (context) => {
+  const peer = await Peer.start(context);
+  const account = open(context, peer, { timeoutMs: 1000 });
+  stored.set(`quorate/account/${context.name}`, '"qt_one.ann"');
+  const request = indexedDB.open(`${context.name}/user/ann`);
+  await new Promise((resolve) => (request.onsuccess = resolve));
+  context.after(() => request.result.close());
+  window.dispatchEvent(Object.assign(new Event("storage"), { key: null }));
+  await assert.rejects(account.signOut({ erase: true }), { code: "storage_failed" });
 });

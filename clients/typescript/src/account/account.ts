@@ -1,7 +1,7 @@
 // The signed-in user of a page, with that user's client and live state.
 
 import { Client, parseAddresses, sessionOf } from "../client.js";
-import { includesOwnOrigin, rememberedUrls } from "../discovery.js";
+import { Discovery, includesOwnOrigin, rememberedUrls } from "../discovery.js";
 import { hasCode, invalid, QuorateError, reportAs } from "../error.js";
 import { CALL_TIME } from "../limits.js";
 import { Live } from "../live/live.js";
@@ -9,9 +9,10 @@ import { Source } from "../live/store.js";
 import type { LiveOptions, Store } from "../live/types.js";
 import { readLocal, writeLocal } from "../local.js";
 import { check, milliseconds } from "../options.js";
-import { userOf } from "../session.js";
+import { Session, userOf } from "../session.js";
+import { onAbort, within } from "../time.js";
 import { Renewer } from "./renewer.js";
-import { renew, signIn, signOut } from "./requests.js";
+import { path, renew, signIn, signOut } from "./requests.js";
 
 export interface AccountOptions<Api = unknown> extends LiveOptions<Api> {
   /**
@@ -59,28 +60,43 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
   readonly #addresses: string[];
   readonly #options: AccountOptions<Api>;
   readonly #key?: string;
+  /** Changes whenever a tab has learned of new grants. */
+  readonly #grantsKey?: string;
+  readonly #discovers: boolean;
+  readonly #timeoutMs: number;
   readonly #closed = new AbortController();
   #token?: string;
   #renewer?: Renewer;
+  /** Learns the members' URLs while no user's client does. */
+  #visitor?: Session;
+  #signOuts = 0;
 
   /** Takes the addresses of a program with `App::sign_in`, and resumes a stored session. */
   constructor(addresses: string | readonly string[], options: AccountOptions<Api> = {}) {
     check(options, "storage", "predict", "credentials", "timeoutMs", "discover");
-    milliseconds("timeoutMs", options.timeoutMs ?? CALL_TIME, 300, 600_000);
+    this.#timeoutMs = milliseconds("timeoutMs", options.timeoutMs ?? CALL_TIME, 300, 600_000);
     this.#addresses = parseAddresses(addresses);
+    this.#discovers = options.discover ?? includesOwnOrigin(this.#addresses);
     this.#options = options;
     this.get = this.#state.store.get;
     this.subscribe = this.#state.store.subscribe;
     // On a server, one stored session would be that of all visitors.
-    if (options.storage && globalThis.document) this.#key = `quorate/account/${options.storage}`;
+    if (options.storage && globalThis.document) {
+      this.#key = `quorate/account/${options.storage}`;
+      this.#grantsKey = `quorate/grants/${options.storage}`;
+    }
     const listening = { signal: this.#closed.signal };
     const resume = () => this.#key && this.#use(this.#storedToken());
-    const onStorage = ({ key }: StorageEvent) => (key === null || key === this.#key) && resume();
+    const onStorage = ({ key }: StorageEvent) => {
+      if (key === null || key === this.#key) resume();
+      else if (key === this.#grantsKey) this.#retryRefused();
+    };
     globalThis.addEventListener?.("storage", onStorage, listening);
     // A page in the back-forward cache misses the events of a sign-out.
     globalThis.addEventListener?.("pageshow", ({ persisted }) => persisted && resume(), listening);
     globalThis.addEventListener?.("online", () => this.#renewer?.wake(), listening);
     resume();
+    this.#discoverAsVisitor();
   }
 
   /**
@@ -93,54 +109,108 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
 
   /**
    * Sends `credentials` to the program's check, and returns the user's name. If the program
-   * refuses, the error has the `code` `refused`, and the program's reason as its message.
+   * refuses, the error has the `code` `refused`, and the program's reason as its message. The
+   * previous session ends, and a sign-out meanwhile cancels this one.
    */
   async signIn(credentials: unknown): Promise<string> {
     this.#closed.signal.throwIfAborted();
+    const signOuts = this.#signOuts;
     const token = await this.#requestToken(credentials);
+    if (this.#signOuts !== signOuts) {
+      this.#discard(token);
+      throw invalid("the user has signed out meanwhile; sign in again");
+    }
+    const previous = this.#token;
     this.#store(token);
+    if (previous) this.#discard(previous);
     return userOf(token)!;
   }
 
-  /** Renews the token now, so that it gets the user's current grants. */
+  /** Renews the token now, so that all tabs get the user's current grants. */
   async renew(): Promise<void> {
     const { client } = this.get();
+    const token = this.#token;
     if (!client) throw invalid("nobody is signed in: call `signIn` first");
-    await renew(sessionOf(client));
-    if (this.get().client === client) client.setToken(this.#token!);
+    await renew(sessionOf(client)).catch((error: unknown) => {
+      // Only this response has the program's reason.
+      const hasEnded = hasCode(error, "unauthorized") && !this.#options.credentials;
+      if (hasEnded && this.#token === token) this.#publish({ expired: true, error });
+      throw error;
+    });
+    this.#retryRefused();
+    this.#announceGrants();
   }
 
   /**
    * Signs out in all tabs at once, and then revokes the token. The stored rows and pending writes
    * stay for the same user's return, unless `erase` is set. Rejects as `unavailable` if the token
-   * could not be revoked.
+   * could not be revoked, and with the `code` `storage_failed` if the data could not be erased.
    */
   async signOut(options: { erase?: boolean } = {}): Promise<void> {
     check(options, "erase");
-    const { user } = this.get();
-    const { storage, timeoutMs, discover } = this.#options;
     const token = this.#token;
-    if (!user) return;
+    this.#signOuts += 1;
+    if (!token) {
+      if (options.erase) throw invalid("nobody is signed in, so nothing was erased: sign in first");
+      return;
+    }
     this.#store(undefined);
-    const erased = options.erase && this.#key ? erase(`${storage}/user/${user}`) : undefined;
-    const client = new Client(this.#addresses, { token, timeoutMs, discover });
-    const revoked = signOut(sessionOf(client)).catch((error: unknown) => {
+    const database = `${this.#options.storage}/user/${userOf(token)}`;
+    const erased = options.erase && this.#key ? erase(database, this.#timeoutMs) : undefined;
+    const revoked = this.#revoke(token).catch((error: unknown) => {
       throw reportAs("unavailable", "signed out, but the token is valid until it expires", error);
     });
-    await Promise.all([erased, revoked.finally(() => client.close())]);
+    await Promise.all([erased, revoked]);
   }
 
   /** Ends all work of this object. The user stays signed in for the next one. */
   close(): void {
     this.#use(undefined);
     this.#closed.abort(invalid("this Account is closed; create a new one"));
+    void this.#visitor?.close();
   }
 
   #requestToken(credentials: unknown): Promise<string> {
     const given = this.#addresses;
-    const { discover = includesOwnOrigin(given), timeoutMs = CALL_TIME } = this.#options;
-    const peers = new Set([...given, ...(discover ? rememberedUrls(given) : [])]);
-    return signIn([...peers], credentials, timeoutMs);
+    const learned = this.#discovers ? rememberedUrls(given) : [];
+    const peers = new Set([...given, ...learned, ...(this.#visitor?.peers ?? [])]);
+    return signIn([...peers], credentials, this.#timeoutMs);
+  }
+
+  async #revoke(token: string, signal?: AbortSignal): Promise<void> {
+    const { timeoutMs, discover } = this.#options;
+    const client = new Client(this.#addresses, { token, timeoutMs, discover });
+    const unsubscribe = signal && onAbort(signal, () => void client.close());
+    try {
+      await signOut(sessionOf(client));
+    } finally {
+      unsubscribe?.();
+      await client.close();
+    }
+  }
+
+  /** Revokes a token that no tab has any more. If that fails, the token expires. */
+  #discard(token: string): void {
+    this.#revoke(token, this.#closed.signal).catch(() => {});
+  }
+
+  #discoverAsVisitor(): void {
+    if (this.#token) {
+      void this.#visitor?.close();
+      this.#visitor = undefined;
+    } else if (this.#discovers && !this.#visitor) {
+      this.#visitor = new Session(this.#addresses, this.#timeoutMs);
+      new Discovery(this.#visitor, this.#addresses, path);
+    }
+  }
+
+  /** The same token makes the page retry what the peers have refused. */
+  #retryRefused(): void {
+    if (this.#token) this.get().client?.setToken(this.#token);
+  }
+
+  #announceGrants(): void {
+    if (this.#grantsKey) writeLocal(this.#grantsKey, Math.random());
   }
 
   #storedToken(): string | undefined {
@@ -159,6 +229,8 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
     const old = this.get();
     const user = userOf(token);
     this.#token = token;
+    if (!token) this.#signOuts += 1;
+    this.#discoverAsVisitor();
     this.#renewer?.stop();
     this.#renewer = undefined;
     let { client } = old;
@@ -176,6 +248,7 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
     if (client && token) {
       this.#renewer = new Renewer(sessionOf(client), token, {
         onValid: () => this.get().expired && this.#publish({ expired: false, error: undefined }),
+        onNewGrants: () => this.#announceGrants(),
         onEnded: (error) => this.#signInAgain(token, error),
       });
     }
@@ -196,7 +269,10 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
     const { credentials } = this.#options;
     const stored = this.#storedToken();
     if (stored && stored !== ended) return this.#use(stored);
-    if (!credentials) return this.#publish({ expired: true, error: cause });
+    if (!credentials) {
+      if (!this.get().expired) this.#publish({ expired: true, error: cause });
+      return;
+    }
     try {
       const token = await this.#requestToken(await credentials(userOf(ended)!));
       // The user may have signed out meanwhile.
@@ -213,13 +289,15 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
   }
 }
 
-function erase(database: string): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const request = indexedDB.deleteDatabase(database);
-    request.onsuccess = () => resolve();
-    request.onerror = () => {
-      const message = `signed out, but the database "${database}" remains: clear this site's data`;
-      reject(new QuorateError("other", message, "storage_failed"));
-    };
+async function erase(database: string, timeoutMs: number): Promise<void> {
+  const request = indexedDB.deleteDatabase(database);
+  const finished = new Promise<boolean>((resolve) => {
+    request.onsuccess = () => resolve(true);
+    request.onerror = () => resolve(false);
   });
+  // The browser waits for every tab that has the database open, even for a paused one.
+  if (await within(timeoutMs, finished)) return;
+  const step = "close this site's other tabs, or clear its data";
+  const message = `signed out, but the database "${database}" remains: ${step}`;
+  throw new QuorateError("other", message, "storage_failed");
 }

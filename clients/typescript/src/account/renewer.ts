@@ -8,6 +8,7 @@ import { renew } from "./requests.js";
 
 export interface Owner {
   onValid(): void;
+  onNewGrants(): void;
   /** Runs when the peers refuse the token. If it rejects, it runs again later. */
   onEnded(error: QuorateError): Promise<void>;
 }
@@ -65,6 +66,7 @@ export class Renewer {
       signal.throwIfAborted();
       // The same token makes the page retry what the peers have refused.
       if (renewal.grants_changed || this.#wasRefused) this.#session.setToken(this.#token);
+      if (renewal.grants_changed) this.#owner.onNewGrants();
       this.#wasRefused = false;
       this.#owner.onValid();
       return renewal.renew_after_ms;

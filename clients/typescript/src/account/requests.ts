@@ -8,7 +8,7 @@ import { SIGN_IN_TIME } from "../limits.js";
 import type { Session } from "../session.js";
 import { sleep } from "../time.js";
 
-const path = "/v1/session";
+export const path = "/v1/session";
 
 export interface Renewal {
   renew_after_ms: number;
@@ -71,13 +71,21 @@ export async function renew(session: Session): Promise<Renewal> {
     return await send();
   } catch (error) {
     const { peer } = session;
-    if (!peer || !hasCode(error, "unauthorized")) throw error;
+    if (!hasCode(error, "unauthorized")) throw error;
+    if (!peer) throw ended(error);
     // This peer's clock may be wrong, and a survey finds any peer that accepts the token.
     session.fail(peer);
     return send().catch((second: unknown) => {
-      throw hasCode(second, "unauthorized") ? error : second;
+      throw hasCode(second, "unauthorized") ? ended(error) : second;
     });
   }
+}
+
+/** A survey's refusal advises an operator's command, which is of no use to a visitor. */
+function ended(error: QuorateError): QuorateError {
+  if (error.message.endsWith("sign in again")) return error;
+  const message = "the session has expired or was ended; sign in again";
+  return new QuorateError(error.kind, message, error.code);
 }
 
 export async function signOut(session: Session): Promise<void> {

@@ -5,7 +5,7 @@ import { type Client, sessionOf } from "../client.js";
 import { invalid, QuorateError } from "../error.js";
 import { type Integer, isPlain, type Json, stringify, wellFormed } from "../json.js";
 import { check } from "../options.js";
-import type { ProcedureName, ProcedureResult, Rest, UntypedName } from "../procedures.js";
+import type { AnyCall, ProcedureName, ProcedureResult, Rest } from "../procedures.js";
 import { onAbort } from "../time.js";
 import { encodeTransaction, type Transaction } from "../transaction.js";
 import { inMemory, openDatabase } from "./database.js";
@@ -116,9 +116,9 @@ export class Live<Api = unknown> {
     name: Name,
     ...rest: Rest<Api, Name>
   ): Promise<Write<ProcedureResult<Api, Name>>>;
-  call<R = Json>(name: UntypedName<Api>, args?: unknown): Promise<Write<R>>;
-  async call<R>(name: string, args: unknown = null): Promise<Write<R>> {
-    const procedure = JSON.stringify(checkName(name, "the procedure's name"));
+  call<R = Json>(...call: AnyCall<Api>): Promise<Write<R>>;
+  async call<R>(...[name, args = null]: unknown[]): Promise<Write<R>> {
+    const procedure = JSON.stringify(checkName(name as string, "the procedure's name"));
     const call = `{"procedure":${procedure},"arguments":${stringify(args, "arguments")}}`;
     return this.#push(`"transaction":null,"call":${call}`, ([result]) => result as R);
   }

@@ -1,4 +1,5 @@
-//! `/v1/session`: POST signs a visitor in, PUT renews the token, and DELETE signs out.
+//! `/v1/session`: POST signs a visitor in, PUT renews the token, and DELETE signs out. GET lists
+//! the members' URLs, so that a visitor without a token can sign in after this peer has gone.
 
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
@@ -11,11 +12,12 @@ use futures::future::BoxFuture;
 use quorate::{
     Error, TransactError,
     access::{
-        Access, AccessError, Grant, Refusal, Token, TokenError,
+        AccessError, Grant, Refusal, Token, TokenError,
         unstable::users::{self, Limits},
     },
     with_causes,
 };
+use quorate_api::connection_string::MEMBERS;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::{sync::Semaphore, time::timeout};
@@ -31,6 +33,7 @@ use crate::{
         error::{ApiError, json},
         limits::{PUBLIC_BODY, SIGN_IN_CHECKS, SIGN_IN_TIME, SIGN_INS},
     },
+    peer::{local_peer::LocalPeer, urls},
 };
 
 pub(crate) const PATH: &str = "/v1/session";
@@ -55,7 +58,7 @@ pub struct SignIn {
 
 pub(crate) struct Sessions {
     program: SignIn,
-    access: Access,
+    peer: Arc<LocalPeer>,
     attempts: AddressLimit,
     barriers: Attempts,
     waiting: Arc<Semaphore>,
@@ -73,21 +76,29 @@ struct SessionBody<'a> {
     grants_changed: bool,
 }
 
+#[derive(Serialize)]
+struct UrlsBody {
+    urls: Vec<String>,
+    /// The number of members, by which a page tells whether the list is nearly complete.
+    members: usize,
+}
+
 impl Sessions {
-    pub(crate) fn new(program: SignIn, access: Access) -> Self {
+    pub(crate) fn new(program: SignIn, peer: Arc<LocalPeer>) -> Self {
         Self {
             attempts: AddressLimit::new(program.burst, program.interval),
             barriers: Attempts::new(),
             waiting: Arc::new(Semaphore::new(SIGN_INS)),
             checks: Arc::new(Semaphore::new(SIGN_IN_CHECKS)),
             program,
-            access,
+            peer,
         }
     }
 
     /// Returns the name in the audit log.
     pub(crate) fn action(method: &Method) -> &'static str {
         match *method {
+            Method::GET | Method::HEAD => "list_addresses",
             Method::PUT => "renew_session",
             Method::DELETE => "sign_out",
             _ => "sign_in",
@@ -102,15 +113,18 @@ impl Sessions {
     ) -> Result<Response, ApiError> {
         let note = |user: &str| trail.inspect(|trail| trail.add(None, Some(user.as_bytes())));
         let method = request.method().clone();
+        if method == Method::GET || method == Method::HEAD {
+            return Ok(self.urls());
+        }
         if method == Method::POST {
             let user = self.check(request, client).await?;
             note(&user);
             let grants = run((self.program.grants)(user.clone())).await?;
-            let token = users::create(&self.access, &user, grants, self.program.limits).await;
+            let token = users::create(&self.peer.access, &user, grants, self.program.limits).await;
             return Ok(self.body(&user, Some(token.map_err(access_failure)?), false));
         }
         if method != Method::PUT && method != Method::DELETE {
-            return Err(ApiError::wrong_method("POST, PUT or DELETE"));
+            return Err(ApiError::wrong_method("GET, POST, PUT or DELETE"));
         }
         let shown = bearer(request.headers().get(header::AUTHORIZATION));
         let text = String::from_utf8_lossy(shown).into_owned();
@@ -122,6 +136,16 @@ impl Sessions {
         }
         self.revoke(&text, &token).await?;
         Ok(self.body(user, None, false))
+    }
+
+    fn urls(&self) -> Response {
+        let configuration = self.peer.group.status().configuration;
+        let members = configuration.all_voters().len() + configuration.learners.len();
+        let body = UrlsBody {
+            urls: urls::of_members(&self.peer),
+            members: members.min(MEMBERS),
+        };
+        json(StatusCode::OK, &body)
     }
 
     /// Returns the visitor's user.
@@ -156,9 +180,9 @@ impl Sessions {
 
     /// Asks the leader first, because another peer may just have created or renewed the token.
     async fn authenticate(&self, text: &str) -> Result<Token, ApiError> {
-        let barrier = async { self.access.sync().await.is_ok() };
+        let barrier = async { self.peer.access.sync().await.is_ok() };
         let is_current = timeout(SIGN_IN_TIME, self.barriers.share(barrier)).await;
-        match (is_current, self.access.authenticate(text)) {
+        match (is_current, self.peer.access.authenticate(text)) {
             (Ok(true), Ok(token)) => Ok(token),
             (Ok(true), Err(TokenError::Unknown | TokenError::Expired)) => Err(signed_out()),
             _ => Err(TokenFailure::OutOfContact.into()),
@@ -181,13 +205,13 @@ impl Sessions {
         };
         let grants_changed = grants != token.grants;
         let limits = self.program.limits;
-        let renewed = users::renew(&self.access, text, token.clone(), grants, limits).await;
+        let renewed = users::renew(&self.peer.access, text, token.clone(), grants, limits).await;
         renewed.map_err(access_failure)?;
         Ok(self.body(user, None, grants_changed))
     }
 
     async fn revoke(&self, text: &str, token: &Token) -> Result<(), ApiError> {
-        let revoked = users::revoke(&self.access, text, token).await;
+        let revoked = users::revoke(&self.peer.access, text, token).await;
         revoked.map_err(access_failure)
     }
 

@@ -528,7 +528,7 @@ impl Listener {
         let peer = Arc::new(peer);
         let (mut public, connections) = (self.public, self.connections);
         if let Some(sign_in) = self.sign_in {
-            public.insert_sessions(Sessions::new(sign_in, group.access()));
+            public.insert_sessions(Sessions::new(sign_in, Arc::clone(&peer)));
         }
         let scheme = self.tls.as_ref().map_or("http", |_| "https");
         if self.advertised.is_some() || !public.is_empty() || !guard.origins.is_empty() {

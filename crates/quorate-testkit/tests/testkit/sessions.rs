@@ -251,6 +251,9 @@ fn the_others_sign_users_in_and_list_each_other_while_a_peer_stays_down() {
         sim.client("page", |host| async move {
             let (_, url) = ready(&host).await;
             wait_for_urls(&url, 3).await?;
+            let (_, public) = send(&url, "GET", "/v1/session", "none").await.unwrap();
+            assert_eq!(public["urls"].as_array().map(Vec::len), Some(3));
+            assert_eq!(public["members"], 3);
             host.inject(Fault::crash("peer-2"), secs(200));
             assert_eq!(come_and_go(&host, "ann", |ended| ended < 3).await, 3);
             wait_for_urls(&url, 2).await?;
