@@ -85,16 +85,15 @@ fn a_restart_keeps_the_role_until_it_is_reset() {
     let mut laptop = durable(&world, "laptop", &[]);
     laptop.wait_line(|line| line.contains("last start") && line.contains("--reader --zone home"));
     let http = server.http.to_string();
-    settles("the refusal of a reader", || {
-        let error = world
-            .run(&["member", "promote", "laptop", "--http", &http])
-            .code(1)
-            .err;
-        error
-            .contains("runs as a reader")
-            .then_some(())
-            .ok_or(error)
+    // The server learns the laptop's name and its role some time after the restart.
+    let refusal = settles("the refusal of a reader", || {
+        let ran = world.run(&["member", "promote", "laptop", "--http", &http]);
+        if ran.err.contains("runs as a reader") {
+            return Ok(ran);
+        }
+        Err(ran.err)
     });
+    refusal.code(1);
     laptop.stop("INT");
     let _laptop = durable(&world, "laptop", &["--reset-discovery"]);
     await_spare(&server);
