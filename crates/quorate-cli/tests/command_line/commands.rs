@@ -73,7 +73,11 @@ fn json_output_is_one_object_on_one_line() {
     let again = run(&["get", "k", "-o", "jsonl", "--consistency", &consistency]);
     assert_eq!(again, get);
     let status = run(&["status", "--json"]);
-    assert_eq!(status, up.status());
+    // The peer may measure its memory again between the two requests.
+    let mut served = up.status();
+    assert!(status["memory"]["used_bytes"].is_u64());
+    served["memory"] = status["memory"].clone();
+    assert_eq!(status, served);
     for (field, value) in [("network", "default"), ("group", "kv"), ("role", "leader")] {
         assert_eq!(status[field], value);
     }
