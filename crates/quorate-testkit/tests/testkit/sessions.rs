@@ -27,7 +27,7 @@ const TTL: Duration = Duration::from_secs(60);
 /// A name is its own password.
 async fn admit(_: Context, _: Visitor, name: String) -> std::result::Result<String, Error> {
     match name.as_str() {
-        "stranger" => Err(refuse("who are you?")),
+        "uninvited" => Err(refuse("who are you?")),
         "crash" => Err(Error::other("the secret cause")),
         _ => Ok(name),
     }
@@ -147,7 +147,7 @@ fn visitors_are_limited_and_learn_only_the_reasons_of_refusals() {
         });
         sim.client("page", |host| async move {
             let (_, url) = ready(&host).await;
-            assert!(refusal(&url, "stranger").await.contains("who are you?"));
+            assert!(refusal(&url, "uninvited").await.contains("who are you?"));
             assert!(!refusal(&url, "crash").await.contains("secret"));
             assert!(refusal(&url, "ann/../bob").await.contains("1 to 56"));
             assert!(refusal(&url, 7).await.contains("invalid credentials"));
@@ -166,7 +166,7 @@ fn visitors_are_limited_and_learn_only_the_reasons_of_refusals() {
             }
             assert!(refusal(&url, "di").await.contains("limit of 4 sessions"));
             for _ in 0..2 {
-                assert!(refusal(&url, "stranger").await.contains("who are you?"));
+                assert!(refusal(&url, "uninvited").await.contains("who are you?"));
             }
             assert!(refusal(&url, "bob").await.contains("too often"));
             sleep(2 * TTL).await;
