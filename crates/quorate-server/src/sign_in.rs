@@ -25,6 +25,7 @@ mod rate_limit;
 use std::{
     fmt,
     net::{IpAddr, Ipv6Addr},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -33,7 +34,10 @@ use quorate::{
     Collections, Error, TransactError,
     access::{
         Grant,
-        unstable::users::{self, Limits},
+        unstable::{
+            time as group_time,
+            users::{self, Limits},
+        },
     },
     procedure::Call,
 };
@@ -112,13 +116,15 @@ impl<M: Send + Sync + 'static> SignIn<M> {
         G: Future<Output = Result<Vec<Grant>, Error>> + Send + 'static,
     {
         let bind = |context: Context<M>, settings: Settings| {
-            let for_grants = context.clone();
+            let (for_grants, check) = (context.clone(), Arc::new(check));
             http::SignIn {
                 check: Box::new(move |credentials, address| {
                     let credentials = serde_json::from_value(credentials)?;
-                    let time = quorate_env::unstable::wall_time();
-                    let visitor = Visitor { address, time };
-                    Ok(check(context.clone(), visitor, credentials).boxed())
+                    let (context, check) = (context.clone(), Arc::clone(&check));
+                    Ok(Box::pin(async move {
+                        let time = group_time(&context.group().access()).await?;
+                        check(context, Visitor { address, time }, credentials).await
+                    }))
                 }),
                 grants: Box::new(move |user| grants(for_grants.clone(), user).boxed()),
                 limits: settings.limits,
@@ -210,7 +216,7 @@ impl Visitor {
         }
     }
 
-    /// Returns the time of the attempt, by this peer's clock. The testkit simulates it.
+    /// Returns the time of the attempt, on which the voters agree. The testkit simulates it.
     pub fn time(&self) -> SystemTime {
         self.time
     }

@@ -239,8 +239,8 @@ const _: () = assert!(PIECE + KEY < quorate_core::limits::BULK_FRAME);
 /// The tokens that a group stores.
 pub(crate) const TOKENS: usize = 100_000;
 
-/// The milliseconds for which an expired token stays listed. A peer whose clock is ahead by less
-/// than this week removes no valid token.
+/// The milliseconds for which an expired token stays listed. If the group's time is ahead by less
+/// than this week, no valid token is removed.
 pub(crate) const EXPIRED_TOKEN_TIME: u64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// The expired tokens that one edit removes, which keeps the edit near 100 KiB.

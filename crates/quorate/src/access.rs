@@ -37,7 +37,9 @@ pub use crate::{
 /// The internals that `quorate-http` uses. Any release may change or remove them.
 pub mod unstable {
     pub use crate::api::access::{
-        unstable::{admits_joiners, clock_skew, on_behalf_of, peer_name},
+        unstable::{
+            admits_joiners, clock_skew, lacks_time, learn_time, on_behalf_of, peer_name, time,
+        },
         users,
     };
 }

@@ -12,6 +12,7 @@ pub(crate) mod counter;
 pub(crate) mod election;
 pub(crate) mod exchange;
 pub(crate) mod group;
+mod group_time;
 pub(crate) mod lan_name;
 pub(crate) mod last_known;
 pub(crate) mod lease;

@@ -12,6 +12,7 @@ pub mod checkpoints;
 pub mod discovery;
 pub(crate) mod event;
 pub(crate) mod evicted_log;
+pub(crate) mod group_time;
 pub(crate) mod leader_clock;
 pub(crate) mod log_segment;
 pub(crate) mod member_names;

@@ -65,6 +65,7 @@ pub(crate) enum TokenFailure {
     Unknown,
     Expired,
     OutOfContact,
+    NoAgreedTime,
 }
 
 impl From<TokenError> for TokenFailure {
@@ -72,6 +73,7 @@ impl From<TokenError> for TokenFailure {
         match error {
             TokenError::Expired => Self::Expired,
             TokenError::OutOfContact => Self::OutOfContact,
+            TokenError::NoAgreedTime => Self::NoAgreedTime,
             _ => Self::Unknown,
         }
     }
@@ -99,6 +101,15 @@ impl From<TokenFailure> for ApiError {
                     "this peer has no contact with a leader, is still catching up or has a full \
                      disk, so it cannot tell whether the token is valid: nothing was changed",
                     "ask another peer, or use the administrator's token",
+                );
+            }
+            TokenFailure::NoAgreedTime => {
+                return Self::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "no_agreed_time",
+                    "the voters' clocks disagree, so this peer cannot tell whether the token has \
+                     expired: nothing was changed",
+                    "ask another peer, and synchronize the voters' clocks with NTP",
                 );
             }
         };

@@ -185,6 +185,7 @@ impl Sessions {
         match (is_current, self.peer.access.authenticate(text)) {
             (Ok(true), Ok(token)) => Ok(token),
             (Ok(true), Err(TokenError::Unknown | TokenError::Expired)) => Err(signed_out()),
+            (Ok(true), Err(error)) => Err(TokenFailure::from(error).into()),
             _ => Err(TokenFailure::OutOfContact.into()),
         }
     }

@@ -16,7 +16,11 @@ use axum::{
 };
 use hyper::{body::Body as _, service::Service as _};
 use hyper_util::service::TowerToHyperService;
-use quorate::{Group, unstable::Pressure};
+use quorate::{
+    Group,
+    access::unstable::{lacks_time, learn_time},
+    unstable::Pressure,
+};
 use quorate_api::limits::TIMEOUT;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -325,7 +329,16 @@ impl Service {
             true => self.guard.identify_remote(headers, access),
             false => self.guard.identify(headers, access),
         };
-        let failure = match (identify(), access) {
+        let mut identified = identify();
+        let has_expiry = match &identified {
+            Ok(Identity::Stored { token, .. }) => token.expires.is_some(),
+            other => matches!(other, Err(Expired)),
+        };
+        if let Some(access) = access.filter(|access| has_expiry && lacks_time(access)) {
+            Box::pin(learn_time(access)).await;
+            identified = identify();
+        }
+        let failure = match (identified, access) {
             (Ok(identity), _) => return Ok(identity),
             (Err(_), _) if is_open && !is_by_key => return Ok(Identity::Guest),
             // Another peer may have created the token a moment ago.

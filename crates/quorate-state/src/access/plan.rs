@@ -64,7 +64,7 @@ pub enum Change {
 pub struct Context {
     /// The proposing peer.
     pub me: PeerId,
-    /// Its wall clock, in milliseconds since the Unix epoch.
+    /// The time by which records expire, in milliseconds since the Unix epoch.
     pub now: u64,
     /// The index of the state that holds the records.
     pub applied: Index,

@@ -234,6 +234,102 @@ fn a_session_lasts_from_its_sign_in_to_its_sign_out_under_random_faults() {
     });
 }
 
+const DAY: i64 = 24 * 60 * 60;
+
+/// Checks at every peer that tokens from every peer last for their TTL, and no longer.
+async fn tokens_last_their_time(host: &Host) -> Result {
+    let urls = host.urls("peer", 80);
+    let mut tokens = Vec::new();
+    for (number, url) in urls.iter().enumerate() {
+        let user = format!("user-{number}");
+        tokens.push(until(async || request_token(url, &user).await.ok()).await);
+    }
+    let expect = async |status| {
+        for (url, token) in urls
+            .iter()
+            .flat_map(|url| tokens.iter().map(move |t| (url, t)))
+        {
+            let answer = send(url, "GET", "/v1/access/self", token).await;
+            assert_eq!(answer.unwrap().0, status, "{url} checks {token}");
+            assert_eq!(session(url, "PUT", token).await, Some(status));
+        }
+    };
+    for pause in [secs(1), TTL / 2, TTL * 3 / 4] {
+        sleep(pause).await;
+        expect(200).await;
+    }
+    sleep(TTL + secs(1)).await;
+    expect(401).await;
+    Ok(())
+}
+
+#[test]
+fn one_wrong_clock_neither_ends_nor_extends_a_session() {
+    check(0..6, |sim| {
+        peers(sim, 3, |sign_in| sign_in);
+        let wrong = format!("peer-{}", sim.seed() % 3);
+        let offset = [30 * DAY, -30 * DAY][sim.seed() as usize % 2];
+        // The clock is wrong from the start, or jumps while the tokens are in use.
+        let from = secs([0, 20][sim.seed() as usize / 4 % 2]);
+        sim.script(from..secs(200), Fault::clock_jump(&wrong, offset));
+        sim.client("page", |host| async move {
+            ready(&host).await;
+            tokens_last_their_time(&host).await?;
+            assert!(host.elapsed() < secs(200));
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_restarted_peer_learns_the_time_before_it_judges_a_token() {
+    check(0..2, |sim| {
+        peers(sim, 3, |sign_in| sign_in);
+        let offset = [30 * DAY, -30 * DAY][sim.seed() as usize % 2];
+        sim.script(secs(0)..secs(200), Fault::clock_jump("peer-2", offset));
+        sim.client("page", move |host| async move {
+            let (_, url) = ready(&host).await;
+            let expired = request_token(&url, "old").await?;
+            host.inject(Fault::crash("peer-2"), TTL);
+            sleep(TTL + secs(10)).await;
+            let valid = request_token(&url, "new").await?;
+            sleep(secs(1)).await;
+            let wrong = &host.urls("peer", 80)[2];
+            let (token, status) = match offset > 0 {
+                true => (valid, 200),
+                false => (expired, 401),
+            };
+            let answer = send(wrong, "GET", "/v1/access/self", &token).await;
+            assert_eq!(answer.unwrap().0, status);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_peer_that_has_seen_no_agreement_ends_no_session() {
+    check(0..1, |sim| {
+        peers(sim, 3, |sign_in| sign_in);
+        sim.script(secs(0)..secs(200), Fault::clock_jump("peer-1", 30 * DAY));
+        sim.client("page", |host| async move {
+            let (_, url) = ready(&host).await;
+            wait_for_urls(&url, 3).await?;
+            sleep(secs(10)).await;
+            let token = request_token(&url, "ann").await?;
+            host.inject(Fault::crash("peer-2"), secs(100));
+            host.inject(Fault::crash("peer-1"), secs(1));
+            sleep(secs(10)).await;
+            let wrong = &host.urls("peer", 80)[1];
+            let (status, body) = send(wrong, "PUT", "/v1/session", &token).await.unwrap();
+            assert_eq!(status, 503);
+            assert!(body.to_string().contains("no_agreed_time"), "{body}");
+            request_token(wrong, "bob").await?;
+            assert_eq!(session(&url, "PUT", &token).await, Some(200));
+            Ok(())
+        });
+    });
+}
+
 async fn wait_for_urls(url: &str, count: usize) -> Result {
     let mut last = None;
     let listed = until(async || {

@@ -6,6 +6,7 @@ mod joiners;
 mod members;
 mod names;
 mod support;
+mod time;
 pub(crate) mod tokens;
 pub(crate) mod unstable;
 pub mod users;
@@ -13,13 +14,13 @@ pub mod users;
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc};
 
 use quorate_core::{
-    ClientOp, PeerId, Reply,
+    ClientOp, Index, PeerId, Reply,
     access::{Admission, Policy, Secret},
 };
 use quorate_state::access::{APPLIED, Change, Context, Records, Refusal, plan};
 use tokio::{sync::watch, time::timeout};
 
-use self::{caller::Caller, error::AccessError};
+use self::{caller::Caller, error::AccessError, time::AccessTime};
 use super::{
     admin::AdminCall,
     group::Group,
@@ -86,7 +87,8 @@ impl Access {
     }
 
     /// Waits until this peer has applied every change that was acknowledged before the call. Costs
-    /// a linearizable read. Cancel-safe.
+    /// a linearizable read. In a group with tokens, the first call also reads the voters' clocks.
+    /// Cancel-safe.
     ///
     /// # Errors
     /// [`AccessError::Unavailable`] without a quorum, and [`AccessError::Closed`].
@@ -97,15 +99,14 @@ impl Access {
         let mut view = self.group.access.clone();
         let noted = view.wait_for(|it| it.is_known && it.contact == Contact::Now);
         drop(timeout(ACCESS_RETRY, noted).await);
+        if self.requires_tokens() {
+            self.learn_time().await;
+        }
         Ok(())
     }
 
     fn view(&self) -> watch::Ref<'_, AccessView> {
         self.group.access.borrow()
-    }
-
-    fn now(&self) -> u64 {
-        self.shared.clock.now().wall.0
     }
 
     fn members(&self) -> BTreeSet<PeerId> {
@@ -119,6 +120,16 @@ impl Access {
             ReadError::Closed => AccessError::Closed,
             _ => AccessError::Unavailable,
         })
+    }
+
+    fn context(&self, change: &Change, applied: Index) -> (AccessTime, Context) {
+        let (me, time) = (self.shared.peer, self.latest_time());
+        // A redemption accepts a record that has not expired. Other changes remove expired ones.
+        let now = match change {
+            Change::Redeem(..) => time.now,
+            _ => time.passed,
+        };
+        (time, Context { me, now, applied })
     }
 
     /// Makes a change, and returns once this peer has applied it. Returns true if the records had
@@ -139,14 +150,15 @@ impl Access {
             let _turn = self.group.access_turn.lock().await;
             let (mut was_sent, mut had_tokens) = (false, None);
             loop {
+                self.recent_time().await?;
                 let state = self.read(Read::Linearizable).await?;
                 // The checks below take the members and the machine version from the status.
                 self.group.status_at(state.cursor()).await;
-                let (me, now, applied) = (self.shared.peer, self.now(), state.cursor().index);
+                let (time, context) = self.context(change, state.cursor().index);
                 let records = Records::of(state.tree().clone());
                 let is_first = !*had_tokens.get_or_insert(self.requires_tokens());
-                let admitted = self.caller.check(&records, now);
-                let command = match plan(&records, Context { me, now, applied }, change) {
+                let admitted = self.caller.check(&records, time);
+                let command = match plan(&records, context, change) {
                     Ok(Some(command)) => admitted.map(|()| command)?,
                     // The earlier attempt may itself have ended the caller's rights.
                     Ok(None) if was_sent => return Ok(is_first),

@@ -1,6 +1,5 @@
 //! [`Procedures`], the registry of the transactions that this peer offers.
 
-mod clock;
 pub(crate) mod closure;
 mod contention;
 mod delivery;
@@ -36,7 +35,6 @@ use tokio::{
 };
 
 use self::{
-    clock::AgreedClock,
     closure::{Closure, Invocation},
     error::{CallError, Failed},
     overview::Monitor,
@@ -45,6 +43,7 @@ use self::{
 use super::{
     client::Client,
     group::Group,
+    group_time,
     transaction::{optimistic::Attempt, retry::TransactError},
     write::{Committed, Rejected, WriteError},
 };
@@ -52,6 +51,7 @@ use crate::{
     base::json,
     limits::{BACKGROUND_TIMEOUT, LEAVE_TIME, PROCEDURE_NAME, PROCEDURE_THREADS},
     mailbox::{group_shared::GroupShared, shared::Shared},
+    model::group_time::GroupTime,
 };
 
 /// The `tracing` target.
@@ -84,7 +84,6 @@ pub struct Procedures(Arc<Inner>);
 struct Inner {
     group: Group,
     offered: Mutex<BTreeMap<&'static str, Offered>>,
-    clock: AgreedClock,
     monitor: Monitor,
     /// The queues whose timers a task moves. True makes the task look again before it ends.
     timer_queues: Mutex<BTreeMap<Arc<str>, bool>>,
@@ -172,7 +171,6 @@ impl Group {
         let procedures = Procedures(Arc::new(Inner {
             group: self.clone(),
             offered: Mutex::default(),
-            clock: AgreedClock::default(),
             monitor: Monitor::default(),
             timer_queues: Mutex::default(),
             suspect: tokio::sync::Mutex::default(),
@@ -299,14 +297,18 @@ impl Procedures {
         result
     }
 
+    /// Returns the group's time. Without a recent measurement, waits for a quorum. Cancel-safe.
+    async fn time(&self) -> GroupTime {
+        group_time::recent(&self.0.group.shared, &self.0.group.group_shared).await
+    }
+
     /// Runs `task` until the network closes.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // The status changes with every write, and this channel rarely does.
-        let mut access = self.0.group.group_shared.access.clone();
+        let group = Arc::clone(&self.0.group.group_shared);
         tokio::spawn(async move {
             tokio::select! {
                 biased;
-                () = async { while access.changed().await.is_ok() {} } => {}
+                () = group.closed() => {}
                 () = task => {}
             }
         });

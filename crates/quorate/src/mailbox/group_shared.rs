@@ -2,8 +2,8 @@
 
 use crate::limits::{OWN_PRECEDENCE_REQUESTS, SUBMITTED_COMMANDS};
 use crate::model::{
-    access::AccessView, checkpoints::CheckpointHandle, leader_clock::LeaderClock,
-    precedence::Precedence, snapshot::Published, status::GroupStatus,
+    access::AccessView, checkpoints::CheckpointHandle, group_time::AgreedClock,
+    leader_clock::LeaderClock, precedence::Precedence, snapshot::Published, status::GroupStatus,
 };
 use quorate_core::{Cursor, GroupId};
 use std::{
@@ -35,6 +35,7 @@ pub(crate) struct GroupShared {
     pub(crate) precedence: watch::Sender<Precedence>,
     /// One permit for each request for precedence that this peer may have.
     pub(crate) reservations: Arc<Semaphore>,
+    pub(crate) clock: AssertUnwindSafe<AgreedClock>,
     pub(crate) leader_clock: LeaderClock,
     pub(crate) problem_sources: super::problems::ProblemSources,
     pub(crate) published: Published,
@@ -83,6 +84,7 @@ impl GroupShared {
             admits_joiners: false.into(),
             precedence: Default::default(),
             reservations: Arc::new(Semaphore::new(OWN_PRECEDENCE_REQUESTS)),
+            clock: Default::default(),
             leader_clock: Default::default(),
             problem_sources: Default::default(),
             group,
@@ -105,6 +107,13 @@ impl GroupShared {
 
     pub(crate) fn safeguards(&self) -> Safeguards {
         self.safeguards.get().copied().unwrap_or_default()
+    }
+
+    /// Waits until the network has closed.
+    pub(crate) async fn closed(&self) {
+        // The status changes with every write, and this channel rarely does.
+        let mut access = self.access.clone();
+        while access.changed().await.is_ok() {}
     }
 
     /// Waits until the status shows a state that has applied `cursor`, or the group is closed.

@@ -1,7 +1,7 @@
 //! The difference between this peer's wall clock and its leader's, which only causes a warning.
 //!
-//! Each peer checks the expiry of tokens against its own clock. The leader stamps registrations,
-//! keyed commands, access edits and markers, so the comparison needs no message of its own.
+//! A few more wrong clocks would change when tokens expire. The leader stamps registrations, keyed
+//! commands, access edits and markers, so the comparison needs no message of its own.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -5,7 +5,7 @@
 
 use quorate_state::access::{Hash, Records};
 
-use super::error::AccessError;
+use super::{error::AccessError, time::AccessTime};
 
 #[derive(Clone, Copy)]
 pub(super) enum Caller {
@@ -16,15 +16,17 @@ pub(super) enum Caller {
 }
 
 impl Caller {
-    /// Fails unless `records` admit this caller at the time `now`.
-    pub(super) fn check(self, records: &Records, now: u64) -> Result<(), AccessError> {
+    /// Fails unless `records` admit this caller at `time`.
+    pub(super) fn check(self, records: &Records, time: AccessTime) -> Result<(), AccessError> {
         let is_valid = match self {
             Self::Member => true,
             Self::Anonymous => !records.policy().has_tokens,
-            Self::Token(hash) => {
-                let token = records.token(&hash);
-                token.is_some_and(|it| it.expires.is_none_or(|expires| now < expires))
-            }
+            Self::Token(hash) => match records.token(&hash).map(|token| token.expires) {
+                None => false,
+                Some(Some(expires)) if expires <= time.passed => false,
+                Some(Some(expires)) if expires <= time.now => return Err(AccessError::Unavailable),
+                Some(_) => true,
+            },
         };
         is_valid.then_some(()).ok_or(AccessError::Unauthorized)
     }

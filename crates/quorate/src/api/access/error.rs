@@ -85,7 +85,7 @@ pub enum TokenError {
     /// This peer has no record of the token. [`super::Access::sync`] fetches a recent one.
     #[error("the token is unknown or was revoked: ask an administrator for a new one")]
     Unknown,
-    /// The token has expired by this peer's clock.
+    /// The token has expired.
     #[error("the token has expired: ask an administrator for a new one")]
     Expired,
     /// This peer may have missed a revocation, so it accepts no token.
@@ -95,6 +95,13 @@ pub enum TokenError {
         TOKEN_CONTACT.as_secs()
     )]
     OutOfContact,
+    /// The token has expired by this peer's clock, but not by another voter's, and no majority of
+    /// the voters agrees on the time.
+    #[error(
+        "this peer cannot tell whether the token has expired, because the voters' clocks \
+         disagree: use another peer, and synchronize the clocks with NTP"
+    )]
+    NoAgreedTime,
 }
 
 /// An invitation could not be redeemed.

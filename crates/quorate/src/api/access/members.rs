@@ -77,7 +77,8 @@ impl Access {
 
     async fn require_closed(&self) -> Result<AccessStatus, AccessError> {
         self.sync().await?;
-        self.caller.check(&self.view().records, self.now())?;
+        let time = self.latest_time();
+        self.caller.check(&self.view().records, time)?;
         let status = Some(self.status()).filter(|it| it.closed);
         status.ok_or(AccessError::Refused(Refusal::AdmissionOpen))
     }

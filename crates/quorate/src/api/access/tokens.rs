@@ -33,7 +33,7 @@ pub struct NewToken {
 }
 
 impl Access {
-    /// Stores a new token, which expires after `ttl` by the clock of the peer that checks it.
+    /// Stores a new token, which expires after `ttl` by the time on which the voters agree.
     /// Replaces an expired token with the same name, and removes some that expired over a week ago.
     ///
     /// # Errors
@@ -45,7 +45,7 @@ impl Access {
         grants: Vec<Grant>,
         ttl: Option<Duration>,
     ) -> Result<NewToken, AccessError> {
-        let (text, now) = (random_text(), self.now());
+        let (text, now) = (random_text(), self.recent_time().await?.now);
         let life = (now, ttl.map(|ttl| expiry(now, ttl)));
         let token = Token::new(name, grants, life, entropy());
         let change = Change::CreateToken(hash(text.as_bytes()), token.clone());
@@ -78,7 +78,11 @@ impl Access {
         self.view().admission.policy.has_tokens
     }
 
-    /// Returns the record of the token `text`. Sends no message; O(log tokens).
+    /// Returns the record of the token `text`. Waits for no message; O(log tokens).
+    ///
+    /// The expiry counts by the group's time, which this call refreshes in the background about
+    /// once a minute. Until the first such measurement, this peer's clock counts; [`Self::sync`]
+    /// waits for it.
     ///
     /// A token whose only grant is [`Grant::Monitor`] is also accepted without contact with a
     /// leader, because its purpose is to report outages.
@@ -89,7 +93,7 @@ impl Access {
         if !text.starts_with(PREFIX) {
             return Err(TokenError::Unknown);
         }
-        let (hash, now) = (hash(text.as_bytes()), self.shared.clock.now());
+        let hash = hash(text.as_bytes());
         // A turn that ends the contact waits for this borrow, and stores its time only afterwards.
         let view = self.view();
         let is_in_contact = match view.contact {
@@ -103,9 +107,17 @@ impl Access {
             None if is_in_contact => return Err(TokenError::Unknown),
             _ => return Err(TokenError::OutOfContact),
         };
-        match token.expires {
-            Some(expires) if expires <= now.wall.0 => Err(TokenError::Expired),
-            _ => Ok(token),
+        drop(view);
+        let Some(expires) = token.expires else {
+            return Ok(token);
+        };
+        let time = self.latest_time();
+        if expires <= time.passed {
+            Err(TokenError::Expired)
+        } else if expires <= time.now {
+            Err(TokenError::NoAgreedTime)
+        } else {
+            Ok(token)
         }
     }
 }

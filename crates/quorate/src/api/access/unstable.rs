@@ -1,12 +1,13 @@
 //! The functions of [`Access`] that only `quorate-http` needs.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use chrono::TimeDelta;
 use quorate_core::{MemberName, PeerId};
 use quorate_state::access::hash;
 
-use super::{Access, caller::Caller};
+use super::{Access, caller::Caller, error::AccessError};
+use crate::api::group_time::from_millis;
 
 /// Returns a handle whose changes take effect only while `token` is valid or, without a token,
 /// while the group requires none.
@@ -32,4 +33,22 @@ pub fn admits_joiners(access: &Access) -> bool {
 /// more and the group has access records.
 pub fn clock_skew(access: &Access) -> Option<TimeDelta> {
     access.group.clock_skew()
+}
+
+/// Returns true if a check of a token's expiry should follow [`learn_time`].
+pub fn lacks_time(access: &Access) -> bool {
+    access.lacks_time()
+}
+
+/// Waits a short while for this peer's first measurement of the voters' clocks. Cancel-safe.
+pub async fn learn_time(access: &Access) {
+    access.learn_time().await;
+}
+
+/// Returns the time by which tokens expire. Cancel-safe.
+///
+/// # Errors
+/// [`AccessError::Unavailable`] without a quorum.
+pub async fn time(access: &Access) -> Result<SystemTime, AccessError> {
+    Ok(from_millis(access.recent_time().await?.now))
 }

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use quorate_state::access::{Change, Grant, Refusal, Token, hash};
 
-use super::{Access, error::AccessError, expiry, tokens::random_text, unstable::on_behalf_of};
+use super::{
+    Access, error::AccessError, expiry, time::AccessTime, tokens::random_text,
+    unstable::on_behalf_of,
+};
 use crate::api::network::entropy;
 
 const NAME_PREFIX: &str = "user.";
@@ -74,9 +77,9 @@ pub async fn create(
     // Concurrent sign-ins of one user can choose the same slot, and one of them gets it.
     for _ in 0..SLOTS {
         access.sync().await?;
-        let now = access.now();
+        let AccessTime { now, passed } = access.recent_time().await?;
         let (name, expires) = oldest_slot(access, user, limits.per_user);
-        if expires > now {
+        if expires > passed {
             match access.revoke_token(&name).await {
                 Ok(()) | Err(AccessError::Refused(Refusal::NoSuchToken)) => {}
                 Err(error) => return Err(error),
@@ -119,12 +122,12 @@ pub async fn renew(
     limits: Limits,
 ) -> Result<(), AccessError> {
     let stored = token.expires.unwrap_or(u64::MAX);
-    let expires = limits.expiry(token.created, access.now());
+    let expires = limits.expiry(token.created, access.recent_time().await?.now);
     let is_due = expires >= expiry(stored, limits.renewal_interval() / 2);
     if !is_due && token.grants == grants {
         return Ok(());
     }
-    // A peer whose clock is behind must not shorten the token's life.
+    // Two peers can differ by a few seconds, and neither must shorten the token's life.
     token.expires = Some(expires.max(stored));
     token.grants = grants;
     let change = Change::RenewToken(hash(text.as_bytes()), token);

@@ -140,7 +140,7 @@ impl ProblemSource for Inner {
                 .iter()
                 .filter_map(|closure| starving(closure)),
         );
-        let Some(readings) = self.clock.dispute() else {
+        let Some(readings) = self.group.group_shared.clock.dispute() else {
             return;
         };
         let status = self.group.group_shared.status.borrow();

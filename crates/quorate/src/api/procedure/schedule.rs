@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Call, LOG, Procedures, check_name,
-    clock::{GroupTime, SPREAD, to_millis},
     closure::{Closure, Invocation},
     delivery::{End, Plan, RECORDS, RUNNING, Record, Subject, is_running, subject},
     error::CallError,
@@ -19,6 +18,7 @@ use super::{
     run::unreadable,
 };
 use crate::{
+    api::group_time::{SPREAD, to_millis},
     api::{
         collection::Named,
         group::Group,
@@ -31,6 +31,7 @@ use crate::{
         CLOCK_SKEW, CRASHES, FAILURE_BACKOFF, MAX_TTL, SCHEDULE_CHECK, SCHEDULE_SUSPENSION,
         SHORTEST_PERIOD,
     },
+    model::group_time::GroupTime,
     model::snapshot::Snapshot,
 };
 

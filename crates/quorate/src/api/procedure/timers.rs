@@ -20,13 +20,9 @@ use quorate_state::collections::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
-use super::{
-    LOG, Procedures,
-    clock::{GroupTime, from_millis, to_millis},
-    locked,
-    run::unreadable,
-};
+use super::{LOG, Procedures, locked, run::unreadable};
 use crate::{
+    api::group_time::{from_millis, to_millis},
     api::{
         collection::{codec, handle::Handle},
         group::Group,
@@ -36,6 +32,7 @@ use crate::{
     },
     limits::{COMMAND, MOVED_JOB_BYTES, MOVED_JOBS, SCHEDULE_CHECK},
     mailbox::request::WriteClass,
+    model::group_time::GroupTime,
     model::{changes::Since, snapshot::Snapshot},
 };
 

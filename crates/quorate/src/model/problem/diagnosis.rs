@@ -301,8 +301,8 @@ pub(crate) fn of_clock(skew: TimeDelta) -> Problem {
     problem(
         Kind::ClockSkew,
         format!(
-            "this peer's clock was {minutes} min {side} the leader's at the last write, so the two \
-             disagree on when tokens and invitations expire"
+            "this peer's clock was {minutes} min {side} the leader's at the last write; a majority \
+             of the voters must agree on when tokens and invitations expire"
         ),
         "synchronize both with NTP",
     )

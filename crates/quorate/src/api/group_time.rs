@@ -8,165 +8,91 @@
 //! A peer measures only when it needs the time, so an idle group stays quiescent.
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use quorate_core::{Configuration, Member, PeerId, Term, limits::VOTERS};
+use quorate_core::{Configuration, Member, Term, limits::VOTERS};
 use quorate_env::unstable as env;
 use tokio::{
+    runtime::Handle,
     sync::mpsc,
     time::{Instant, timeout_at},
 };
 
-use super::{Procedures, locked};
 use crate::{
-    api::group::Group,
     base::clock::BootInstant,
     limits::CLOCK_SKEW,
-    mailbox::{members::MemberOp, request::Request},
+    mailbox::{group_shared::GroupShared, members::MemberOp, request::Request, shared::Shared},
+    model::group_time::{Continued, GroupTime, JUMP, Measurement, RETRY, Readings, distance},
 };
 
-/// The first machine version whose peers all answer requests for their clocks.
+/// The first version of the built-in machine whose peers all answer requests for their clocks.
 const VERSION: u32 = 6;
 /// The most by which two peers differ that have heard different voters.
 pub(super) const SPREAD: Duration = Duration::from_secs(5);
-/// The age at which an agreement is measured again, in the background.
-const REFRESH: Duration = Duration::from_secs(60);
-/// The same for a disagreement.
-const RETRY: Duration = Duration::from_secs(2);
 /// The first and the longest wait for the replies of one round.
 const FIRST_WAIT: Duration = Duration::from_millis(250);
 const LONGEST_WAIT: Duration = Duration::from_secs(8);
 /// The difference, beyond a round trip, up to which this peer's own clock counts as right.
 const PRECISION: Duration = Duration::from_millis(50);
-/// The step of this peer's wall clock after which it measures again, before it uses the time.
-const JUMP: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
-pub(super) struct AgreedClock {
-    latest: Mutex<Option<Measurement>>,
-    measuring: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// The time of the group.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum GroupTime {
-    Agreed(SystemTime),
-    /// No majority agrees. The time continues from the last agreement, if there was one.
-    Disputed(Option<SystemTime>),
-}
-
-/// Each voter's time at the start of a round.
-pub(super) type Readings = BTreeMap<PeerId, SystemTime>;
-
-struct Measurement {
-    at: BootInstant,
-    own: SystemTime,
-    time: GroupTime,
-    readings: Readings,
-}
-
-impl GroupTime {
-    pub(super) fn estimate(self) -> Option<SystemTime> {
-        match self {
-            Self::Agreed(time) => Some(time),
-            Self::Disputed(estimate) => estimate,
+/// Returns the group's time. Without a recent measurement, waits for a quorum. Cancel-safe.
+pub(super) async fn recent(shared: &Arc<Shared>, group: &Arc<GroupShared>) -> GroupTime {
+    loop {
+        if let Some(continued) = latest(shared, group).filter(Continued::is_recent) {
+            return continued.time;
         }
-    }
-
-    fn after(self, elapsed: Duration) -> Self {
-        match self {
-            Self::Agreed(time) => Self::Agreed(time + elapsed),
-            Self::Disputed(estimate) => Self::Disputed(estimate.map(|time| time + elapsed)),
+        drop(group.clock.measuring.lock().await);
+        let is_closed = group.status.borrow().closed || group.access.has_changed().is_err();
+        if is_closed {
+            return GroupTime::Disputed(None);
         }
     }
 }
 
-impl AgreedClock {
-    /// Returns the voters' clocks, if they disagreed in a recent measurement.
-    pub(super) fn dispute(&self) -> Option<Readings> {
-        let latest = locked(&self.latest);
-        let latest = latest
-            .as_ref()
-            .filter(|latest| latest.at.elapsed() < REFRESH)?;
-        matches!(latest.time, GroupTime::Disputed(_)).then(|| latest.readings.clone())
-    }
-
-    /// Returns the time, and whether it should be measured again.
-    fn current(&self) -> Option<(GroupTime, bool)> {
-        let latest = locked(&self.latest);
-        let latest = latest.as_ref()?;
-        let age = latest.at.elapsed();
-        let refresh = match latest.time {
-            GroupTime::Agreed(_) => REFRESH,
-            GroupTime::Disputed(_) => RETRY,
-        };
-        let is_valid = age < refresh * 5 && distance(latest.own + age, env::wall_time()) < JUMP;
-        is_valid.then(|| (latest.time.after(age), age >= refresh))
-    }
-
-    /// Repeats rounds until a majority has answered.
-    async fn measure(&self, group: &Group) {
-        let mut wait = FIRST_WAIT;
-        let mut new = loop {
-            drop(group.when().holds(|status| status.leader.is_some()).await);
-            match round(group, wait).await {
-                Some(measurement) => break measurement,
-                None => wait = LONGEST_WAIT.min(wait * 2),
+/// Returns the latest measurement, of any age, and starts another one if that is due.
+pub(super) fn latest(shared: &Arc<Shared>, group: &Arc<GroupShared>) -> Option<Continued> {
+    let continued = group.clock.continued();
+    if continued.is_none_or(|continued| continued.is_due())
+        && let Ok(runtime) = Handle::try_current()
+        && let Ok(measuring) = Arc::clone(&group.clock.measuring).try_lock_owned()
+    {
+        let (shared, group) = (Arc::clone(shared), Arc::clone(group));
+        runtime.spawn(async move {
+            let _measuring = measuring;
+            tokio::select! {
+                biased;
+                () = group.closed() => {}
+                measurement = measure(&shared, &group) => group.clock.store(measurement),
             }
-        };
-        let mut latest = locked(&self.latest);
-        if let (GroupTime::Disputed(estimate), Some(old)) = (&mut new.time, &*latest) {
-            let between = old.at.elapsed().saturating_sub(new.at.elapsed());
-            *estimate = old.time.after(between).estimate();
-        }
-        *latest = Some(new);
+        });
     }
+    continued
 }
 
-impl Procedures {
-    /// Returns the group's time. Without a recent measurement, waits for a quorum. Cancel-safe.
-    pub(super) async fn time(&self) -> GroupTime {
-        let clock = &self.0.clock;
-        loop {
-            let current = clock.current();
-            if current.is_none_or(|(_, is_due)| is_due)
-                && let Ok(measuring) = Arc::clone(&clock.measuring).try_lock_owned()
-            {
-                let inner = Arc::clone(&self.0);
-                self.spawn(async move {
-                    let _measuring = measuring;
-                    inner.clock.measure(&inner.group).await;
-                });
-            }
-            if let Some((time, _)) = current {
-                return time;
-            }
-            drop(clock.measuring.lock().await);
-            if self.0.group.group_shared.status.borrow().closed {
-                return GroupTime::Disputed(None);
-            }
+/// Repeats rounds until a majority has answered.
+async fn measure(shared: &Shared, group: &GroupShared) -> Measurement {
+    let (mut wait, mut status) = (FIRST_WAIT, group.status.clone());
+    loop {
+        drop(status.wait_for(|status| status.leader.is_some()).await);
+        match round(shared, group, wait).await {
+            Some(measurement) => return measurement,
+            None => wait = LONGEST_WAIT.min(wait * 2),
         }
     }
 }
 
 /// Asks the voters once. Returns `None` if too few have answered.
-async fn round(group: &Group, wait: Duration) -> Option<Measurement> {
+async fn round(shared: &Shared, group: &GroupShared, wait: Duration) -> Option<Measurement> {
     let (voters, term) = {
-        let status = group.group_shared.status.borrow();
+        let status = group.status.borrow();
         (Arc::clone(&status.configuration), status.term)
     };
     let (at, own) = (BootInstant::now(), env::wall_time());
     let (sender, mut replies) = mpsc::channel(2 * VOTERS);
     let op = MemberOp::ReadClocks(env::random(), sender.clone());
-    drop(
-        group
-            .shared
-            .mailbox
-            .enter(Request::Members(group.id(), Box::new(op))),
-    );
+    drop((shared.mailbox).enter(Request::Members(group.group, Box::new(op))));
 
     let (mut readings, mut deadline) = (Readings::new(), Instant::now() + wait);
     let mut round_trip = Duration::ZERO;
@@ -213,9 +139,11 @@ async fn round(group: &Group, wait: Duration) -> Option<Measurement> {
 }
 
 /// Returns true if neither an election since `term` nor a replay explains the missing replies.
-fn may_have_released_voters(group: &Group, term: Term) -> bool {
-    let status = group.group_shared.status.borrow();
-    status.version < VERSION && status.term == term && status.is_caught_up()
+fn may_have_released_voters(group: &GroupShared, term: Term) -> bool {
+    let status = group.status.borrow();
+    // The version of a program's own machine says nothing about the release.
+    let is_upgraded = group.safeguards().is_built_in && status.version >= VERSION;
+    !is_upgraded && status.term == term && status.is_caught_up()
 }
 
 /// Returns the latest time that a quorum has reached, if the voters agree on it.
@@ -227,11 +155,6 @@ fn agreement(readings: &Readings, voters: &Configuration) -> Option<SystemTime> 
     let is_bounded =
         voters.quorum(|voter| clock(voter).is_some_and(|time| time <= median + SPREAD));
     (is_agreed && is_bounded).then_some(median)
-}
-
-fn distance(one: SystemTime, other: SystemTime) -> Duration {
-    one.duration_since(other)
-        .unwrap_or_else(|negative| negative.duration())
 }
 
 /// The end of the year 9999, which every platform can represent.
@@ -251,7 +174,7 @@ pub(super) fn from_millis(millis: u64) -> SystemTime {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::Incarnation;
+    use quorate_core::{Incarnation, PeerId};
 
     use super::*;
 
