@@ -1,6 +1,10 @@
 //! `quorate up --http-site`: a built page, and the URLs among which it fails over.
 
-use std::fs;
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::TcpStream,
+};
 
 use quorate_tests::{Request, Response, Up, World, eventually};
 
@@ -157,6 +161,35 @@ fn a_new_build_replaces_the_old_one_once_it_has_a_page() {
         Some(get(&peer, "/", &[("If-None-Match", &etag)])).filter(|page| page.status == 200)
     });
     assert_eq!(new.body, PAGE.replace("one", "two").as_bytes());
+}
+
+#[test]
+fn slow_downloads_keep_only_a_limited_amount_of_replaced_files() {
+    // The sockets' buffers hold much less than one file, and the limit less than two.
+    const LENGTH: usize = 24 << 20;
+    let world = World::new();
+    let site = build(&world);
+    let peer = Up::start(world.command(&["up", "--memory", "--http-site", &site]));
+    let mut downloads = Vec::new();
+    for version in 0..3 {
+        fs::write(world.path("video"), vec![version; LENGTH]).unwrap();
+        fs::rename(world.path("video"), world.path("dist/video.mp4")).unwrap();
+        eventually("the new file", || {
+            let first = get(&peer, "/video.mp4", &[("Range", "bytes=0-0")]);
+            (first.body == [version]).then_some(())
+        });
+        let mut download = TcpStream::connect(peer.http).unwrap();
+        let request = b"GET /video.mp4 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+        download.write_all(request).unwrap();
+        download.read_exact(&mut [0]).unwrap();
+        downloads.push(download);
+    }
+    let is_complete = |mut download: TcpStream| {
+        let mut response = Vec::new();
+        download.read_to_end(&mut response).is_ok() && response.len() > LENGTH
+    };
+    let complete = Vec::from_iter(downloads.into_iter().map(is_complete));
+    assert_eq!(complete, [false, true, true]);
 }
 
 #[test]

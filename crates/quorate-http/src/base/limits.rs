@@ -287,6 +287,9 @@ pub(crate) const CLIENT_BODY: usize = 128 << 10;
 /// Bytes of a site's files, all of which the peer keeps in memory beside compressed copies.
 pub(crate) const SITE_BYTES: u64 = 128 << 20;
 
+/// Bytes of replaced files that stay in memory for their downloads. One file may be larger.
+pub(crate) const REPLACED_SITE_BYTES: usize = 32 << 20;
+
 /// Entries in a site's directories. The limit also ends a cycle of symbolic links.
 pub(crate) const SITE_ENTRIES: usize = 20_000;
 

@@ -7,6 +7,7 @@ mod backend;
 pub(crate) mod files;
 
 use std::{
+    collections::VecDeque,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
 };
@@ -29,7 +30,7 @@ use self::{
 };
 use crate::base::{
     error::ApiError,
-    limits::{SITE_SCAN_INTERVAL, SITE_SCAN_WAIT},
+    limits::{REPLACED_SITE_BYTES, SITE_SCAN_INTERVAL, SITE_SCAN_WAIT},
 };
 
 /// The headers that describe one file, and that a program therefore cannot set for all.
@@ -64,6 +65,8 @@ struct Scanner {
     scanned: Instant,
     /// The reason of the last failure, which is logged once.
     failure: Option<String>,
+    /// The replaced files that are being downloaded, oldest first.
+    replaced: VecDeque<Arc<Bytes>>,
 }
 
 impl SiteOptions {
@@ -93,6 +96,7 @@ impl SiteOptions {
             directory,
             scanned: Instant::now(),
             failure: None,
+            replaced: VecDeque::new(),
         });
         Ok(Some(Site {
             files: Arc::new(Mutex::new(Arc::new(files.await?))),
@@ -191,7 +195,9 @@ impl Scanner {
         let old = Arc::clone(&locked());
         match Files::scan(&self.directory, &old) {
             Ok(new) => {
+                self.replaced.extend(old.replaced_by(&new));
                 *locked() = Arc::new(new);
+                self.drop_replaced();
                 self.failure = None;
             }
             Err(reason) if self.failure.as_ref() == Some(&reason) => {}
@@ -199,6 +205,15 @@ impl Scanner {
                 tracing::warn!(target: "quorate::http", "serving the site's old files: {reason}");
                 self.failure = Some(reason);
             }
+        }
+    }
+
+    /// Drops the files that nobody downloads, and then ends the oldest downloads beyond the limit.
+    fn drop_replaced(&mut self) {
+        self.replaced.retain(|bytes| Arc::weak_count(bytes) > 0);
+        let mut total: usize = self.replaced.iter().map(|bytes| bytes.len()).sum();
+        while total > REPLACED_SITE_BYTES && self.replaced.len() > 1 {
+            total -= self.replaced.pop_front().map_or(0, |bytes| bytes.len());
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{
     io::{self, Cursor, SeekFrom},
     path::PathBuf,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Weak},
     task::{Context, Poll},
     time::{Duration, SystemTime},
 };
@@ -20,8 +20,40 @@ use super::files::{Content, Files};
 pub(super) struct InMemory(pub(super) Arc<Files>);
 
 pub(super) struct OpenFile {
-    content: Content,
-    reader: Cursor<Bytes>,
+    bytes: Weak<Bytes>,
+    attributes: Attributes,
+    position: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Attributes {
+    length: u64,
+    hash: u64,
+}
+
+impl Attributes {
+    fn of(content: &Content) -> Self {
+        Self {
+            length: content.bytes.len() as u64,
+            hash: content.hash,
+        }
+    }
+}
+
+impl OpenFile {
+    /// Runs `operation` at the present position.
+    fn with_cursor<T>(
+        &mut self,
+        operation: impl FnOnce(Pin<&mut Cursor<&[u8]>>) -> T,
+    ) -> io::Result<T> {
+        let bytes = self.bytes.upgrade();
+        let bytes = bytes.ok_or_else(|| io::Error::other("a new build has replaced the file"))?;
+        let mut cursor = Cursor::new(&bytes[..]);
+        cursor.set_position(self.position);
+        let result = operation(Pin::new(&mut cursor));
+        self.position = cursor.position();
+        Ok(result)
+    }
 }
 
 impl InMemory {
@@ -36,23 +68,24 @@ impl InMemory {
 
 impl Backend for InMemory {
     type File = OpenFile;
-    type Metadata = Content;
+    type Metadata = Attributes;
     type OpenFuture = Ready<io::Result<OpenFile>>;
-    type MetadataFuture = Ready<io::Result<Content>>;
+    type MetadataFuture = Ready<io::Result<Attributes>>;
 
     fn open(&self, path: PathBuf) -> Self::OpenFuture {
         ready(self.find(path).map(|content| OpenFile {
-            reader: Cursor::new(content.bytes.clone()),
-            content,
+            bytes: Arc::downgrade(&content.bytes),
+            attributes: Attributes::of(&content),
+            position: 0,
         }))
     }
 
     fn metadata(&self, path: PathBuf) -> Self::MetadataFuture {
-        ready(self.find(path))
+        ready(self.find(path).map(|content| Attributes::of(&content)))
     }
 }
 
-impl Metadata for Content {
+impl Metadata for Attributes {
     fn is_dir(&self) -> bool {
         false
     }
@@ -64,16 +97,16 @@ impl Metadata for Content {
     }
 
     fn len(&self) -> u64 {
-        self.bytes.len() as u64
+        self.length
     }
 }
 
 impl File for OpenFile {
-    type Metadata = Content;
-    type MetadataFuture<'a> = Ready<io::Result<Content>>;
+    type Metadata = Attributes;
+    type MetadataFuture<'a> = Ready<io::Result<Attributes>>;
 
     fn metadata(&self) -> Self::MetadataFuture<'_> {
-        ready(Ok(self.content.clone()))
+        ready(Ok(self.attributes))
     }
 }
 
@@ -83,16 +116,16 @@ impl AsyncRead for OpenFile {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.reader).poll_read(cx, buffer)
+        self.with_cursor(|cursor| cursor.poll_read(cx, buffer))?
     }
 }
 
 impl AsyncSeek for OpenFile {
     fn start_seek(mut self: Pin<&mut Self>, position: SeekFrom) -> io::Result<()> {
-        Pin::new(&mut self.reader).start_seek(position)
+        self.with_cursor(|cursor| cursor.start_seek(position))?
     }
 
-    fn poll_complete(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<u64>> {
-        Pin::new(&mut self.reader).poll_complete(cx)
+    fn poll_complete(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<u64>> {
+        Poll::Ready(Ok(self.position))
     }
 }

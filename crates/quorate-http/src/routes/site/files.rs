@@ -7,6 +7,7 @@ use std::{
     fs,
     io::{self, Read as _},
     path::{Path, PathBuf},
+    sync::Arc,
     time::SystemTime,
 };
 
@@ -44,7 +45,8 @@ struct File {
 
 #[derive(Clone)]
 pub(super) struct Content {
-    pub(super) bytes: Bytes,
+    /// A download has only a weak reference, so that it cannot keep a replaced file in memory.
+    pub(super) bytes: Arc<Bytes>,
     pub(super) hash: u64,
 }
 
@@ -125,6 +127,23 @@ impl Files {
 
     pub(super) fn get(&self, name: &str) -> Option<&Content> {
         self.by_name.get(name).map(|file| &file.plain)
+    }
+
+    /// Returns the bytes that `new` does not share.
+    pub(super) fn replaced_by<'a>(
+        &'a self,
+        new: &'a Self,
+    ) -> impl Iterator<Item = Arc<Bytes>> + 'a {
+        let is_kept = |name, old: &File| {
+            new.get(name)
+                .is_some_and(|new| Arc::ptr_eq(&new.bytes, &old.plain.bytes))
+        };
+        let replaced = self
+            .by_name
+            .iter()
+            .filter(move |(name, old)| !is_kept(name, old));
+        let contents = replaced.flat_map(|(_, old)| old.gzip.iter().chain([&old.plain]));
+        contents.map(|content| Arc::clone(&content.bytes))
     }
 
     /// As [`Self::get`], but also finds the compressed copy of `NAME` as `NAME.gz`.
@@ -234,7 +253,7 @@ impl Content {
             .finalize_xof()
             .fill(&mut hash);
         Self {
-            bytes,
+            bytes: Arc::new(bytes),
             hash: u64::from_le_bytes(hash),
         }
     }
