@@ -66,7 +66,10 @@ export function refusal(status: number, body: string): QuorateError {
     // A proxy's error page has only its status.
   }
   if (typeof said?.error !== "string" || typeof said.hint !== "string") {
-    return new QuorateError(kindOf(status), foreign(`its status is ${status}`).message);
+    const message = [502, 503, 504].includes(status)
+      ? `a proxy has reached no peer: its status is ${status}; try again`
+      : foreign(`its status is ${status}`).message;
+    return new QuorateError(kindOf(status), message);
   }
   return new QuorateError(kindOf(status, said.error), `${said.message}; ${said.hint}`, said.error);
 }

@@ -3,6 +3,7 @@
 import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { Client } from "quorate";
 import { Account, type AccountOptions, type AccountState } from "quorate/account";
 import { Live } from "quorate/live";
@@ -77,6 +78,23 @@ test("the next user of a browser gets none of the last one's writes", async (con
   await assert.rejects(account.signOut({ erase: true }), /nothing was erased/);
   assert.equal(open(context, peer).get().user, undefined);
   assert.deepEqual(pending(await signIn(account, peer, "qt_four.ann.lee")), []);
+});
+
+test("a sign-in goes on at another peer after its deadline, with one nonce", async (context) => {
+  const peers = [await Peer.start(context), await Peer.start(context)];
+  const urls = peers.map((peer) => peer.url);
+  const account = new Account(urls, { storage: context.name, timeoutMs: 300 });
+  context.after(() => account.close());
+  const signedIn = account.signIn({});
+  const posts = peers.map(async (peer) => ({ peer, post: await session(peer, "POST") }));
+  const first = await Promise.race(posts);
+  await setTimeout(300);
+  first.post.response.writeHead(502).end();
+  const second = (await Promise.all(posts)).find(({ peer }) => peer !== first.peer)!;
+  assert.match(String(first.post.headers["quorate-nonce"]), /^[0-9a-f]{32}$/);
+  assert.equal(second.post.headers["quorate-nonce"], first.post.headers["quorate-nonce"]);
+  second.peer.respond(second.post, { token: "qt_one.ann" });
+  assert.equal(await signedIn, "ann");
 });
 
 test("a Live of an anonymous client never becomes a user's", async (context) => {

@@ -5,6 +5,7 @@ import { hasCode, is, QuorateError } from "../error.js";
 import { exchange, json } from "../http.js";
 import { stringify } from "../json.js";
 import { SIGN_IN_TIME } from "../limits.js";
+import { nonce } from "../nonce.js";
 import type { Session } from "../session.js";
 import { sleep } from "../time.js";
 
@@ -18,7 +19,10 @@ export interface Renewal {
 /** Returns a new token. A survey needs a token, so the probes choose the peer instead. */
 export async function signIn(peers: string[], credentials: unknown, timeoutMs: number) {
   const body = stringify(credentials, "the credentials");
-  const headers = { "content-type": "application/json" };
+  const headers: Record<string, string> = { "content-type": "application/json" };
+  // Without a nonce, each attempt whose response is lost would take one of the user's sessions.
+  const unique = await nonce();
+  if (unique) headers["quorate-nonce"] = unique;
   const request = { method: "POST", path, headers, body } as const;
   const [deadline, backoff] = [performance.now() + timeoutMs, new Backoff()];
   let failed: string | undefined;
@@ -32,9 +36,11 @@ export async function signIn(peers: string[], credentials: unknown, timeoutMs: n
     const now = performance.now();
     // Another peer would admit the attempt, but the limit exists to slow down guessing.
     const mayPass = is(error, "unavailable") && error.code !== "too_many_attempts";
-    if (!mayPass || now >= deadline) throw explain(error);
+    // A peer that hangs takes all the time by itself.
+    const deservesAnother = failed === undefined && peers.length > 1;
+    if (!mayPass || (now >= deadline && !deservesAnother)) throw explain(error);
     failed = peer;
-    await sleep(backoff.next(now - began, deadline - now));
+    await sleep(backoff.next(now - began, Math.max(deadline - now, 0)));
   }
 }
 

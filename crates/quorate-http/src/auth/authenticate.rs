@@ -107,9 +107,9 @@ impl From<TokenFailure> for ApiError {
                 return Self::new(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "no_agreed_time",
-                    "the voters' clocks disagree, so this peer cannot tell whether the token has \
-                     expired: nothing was changed",
-                    "ask another peer, and synchronize the voters' clocks with NTP",
+                    "the voters' clocks disagree, so this peer can neither set nor check an \
+                     expiry: nothing was changed",
+                    "synchronize the voters' clocks with NTP, and start any missing voter",
                 );
             }
         };

@@ -117,10 +117,13 @@ impl Sessions {
             return Ok(self.urls());
         }
         if method == Method::POST {
+            let nonce = request.headers().get("quorate-nonce").cloned();
             let user = self.check(request, client).await?;
             note(&user);
             let grants = run((self.program.grants)(user.clone())).await?;
-            let token = users::create(&self.peer.access, &user, grants, self.program.limits).await;
+            let nonce = nonce.as_ref().map(|nonce| nonce.as_bytes());
+            let limits = self.program.limits;
+            let token = users::create(&self.peer.access, &user, grants, nonce, limits).await;
             return Ok(self.body(&user, Some(token.map_err(access_failure)?), false));
         }
         if method != Method::PUT && method != Method::DELETE {
@@ -263,6 +266,7 @@ fn access_failure(error: AccessError) -> ApiError {
         AccessError::Refused(Refusal::Limit { limit, .. }) => refused(format!(
             "the group is at its limit of {limit} sessions; try again another day"
         )),
+        AccessError::NoAgreedTime => TokenFailure::NoAgreedTime.into(),
         error => unavailable(&with_causes(&error)),
     }
 }

@@ -307,24 +307,67 @@ fn a_restarted_peer_learns_the_time_before_it_judges_a_token() {
 }
 
 #[test]
-fn a_peer_that_has_seen_no_agreement_ends_no_session() {
-    check(0..1, |sim| {
+fn a_peer_that_has_seen_no_agreement_neither_sets_nor_judges_an_expiry() {
+    check(0..2, |sim| {
         peers(sim, 3, |sign_in| sign_in);
-        sim.script(secs(0)..secs(200), Fault::clock_jump("peer-1", 30 * DAY));
-        sim.client("page", |host| async move {
+        let offset = [30 * DAY, -30 * DAY][sim.seed() as usize % 2];
+        sim.script(secs(0)..secs(200), Fault::clock_jump("peer-1", offset));
+        sim.client("page", move |host| async move {
             let (_, url) = ready(&host).await;
-            wait_for_urls(&url, 3).await?;
-            sleep(secs(10)).await;
-            let token = request_token(&url, "ann").await?;
+            let expired = request_token(&url, "old").await?;
+            sleep(TTL).await;
+            let valid = request_token(&url, "ann").await?;
             host.inject(Fault::crash("peer-2"), secs(100));
             host.inject(Fault::crash("peer-1"), secs(1));
             sleep(secs(10)).await;
             let wrong = &host.urls("peer", 80)[1];
-            let (status, body) = send(wrong, "PUT", "/v1/session", &token).await.unwrap();
-            assert_eq!(status, 503);
-            assert!(body.to_string().contains("no_agreed_time"), "{body}");
-            request_token(wrong, "bob").await?;
-            assert_eq!(session(&url, "PUT", &token).await, Some(200));
+            let misjudged = if offset > 0 { &valid } else { &expired };
+            for (method, path, token) in [
+                ("GET", "/v1/access/self", misjudged),
+                ("PUT", "/v1/session", &valid),
+            ] {
+                let (status, body) = send(wrong, method, path, token).await.unwrap();
+                assert_eq!((status, &body["error"]), (503, &"no_agreed_time".into()));
+            }
+            assert!(refusal(wrong, "bob").await.contains("cannot sign users in"));
+            assert_eq!(session(&url, "PUT", &valid).await, Some(200));
+            Ok(())
+        });
+    });
+}
+
+async fn sign_in_with_nonce(url: &str, user: &str, nonce: &str) -> String {
+    let mut request = ApiRequest::get("/v1/session", secs(5)).with_json(&user);
+    request.method = "POST".parse().unwrap();
+    request
+        .headers
+        .insert("quorate-nonce", nonce.parse().unwrap());
+    let answer = Endpoint::parse(url).unwrap().exchange(request).await;
+    let body: Value = answer.map_err(|_| "no session").unwrap().json().unwrap();
+    body["token"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_repeated_sign_in_takes_one_session_and_revives_none() {
+    check(0..1, |sim| {
+        peers(sim, 3, |sign_in| sign_in.max_sessions_per_user(2));
+        sim.client("page", |host| async move {
+            let (_, url) = ready(&host).await;
+            wait_for_urls(&url, 3).await?;
+            let other_device = sign_in_with_nonce(&url, "ann", "other").await;
+            let urls = host.urls("peer", 80);
+            let tokens = join_all(urls.iter().map(|url| sign_in_with_nonce(url, "ann", "1"))).await;
+            let token = sign_in_with_nonce(&url, "ann", "1").await;
+            assert!(tokens.iter().all(|concurrent| *concurrent == token));
+            assert_eq!(session(&url, "PUT", &other_device).await, Some(200));
+            assert_ne!(
+                sign_in_with_nonce(&url, "bob", "1").await[..20],
+                token[..20]
+            );
+
+            assert_eq!(session(&url, "DELETE", &token).await, Some(200));
+            assert_ne!(sign_in_with_nonce(&url, "ann", "1").await, token);
+            assert_eq!(session(&url, "PUT", &token).await, Some(401));
             Ok(())
         });
     });

@@ -126,8 +126,8 @@ impl Access {
         let (me, time) = (self.shared.peer, self.latest_time());
         // A redemption accepts a record that has not expired. Other changes remove expired ones.
         let now = match change {
-            Change::Redeem(..) => time.now,
-            _ => time.passed,
+            Change::Redeem(..) => time.latest,
+            _ => time.earliest,
         };
         (time, Context { me, now, applied })
     }
@@ -168,6 +168,9 @@ impl Access {
                         if was_sent && !matches!(change, Change::Redeem(..)) =>
                     {
                         return Ok(is_first);
+                    }
+                    Err(Refusal::InvitationExpired) if time.start().is_err() => {
+                        return Err(AccessError::NoAgreedTime);
                     }
                     Err(refusal) => return admitted.and(Err(AccessError::Refused(refusal))),
                 };

@@ -48,8 +48,8 @@ pub(crate) struct Measurement {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Continued {
     pub(crate) time: GroupTime,
-    /// The time by the slowest of the voters' clocks.
-    pub(crate) earliest: Option<SystemTime>,
+    /// The earliest and the latest of the voters' clocks.
+    pub(crate) extremes: Option<[SystemTime; 2]>,
     /// Whether this peer's wall clock was set since the measurement.
     pub(crate) has_jumped: bool,
     age: Duration,
@@ -105,9 +105,10 @@ impl AgreedClock {
         let latest = self.latest();
         let latest = latest.as_ref()?;
         let age = latest.at.elapsed();
+        let clocks = latest.readings.values().map(|time| *time + age);
         Some(Continued {
             time: latest.time.after(age),
-            earliest: latest.readings.values().min().map(|time| *time + age),
+            extremes: (clocks.clone().min().zip(clocks.max())).map(Into::into),
             has_jumped: distance(latest.own + age, env::wall_time()) >= JUMP,
             age,
         })

@@ -3,13 +3,17 @@
 use axum::http::StatusCode;
 use quorate::access::{AccessError, Refusal};
 
-use crate::{base::error::ApiError, peer::local_peer::LocalPeer, routes::cluster::membership};
+use crate::{
+    auth::authenticate::TokenFailure, base::error::ApiError, peer::local_peer::LocalPeer,
+    routes::cluster::membership,
+};
 
 /// Converts an error. `unknown` is the next step if the change may still take effect.
 pub(super) fn of(app: &LocalPeer, error: AccessError, unknown: &str) -> ApiError {
     let kind = match error {
         AccessError::Refused(refusal) => return of_refusal(refusal),
         AccessError::Member(error) => return membership::refusal(app, error),
+        AccessError::NoAgreedTime => return TokenFailure::NoAgreedTime.into(),
         AccessError::TooOld { .. } => "member_too_old",
         AccessError::Unreachable { .. } => "member_unreachable",
         AccessError::Held { .. }

@@ -23,9 +23,10 @@ impl Caller {
             Self::Anonymous => !records.policy().has_tokens,
             Self::Token(hash) => match records.token(&hash).map(|token| token.expires) {
                 None => false,
-                Some(Some(expires)) if expires <= time.passed => false,
-                Some(Some(expires)) if expires <= time.now => return Err(AccessError::Unavailable),
-                Some(_) => true,
+                Some(None) => true,
+                Some(Some(expires)) => {
+                    !time.has_reached(expires).ok_or(AccessError::NoAgreedTime)?
+                }
             },
         };
         is_valid.then_some(()).ok_or(AccessError::Unauthorized)

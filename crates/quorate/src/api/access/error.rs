@@ -72,6 +72,12 @@ pub enum AccessError {
         /// The members that prevent the upgrade, and the next step.
         reason: String,
     },
+    /// The change depends on the time, on which the voters' clocks disagree. Nothing was changed.
+    #[error(
+        "the voters' clocks disagree, so no expiry can be set or checked: synchronize them with \
+         NTP, and start any missing voter"
+    )]
+    NoAgreedTime,
 }
 
 fn list(peers: &[PeerId]) -> String {
@@ -95,8 +101,8 @@ pub enum TokenError {
         TOKEN_CONTACT.as_secs()
     )]
     OutOfContact,
-    /// The token has expired by this peer's clock, but not by another voter's, and no majority of
-    /// the voters agrees on the time.
+    /// The token has expired by one voter's clock, but not by another's, and no majority of the
+    /// voters agrees on the time.
     #[error(
         "this peer cannot tell whether the token has expired, because the voters' clocks \
          disagree: use another peer, and synchronize the clocks with NTP"

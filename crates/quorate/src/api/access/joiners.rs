@@ -39,7 +39,7 @@ impl Access {
         ttl: Duration,
         reusable: bool,
     ) -> Result<(Invitation, InvitationInfo), AccessError> {
-        let (code, expires) = (entropy(), expiry(self.recent_time().await?.now, ttl));
+        let (code, expires) = (entropy(), expiry(self.recent_time().await?.start()?, ttl));
         let hash = hash(&code);
         let change = Change::Invite {
             hash,

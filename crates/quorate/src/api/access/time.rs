@@ -1,8 +1,7 @@
 //! The time by which tokens and invitations expire.
 //!
 //! It is the group's time, so one wrong clock neither ends nor extends anybody's access. A peer
-//! that has seen no agreement uses its own clock, but treats a record as gone only once it has
-//! expired by every voter's clock.
+//! that has seen no agreement decides only what every voter's clock would decide alike.
 
 use std::time::Duration;
 
@@ -12,37 +11,44 @@ use tokio::time::timeout;
 use super::{Access, error::AccessError};
 use crate::{
     api::group_time::{self, to_millis},
-    model::group_time::{Continued, GroupTime},
+    limits::CLOCK_SKEW,
+    model::group_time::Continued,
 };
 
 /// The longest wait of a check for a measurement. It lets a disagreement show, which takes 1.75 s.
 const MEASUREMENT_WAIT: Duration = Duration::from_secs(3);
 
-/// The present, in milliseconds since the Unix epoch.
+/// The bounds of the present, in milliseconds since the Unix epoch. They differ only on a peer that
+/// has seen no agreement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AccessTime {
-    /// A record is valid only if it expires after this time.
-    pub(super) now: u64,
-    /// A record has surely expired if it expires by this time, which is at most `now`.
-    pub(super) passed: u64,
+    pub(super) earliest: u64,
+    pub(super) latest: u64,
 }
 
 impl AccessTime {
     fn of(continued: Option<Continued>) -> Self {
-        let estimate = continued.and_then(|continued| continued.time.estimate());
-        let now = estimate.unwrap_or_else(env::wall_time);
-        let passed = match continued {
-            Some(Continued {
-                time: GroupTime::Disputed(None),
-                earliest: Some(earliest),
-                ..
-            }) => earliest.min(now),
-            _ => now,
-        };
-        Self {
-            now: to_millis(now),
-            passed: to_millis(passed),
-        }
+        let bounds = continued.and_then(|continued| match continued.time.estimate() {
+            Some(time) => Some([time; 2]),
+            None => continued.extremes,
+        });
+        let [earliest, latest] = bounds.unwrap_or([env::wall_time(); 2]).map(to_millis);
+        Self { earliest, latest }
+    }
+
+    /// Returns whether the time `expires` has come, or `None` if the voters' clocks differ on that.
+    pub(super) fn has_reached(self, expires: u64) -> Option<bool> {
+        let has_reached = expires <= self.earliest;
+        (has_reached == (expires <= self.latest)).then_some(has_reached)
+    }
+
+    /// Returns the time from which a new expiry counts. A wrong one would outlast the correction of
+    /// the clock.
+    pub(super) fn start(self) -> Result<u64, AccessError> {
+        let is_close = Duration::from_millis(self.latest - self.earliest) < CLOCK_SKEW;
+        is_close
+            .then_some(self.latest)
+            .ok_or(AccessError::NoAgreedTime)
     }
 }
 

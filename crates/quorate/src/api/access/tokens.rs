@@ -16,8 +16,8 @@ use crate::{
 /// The start of every token, by which people and secret scanners recognize one.
 const PREFIX: &str = "qt_";
 
-pub(super) fn random_text() -> String {
-    format!("{PREFIX}{}", base32::encode(&entropy()))
+pub(super) fn text_of(secret: &[u8]) -> String {
+    format!("{PREFIX}{}", base32::encode(secret))
 }
 
 /// A token that was just created. `Debug` omits its text.
@@ -45,8 +45,11 @@ impl Access {
         grants: Vec<Grant>,
         ttl: Option<Duration>,
     ) -> Result<NewToken, AccessError> {
-        let (text, now) = (random_text(), self.recent_time().await?.now);
-        let life = (now, ttl.map(|ttl| expiry(now, ttl)));
+        let (text, time) = (text_of(&entropy()), self.recent_time().await?);
+        let life = match ttl {
+            Some(ttl) => (time.start()?, Some(expiry(time.start()?, ttl))),
+            None => (time.latest, None),
+        };
         let token = Token::new(name, grants, life, entropy());
         let change = Change::CreateToken(hash(text.as_bytes()), token.clone());
         let is_first = self.edit(&change).await?;
@@ -111,13 +114,10 @@ impl Access {
         let Some(expires) = token.expires else {
             return Ok(token);
         };
-        let time = self.latest_time();
-        if expires <= time.passed {
-            Err(TokenError::Expired)
-        } else if expires <= time.now {
-            Err(TokenError::NoAgreedTime)
-        } else {
-            Ok(token)
+        match self.latest_time().has_reached(expires) {
+            Some(false) => Ok(token),
+            Some(true) => Err(TokenError::Expired),
+            None => Err(TokenError::NoAgreedTime),
         }
     }
 }

@@ -48,7 +48,7 @@ pub async fn learn_time(access: &Access) {
 /// Returns the time by which tokens expire. Cancel-safe.
 ///
 /// # Errors
-/// [`AccessError::Unavailable`] without a quorum.
+/// [`AccessError::Unavailable`] without a quorum, and [`AccessError::NoAgreedTime`].
 pub async fn time(access: &Access) -> Result<SystemTime, AccessError> {
-    Ok(from_millis(access.recent_time().await?.now))
+    Ok(from_millis(access.recent_time().await?.start()?))
 }

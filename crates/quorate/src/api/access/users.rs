@@ -6,12 +6,9 @@
 
 use std::time::Duration;
 
-use quorate_state::access::{Change, Grant, Refusal, Token, hash};
+use quorate_state::access::{Change, Grant, Records, Refusal, Token, hash};
 
-use super::{
-    Access, error::AccessError, expiry, time::AccessTime, tokens::random_text,
-    unstable::on_behalf_of,
-};
+use super::{Access, error::AccessError, expiry, tokens::text_of, unstable::on_behalf_of};
 use crate::api::network::entropy;
 
 const NAME_PREFIX: &str = "user.";
@@ -65,28 +62,42 @@ pub fn user_of(token_name: &str) -> Option<&str> {
 /// Creates a token, and returns its text. A user without a free slot loses the token that expires
 /// first.
 ///
+/// If the user has a valid token that was created with the same `nonce`, returns that one. A
+/// sign-in whose responses get lost therefore takes one slot.
+///
 /// # Errors
 /// See [`AccessError`].
 pub async fn create(
     access: &Access,
     user: &str,
     grants: Vec<Grant>,
+    nonce: Option<&[u8]>,
     limits: Limits,
 ) -> Result<String, AccessError> {
-    let text = format!("{}.{user}", random_text());
+    let nonce = nonce.map_or_else(entropy, hash);
     // Concurrent sign-ins of one user can choose the same slot, and one of them gets it.
     for _ in 0..SLOTS {
         access.sync().await?;
-        let AccessTime { now, passed } = access.recent_time().await?;
-        let (name, expires) = oldest_slot(access, user, limits.per_user);
-        if expires > passed {
-            match access.revoke_token(&name).await {
+        let now = access.recent_time().await?.start()?;
+        let records = access.view().records.clone();
+        let slots = slots(&records, user, limits.per_user);
+        let valid = slots.iter().filter(|slot| slot.free_at() > now);
+        let mut texts = valid.filter_map(|slot| Some(text(slot.token.as_ref()?, user, &nonce)));
+        if let Some(text) = texts.find(|text| records.token(&hash(text.as_bytes())).is_some()) {
+            return Ok(text);
+        }
+        let Some(slot) = slots.iter().min_by_key(|slot| slot.free_at()) else {
+            break;
+        };
+        if slot.free_at() > access.latest_time().earliest {
+            match access.revoke_token(&slot.name).await {
                 Ok(()) | Err(AccessError::Refused(Refusal::NoSuchToken)) => {}
                 Err(error) => return Err(error),
             }
         }
         let life = (now, Some(limits.expiry(now, now)));
-        let token = Token::new(&name, grants.clone(), life, entropy());
+        let token = Token::new(&slot.name, grants.clone(), life, entropy());
+        let text = text(&token, user, &nonce);
         let change = Change::CreateTokenBelow(hash(text.as_bytes()), token, limits.total);
         match access.edit(&change).await {
             Err(AccessError::Refused(Refusal::TokenExists)) => {}
@@ -96,17 +107,33 @@ pub async fn create(
     Err(AccessError::Unavailable)
 }
 
-/// Returns the name of the slot that is free first, and the time from which it is.
-fn oldest_slot(access: &Access, user: &str, slots: usize) -> (String, u64) {
-    let records = access.view().records.clone();
-    let slots = (0..slots).map(|slot| {
-        let name = format!("{NAME_PREFIX}{user}.{slot}");
+/// Derives a token's text. The record's random key keeps a weak nonce from giving a weak token, and
+/// a repeated nonce from reviving a revoked one.
+fn text(token: &Token, user: &str, nonce: &[u8; 32]) -> String {
+    let halves = [0, 1].map(|half| token.tag(&[b"token text".as_slice(), &[half], nonce].concat()));
+    format!("{}.{user}", text_of(halves.as_flattened()))
+}
+
+/// The name of one of a user's tokens, and its present record.
+struct Slot {
+    name: String,
+    token: Option<Token>,
+}
+
+impl Slot {
+    fn free_at(&self) -> u64 {
+        let token = self.token.as_ref();
+        token.map_or(0, |token| token.expires.unwrap_or(u64::MAX))
+    }
+}
+
+fn slots(records: &Records, user: &str, count: usize) -> Vec<Slot> {
+    let slot = |number| {
+        let name = format!("{NAME_PREFIX}{user}.{number}");
         let token = records.token_named(&name);
-        let expires = token.map_or(0, |token| token.expires.unwrap_or(u64::MAX));
-        (name, expires)
-    });
-    let oldest = slots.min_by_key(|(_, expires)| *expires);
-    oldest.unwrap_or_default()
+        Slot { name, token }
+    };
+    (0..count).map(slot).collect()
 }
 
 /// Gives `token`, whose text is `text`, new grants and a later expiry. Writes nothing if the grants
@@ -122,7 +149,7 @@ pub async fn renew(
     limits: Limits,
 ) -> Result<(), AccessError> {
     let stored = token.expires.unwrap_or(u64::MAX);
-    let expires = limits.expiry(token.created, access.recent_time().await?.now);
+    let expires = limits.expiry(token.created, access.recent_time().await?.start()?);
     let is_due = expires >= expiry(stored, limits.renewal_interval() / 2);
     if !is_due && token.grants == grants {
         return Ok(());
