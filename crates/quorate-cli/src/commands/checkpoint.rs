@@ -71,9 +71,9 @@ struct ListArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-This command is read-only, and safe while a peer is running. The exit code is 6 if data is damaged
-or missing. At startup, a peer skips a damaged checkpoint and rebuilds the same state from the
-previous checkpoint and the log.
+This command changes no checkpoint, and is safe while a peer is running. It reports damage to that
+peer through an empty file. The exit code is 6 if data is damaged or missing. At startup, a peer
+skips a damaged checkpoint and rebuilds the same state from the previous checkpoint and the log.
 
 Examples:
   quorate checkpoint verify DIR

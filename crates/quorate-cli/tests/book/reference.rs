@@ -28,13 +28,13 @@ const SHARED: [SharedSet; 5] = [
     SharedSet {
         title: "Discovery and log options",
         source: "up",
-        flags: "--network --peer --lan --relay --relay-token-file --lookup --advertise --tag \
-                --log-level --log-format",
+        flags: "--peer --lan --relay --relay-token-file --lookup --advertise --tag --log-level \
+                --log-format",
     },
     SharedSet {
         title: "Mesh options",
         source: "peers",
-        flags: "--key-file --listen --profile --name",
+        flags: "--network --key-file --listen --profile --name",
     },
     SharedSet {
         title: "Backup store options",

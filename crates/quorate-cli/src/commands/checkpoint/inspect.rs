@@ -1,4 +1,4 @@
-//! `checkpoint list` and `verify`: read-only commands that take no lock.
+//! `checkpoint list` and `verify`: commands that change no checkpoint and take no lock.
 
 use std::{collections::BTreeMap, path::Path};
 
