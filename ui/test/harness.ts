@@ -1,27 +1,24 @@
 // Starts `quorate` processes in a private directory, and pages in headless Chromium.
 
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
-import { once } from "node:events";
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { delimiter, join, resolve } from "node:path";
-import { createInterface } from "node:readline";
+import { type ChildProcess, spawnSync } from "node:child_process";
+import { mkdirSync } from "node:fs";
+import { resolve } from "node:path";
 import { test } from "node:test";
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
+import {
+  CHROMIUM,
+  Home,
+  needsChromium,
+  PATIENCE_MS,
+  printedUrl,
+  stop,
+} from "../../clients/typescript/test/browser/processes";
+
+export { CHROMIUM, stop };
 
 const QUORATE = resolve(process.env.QUORATE_BINARY ?? "../target/debug/quorate");
 export const EXAMPLES = resolve(process.env.QUORATE_EXAMPLES ?? "../target/debug/all-examples");
-
-/** The deadline of every wait. A busy machine may need much of it. */
-const PATIENCE_MS = 90_000;
-
-export const CHROMIUM =
-  process.env.CHROMIUM ??
-  (process.env.PATH ?? "")
-    .split(delimiter)
-    .flatMap((directory) => ["chromium", "chromium-browser"].map((name) => join(directory, name)))
-    .find(existsSync);
 
 export interface Started {
   process: ChildProcess;
@@ -32,59 +29,41 @@ export interface Started {
 }
 
 export class World {
-  readonly directory = mkdtempSync(join(tmpdir(), "quorate-ui-"));
+  private readonly home = new Home();
+  readonly directory = this.home.path;
   /** Console errors, uncaught exceptions and alerts of all pages. */
   errors: string[] = [];
   /** The URL of every request of all pages. */
   readonly requests: string[] = [];
-  private readonly children: ChildProcess[] = [];
   private browser?: Browser;
-  private readonly options = {
-    cwd: this.directory,
-    env: { HOME: this.directory, XDG_RUNTIME_DIR: this.directory, TMPDIR: this.directory },
-  };
 
   /** Runs a command to its end, and returns its stdout. */
   run(args: string[], status = 0, input = ""): string {
-    const done = spawnSync(QUORATE, args, { ...this.options, input, encoding: "utf8" });
+    const done = spawnSync(QUORATE, args, { ...this.home.options, input, encoding: "utf8" });
     assert.equal(done.status, status, done.stderr);
     return done.stdout;
   }
 
   spawn(args: string[]): ChildProcess {
-    const child = spawn(QUORATE, args, { ...this.options, stdio: ["pipe", "pipe", "ignore"] });
-    this.children.push(child);
-    return child;
+    return this.home.spawn(QUORATE, args, { stdio: ["pipe", "pipe", "ignore"] });
   }
 
   /** Starts an example. Their common executable runs the one that it is named after. */
   spawnExample(name: string, args: string[]): ChildProcess {
-    const child = spawn(EXAMPLES, args, {
-      ...this.options,
-      argv0: name,
-      stdio: ["ignore", "pipe", "inherit"],
-    });
-    this.children.push(child);
-    return child;
+    return this.home.spawn(EXAMPLES, args, { argv0: name, stdio: ["ignore", "pipe", "inherit"] });
   }
 
   /** Starts any program, with the caller's `PATH`. */
   spawnProgram([program = "", ...args]: string[]): ChildProcess {
-    const env = { ...this.options.env, PATH: process.env.PATH };
-    const child = spawn(program, args, { ...this.options, env, stdio: ["ignore", "pipe", "pipe"] });
-    this.children.push(child);
-    return child;
+    const env = { ...this.home.options.env, PATH: process.env.PATH };
+    return this.home.spawn(program, args, { env, stdio: ["ignore", "pipe", "pipe"] });
   }
 
   /** Starts a command, and waits until it prints the address of its page. */
   async start(args: string[]): Promise<Started> {
     const child = this.spawn(args);
-    assert(child.stdout);
-    for await (const line of createInterface(child.stdout)) {
-      const http = /(http:\/\/[\d.:]+)/.exec(line)?.[1];
-      if (http) return { process: child, ui: `${http}/ui`, http };
-    }
-    throw new Error(`quorate ${args.join(" ")} ended without an address`);
+    const http = await printedUrl(child);
+    return { process: child, ui: `${http}/ui`, http };
   }
 
   /** Starts the browser that `open` uses. */
@@ -114,8 +93,7 @@ export class World {
 
   async close(): Promise<void> {
     await this.browser?.close();
-    await Promise.all(this.children.map((child) => stop(child, "SIGKILL")));
-    rmSync(this.directory, { recursive: true, force: true });
+    await this.home.remove();
   }
 }
 
@@ -126,17 +104,9 @@ export async function post(peer: Started, path: string, body: string): Promise<v
   assert.equal(response.status, 200, await response.text());
 }
 
-/** Signals a process, and returns its exit code. */
-export async function stop(child: ChildProcess, signal: NodeJS.Signals): Promise<number | null> {
-  if (child.kill(signal)) await once(child, "exit");
-  return child.exitCode;
-}
-
 /** Defines a test that also fails on any console error. */
 export function browserTest(name: string, body: (world: World) => Promise<void>): void {
-  const skip = CHROMIUM ? false : "Chromium is not installed; install it or set CHROMIUM";
-  if (skip && process.env.QUORATE_REQUIRE?.split(",").includes("chromium")) throw new Error(skip);
-  test(name, { skip, timeout: 4 * PATIENCE_MS }, async (context) => {
+  test(name, needsChromium(), async (context) => {
     const world = new World();
     context.after(() => world.close());
     await body(world);

@@ -1,30 +1,17 @@
 // Real members and their relay, on loopback and in a private directory.
 
-import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { type ChildProcess, execFile } from "node:child_process";
 import { randomBytes, randomInt } from "node:crypto";
-import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
-import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
+import { Home, printed, stop, until } from "./processes.js";
 
 const { QUORATE_BINARY = "", QUORATE_RELAY_BINARY = "" } = process.env;
 
-/** The deadline of every wait. A busy machine may need much of it. */
-export const PATIENCE_MS = 120_000;
-
-export async function eventually(what: string, holds: () => boolean | Promise<boolean>) {
-  const deadline = performance.now() + PATIENCE_MS;
-  while (!(await holds())) {
-    if (performance.now() > deadline) throw new Error(`timed out waiting for ${what}`);
-    await setTimeout(100);
-  }
-}
-
-export async function kill(child: ChildProcess): Promise<void> {
-  if (child.kill("SIGKILL")) await once(child, "exit");
+/** Waits for a condition whose check sends requests, and so should not run too often. */
+export function eventually(what: string, holds: () => unknown): Promise<void> {
+  return until(what, holds, 100);
 }
 
 export interface Member {
@@ -37,13 +24,10 @@ export interface Member {
 export class Group {
   members: Member[] = [];
   relay?: { url: string; process: ChildProcess };
-  readonly home = mkdtempSync(join(tmpdir(), "quorate-by-key-"));
-  readonly #place = {
-    cwd: this.home,
-    env: { HOME: this.home, XDG_RUNTIME_DIR: this.home, TMPDIR: this.home },
-  };
+  readonly #home = new Home();
+  readonly home = this.#home.path;
   readonly #administrator = randomBytes(16).toString("hex");
-  readonly #children: ChildProcess[] = [];
+  #starts = 0;
 
   constructor() {
     writeFileSync(join(this.home, "token"), this.#administrator, { mode: 0o600 });
@@ -70,7 +54,7 @@ export class Group {
 
   /** Kills a member, and has one with a new key take its place. */
   async replace(name: string): Promise<void> {
-    await kill(this.member(name).process);
+    await stop(this.member(name).process, "SIGKILL");
     this.members = this.members.filter((member) => member.name !== name);
     await eventually("another leader", async () => {
       const { leader } = await this.ask<{ leader: string }>("/v1/status");
@@ -99,7 +83,7 @@ export class Group {
   async command(...words: string[]): Promise<string> {
     const http = this.members.map((member) => member.http).join();
     words.push("--http", http, "--http-token-file", "token", "--timeout-ms", "60000");
-    return (await promisify(execFile)(QUORATE_BINARY, words, this.#place)).stdout.trim();
+    return (await promisify(execFile)(QUORATE_BINARY, words, this.#home.options)).stdout.trim();
   }
 
   /** Returns the body of a response, which lacks the fields of `T` after an error. */
@@ -109,8 +93,7 @@ export class Group {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#children.map(kill));
-    rmSync(this.home, { recursive: true });
+    await this.#home.remove();
   }
 
   /** Waits until every member serves reads, votes, and knows the relays of all. */
@@ -134,7 +117,7 @@ export class Group {
 
   async #startMember(options: string[]): Promise<void> {
     const { line, child } = await this.#spawn(QUORATE_BINARY, [
-      ...["up", "--json", "--data-dir", `peer-${this.#children.length}`, "--log-level", "error"],
+      ...["up", "--json", "--data-dir", `peer-${this.#starts++}`, "--log-level", "error"],
       ...["--listen", "127.0.0.1:0", "--http-token-file", "token", ...options],
       ...(this.relay ? ["--relay", this.relay.url] : []),
     ]);
@@ -145,9 +128,7 @@ export class Group {
 
   /** Starts a program, and waits for its first line or its end. */
   async #spawn(program: string, words: string[]) {
-    const child = spawn(program, words, { ...this.#place, stdio: ["ignore", "pipe", "inherit"] });
-    this.#children.push(child);
-    for await (const line of createInterface(child.stdout)) return { line, child };
-    return { child };
+    const child = this.#home.spawn(program, words, { stdio: ["ignore", "pipe", "inherit"] });
+    return { line: await printed(child, /.+/), child };
   }
 }

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import type { QuorateError } from "quorate";
-import { eventually, Group, kill, PATIENCE_MS } from "./group.js";
+import { eventually, Group } from "./group.js";
+import { PATIENCE_MS, stop } from "./processes.js";
 import { Site, type Visit } from "./site.js";
 
 const group = new Group();
@@ -123,7 +124,7 @@ inPage("live writes outlast the relay and a reload", "log", async (visit, string
   await app.evaluate(async ({ push }) => void (await push(1)));
   await shows("1");
 
-  await kill(group.relay!.process);
+  await stop(group.relay!.process, "SIGKILL");
   await app.evaluate(async ({ push }) => void (await push(2)));
   await app.evaluate(({ live }) => live.close());
   await visit.page.reload();

@@ -1,16 +1,14 @@
 // A static page that imports both packages without a bundler, and Chromium to visit it.
 
 import { once } from "node:events";
-import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { delimiter, join } from "node:path";
 import { type Browser, chromium, type Page } from "playwright-core";
 import type * as Quorate from "quorate";
 import type * as ByKey from "quorate-by-key";
 import type * as QuorateLive from "quorate/live";
-import { PATIENCE_MS } from "./group.js";
+import { CHROMIUM, NO_CHROMIUM, PATIENCE_MS } from "./processes.js";
 
 declare global {
   const Client: typeof Quorate.Client;
@@ -27,13 +25,6 @@ import { byKey } from "/dist/index.js";
 Object.assign(globalThis, { Client, Live, byKey });
 addEventListener("securitypolicyviolation", (event) => reportError(new Error(event.blockedURI)));
 `;
-
-function findChromium(): string {
-  const paths = (process.env.PATH ?? "").split(delimiter).map((path) => join(path, "chromium"));
-  const found = process.env.CHROMIUM ?? paths.find((path) => existsSync(path));
-  if (!found) throw new Error("Chromium is missing: install it, or name it in CHROMIUM");
-  return found;
-}
 
 /** A tab, and everything that it has done visibly. */
 export interface Visit {
@@ -61,7 +52,8 @@ export class Site {
     await once(this.#server.listen(0, "127.0.0.1"), "listening");
     this.origin = `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
     const args = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
-    this.#browser = await chromium.launch({ executablePath: findChromium(), args });
+    if (!CHROMIUM) throw new Error(NO_CHROMIUM);
+    this.#browser = await chromium.launch({ executablePath: CHROMIUM, args });
   }
 
   /** Opens the page with an empty cache and empty storage. */

@@ -25,8 +25,8 @@ export function duration(ms: number | null | undefined): string {
 }
 
 /** Says when an item expires: after the rest of its TTL, or with its lease. */
-export function expiry(remainingMs?: number, lease?: string): string {
-  if (remainingMs !== undefined) return `in ${duration(remainingMs)}`;
+export function expiry(remainingMs?: number | null, lease?: string | null): string {
+  if (remainingMs != null) return `in ${duration(remainingMs)}`;
   return lease ? `with lease ${lease}` : NONE;
 }
 

@@ -8,7 +8,7 @@ import { display } from "./bytes";
 import { Failure, Prose } from "./dialog";
 import { usePoll } from "./poll";
 import { prefixOf } from "./rights";
-import type { Admissions, Grant, Token } from "./types";
+import type { AccessBody, Grant, TokenBody } from "./types";
 
 /** Rows of each table. The commands list all. */
 const ROWS = 200;
@@ -22,7 +22,7 @@ function describe(grant: Grant): string {
   return [grant.right, visible(grant.collection ?? ""), keys].filter(Boolean).join(" ");
 }
 
-function Expiry({ time }: { time: string | null }): JSX.Element {
+function Expiry({ time }: { time?: string | null }): JSX.Element {
   if (!time) return <td>never</td>;
   const date = new Date(time);
   return (
@@ -32,8 +32,8 @@ function Expiry({ time }: { time: string | null }): JSX.Element {
   );
 }
 
-function Tokens({ tokens }: { tokens: Token[] }): JSX.Element {
-  const row = (token: Token) => (
+function Tokens({ tokens }: { tokens: TokenBody[] }): JSX.Element {
+  const row = (token: TokenBody) => (
     <tr key={token.name} data-testid="token">
       <td class="name">{visible(token.name)}</td>
       <td class="mono wide">
@@ -52,10 +52,10 @@ function Tokens({ tokens }: { tokens: Token[] }): JSX.Element {
   );
 }
 
-function Peers({ closed, peers, invitations }: Admissions): JSX.Element {
-  const name = (id: string | null) =>
+function Peers({ closed, peers, invitations }: AccessBody): JSX.Element {
+  const name = (id?: string | null) =>
     id ? visible(peers.find(({ peer }) => peer === id)?.name ?? shortId(id)) : NONE;
-  const peerRow = (it: Admissions["peers"][number]) => (
+  const peerRow = (it: AccessBody["peers"][number]) => (
     <tr key={it.peer} data-testid="admission">
       <td class="mono address" title={it.peer}>
         {shortId(it.peer)}
@@ -66,7 +66,7 @@ function Peers({ closed, peers, invitations }: Admissions): JSX.Element {
       <td>{it.up_to_date === null ? NONE : it.up_to_date ? "yes" : "not yet reached"}</td>
     </tr>
   );
-  const invitationRow = (it: Admissions["invitations"][number]) => (
+  const invitationRow = (it: AccessBody["invitations"][number]) => (
     <tr key={it.id} data-testid="invitation">
       <td class="mono address">{it.id}</td>
       <Expiry time={it.expires} />
@@ -102,8 +102,8 @@ export function Access({ api }: { api: Api }): JSX.Element {
   const query = "timeout_ms=2000";
   const load = () =>
     Promise.all([
-      api.get<{ tokens: Token[]; local: boolean }>(`v1/access/tokens?${query}`),
-      api.get<Admissions>(`v1/access?${query}`),
+      api.get<{ tokens: TokenBody[]; local: boolean }>(`v1/access/tokens?${query}`),
+      api.get<AccessBody>(`v1/access?${query}`),
     ]);
   const { data, error } = usePoll(load, 2_000, [api]);
   const [listed, admissions] = data ?? [];

@@ -26,8 +26,8 @@ export function toBase64(bytes: Bytes): string {
 }
 
 /** Returns the key of a JSON object, which has it as text or else in base64. */
-export function keyOf(text: string | null | undefined, base64: string | undefined): Bytes {
-  return base64 === undefined ? fromText(text ?? "") : fromBase64(base64);
+export function keyOf(text: string | null | undefined, base64?: string | null): Bytes {
+  return base64 == null ? fromText(text ?? "") : fromBase64(base64);
 }
 
 const hex = (byte: number) => byte.toString(16).padStart(2, "0");

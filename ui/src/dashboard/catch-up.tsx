@@ -4,10 +4,10 @@ import type { JSX } from "preact";
 import { count, duration, shortId, size } from "../common/format";
 import { Card } from "../common/layout";
 import { type Cluster, providerClass } from "./cluster";
-import type { CatchUp } from "./types";
+import type { CatchUpBody } from "./types";
 
 /** `percent` is the coloured part of the bar, which counts items. Bytes advance at another pace. */
-function describe(progress: CatchUp, percent: number): string {
+function describe(progress: CatchUpBody, percent: number): string {
   const { active, phase, bytes, items_total, rate, left_ms, sources } = progress;
   if (!active) {
     const providers = sources.length === 1 ? "1 provider" : `${sources.length} providers`;
@@ -20,7 +20,7 @@ function describe(progress: CatchUp, percent: number): string {
 }
 
 /** Removes the overlaps of ordered ranges. Two providers may have delivered the same items. */
-function disjoint(ranges: CatchUp["ranges"]): CatchUp["ranges"] {
+function disjoint(ranges: CatchUpBody["ranges"]): CatchUpBody["ranges"] {
   let covered = 0;
   return ranges.flatMap((range) => {
     const start = Math.max(range.start, covered);

@@ -7,7 +7,7 @@ import { truncate } from "../common/format";
 import { Card, Table } from "../common/layout";
 import type { Api } from "./api";
 import { display, keyOf } from "./bytes";
-import type { Item } from "./types";
+import type { ItemBody } from "./types";
 
 const ROWS = 12;
 
@@ -66,7 +66,7 @@ function useChanges(api: Api, prefix: string, enabled: boolean): Change[] {
 export function Changes({ api, prefix }: { api: Api; prefix: string }): JSX.Element {
   const [enabled, setEnabled] = useState(false);
   const row = ({ number, kind, data, time }: Change) => {
-    const item: Item & { expired?: boolean } = JSON.parse(data);
+    const item: ItemBody & { expired?: boolean } = JSON.parse(data);
     return (
       <tr key={number}>
         <td class="muted">{time}</td>

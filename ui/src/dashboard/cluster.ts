@@ -2,23 +2,24 @@
 
 import { duration, shortId, visible } from "../common/format";
 import type { Link, Node } from "../common/topology";
-import type { CatchUp, Member, Playground, PlaygroundPeer, Status } from "./types";
+import type { Playground, PlaygroundPeer } from "./playground-types";
+import type { CatchUpBody, MemberBody, StatusBody } from "./types";
 
 export interface Peer extends Node {
   position: number | null;
   lag: number | null;
   /** The member's line of /v1/members, if the peer is a member. */
-  member?: Member;
+  member?: MemberBody;
   playground?: PlaygroundPeer;
 }
 
 export interface Cluster {
   peers: Peer[];
   links: Link[];
-  catchUp?: { peer: string; progress: CatchUp };
+  catchUp?: { peer: string; progress: CatchUpBody };
 }
 
-function rtt(member?: Member): string | undefined {
+function rtt(member?: MemberBody): string | undefined {
   if (member?.rtt_us == null || member.link !== "up") return undefined;
   return duration(member.rtt_us / 1_000) + (member.path === "relayed" ? ", relayed" : "");
 }
@@ -56,9 +57,13 @@ function withCatchUp(cluster: Cluster): Cluster {
   };
 }
 
-export function fromPeer(status: Status, members: Member[], progress: CatchUp | null): Cluster {
+export function fromPeer(
+  status: StatusBody,
+  members: MemberBody[],
+  progress: CatchUpBody | null,
+): Cluster {
   const leaderLast = status.last + (members.find((it) => it.asked)?.lag ?? 0);
-  const toPeer = (member: Member): Peer => {
+  const toPeer = (member: MemberBody): Peer => {
     const reachable = member.asked || member.link === "up" || member.idle;
     const follows = member.counts === "voter" ? "follower" : "learner";
     const role = member.peer === status.leader ? "leader" : follows;
@@ -69,7 +74,7 @@ export function fromPeer(status: Status, members: Member[], progress: CatchUp | 
       role: member.asked ? status.role : reachable ? role : "unreachable",
       term: member.asked || (reachable && status.leader) ? status.term : null,
       position: member.asked ? status.last : known,
-      lag: member.lag,
+      lag: member.lag ?? null,
       member,
     };
   };
@@ -86,7 +91,7 @@ export function fromPeer(status: Status, members: Member[], progress: CatchUp | 
     ({ id, member }): Link => ({
       from: status.peer,
       to: id,
-      kind: member?.link === "up" ? (member.path ?? "direct") : "down",
+      kind: member?.link === "up" ? (member.path === "relayed" ? "relayed" : "direct") : "down",
       label: rtt(member),
     }),
   );
@@ -109,7 +114,7 @@ export function fromPeer(status: Status, members: Member[], progress: CatchUp | 
 }
 
 /** Says how many failures the group survives, and the loss of which zones. */
-export function survival(status: Status): string | undefined {
+export function survival(status: StatusBody): string | undefined {
   const { tolerated_failures: failures, survivable_zones = [], critical_zones = [] } = status;
   if (failures == null) return undefined;
   const zones = (how: string, names: string[]) =>
@@ -129,7 +134,7 @@ export function leaderOf(playground: Playground): PlaygroundPeer | undefined {
     .sort((one, other) => (other.status?.term ?? 0) - (one.status?.term ?? 0))[0];
 }
 
-export function fromPlayground(playground: Playground, members: Member[]): Cluster {
+export function fromPlayground(playground: Playground, members: MemberBody[]): Cluster {
   const leaderLast = leaderOf(playground)?.status?.last;
   const peers = playground.peers.map((it): Peer => {
     const stopped = it.state === "paused" ? "paused" : "down";
@@ -158,7 +163,7 @@ export function fromPlayground(playground: Playground, members: Member[]): Clust
       return [{ from: one.peer, to: other.peer, kind: up ? "direct" : "down", label }];
     }),
   );
-  const rank = ({ active, since }: CatchUp) => `${Number(active)}${since}`;
+  const rank = ({ active, since }: CatchUpBody) => `${Number(active)}${since}`;
   const [catchUp] = playground.peers
     .flatMap(({ peer, catch_up }) => (catch_up ? [{ peer, progress: catch_up }] : []))
     .sort((one, other) => rank(other.progress).localeCompare(rank(one.progress)));

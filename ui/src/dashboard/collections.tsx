@@ -10,10 +10,10 @@ import { Failure } from "./dialog";
 import { Items } from "./items";
 import { usePages } from "./pages";
 import { usePoll } from "./poll";
-import type { Collection } from "./types";
+import type { CollectionBody } from "./types";
 
 async function list(api: Api, query: string) {
-  type Page = { collections: Collection[]; next: string | null };
+  type Page = { collections: CollectionBody[]; next: string | null };
   const { collections, next } = await api.get<Page>(`v1/collections?${query}`);
   return { query, collections, next: percentEncode(fromText(next ?? "")) };
 }
@@ -21,10 +21,10 @@ async function list(api: Api, query: string) {
 export function Collections({ api }: { api: Api }): JSX.Element {
   const { query, buttons } = usePages();
   const { data, error } = usePoll(() => list(api, query), 1_000, [api, query]);
-  const [clicked, setClicked] = useState<Collection>();
+  const [clicked, setClicked] = useState<CollectionBody>();
   // A name may be dropped and then used for another kind.
   const chosen = data?.collections.find(({ name }) => name === clicked?.name) ?? clicked;
-  const row = (it: Collection) => (
+  const row = (it: CollectionBody) => (
     <tr key={it.name} data-testid="collection">
       <td class="wide">
         <button

@@ -9,7 +9,7 @@ import { Failure } from "./dialog";
 import { usePoll } from "./poll";
 import { Revocation } from "./revocation";
 import { useCaller } from "./rights";
-import type { Lease, Lock } from "./types";
+import type { LeaseBody, LockBody } from "./types";
 
 /** Rows of each table. The commands list all. */
 const ROWS = 100;
@@ -25,11 +25,11 @@ function Locks(props: {
   holder: string;
   empty: string;
   aside?: string;
-  locks?: Lock[];
+  locks?: LockBody[];
   /** Absent unless the caller is an administrator. */
   revoke?(lease: string, label: string): JSX.Element;
 }): JSX.Element {
-  const row = ({ name, holder, waiting }: Lock) => (
+  const row = ({ name, holder, waiting }: LockBody) => (
     <tr key={name}>
       <td class="name">{visible(name)}</td>
       <td>{truncate(visible(holder?.value ?? ""), 80) || NONE}</td>
@@ -67,19 +67,19 @@ export function Coordination({ api }: { api: Api }): JSX.Element {
   const query = `consistency=local&limit=${ROWS}`;
   const load = () =>
     Promise.all([
-      admin ? api.get<Listed<{ leases: Lease[] }>>(`v1/leases?${query}`) : undefined,
-      api.get<Listed<{ locks: Lock[] }>>(`v1/locks?${query}`),
-      api.get<Listed<{ elections: Lock[] }>>(`v1/elections?${query}`),
+      admin ? api.get<Listed<{ leases: LeaseBody[] }>>(`v1/leases?${query}`) : undefined,
+      api.get<Listed<{ locks: LockBody[] }>>(`v1/locks?${query}`),
+      api.get<Listed<{ elections: LockBody[] }>>(`v1/elections?${query}`),
     ]);
   const { data, error, refresh } = usePoll(load, 1_000, [api]);
   const [leases, locks, elections] = data ?? [];
-  const [asked, setAsked] = useState<Lease>();
+  const [asked, setAsked] = useState<LeaseBody>();
   const [failure, setFailure] = useState<ApiError>();
   // A holder's lease may be missing from the listed ones, so the confirmation reads it.
   const ask = (lease: string) => {
     setFailure(undefined);
     const failed = (thrown: unknown) => setFailure(asApiError(thrown));
-    api.get<Lease>(`v1/leases/${lease}?consistency=local`).then(setAsked, failed);
+    api.get<LeaseBody>(`v1/leases/${lease}?consistency=local`).then(setAsked, failed);
   };
   const revoke = (lease: string, label: string) => (
     <button type="button" aria-label={label} onClick={() => ask(lease)}>
@@ -90,7 +90,7 @@ export function Coordination({ api }: { api: Api }): JSX.Element {
     setAsked(undefined);
     refresh();
   };
-  const row = (lease: Lease) => (
+  const row = (lease: LeaseBody) => (
     <tr key={lease.lease}>
       <td class="mono address">{lease.lease}</td>
       <td class="number">{duration(lease.ttl_ms)}</td>

@@ -10,7 +10,7 @@ import { elements, type Fields, fields } from "./json";
 import { usePages } from "./pages";
 import { usePoll } from "./poll";
 import { prefixes, useCaller } from "./rights";
-import type { Collection } from "./types";
+import type { CollectionBody } from "./types";
 
 /** The characters or bytes that a cell shows. */
 const SHOWN = 200;
@@ -43,7 +43,7 @@ interface Column {
   /** A heading as `Table` takes it. */
   heading: string;
   class: string;
-  cell(item: Fields, collection: Collection): Children;
+  cell(item: Fields, collection: CollectionBody): Children;
 }
 
 const data = (heading: string, cell: Column["cell"]) => ({ heading, class: "mono data", cell });
@@ -66,7 +66,7 @@ const COLUMNS: Partial<Record<string, Column[]>> = {
   queue: [number("Id", "id"), VALUE, number("Deliveries", "deliveries"), note("State", jobState)],
 };
 
-async function read(api: Api, { kind, name }: Collection, query: string) {
+async function read(api: Api, { kind, name }: CollectionBody, query: string) {
   if (/^\.\.?$/.test(name)) {
     throw new ApiError(
       400,
@@ -84,7 +84,7 @@ async function read(api: Api, { kind, name }: Collection, query: string) {
   return { query, items: elements(items).map(fields), next: parsed<string>(next) };
 }
 
-export function Items({ api, collection }: { api: Api; collection: Collection }): JSX.Element {
+export function Items({ api, collection }: { api: Api; collection: CollectionBody }): JSX.Element {
   const { kind, name, format } = collection;
   const { prefix, query, search, buttons } = usePages(prefixes(useCaller(), "read", name));
   const columns = COLUMNS[kind] ?? [VALUE];

@@ -12,7 +12,7 @@ import { Deletion, Editor, load } from "./key-editor";
 import { usePages } from "./pages";
 import { usePoll } from "./poll";
 import { prefixes, startsWith, useCaller } from "./rights";
-import type { Item, Page } from "./types";
+import type { ItemBody, PageBody } from "./types";
 
 /** How long a changed row stays marked. */
 const MARK_MS = 2_500;
@@ -39,14 +39,14 @@ function preview(value: Bytes): string {
   return truncate(display(head), 100);
 }
 
-function expires({ metadata }: Item): string {
+function expires({ metadata }: ItemBody): string {
   const { ttl_ms, remaining_ms, lease } = metadata ?? {};
-  return expiry(remaining_ms, lease) + (ttl_ms === undefined ? "" : ` (TTL ${duration(ttl_ms)})`);
+  return expiry(remaining_ms, lease) + (ttl_ms == null ? "" : ` (TTL ${duration(ttl_ms)})`);
 }
 
 /** Reads a page, and marks the rows that differ from the earlier reading of the same page. */
 async function list(api: Api, query: string, earlier?: Listing): Promise<Listing> {
-  const page = await api.get<Page>(`v1/kv?metadata=true&${query}`);
+  const page = await api.get<PageBody>(`v1/kv?metadata=true&${query}`);
   const before = earlier?.query === query ? earlier.rows : undefined;
   const rows = page.items.map((item): Row => {
     const [key, base64] = [keyOf(item.key, item.key_base64), item.value ?? ""];

@@ -14,6 +14,7 @@ import { Keys } from "./keys";
 import { useMarks } from "./marks";
 import { Overview } from "./overview";
 import { type Act, Controls } from "./playground";
+import type { Playground } from "./playground-types";
 import { usePoll } from "./poll";
 import { Problems } from "./problems";
 import { Procedures } from "./procedures";
@@ -21,7 +22,7 @@ import { useSamples } from "./rates";
 import { ADMINISTRATOR, CallerContext, prefixes, useCaller } from "./rights";
 import { Storage } from "./storage";
 import { TokenForm } from "./token";
-import type { Caller, Playground, Status } from "./types";
+import type { SelfBody, StatusBody } from "./types";
 
 /** `open`, `token` or `playground`, as the server wrote it into the page. */
 const MODE = document.body.dataset.mode;
@@ -29,7 +30,7 @@ const MODE = document.body.dataset.mode;
 const TITLE = MODE === "playground" ? "playground" : "dashboard";
 
 /** Returns the ids and labels of the tabs that have something to show to the caller. */
-function tabsFor(caller: Caller): [string, string][] {
+function tabsFor(caller: SelfBody): [string, string][] {
   const tabs: [string, string, boolean][] = [
     ["overview", "Overview", true],
     ["keys", "Keys", prefixes(caller, "read", "kv").length > 0],
@@ -95,7 +96,7 @@ function Dashboard({ askForToken }: SessionProps): JSX.Element {
   const playground = polled.data ?? undefined;
   const peer = peerToAsk(playground, chosen);
   const api = useMemo(() => new Api(peer), [peer]);
-  const { data: status, error } = usePoll(() => api.get<Status>("v1/status"), 500, [api]);
+  const { data: status, error } = usePoll(() => api.get<StatusBody>("v1/status"), 500, [api]);
   const samples = useSamples(api, caller.admin);
   const marks = useMarks(status, playground);
   useEffect(() => {
@@ -167,7 +168,7 @@ function Dashboard({ askForToken }: SessionProps): JSX.Element {
 /** Asks what the token allows before any other request, so that a wrong one is sent only once. */
 function Session({ askForToken }: SessionProps): JSX.Element {
   const load = async () =>
-    MODE === "playground" ? ADMINISTRATOR : new Api().get<Caller>("v1/access/self");
+    MODE === "playground" ? ADMINISTRATOR : new Api().get<SelfBody>("v1/access/self");
   const { data: caller, error } = usePoll(load, 2_000, []);
   useEffect(() => {
     if (error?.refusesToken) askForToken(error);

@@ -2,8 +2,9 @@
 
 import { useRef } from "preact/hooks";
 import { leaderOf } from "./cluster";
+import type { Playground } from "./playground-types";
 import { WINDOW } from "./rates";
-import type { Playground, Status } from "./types";
+import type { StatusBody } from "./types";
 
 interface Event {
   kind: "election" | "fault";
@@ -19,7 +20,7 @@ export interface Mark extends Event {
   number: number;
 }
 
-function faults(status: Status, playground?: Playground): Event[] {
+function faults(status: StatusBody, playground?: Playground): Event[] {
   const fault = (text: string, peer?: string): Event => ({ kind: "fault", peer, text });
   if (playground) {
     const stopped = playground.peers.filter(({ state }) => state !== "running");
@@ -33,7 +34,7 @@ function faults(status: Status, playground?: Playground): Event[] {
 }
 
 interface Seen {
-  status: Status;
+  status: StatusBody;
   /** When `status` arrived. */
   time: number;
   faults: Event[];
@@ -42,7 +43,7 @@ interface Seen {
   marks: Mark[];
 }
 
-export function useMarks(status?: Status, playground?: Playground): Mark[] {
+export function useMarks(status?: StatusBody, playground?: Playground): Mark[] {
   const seen = useRef<Seen | undefined>(undefined);
   if (!status) return [];
   const time = performance.now() / 1_000;

@@ -11,15 +11,16 @@ import { fromPeer, fromPlayground, type Peer, survival } from "./cluster";
 import type { Mark } from "./marks";
 import { Members } from "./members";
 import { type Act, PeerButtons } from "./playground";
+import type { Playground } from "./playground-types";
 import { Plots } from "./plots";
 import { usePoll } from "./poll";
 import type { Sample } from "./rates";
 import { useCaller } from "./rights";
-import type { CatchUp, Member, Playground, Status } from "./types";
+import type { CatchUpBody, MemberBody, StatusBody } from "./types";
 
 interface OverviewProps {
   api: Api;
-  status?: Status;
+  status?: StatusBody;
   samples: Sample[];
   marks: Mark[];
   playground?: Playground;
@@ -29,11 +30,11 @@ interface OverviewProps {
 export function Overview(props: OverviewProps): JSX.Element | null {
   const { api, status, samples, marks, playground, act } = props;
   const { admin } = useCaller();
-  const listed = usePoll(() => api.get<{ members: Member[] }>("v1/members"), 1_000, [api]);
+  const listed = usePoll(() => api.get<{ members: MemberBody[] }>("v1/members"), 1_000, [api]);
   const members = listed.data?.members ?? [];
   // The playground's state already has the catch-ups of all peers.
   const load = async () =>
-    playground ? null : (await api.get<{ catch_up: CatchUp | null }>("v1/catch-up")).catch_up;
+    playground ? null : (await api.get<{ catch_up: CatchUpBody | null }>("v1/catch-up")).catch_up;
   const catchUp = usePoll(load, 500, [api]).data ?? null;
   const cluster = playground
     ? fromPlayground(playground, members)

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { count } from "../common/format";
 import { Stat } from "../common/layout";
 import { leaderOf } from "./cluster";
-import type { Playground, PlaygroundPeer } from "./types";
+import type { Playground, PlaygroundPeer } from "./playground-types";
 
 /** Sends a request below /v1/playground. */
 export type Act = (path: string, body?: object) => void;

@@ -4,20 +4,21 @@ import type { JSX } from "preact";
 import { count, truncate, visible } from "../common/format";
 import type { Api } from "./api";
 import { Dialog } from "./dialog";
-import type { Lease, Lock } from "./types";
+import type { LeaseBody, LockBody } from "./types";
 
 interface RevocationProps {
   api: Api;
-  lease: Lease;
+  lease: LeaseBody;
   /** The listed locks and elections. The lease may also be in others. */
-  locks: Lock[];
-  elections: Lock[];
+  locks: LockBody[];
+  elections: LockBody[];
   onClose(): void;
 }
 
 export function Revocation(props: RevocationProps): JSX.Element {
-  const { lease, attached } = props.lease;
-  const effects = (all: Lock[], holds: string, waits: string) =>
+  const { lease } = props.lease;
+  const attached = props.lease.attached ?? 0;
+  const effects = (all: LockBody[], holds: string, waits: string) =>
     all.flatMap(({ name, holder, waiters }) => {
       const effect =
         holder?.lease === lease ? holds : waiters.some((it) => it.lease === lease) && waits;

@@ -3,13 +3,19 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 import { type Bytes, keyOf } from "./bytes";
-import type { Caller, Grant } from "./types";
+import type { Grant, SelfBody } from "./types";
 
-export const ADMINISTRATOR: Caller = { principal: "", admin: true, grants: [], expires: null };
+export const ADMINISTRATOR: SelfBody = {
+  principal: "",
+  admin: true,
+  monitor: false,
+  grants: [],
+  expires: null,
+};
 
 export const CallerContext = createContext(ADMINISTRATOR);
 
-export const useCaller = (): Caller => useContext(CallerContext);
+export const useCaller = (): SelfBody => useContext(CallerContext);
 
 export const prefixOf = (grant: Grant): Bytes => keyOf(grant.prefix, grant.prefix_base64);
 
@@ -18,7 +24,7 @@ export function startsWith(key: Bytes, prefix: Bytes): boolean {
 }
 
 /** Returns the granted prefixes, without those that a shorter one covers. */
-export function prefixes(caller: Caller, right: Grant["right"], collection?: string): Bytes[] {
+export function prefixes(caller: SelfBody, right: Grant["right"], collection?: string): Bytes[] {
   if (caller.admin) return [new Uint8Array()];
   const all = caller.grants
     .filter((grant) => grant.right === right && grant.collection === collection)

@@ -8,7 +8,7 @@ import type { Api } from "./api";
 import { fromText, percentEncode } from "./bytes";
 import { Dialog, Failure, Prose, sentence } from "./dialog";
 import { usePoll } from "./poll";
-import type { Backup, Checkpoint, CheckpointStatus, Status } from "./types";
+import type { BackupBody, CheckpointBody, CheckpointStatusBody, StatusBody } from "./types";
 
 function Creation({ api, onClose }: { api: Api; onClose(): void }): JSX.Element {
   const [name, setName] = useState("");
@@ -25,7 +25,7 @@ function Creation({ api, onClose }: { api: Api; onClose(): void }): JSX.Element 
   );
 }
 
-function BackupCard({ backup }: { backup?: Backup }): JSX.Element {
+function BackupCard({ backup }: { backup?: BackupBody | null }): JSX.Element {
   if (!backup) {
     return (
       <Card title="Backup">
@@ -53,17 +53,17 @@ function BackupCard({ backup }: { backup?: Backup }): JSX.Element {
   );
 }
 
-export function Storage({ api, status }: { api: Api; status?: Status }): JSX.Element {
+export function Storage({ api, status }: { api: Api; status?: StatusBody }): JSX.Element {
   const [creating, setCreating] = useState(false);
   const load = () =>
     Promise.all([
-      api.get<{ checkpoints: Checkpoint[] }>("v1/checkpoints"),
-      api.get<CheckpointStatus>("v1/checkpoint_status"),
+      api.get<{ checkpoints: CheckpointBody[] }>("v1/checkpoints"),
+      api.get<CheckpointStatusBody>("v1/checkpoint_status"),
     ]);
   const { data, error, refresh } = usePoll(load, 2_000, [api]);
   const [listed, progress] = data ?? [];
   const activity = progress?.activity;
-  const row = (it: Checkpoint) => (
+  const row = (it: CheckpointBody) => (
     <tr key={`${it.history}/${it.id}`} data-testid="checkpoint">
       <td>{it.id}</td>
       <td>

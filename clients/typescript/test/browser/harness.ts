@@ -1,44 +1,26 @@
 // Real peers behind proxies that count and cut their traffic, and Chromium with a profile on disk.
 
 import assert from "node:assert/strict";
-import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { type ChildProcess, execFile } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
-import { tmpdir } from "node:os";
-import { delimiter, join, resolve } from "node:path";
-import { createInterface } from "node:readline";
+import { join, resolve } from "node:path";
 import { test } from "node:test";
-import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { type BrowserContext, chromium, type Page } from "playwright-core";
 import { Client, type ClientOptions } from "quorate";
+import {
+  CHROMIUM, Home, needsChromium, PATIENCE_MS, printedUrl, stop, until,
+} from "./processes.js";
 
 const QUORATE = resolve(process.env.QUORATE_BINARY ?? "../../target/debug/quorate");
 export const TOKEN = "the-administrator-of-this-test-group";
 
 /** A name for loopback that is no secure context, like an address on a local network. */
 const INSECURE_HOST = "page.invalid";
-
-/** The deadline of every wait. A busy machine may need much of it. */
-export const PATIENCE_MS = 120_000;
-
-const CHROMIUM =
-  process.env.CHROMIUM ??
-  (process.env.PATH ?? "")
-    .split(delimiter)
-    .flatMap((directory) => ["chromium", "chromium-browser"].map((name) => join(directory, name)))
-    .find(existsSync);
-
-export async function until(what: string, holds: () => unknown): Promise<void> {
-  const deadline = performance.now() + PATIENCE_MS;
-  while (!(await holds())) {
-    assert(performance.now() < deadline, `timed out waiting for ${what}`);
-    await setTimeout(10);
-  }
-}
 
 async function listen(server: Server): Promise<string> {
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
@@ -59,27 +41,20 @@ export class Peer {
   #process?: ChildProcess;
 
   constructor(
-    readonly home: string,
+    readonly home: Home,
     readonly program: string,
     readonly args: string[],
   ) {}
 
   async start(): Promise<void> {
-    const env = { HOME: this.home, XDG_RUNTIME_DIR: this.home, TMPDIR: this.home };
-    const child = spawn(this.program, this.args, { cwd: this.home, env });
-    this.#process = child;
-    child.stderr.resume();
-    for await (const line of createInterface(child.stdout)) {
-      this.direct = /http:\/\/[\d.:]+/.exec(line)?.[0] ?? "";
-      if (this.direct) break;
-    }
-    assert(this.direct, `${this.program} ended without an address`);
+    this.#process = this.home.spawn(this.program, this.args, { stdio: ["pipe", "pipe", "ignore"] });
+    this.direct = await printedUrl(this.#process);
     this.proxy ||= await listen(createServer({ noDelay: true }, (page) => this.#forward(page)));
   }
 
   async kill(): Promise<void> {
     this.direct = "";
-    if (this.#process?.kill("SIGKILL")) await once(this.#process, "exit");
+    if (this.#process) await stop(this.#process, "SIGKILL");
   }
 
   setOffline(isOffline: boolean): void {
@@ -105,7 +80,8 @@ export class Peer {
 }
 
 export class Site {
-  readonly home = mkdtempSync(join(tmpdir(), "quorate-live-"));
+  readonly #home = new Home();
+  readonly home = this.#home.path;
   readonly peers: Peer[] = [];
   /** Uncaught exceptions, failed checks and React's warnings, of all pages. */
   readonly errors: string[] = [];
@@ -141,7 +117,7 @@ export class Site {
   }
 
   async addPeer(program: string, args: string[]): Promise<void> {
-    const peer = new Peer(this.home, program, args);
+    const peer = new Peer(this.#home, program, args);
     this.peers.push(peer);
     await peer.start();
   }
@@ -204,7 +180,7 @@ export class Site {
     await this.#browser?.close();
     await Promise.all(this.#clients.map((client) => client.close()));
     await Promise.all(this.peers.map((peer) => peer.kill()));
-    rmSync(this.home, { recursive: true, force: true, maxRetries: 5 });
+    await this.#home.remove();
   }
 }
 
@@ -221,9 +197,7 @@ async function servePage(files: Map<string, string>): Promise<string> {
 
 /** Defines a test that also fails on any error in a page. */
 export function siteTest(name: string, body: (site: Site) => Promise<void>): void {
-  const skip = CHROMIUM ? false : "Chromium is not installed; install it or set CHROMIUM";
-  if (skip && process.env.QUORATE_REQUIRE?.split(",").includes("chromium")) throw new Error(skip);
-  test(name, { skip, timeout: 5 * PATIENCE_MS }, async (context) => {
+  test(name, needsChromium(), async (context) => {
     const site = new Site((figure) => context.diagnostic(figure));
     context.after(() => site.close());
     await body(site);

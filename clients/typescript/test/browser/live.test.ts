@@ -7,7 +7,8 @@ import { join, resolve } from "node:path";
 import type { Page } from "playwright-core";
 import type { Transaction } from "quorate";
 import { type Draft, Live } from "quorate/live";
-import { PATIENCE_MS, siteTest, TOKEN, until } from "./harness.js";
+import { siteTest, TOKEN } from "./harness.js";
+import { PATIENCE_MS, until } from "./processes.js";
 
 const EXAMPLES = resolve(process.env.QUORATE_EXAMPLES ?? "../../target/debug/all-examples");
 

@@ -6,7 +6,8 @@ import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build, type Platform } from "esbuild";
 import type { Page } from "playwright-core";
-import { type Site, siteTest, TOKEN, until } from "./harness.js";
+import { type Site, siteTest, TOKEN } from "./harness.js";
+import { until } from "./processes.js";
 
 const BOOK = readFileSync("../../book/src/live.md", "utf8");
 

@@ -1,0 +1,1 @@
+../../typescript/test/browser/processes.ts
