@@ -23,7 +23,7 @@ pub use dice::Dice;
 pub use http::{Request, Response, Stream};
 #[cfg(unix)]
 pub use process::{Ran, Up, World, finish, mode, signal};
-pub use selection::{rounds, skip};
+pub use selection::{rounds, skip, thorough};
 pub use wait::{PATIENCE, eventually, pause, settles, uninterrupted};
 // A dev-dependency cannot be optional, so the tests in network namespaces get it from here.
 #[cfg(feature = "networks")]

@@ -20,6 +20,16 @@ pub fn skip(capability: &str, reason: &str) {
     std::io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
+/// Returns `all` if `QUORATE_THOROUGH` or `QUORATE_SOAK` is set, as in CI, and otherwise `few`.
+pub fn thorough<T>(few: T, all: T) -> T {
+    let is_set = |name| env::var_os(name).is_some();
+    if is_set("QUORATE_THOROUGH") || is_set("QUORATE_SOAK") {
+        all
+    } else {
+        few
+    }
+}
+
 /// Returns `long` if `QUORATE_SOAK` is set, and otherwise `short`.
 pub fn rounds<T>(short: T, long: T) -> T {
     env::var_os("QUORATE_SOAK").map_or(short, |_| long)

@@ -5,6 +5,18 @@ use quorate_sim::{AnyFamily, Bug, Canary, Family, family_of, find_bug, hunt, pla
 /// Peers and simulated seconds of a short seed.
 const SHORT: (usize, u64) = (5, 20);
 
+const TABLE: &str = include_str!("../../CANARIES.md");
+
+/// Returns the seed that exposed `bug` when the table was made.
+fn known_seed(bug: Bug) -> u64 {
+    let name = format!("`{}`", bug.name());
+    let cells = TABLE
+        .lines()
+        .map(|row| Vec::from_iter(row.split('|').map(str::trim)))
+        .find(|cells| cells.get(1).is_some_and(|cell| cell.contains(&name)));
+    cells.unwrap()[4].parse::<u64>().unwrap() - 1
+}
+
 #[test]
 fn a_planted_bug_is_found_by_the_invariant_that_it_breaks() {
     for (canary, invariant) in [
@@ -62,7 +74,10 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
         (Bug::AbsentVotersKept, "visit-does-no-harm"),
         (Bug::SlowLeaderKept, "slow-leader-replaced"),
     ] {
-        let report = find_bug(bug, AnyFamily::exposing(bug), 0..72, SHORT);
+        // The order of the seeds only saves time, so an outdated table fails nothing.
+        let first = known_seed(bug).min(72);
+        let search = |seeds| find_bug(bug, AnyFamily::exposing(bug), seeds, SHORT);
+        let report = search(first..72).or_else(|| search(0..first));
         let report = report.unwrap_or_else(|| panic!("{} stays hidden", bug.name()));
         assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());
         assert!(report.replay.ends_with(bug.name()));
@@ -80,8 +95,7 @@ fn a_scenario_differs_from_one_without_the_bug_only_by_the_bug() {
 
 #[test]
 fn the_table_describes_each_bug_once() {
-    let table = include_str!("../../CANARIES.md");
-    let flat = table.split_whitespace().collect::<Vec<_>>().join(" ");
+    let flat = TABLE.split_whitespace().collect::<Vec<_>>().join(" ");
     for canary in Bug::all() {
         let name = match canary.link() {
             Some(link) => format!("[`{}`]({link})", canary.name()),

@@ -20,3 +20,9 @@ fn scaled<T>(quick: T, soak: T) -> T {
         _ => quick,
     }
 }
+
+/// Returns `all` if `QUORATE_THOROUGH` is set, as in CI, or in the soak. Otherwise returns `few`.
+fn thorough<T>(few: T, all: T) -> T {
+    let is_thorough = scaled(std::env::var_os("QUORATE_THOROUGH").is_some(), true);
+    if is_thorough { all } else { few }
+}

@@ -76,7 +76,7 @@ async fn member(host: Host, model: Rc<Model>) -> Result {
 
 #[test]
 fn a_stale_peer_neither_exceeds_the_quota_nor_reads_an_older_value() {
-    check(0..4, |sim| {
+    check(0..quorate_tests::thorough(2, 4), |sim| {
         sim.random_faults(
             &[FaultKind::Crash, FaultKind::Partition, FaultKind::Pause],
             secs(20),

@@ -60,7 +60,7 @@ async fn add_and_read(client: &Client, model: &RefCell<Model>) -> bool {
 
 #[test]
 fn concurrent_writes_and_reads_are_linearizable_under_random_faults() {
-    check(0..4, |sim| {
+    check(0..quorate_tests::thorough(2, 4), |sim| {
         peers(sim, 3);
         sim.random_faults(FaultKind::ALL, secs(20));
         sim.client("app", |host| async move {

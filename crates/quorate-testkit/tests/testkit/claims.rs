@@ -175,7 +175,7 @@ async fn operator(host: Host, shape: Shape, fault: Lasting) -> Result {
 
 #[test]
 fn every_claim_holds_under_a_lasting_fault() {
-    check(0..2, |sim| {
+    check(0..quorate_tests::thorough(1, 2), |sim| {
         // The three periods have no common factor, so 60 seeds try every combination.
         let seed = sim.seed();
         let shape = SHAPES[(seed % 5) as usize];

@@ -60,7 +60,7 @@ fn a_long_list_follows_its_pushes_on_a_link_that_is_too_thin_to_reload_it() {
 
 #[test]
 fn a_mirrored_list_has_only_states_of_the_group_under_random_edits_and_faults() {
-    check(0..4, |sim| {
+    check(0..quorate_tests::thorough(2, 4), |sim| {
         let states = std::rc::Rc::new(std::cell::RefCell::new(vec![Vec::new()]));
         let seen = states.clone();
         sim.host("peer-0", move |host| {

@@ -223,7 +223,7 @@ fn without_limits(sign_in: SignIn) -> SignIn {
 
 #[test]
 fn a_session_lasts_from_its_sign_in_to_its_sign_out_under_random_faults() {
-    check(0..4, |sim| {
+    check(0..quorate_tests::thorough(2, 4), |sim| {
         peers(sim, 3, without_limits);
         sim.random_faults(FaultKind::ALL, secs(20));
         sim.client("page", |host| async move {
@@ -265,7 +265,7 @@ async fn tokens_last_their_time(host: &Host) -> Result {
 
 #[test]
 fn one_wrong_clock_neither_ends_nor_extends_a_session() {
-    check(0..6, |sim| {
+    check(0..quorate_tests::thorough(2, 6), |sim| {
         peers(sim, 3, |sign_in| sign_in);
         let wrong = format!("peer-{}", sim.seed() % 3);
         let offset = [30 * DAY, -30 * DAY][sim.seed() as usize % 2];

@@ -29,5 +29,9 @@ fn the_kit_finds_a_write_without_its_fence() {
 
 #[test]
 fn the_fence_fixes_the_bug() {
-    quorate_testkit::check(0..quorate_tests::rounds(4, 100), after::simulation::office);
+    let seeds = quorate_tests::thorough(2, 4);
+    quorate_testkit::check(
+        0..quorate_tests::rounds(seeds, 100),
+        after::simulation::office,
+    );
 }

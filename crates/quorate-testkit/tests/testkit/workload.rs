@@ -182,7 +182,7 @@ async fn audit(app: App) -> Result {
 
 #[test]
 fn the_promises_of_the_book_hold_under_random_faults() {
-    check(0..2, workload);
+    check(0..quorate_tests::thorough(1, 2), workload);
 }
 
 #[test]

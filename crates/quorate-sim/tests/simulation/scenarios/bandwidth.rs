@@ -12,7 +12,7 @@ use crate::{
     cluster::{
         assert_no_violation, events, restores, settle, wait, world, write, write_with_retries,
     },
-    scaled,
+    scaled, thorough,
 };
 
 /// Bytes per second of 1 Mbit/s.
@@ -390,9 +390,10 @@ fn joiners_that_die_stall_or_lie_delay_a_thin_crowd_only_briefly() {
         (world.now() - began).as_secs_f64()
     };
     // A crowd that starts at once splits over two snapshots in some seeds, so the median counts.
-    let mut delays = [1, 2, 3].map(|seed| seconds(seed, true) - seconds(seed, false));
+    let delay = |seed| seconds(seed, true) - seconds(seed, false);
+    let mut delays = Vec::from_iter((1..=thorough(1, 3)).map(delay));
     delays.sort_by(f64::total_cmp);
-    assert!(delays[1] < 1.0, "{delays:?}");
+    assert!(delays[delays.len() / 2] < 1.0, "{delays:?}");
 }
 
 #[test]
@@ -481,7 +482,8 @@ fn a_slow_provider_does_not_slow_down_the_others() {
 /// joiner's stripe, reach into another fetch, or wait at a provider that serves the whole crowd.
 #[test]
 fn a_crowd_restores_large_leaves_with_one_copy() {
-    for seed in [15, 74, 103, 128, 130, 195, 264, 357] {
+    let seeds = [15, 74, 103, 128, 130, 195, 264, 357];
+    for seed in seeds.into_iter().take(thorough(2, seeds.len())) {
         let scenario = AnyFamily::Crowd.draw(seed, 5, 20);
         let report = quorate_sim::run_scenario(scenario, 20, Keep::Nothing);
         assert!(report.violations.is_empty(), "{report}");
@@ -490,7 +492,7 @@ fn a_crowd_restores_large_leaves_with_one_copy() {
 
 #[test]
 fn the_families_of_thin_joiners_and_crowds_have_no_violation() {
-    let seeds = scaled(2, 8);
+    let seeds = scaled(thorough(1, 2), 8);
     for family in [AnyFamily::ThinJoiner, AnyFamily::Crowd] {
         let mut restored = 0;
         for seed in 0..seeds {
@@ -499,7 +501,7 @@ fn the_families_of_thin_joiners_and_crowds_have_no_violation() {
             restored += u64::from(report.marks.contains_key("event: restored"));
         }
         assert!(
-            restored >= seeds * 3 / 4,
+            restored >= (seeds * 3 / 4).max(1),
             "{}: {restored} restores",
             family.name()
         );

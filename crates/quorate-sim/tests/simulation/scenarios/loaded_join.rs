@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, CheckpointPolicy, GroupProfile};
 use quorate_sim::{Action, AnyFamily, DurationRange, Keep, Operation, Scenario, Storage, World};
 
-use crate::{cluster::assert_no_violation, scaled};
+use crate::{cluster::assert_no_violation, scaled, thorough};
 
 /// Runs a learner's join under the conditions of `plan`, whose rules the liveness phase checks.
 fn join(plan: &str, profile: GroupProfile) -> World {
@@ -136,7 +136,7 @@ fn writes_that_outrun_the_link_are_reported_by_the_joiner_and_the_leader() {
 
 #[test]
 fn the_family_of_loaded_joiners_has_no_violation() {
-    for seed in 0..scaled(4, 40) {
+    for seed in 0..scaled(thorough(2, 4), 40) {
         let scenario = AnyFamily::LoadedJoiner.draw(seed, 4, 20);
         let report = quorate_sim::run_scenario(scenario, 20, Keep::Nothing);
         assert!(report.violations.is_empty(), "{report}");

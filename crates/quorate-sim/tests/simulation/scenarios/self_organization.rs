@@ -9,7 +9,7 @@ use quorate_sim::{
 
 use crate::{
     cluster::{restores, settle, wait, world},
-    scaled,
+    scaled, thorough,
 };
 
 const FOR_EVER: Duration = Duration::from_secs(100_000);
@@ -49,7 +49,7 @@ fn the_families_reach_their_situations_without_a_violation() {
         (AnyFamily::SlowLeaders, "takeover.begun"),
     ] {
         let mut is_reached = false;
-        for seed in 0..scaled(10, 40) {
+        for seed in 0..scaled(thorough(4, 10), 40) {
             let report = run_scenario(family.draw(seed, 5, 10), 10, Keep::Nothing);
             assert!(report.violations.is_empty(), "{report}");
             is_reached |= report.marks.contains_key(mark);

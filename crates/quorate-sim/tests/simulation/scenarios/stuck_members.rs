@@ -10,7 +10,7 @@ use quorate_sim::{AnyFamily, FaultKind, Keep, Storage, World, run_scenario};
 
 use crate::{
     cluster::{assert_no_violation, settle, wait, world, write, write_with_retries},
-    scaled,
+    scaled, thorough,
 };
 
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -155,7 +155,7 @@ fn the_last_voter_does_not_dissolve_a_group_that_a_restarted_learner_can_take_ov
 
 #[test]
 fn the_family_of_lasting_faults_has_no_violation() {
-    for seed in 0..scaled(8, 40) {
+    for seed in 0..scaled(thorough(3, 8), 40) {
         let scenario = AnyFamily::LastingFaults.draw(seed, 5, 10);
         let report = run_scenario(scenario, 10, Keep::Nothing);
         assert!(report.violations.is_empty(), "{report}");

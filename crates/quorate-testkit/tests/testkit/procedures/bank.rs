@@ -221,5 +221,6 @@ fn bank(sim: &mut Sim) {
 
 #[test]
 fn each_transfer_applies_once_and_keeps_its_first_result() {
-    check(0..quorate_tests::rounds(8, 1_000), bank);
+    let seeds = quorate_tests::thorough(2, 8);
+    check(0..quorate_tests::rounds(seeds, 1_000), bank);
 }

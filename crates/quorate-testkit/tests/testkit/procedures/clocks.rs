@@ -41,7 +41,7 @@ async fn runs(group: &Group, of: u8) -> Result<Vec<SystemTime>> {
 
 #[test]
 fn one_wrong_clock_moves_neither_an_offset_nor_a_date() {
-    check(0..3, |sim| {
+    check(0..quorate_tests::thorough(2, 3), |sim| {
         sim.hosts("peer", 3, peer);
         sim.script(
             secs(0)..secs(20),

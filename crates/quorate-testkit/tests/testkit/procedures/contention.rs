@@ -181,7 +181,8 @@ async fn disturb_and_audit(host: Host, model: Rc<RefCell<Model>>) -> Result {
 
 #[test]
 fn every_call_makes_progress() {
-    check(0..quorate_tests::rounds(4, 1_000), |sim| {
+    let seeds = quorate_tests::thorough(2, 4);
+    check(0..quorate_tests::rounds(seeds, 1_000), |sim| {
         let model = Rc::<RefCell<Model>>::default();
         let audited = Rc::clone(&model);
         sim.hosts("peer", 3, move |host| {

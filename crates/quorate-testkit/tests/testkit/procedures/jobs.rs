@@ -75,7 +75,7 @@ fn timers_and_periods_fire_once_and_never_early_while_leaders_die() {
 
 #[test]
 fn a_wrong_clock_neither_stops_nor_hurries_a_schedule() {
-    check(0..4, |sim| {
+    check(0..quorate_tests::thorough(2, 4), |sim| {
         sim.hosts("peer", 3, peer);
         let jump = if sim.seed() == 0 { -86_400 } else { 86_400 };
         sim.script(secs(5)..secs(15), Fault::clock_jump("peer-1", jump));
