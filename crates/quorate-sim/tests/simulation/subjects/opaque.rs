@@ -9,7 +9,7 @@ use std::{
 use quorate_sim::{Findings, Simulation, Subject};
 use quorate_state::{ApplyContext, OpaqueMachine, View};
 
-use crate::{scaled, thorough};
+use crate::scaled;
 
 /// A correct, canonical serialization.
 const CORRECT: u8 = 0;
@@ -97,7 +97,7 @@ fn run<const FORMAT: u8>(seeds: u64) -> Findings {
 
 #[test]
 fn an_opaque_state_survives_all_faults() {
-    let seeds = scaled(thorough(3, 6), 12);
+    let seeds = scaled(6, 12);
     for findings in [run::<CORRECT>(seeds), run::<NON_CANONICAL>(seeds)] {
         assert!(findings.is_clean(), "{findings:#}");
         let marks = &findings.batch.marks;
