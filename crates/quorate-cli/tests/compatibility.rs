@@ -22,3 +22,21 @@ mod stored_progress;
 mod stored_results;
 mod stored_zones;
 mod upgrade;
+
+use std::{fmt::Debug, thread};
+
+/// Runs `test` for all releases at once, because such a test mostly waits for elections. The name
+/// of a thread that panics has its release.
+fn for_each_release<T: Debug + Send>(
+    releases: impl IntoIterator<Item = T>,
+    test: impl Fn(T) + Sync,
+) {
+    let (caller, test) = (thread::current(), &test);
+    thread::scope(|scope| {
+        for release in releases {
+            let name = format!("{} {release:?}", caller.name().unwrap_or_default());
+            let thread = thread::Builder::new().name(name);
+            thread.spawn_scoped(scope, move || test(release)).unwrap();
+        }
+    });
+}

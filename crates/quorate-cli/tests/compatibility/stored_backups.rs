@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::compatibility::{
-    fixture,
+    fixture, for_each_release,
     program::{Program, export, succeed, wait_backed_up},
 };
 
@@ -58,11 +58,11 @@ fn an_encrypted_backup_written_by_this_command_restores_and_continues() {
 }
 
 fn open_released(name: &str) {
-    for archive in fixture::archives(name, "0.1.1") {
+    for_each_release(fixture::archives(name, "0.1.1"), |archive| {
         let world = World::new();
         fixture::unpack(&archive, &world.home());
         read_back_and_write(&world);
-    }
+    });
 }
 
 fn generate(name: &str) {

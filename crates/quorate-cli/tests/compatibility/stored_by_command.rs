@@ -9,7 +9,7 @@ use quorate::{Address, Ticket};
 use quorate_tests::{Request, Response, Up, World, eventually};
 use serde_json::{Value, json};
 
-use crate::compatibility::{fixture, program::Program};
+use crate::compatibility::{fixture, for_each_release, program::Program};
 
 const FIXTURE: &str = "command";
 const PEERS: usize = 3;
@@ -21,11 +21,11 @@ type Contents = BTreeMap<String, Option<String>>;
 
 #[test]
 fn data_written_by_released_commands_opens_and_takes_writes() {
-    for archive in fixture::archives(FIXTURE, "0.1.0") {
+    for_each_release(fixture::archives(FIXTURE, "0.1.0"), |archive| {
         let world = World::new();
         fixture::unpack(&archive, &world.home());
         read_back_and_write(&world);
-    }
+    });
 }
 
 #[test]

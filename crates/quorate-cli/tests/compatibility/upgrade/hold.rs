@@ -4,7 +4,10 @@
 use quorate_tests::{Request, Up, World, eventually, settles};
 
 use super::{PEERS, assert_one_digest, make_leader, start, start_with};
-use crate::compatibility::program::{Program, succeed};
+use crate::compatibility::{
+    for_each_release,
+    program::{Program, succeed},
+};
 
 /// Restarts each peer with `program`, makes it lead, and writes a key through it.
 fn roll(world: &World, peers: &mut [Up], program: &Program, more: &[&str], round: &str) {
@@ -23,11 +26,9 @@ fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() 
     match Program::released() {
         Some(old) => hold_and_lift(&old.version, &[]),
         // Without a release, this build imitates one by holding its machine version.
-        None => {
-            for release in ["0.1.0", "0.1.2", "0.1.3", "0.1.4"] {
-                hold_and_lift(release, &["--hold-upgrade", release]);
-            }
-        }
+        None => for_each_release(["0.1.0", "0.1.2", "0.1.3", "0.1.4"], |release| {
+            hold_and_lift(release, &["--hold-upgrade", release]);
+        }),
     }
 }
 
