@@ -44,7 +44,7 @@ pub struct Stall {
     stuck: Vec<(PeerId, StuckReason)>,
     names: MemberNames,
     is_learner: bool,
-    /// The voters that this peer reaches, if it is a learner without a leader.
+    /// The other voters that this peer reaches, if only their silence explains the stall.
     silent: Vec<PeerId>,
     /// The addresses of those of `missing` that have one.
     addresses: Vec<(PeerId, Address)>,
@@ -275,8 +275,10 @@ const REFILL_LOG: &str = "start the other members; if there are none, stop this 
                           `quorate recover --help`, which keeps the data before the damage (the \
                           old log is kept in this data directory as lost-*)";
 
-/// The time without a leader after which an election is no longer expected to end by itself.
-const LONG_ELECTION: TimeDelta = TimeDelta::seconds(5);
+/// The next step for a voter without a leader. The text promises no end, because a voter cannot
+/// tell an election from a leader whose heartbeats come late.
+const AWAIT_ELECTION: &str = "if this lasts longer than an election, start any missing voter, and \
+                              check the voters' disks and the links between them";
 
 /// The next step for [`StallReason::GroupFull`].
 const MAKE_ROOM: &str = "stop a learner, and remove it with `quorate member remove` or wait until \
@@ -393,9 +395,10 @@ impl Stall {
                 && status.leader.is_some_and(|leader| leader.peer != *peer)
         };
         let lagging = stuck.iter().filter(lags).count();
-        let awaits_leader = cause == StallReason::NoLeader && status.is_learner();
+        let awaits_leader =
+            cause == StallReason::NoLeader && (status.is_learner() || missing.is_empty());
         let mut silent = Vec::from_iter(voters.iter().map(|voter| voter.peer));
-        silent.retain(|voter| awaits_leader && status.reaches(*voter));
+        silent.retain(|voter| awaits_leader && *voter != status.peer && status.reaches(*voter));
         let guard = status.elsewhere.as_ref();
         let holder = guard.and_then(|guard| status.peer(guard.peer));
         Self {
@@ -532,11 +535,8 @@ impl Stall {
             "free space on that disk, or start any missing voter or restore the network to it"
         } else if self.is_learner {
             AWAIT_LEADER
-        } else if clock::today() - self.since < LONG_ELECTION {
-            "an election is in progress"
         } else {
-            "if this lasts, start any missing voter, and check the voters' disks and the links \
-             between them"
+            AWAIT_ELECTION
         }
     }
 

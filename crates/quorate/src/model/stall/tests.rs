@@ -312,11 +312,13 @@ fn a_peer_that_is_behind_names_its_own_cause() {
 }
 
 #[test]
-fn an_election_that_lasts_promises_nothing_and_names_a_full_disk() {
+fn a_voter_without_a_leader_promises_nothing_and_names_a_full_disk() {
     let mut status = follower();
     status.leader = None;
-    assert_said(&status, 1, &["an election is in progress"]);
-    assert_said(&status, 60, &["start any missing voter"]);
+    assert_said(&status, 1, &["0303030303 disconnected", "if this lasts"]);
+    status.peers = [seen(2, UP, None), seen(3, UP, None)].into();
+    let silent = "no heartbeat from 0202020202, 0303030303; if this lasts";
+    assert_said(&status, 1, &[silent]);
     status.stuck_members = vec![(member(2).peer, StuckReason::FullDisk)];
     assert_said(
         &status,
