@@ -35,6 +35,27 @@ fail() {
   exit 1
 }
 
+# start FUNCTION: runs a function in the background, to use the cores that waiting tests leave idle.
+start() {
+  mkdir -p target
+  # A process group of its own lets the trap stop the job's children too.
+  set -m
+  "$1" </dev/null >"target/$1.log" 2>&1 &
+  set +m
+  started[$1]=$!
+  trap 'kill -- "${started[@]/#/-}" 2>/dev/null || true' EXIT
+}
+declare -A started
+
+# finish FUNCTION: waits for a started function, and prints its output.
+finish() {
+  local status=0
+  wait "${started[$1]}" || status=$?
+  unset "started[$1]"
+  cat "target/$1.log"
+  [[ $status == 0 ]] || fail "$1 failed"
+}
+
 # Runs a cargo command with clippy as the compiler. A separate `cargo clippy` would process every
 # dependency a second time. The testkit needs the flag for exact replay.
 with_lints() {
