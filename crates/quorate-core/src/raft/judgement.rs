@@ -207,7 +207,10 @@ impl Raft {
         let Some(reason) = self.stuck(now, member) else {
             return self.disk_fault(member);
         };
-        let answers = member == self.me || self.reaches(now, member);
+        // The leader keeps its quorum for this long. With a shorter time, the group would seem
+        // available whenever the answer of a stuck voter is late.
+        let answers =
+            member == self.me || self.has_answered(now, member, self.profile.election_max);
         (answers || reason == StuckReason::FullDisk).then_some(reason)
     }
 

@@ -173,16 +173,26 @@ async fn operator(host: Host, shape: Shape, fault: Lasting) -> Result {
     Ok(())
 }
 
+fn set_up_lasting_fault(sim: &mut Sim) {
+    // The three periods have no common factor, so 60 seeds try every combination.
+    let seed = sim.seed();
+    let shape = SHAPES[(seed % 5) as usize];
+    shape.add_hosts(sim, seed % 3 == 2);
+    let fault = FAULTS[(seed % 4) as usize];
+    sim.client("operator", move |host| operator(host, shape, fault));
+}
+
 #[test]
 fn every_claim_holds_under_a_lasting_fault() {
-    check(0..quorate_tests::thorough(1, 2), |sim| {
-        // The three periods have no common factor, so 60 seeds try every combination.
-        let seed = sim.seed();
-        let shape = SHAPES[(seed % 5) as usize];
-        shape.add_hosts(sim, seed % 3 == 2);
-        let fault = FAULTS[(seed % 4) as usize];
-        sim.client("operator", move |host| operator(host, shape, fault));
-    });
+    check(0..quorate_tests::thorough(1, 2), set_up_lasting_fault);
+}
+
+/// With this seed, a thin link delays the heartbeats and the answers of a voter that the quorum
+/// needs by about an election timeout, again and again.
+#[test]
+fn the_claims_hold_while_a_stuck_voter_answers_late() {
+    const SEED: u64 = 1_756_386_757_033;
+    check(SEED..SEED + 1, set_up_lasting_fault);
 }
 
 #[test]

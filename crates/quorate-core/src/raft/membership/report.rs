@@ -3,6 +3,8 @@
 //! Only the leader knows the replication progress. Another peer asks for it when an application
 //! does, so an idle group sends nothing.
 
+use std::time::Duration;
+
 use super::learners::Waiting;
 use crate::{
     cursor::Index,
@@ -16,10 +18,20 @@ use crate::{
 impl Raft {
     /// Returns true if this leader has a link or a tunnel to `member`, and heard it recently.
     pub(in crate::raft) fn reaches(&self, now: Time, member: Member) -> bool {
+        self.has_answered(now, member, self.profile.election_min)
+    }
+
+    /// As [`Self::reaches`], for an answer within the last `period`.
+    pub(in crate::raft) fn has_answered(
+        &self,
+        now: Time,
+        member: Member,
+        period: Duration,
+    ) -> bool {
         let progress = self.role.progress(member);
         self.peers.has_path(member)
             && progress.is_some_and(|progress| {
-                progress.spoke() && now.since(progress.last_contact()) < self.profile.election_min
+                progress.spoke() && now.since(progress.last_contact()) < period
             })
     }
 
