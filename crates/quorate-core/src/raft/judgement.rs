@@ -201,17 +201,45 @@ impl Raft {
         (waited > LATE + GRACE).then_some(StuckReason::Lagging)
     }
 
-    /// As [`Self::stuck`], but only for a member that still answers. A member with a full disk may
-    /// be unable to store the term, and then sends its reports but no acks.
+    /// As [`Self::stuck`], but only for a member that still answers, and also for an overdue voter.
+    /// A member with a full disk may be unable to store the term, and then sends its reports but no
+    /// acks.
     pub(super) fn reported_stuck(&self, now: Time, member: Member) -> Option<StuckReason> {
-        let Some(reason) = self.stuck(now, member) else {
-            return self.disk_fault(member);
-        };
         // The leader keeps its quorum for this long. With a shorter time, the group would seem
         // available whenever the answer of a stuck voter is late.
         let answers =
             member == self.me || self.has_answered(now, member, self.profile.election_max);
-        (answers || reason == StuckReason::FullDisk).then_some(reason)
+        let overdue = (answers && self.is_overdue(now, member)).then_some(StuckReason::Lagging);
+        match self.stuck(now, member).or(overdue) {
+            None => self.disk_fault(member),
+            Some(StuckReason::FullDisk) => Some(StuckReason::FullDisk),
+            Some(StuckReason::Lagging) if answers && self.was_lately_full(now, member) => {
+                Some(StuckReason::FullDisk)
+            }
+            reason => reason.filter(|_| answers),
+        }
+    }
+
+    /// Returns true if a commit has waited for the voter `member` for longer than a report may lag.
+    ///
+    /// The judgement allows for round trips, which the queue of a thin link stretches to seconds.
+    /// Writes fail long before that allowance ends, so the reports do not wait for it.
+    pub(super) fn is_overdue(&self, now: Time, member: Member) -> bool {
+        let (Some(leader), Some(progress)) = (self.role.leader(), self.role.progress(member))
+        else {
+            return false;
+        };
+        let limit = (LATE + GRACE).max(self.timeouts.configured_max());
+        leader.log_times.commit_wait(now, progress.matched()) > limit
+            && self.configurations.latest().1.is_voter(member)
+    }
+
+    /// Returns true if a full disk explains the lag of `member`, although its last report is late.
+    fn was_lately_full(&self, now: Time, member: Member) -> bool {
+        let progress = self.role.progress(member);
+        let reported_at = progress.and_then(|progress| progress.judgement.full_at);
+        reported_at.is_some_and(|at| now.since(at) <= self.late_after(member))
+            || self.disk_fault(member) == Some(StuckReason::FullDisk)
     }
 
     /// Returns the reason why the last test write of this peer or of a linked one has failed.

@@ -195,6 +195,34 @@ fn the_claims_hold_while_a_stuck_voter_answers_late() {
     check(SEED..SEED + 1, set_up_lasting_fault);
 }
 
+/// A long round trip, as the queue of a thin link causes, lengthens the leader's allowance for lag.
+#[test]
+fn a_distant_voter_that_holds_up_the_writes_is_named_in_time() {
+    check(0..2, |sim| {
+        Shape::new(3, 0, 0).add_hosts(sim, false);
+        sim.client("operator", |host| async move {
+            let mut peers = formed(&host, 3).await;
+            let leader = peers[0].status().await["leader"].take();
+            peers.sort_by_key(|peer| leader != peer.id);
+            host.inject(Fault::delay(&peers[1].name, millis(700)), FOR_GOOD);
+            sleep(secs(30)).await;
+            host.inject(Fault::crash(&peers.remove(2).name), FOR_GOOD);
+            until(async || peers[0].put("ready", Vec::new(), secs(2)).await.ok()).await;
+
+            let leader = peers[0].status().await["leader"].take();
+            peers.sort_by_key(|peer| leader != peer.id);
+            host.inject(Fault::thin_link(&peers[1].name, THIN), FOR_GOOD);
+            let words = (0..100_000).map(|_| host.random(u64::MAX));
+            let value = words.flat_map(u64::to_le_bytes).collect();
+            let why = peers[0].put("large", value, CLAIM_LAG).await.unwrap_err();
+            assert!(why.contains(&peers[1].id[..10]), "{why}");
+            let why = peers[0].availability().await.unwrap_err();
+            assert!(why.contains("no quorum for writes"), "{why}");
+            Ok(())
+        });
+    });
+}
+
 #[test]
 fn a_watch_leaves_a_peer_that_falls_behind() {
     check(0..2, |sim| {

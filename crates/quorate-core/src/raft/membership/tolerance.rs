@@ -34,10 +34,12 @@ impl Raft {
 
     /// On the leader: updates the tolerance, and sends it to the followers that lack it.
     pub(in crate::raft) fn announce_tolerance(&mut self, now: Time, out: &mut Outbox) {
-        let members = &self.configurations.latest().1.voters;
+        let configuration = self.configurations.latest().1;
+        let members = &configuration.voters;
+        let keeps_up = |voter| self.is_healthy(now, voter) && !self.is_overdue(now, voter);
         let voters = Vec::from_iter(members.iter().map(|one| {
             Voter {
-                is_healthy: (self.is_healthy(now, *one) && self.disk_fault(*one).is_none())
+                is_healthy: (keeps_up(*one) && self.disk_fault(*one).is_none())
                     || (self.planted.has_bug(Bug::StuckVoterCounted) && self.reaches(now, *one)),
                 is_leader: *one == self.me,
                 zone: self
@@ -52,7 +54,7 @@ impl Raft {
         let stuck = self.stuck_voters(now);
         let tolerance = Tolerance {
             is_blocked: !stuck.is_empty()
-                && !self.has_healthy_quorum(now)
+                && !configuration.quorum(keeps_up)
                 && !self.planted.has_bug(Bug::BlockedWritesHidden),
             stuck,
             unlinked: missing_link(&voters).map(|ends| ends.map(|at| members[at].peer)),
