@@ -12,7 +12,7 @@ use quorate_client::unstable::{
     answer::refuses_token,
     call::{ApiRequest, Peer},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     base::{
@@ -47,6 +47,9 @@ pub(crate) struct StatusArgs {
 
 /// The interval between two requests of `status --watch`.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long the status waits for the leader's figures.
+const TREE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Prints a peer's status.
 pub(crate) fn status(args: StatusArgs) -> Outcome {
@@ -113,15 +116,24 @@ async fn shown(peer: &Peer, status: &StatusBody, args: &StatusArgs) -> String {
         return output::line(status);
     }
     let mut text = table(status, args.output.full_ids);
-    // Only the leader knows the parents. The rest of the status must not depend on its answer.
     if !status.learners.is_empty()
         && status.leader.is_some()
-        && let Ok(body) = member_list::fetch(peer, &args.target).await
-        && let Some(tree) = member_list::tree_table(&body.members, args.output.full_ids)
+        && let Some(tree) = tree(peer, args).await
     {
         text += &format!("\n{tree}");
     }
     text
+}
+
+/// Returns the table of the members' parents, which only the leader knows. The rest of the status
+/// must not depend on its answer, and would be outdated after a long wait.
+async fn tree(peer: &Peer, args: &StatusArgs) -> Option<String> {
+    let Ok(answer) = timeout(TREE_TIMEOUT, member_list::fetch(peer, &args.target)).await else {
+        return Some(
+            "The leader answers slowly; `quorate members` waits for its figures.\n".into(),
+        );
+    };
+    member_list::tree_table(&answer.ok()?.members, args.output.full_ids)
 }
 
 fn table(status: &StatusBody, full: bool) -> String {
