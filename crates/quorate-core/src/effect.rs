@@ -168,7 +168,10 @@ impl CloseCode {
             }
             Self::Slow => "the peer reads too slowly: its send queue is full",
             Self::Misbehaved => "the peer violated the protocol",
-            Self::Stranger => "the peer did not authenticate with a group key in time",
+            Self::Stranger => {
+                "the peer did not authenticate with a group key in time: check the link to it, and \
+                 that it has opened the group"
+            }
             Self::Disowned => {
                 "stale data directory: it was copied or restored, and a later start of it is known"
             }

@@ -3,7 +3,7 @@
 //! No protocol decision depends on the diagnosis. It can be wrong about other peers, because a peer
 //! sees only its own links and its own log.
 
-use std::{fmt, path::PathBuf};
+use std::{fmt, mem::discriminant, path::PathBuf};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
@@ -44,7 +44,7 @@ pub struct Stall {
     stuck: Vec<(PeerId, StuckReason)>,
     names: MemberNames,
     is_learner: bool,
-    /// The other voters that this peer reaches, if only their silence explains the stall.
+    /// The other voters that this peer reaches, if it waits for a leader among them.
     silent: Vec<PeerId>,
     /// The addresses of those of `missing` that have one.
     addresses: Vec<(PeerId, Address)>,
@@ -339,6 +339,15 @@ impl StallReason {
         }
     }
 
+    /// Returns true if `next` is the same stall. A peer without a leader alternates between some
+    /// reasons while a link flaps.
+    pub(super) fn is_continued_by(&self, next: &Self) -> bool {
+        use StallReason::{NoLeader, NoQuorum, OnlyLearner};
+        let lacks_leader =
+            |it: &Self| matches!(it, NoLeader | NoQuorum { .. } | OnlyLearner { .. });
+        discriminant(self) == discriminant(next) || (lacks_leader(self) && lacks_leader(next))
+    }
+
     fn without_history(status: &GroupStatus) -> Self {
         let count = |holds: fn(&PeerStatus) -> bool| {
             let known = status.peers.iter();
@@ -395,8 +404,7 @@ impl Stall {
                 && status.leader.is_some_and(|leader| leader.peer != *peer)
         };
         let lagging = stuck.iter().filter(lags).count();
-        let awaits_leader =
-            cause == StallReason::NoLeader && (status.is_learner() || missing.is_empty());
+        let awaits_leader = cause == StallReason::NoLeader;
         let mut silent = Vec::from_iter(voters.iter().map(|voter| voter.peer));
         silent.retain(|voter| awaits_leader && *voter != status.peer && status.reaches(*voter));
         let guard = status.elsewhere.as_ref();
@@ -513,6 +521,9 @@ impl Stall {
             StallReason::Diverged { doubt, .. } => describe_divergence(doubt).1,
             StallReason::NoLeader => self.election_help(),
             StallReason::LogCutShort => REFILL_LOG,
+            StallReason::NoState if self.obstacle == Some(Obstacle::FullDisk) => {
+                Obstacle::FullDisk.help()
+            }
             StallReason::NoState => {
                 "the state is loaded from a checkpoint or fetched from other peers; if this \
                  persists, see the `checkpoint` line of `quorate status`"

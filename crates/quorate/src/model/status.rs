@@ -1,6 +1,6 @@
 //! [`GroupStatus`], a group's Raft state as one peer sees it.
 
-use std::{mem::discriminant, sync::Arc};
+use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use quorate_core::{
@@ -507,11 +507,11 @@ impl GroupStatus {
         self.look(now);
     }
 
-    /// Recomputes the stall. A reason that is unchanged keeps its start time.
+    /// Recomputes the stall. A stall that continues keeps its start time.
     fn look(&mut self, now: DateTime<Utc>) {
         let before = self.stalled.take();
         self.stalled = StallReason::of(self).map(|cause| {
-            let same = before.filter(|(it, _)| discriminant(it) == discriminant(&cause));
+            let same = before.filter(|(it, _)| it.is_continued_by(&cause));
             let since = same.map_or(now, |(_, since)| since);
             (cause, since)
         });

@@ -7,7 +7,7 @@ use quorate_net::{Address, LanDiscovery, RelayStatus, unstable::lost_address};
 
 use crate::{
     driver::discovery::Discovery,
-    model::discovery::{DiscoveryStatus, KnownPeer, PeerPath, Problem, Source},
+    model::discovery::{DiscoveryStatus, HostStatus, KnownPeer, PeerPath, Problem, Source},
 };
 
 impl Discovery {
@@ -90,7 +90,7 @@ impl Discovery {
             let host = found.host.clone();
             if let Some(reason) = found.unresolved.clone() {
                 problems.push(Problem::Unresolved { host, reason });
-            } else if found.answered.is_empty() && !found.silent.is_empty() {
+            } else if is_silent(found, &status.peers) {
                 problems.push(Problem::NoAnswer { host });
             }
         }
@@ -129,6 +129,15 @@ impl Discovery {
     }
 }
 
+/// Returns true if no peer answers at `host`. A probe can time out in the queue of a thin link, so
+/// a link to one of its addresses counts as an answer.
+fn is_silent(host: &HostStatus, peers: &[KnownPeer]) -> bool {
+    let mut paths = peers.iter().filter_map(|peer| peer.path.as_ref());
+    let is_linked =
+        paths.any(|path| matches!(&path.remote, Address::Ip(at) if host.silent.contains(at)));
+    host.answered.is_empty() && !host.silent.is_empty() && !is_linked
+}
+
 /// Returns true if this peer has only loopback addresses, and looks for peers on the LAN or lacks
 /// a peer that has none.
 fn is_confined_to_loopback(status: &DiscoveryStatus) -> bool {
@@ -145,4 +154,31 @@ fn is_confined_to_loopback(status: &DiscoveryStatus) -> bool {
     !status.addresses.is_empty()
         && status.addresses.iter().all(is_loopback)
         && (status.lan.is_some() || has_remote_host || status.peers.iter().any(is_remote))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_host_with_a_link_is_not_silent_although_its_probe_timed_out() {
+        let host = HostStatus {
+            host: "db1:7000".parse().unwrap(),
+            unresolved: None,
+            answered: Vec::new(),
+            silent: vec!["10.0.0.1:7000".parse().unwrap()],
+        };
+        let linked_at = |address: &str| KnownPeer {
+            peer: PeerId([1; 32]),
+            addresses: Vec::new(),
+            path: Some(PeerPath {
+                remote: Address::Ip(address.parse().unwrap()),
+                round_trip: Duration::from_secs(4),
+            }),
+        };
+        assert!(is_silent(&host, &[linked_at("10.0.0.2:7000")]));
+        assert!(!is_silent(&host, &[linked_at("10.0.0.1:7000")]));
+    }
 }

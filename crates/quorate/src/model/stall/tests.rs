@@ -191,7 +191,10 @@ fn an_election_a_poisoning_and_a_close_have_distinct_messages() {
     assert_said(
         &status,
         0,
-        &["no leader for 0 s (0303030303 unreachable", "election"],
+        &[
+            "no leader for 0 s, and no heartbeat from 0202020202 (0303030303 unreachable",
+            "election",
+        ],
     );
     status.log_cut_short = true;
     assert_said(&status, 0, &["no leader", "election"]);
@@ -315,7 +318,8 @@ fn a_peer_that_is_behind_names_its_own_cause() {
 fn a_voter_without_a_leader_promises_nothing_and_names_a_full_disk() {
     let mut status = follower();
     status.leader = None;
-    assert_said(&status, 1, &["0303030303 disconnected", "if this lasts"]);
+    let both = "no heartbeat from 0202020202 (0303030303 disconnected";
+    assert_said(&status, 1, &[both, "if this lasts"]);
     status.peers = [seen(2, UP, None), seen(3, UP, None)].into();
     let silent = "no heartbeat from 0202020202, 0303030303; if this lasts";
     assert_said(&status, 1, &[silent]);
@@ -352,4 +356,20 @@ fn the_removal_of_a_running_peers_directory_is_never_advised() {
         text.contains("is running") && !text.contains("remove"),
         "{text}"
     );
+}
+
+#[test]
+fn a_peer_that_waits_for_its_state_names_its_full_disk() {
+    let mut status = follower();
+    status.lacks_space = true;
+    let text = Stall::new(StallReason::NoState, Utc::now(), &status).to_string();
+    assert!(text.ends_with(Obstacle::FullDisk.help()), "{text}");
+}
+
+#[test]
+fn an_outage_continues_while_its_voters_come_and_go() {
+    let no_quorum = StallReason::NoQuorum { voters: 3 };
+    assert!(StallReason::NoLeader.is_continued_by(&no_quorum));
+    assert!(no_quorum.is_continued_by(&StallReason::NoLeader));
+    assert!(!no_quorum.is_continued_by(&StallReason::Lagging));
 }
