@@ -6,6 +6,7 @@
 use std::{
     fs::{self, File},
     path::Path,
+    pin::Pin,
     time::SystemTime,
 };
 
@@ -56,12 +57,21 @@ pub async fn take_damage_report(vault: &Vault) -> bool {
     }
 }
 
+/// The part of a [`scrub`] that reads the checkpoints. It does not keep the directory locked.
+pub type Verification = Pin<Box<dyn Future<Output = Result<Vec<Problem>, VaultError>> + Send>>;
+
 /// Replaces a lost lock file or catalog, and returns the problems of the writer's checkpoints. The
 /// next checkpoint reuses no object with a problem.
 ///
+/// `schedule` may move the verification to another thread.
+///
 /// # Errors
 /// The directory cannot be listed or written.
-pub async fn scrub(writer: &mut Checkpointer, depth: Depth) -> Result<Vec<Problem>, VaultError> {
+pub async fn scrub(
+    writer: &mut Checkpointer,
+    depth: Depth,
+    schedule: impl FnOnce(Verification) -> Verification,
+) -> Result<Vec<Problem>, VaultError> {
     let vault = writer.vault.clone();
     if let Some(directory) = &vault.objects.directory
         && let Some(lock) = directory.run(replace_missing_lock).await?
@@ -69,7 +79,9 @@ pub async fn scrub(writer: &mut Checkpointer, depth: Depth) -> Result<Vec<Proble
         writer.hold(lock);
     }
     writer.settle().await?;
-    let problems = vault.verify_listed(writer.list(), depth).await?;
+    let (reader, listed) = (vault.clone(), writer.list().to_vec());
+    let verification = async move { reader.verify_listed(&listed, depth).await };
+    let problems = schedule(Box::pin(verification)).await?;
     if let Err(why) = Catalog::read(&vault.objects, writer.catalog.generation).await {
         tracing::warn!(target: "quorate::vault", %why, "writing the checkpoint catalog again");
         writer.commit(writer.catalog.clone()).await?;

@@ -12,7 +12,7 @@
 //! A slow checkpoint costs memory, because writes copy what its fork still holds. A checkpoint that
 //! has become *urgent* for that reason goes on unthrottled, on a thread with the normal priority.
 //!
-//! The thread also hashes the states of idle groups.
+//! The thread also hashes the states of idle groups, and verifies checkpoints on request.
 //!
 //! Work that a group waits for does not run here: loading a checkpoint, and writing that of an
 //! installed snapshot.

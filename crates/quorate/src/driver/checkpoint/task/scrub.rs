@@ -8,16 +8,17 @@
 //! The core hears of damage before it hears of the next checkpoint. It then keeps the log, and
 //! starts a checkpoint that reuses no damaged part.
 
-use std::sync::Arc;
+use std::{convert::identity, sync::Arc};
 
 use quorate_core::unstable::Scrub;
 use quorate_vault::{
     CheckpointId, Depth,
-    unstable::{scrub, take_damage_report},
+    unstable::{Verification, scrub, take_damage_report},
 };
 use tokio::sync::Notify;
 
 use super::{CheckpointWorker, Outcome, text};
+use crate::driver::checkpoint::background::{self, Pace};
 
 /// The scrubbing state of one vault.
 #[derive(Clone, Default)]
@@ -32,14 +33,16 @@ pub(super) struct Scrubbing {
 impl CheckpointWorker {
     pub(super) async fn scrub_on_request(&mut self) {
         if !self.scrub_if_reported().await {
-            self.scrub(Depth::Deep).await;
+            let pace = Arc::clone(&self.pace);
+            self.scrub(Depth::Deep, |work| in_background(work, pace))
+                .await;
         }
         self.tell_scrub(Scrub::Finished).await;
     }
 
     pub(super) async fn scrub_after_change(&mut self) {
         if !self.scrub_if_reported().await {
-            self.scrub(Depth::Shallow).await;
+            self.scrub(Depth::Shallow, identity).await;
         }
     }
 
@@ -50,7 +53,7 @@ impl CheckpointWorker {
         };
         let is_reported = take_damage_report(writer.vault()).await;
         if is_reported {
-            self.scrub(Depth::Deep).await;
+            self.scrub(Depth::Deep, identity).await;
         }
         is_reported
     }
@@ -59,7 +62,7 @@ impl CheckpointWorker {
         Some(self.vault.as_ref()?.list().last()?.id)
     }
 
-    async fn scrub(&mut self, depth: Depth) {
+    async fn scrub(&mut self, depth: Depth, schedule: impl FnOnce(Verification) -> Verification) {
         let (newest, distrusted) = (self.newest(), self.scrubbing.distrusted);
         let Some(writer) = self
             .vault
@@ -68,7 +71,7 @@ impl CheckpointWorker {
         else {
             return;
         };
-        let damage = match scrub(writer, depth).await {
+        let damage = match scrub(writer, depth, schedule).await {
             Ok(problems) => problems
                 .iter()
                 .find(|problem| problem.hurts.last().copied() > distrusted)
@@ -89,4 +92,16 @@ impl CheckpointWorker {
         // The send fails only if the driver has stopped.
         self.told.send(outcome).await.unwrap_or(());
     }
+}
+
+/// Throttles `work` like a checkpoint. Hashing every byte beside the driver would delay writes.
+fn in_background(work: Verification, pace: Arc<Pace>) -> Verification {
+    let Some(thread) = background::handle() else {
+        return work;
+    };
+    pace.set_urgent(false);
+    Box::pin(async move {
+        let problems = background::run(thread, work, pace).await;
+        problems.expect("a verification does not panic")
+    })
 }
