@@ -50,7 +50,7 @@ pub(crate) async fn leader_p99_ratio(rate: Option<u64>) -> anyhow::Result<f64> {
     let mut ratios = Vec::new();
     for _ in 0..ROUNDS {
         let (mut idle, mut busy) = (Vec::new(), Vec::new());
-        paced::write(&map, per_ms, tokio::time::sleep(IDLE), &mut idle).await?;
+        paced::write(&map, u64::MAX, per_ms, tokio::time::sleep(IDLE), &mut idle).await?;
         let mut late = process::this_in_idle_time()?;
         late.arg(format!("--{ARGUMENT}={ticket}"));
         late.args(rate.map(|rate| format!("--rate={rate}")));
@@ -59,7 +59,7 @@ pub(crate) async fn leader_p99_ratio(rate: Option<u64>) -> anyhow::Result<f64> {
             let running = tokio::task::spawn_blocking(move || process::number_from(&mut late));
             caught_up = running.await;
         };
-        paced::write(&map, per_ms, catching_up, &mut busy).await?;
+        paced::write(&map, u64::MAX, per_ms, catching_up, &mut busy).await?;
         caught_up??;
         ratios.push(paced::p99(busy) / paced::p99(idle));
     }

@@ -131,7 +131,9 @@ pub(crate) async fn bytes_per_entry() -> anyhow::Result<f64> {
 ///
 /// Half as many writes are made as three peers with directories can take. Each checkpoint is
 /// compared with the idle time right before it: what the disk does by itself comes and goes.
-pub(crate) async fn checkpoint_p99_ratio() -> anyhow::Result<f64> {
+///
+/// The writes cycle through `keys` keys. Overwriting an eighth of the state ends the throttle.
+pub(crate) async fn checkpoint_p99_ratio(keys: u64) -> anyhow::Result<f64> {
     const ROUNDS: u64 = 3;
     let trio = Trio::keeping(Some(CheckpointPolicy::default())).await?;
     let map = trio.at_leader().await?;
@@ -141,13 +143,20 @@ pub(crate) async fn checkpoint_p99_ratio() -> anyhow::Result<f64> {
     let mut ratios = Vec::new();
     for round in 0..ROUNDS {
         let (mut idle, mut busy) = (Vec::new(), Vec::new());
-        paced::write(&map, per_ms, tokio::time::sleep(IDLE), &mut idle).await?;
+        paced::write(&map, keys, per_ms, tokio::time::sleep(IDLE), &mut idle).await?;
         let keeping = trio.peers.iter().map(|peer| {
             let checkpoint = peer.group.checkpoint().timeout(PATIENCE);
             async { checkpoint.await.context("a checkpoint is kept") }
         });
         let kept = futures::future::try_join_all(keeping);
-        paced::write(&map, per_ms, async { kept.await.map(drop) }, &mut busy).await?;
+        paced::write(
+            &map,
+            keys,
+            per_ms,
+            async { kept.await.map(drop) },
+            &mut busy,
+        )
+        .await?;
         ratios.push(paced::p99(busy) / paced::p99(idle));
         // Other values all over: of what was written for the last checkpoint nothing is used again.
         let turn = |key: u64| cluster::value(CHECKPOINTED * (round + 1) + key);

@@ -23,9 +23,10 @@ use crate::{
 const AGAIN: Duration = Duration::from_millis(1);
 
 /// Makes `per_ms` writes each millisecond until `end`, and adds how long each of them took, in
-/// microseconds, to `took`.
+/// microseconds, to `took`. The writes cycle through the first `keys` keys.
 pub(crate) async fn write<T>(
     map: &Entries,
+    keys: u64,
     per_ms: u64,
     end: impl Future<Output = T>,
     took: &mut Vec<f64>,
@@ -43,7 +44,7 @@ pub(crate) async fn write<T>(
                     insert(map, key).await?;
                     anyhow::Ok(micros(Instant::from(due).elapsed()))
                 });
-                key += 1;
+                key = (key + 1) % keys;
             },
             Some(one) = writing.next() => took.push(one?),
             _ = &mut end, if !over => over = true,

@@ -220,7 +220,10 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     .needs(QUORATE)
     .minutes(20),
     benchmark!([row("checkpoint.writer_p99_ratio", "x").at_most(2.0)]
-        => [durable::checkpoint_p99_ratio().await?])
+        => [durable::checkpoint_p99_ratio(u64::MAX).await?])
+    .minutes(10),
+    benchmark!([row("checkpoint.throttled_p99_ratio", "x").at_most(2.0)]
+        => [durable::checkpoint_p99_ratio(10_000).await?])
     .minutes(10),
     benchmark!([row("log.bytes_per_entry", "B")] => [durable::bytes_per_entry().await?]),
     benchmark!([row("backup.write_ratio", "x").at_least(0.85)]
