@@ -58,15 +58,21 @@ pub(super) fn thin_leader(options: &Options) -> anyhow::Result<Line> {
         }
         let ends = writes.into_iter().map(|write| write.join());
         let ends = ends.filter_map(|end| end.expect("a write does not panic"));
-        ends.max().context("the thin link has delayed no write")
+        anyhow::Ok(ends.max().unwrap_or_default())
     })?;
+    let elections = group.term()? - term;
+    // An early election can replace the leader before any write is slow.
+    ensure!(
+        !affected.is_zero() || elections > 0,
+        "the thin link has had no effect"
+    );
     let is_finished = affected < WRITE_INTERVAL * THIN_WRITES;
     Ok(Line {
         what: format!("Seconds of slow writes once the leader has {THIN_KBIT} kbit/s"),
         quorate: figure(affected.as_secs_f64(), is_finished),
         etcd: None,
         target: "at most 10; 30 with wan",
-        elections: group.term()? - term,
+        elections,
     })
 }
 
