@@ -6,13 +6,13 @@ alias sim := simulate
 default:
     @just --list
 
-# Build everything
+# Build everything, incrementally
 build:
-    cargo build --workspace --all-targets
+    CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-1}" cargo build --workspace --all-targets
 
-# Run all tests
+# Run all tests, after an incremental build
 test:
-    cargo test --workspace
+    CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-1}" cargo test --workspace
 
 # Run the fast checks: formatting, clippy, unit tests, house rules
 quick:
