@@ -15,11 +15,14 @@ mod stored_by_library;
 mod stored_collections;
 mod stored_exports;
 mod stored_guards;
+mod stored_jobs;
+mod stored_leaves;
 mod stored_members;
 mod stored_offline;
 mod stored_procedures;
 mod stored_progress;
 mod stored_results;
+mod stored_sessions;
 mod stored_zones;
 mod upgrade;
 

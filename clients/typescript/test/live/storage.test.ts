@@ -54,23 +54,29 @@ interface Released {
 }
 
 // The post 1 is applied and 2 is refused. The call 3, the withdrawn call 4 and the transaction 5
-// are pending. This fixture must never change either.
-worldTest("a database of release 0.1.4 opens offline, and its writes resume", async (world) => {
-  const stored = JSON.parse(readFileSync("test/live/storage-0.1.4.json", "utf8")) as Released;
-  await createDatabase(stored.version, stored.database);
-  world.group.devices.set(stored.device, { chains: stored.chains, receipts: new Map() });
-  stored.changes.forEach((changes) => world.group.append(...changes));
-  world.network.setOffline(true);
-  const { live } = await world.openTab();
-  const { items } = await live.list<number>("list").loaded();
-  const shown = items.map((item) => `${item.value} ${item.pending}`);
-  assert.deepEqual(shown, ["1 false", "3 true", "5 true"]);
-  assert.equal(live.status.get().refused[0]?.reason, "not allowed");
+// are pending. These fixtures must never change either.
+for (const release of ["0.1.4", "0.1.5"]) {
+  worldTest(`a database of release ${release} opens offline, and resumes`, async (world) => {
+    const path = `test/live/storage-${release}.json`;
+    const stored = JSON.parse(readFileSync(path, "utf8")) as Released;
+    await createDatabase(stored.version, stored.database);
+    world.group.devices.set(stored.device, { chains: stored.chains, receipts: new Map() });
+    stored.changes.forEach((changes) => world.group.append(...changes));
+    world.network.setOffline(true);
+    const { live } = await world.openTab();
+    const { items } = await live.list<number>("list").loaded();
+    const shown = items.map((item) => `${item.value} ${item.pending}`);
+    assert.deepEqual(shown, ["1 false", "3 true", "5 true"]);
+    assert.equal((await live.counter("counter").loaded()).value, 2);
+    const map = await live.map("map").loaded();
+    assert.equal(map.items.map((item) => item.key).join(), "b/1,b/3");
+    assert.equal(live.status.get().refused[0]?.reason, "not allowed");
 
-  world.network.setOffline(false);
-  await world.until("the drain", () => live.status.get().pending.length === 0);
-  assert.deepEqual(world.group.state.list, [1, 3, 5]);
-});
+    world.network.setOffline(false);
+    await world.until("the drain", () => live.status.get().pending.length === 0);
+    assert.deepEqual(world.group.state.list, [1, 3, 5]);
+  });
+}
 
 worldTest("a newer release closes open tabs, and older code refuses its data", async (world) => {
   const { live } = await world.openTab();

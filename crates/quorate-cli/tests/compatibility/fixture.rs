@@ -63,16 +63,6 @@ pub(crate) fn record(writer: &Program, name: &str, directory: &Path, expected: &
     }
 }
 
-/// Archives `directory` as the fixture of a format that no release has yet, if that was requested
-/// and there is none. Returns the fixture's path.
-pub(crate) fn unreleased(file: &str, directory: &Path) -> PathBuf {
-    let archive = fixtures().join(file);
-    if env::var_os(WRITE).is_some() && !archive.exists() {
-        pack(directory, &archive);
-    }
-    archive
-}
-
 fn pack(directory: &Path, archive: &Path) {
     let options = [
         "--owner=0",

@@ -1,38 +1,53 @@
 //! Machine version 6: awaited and acknowledged results, in a checkpoint and in the log.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use quorate_tests::{Request, Up, World, eventually};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::compatibility::{
     fixture,
     program::{Program, succeed},
 };
 
+const FIXTURE: &str = "results";
+
 /// Two such results are more than the group keeps for a client that does not acknowledge.
 const ITEM_BYTES: usize = 600_000;
 
+#[test]
+fn released_results_stay_until_they_are_acknowledged() {
+    for archive in fixture::archives(FIXTURE, "0.1.5") {
+        let stored = World::new();
+        fixture::unpack(&archive, &stored.home());
+        read_back(&stored.home());
+    }
+}
+
 /// This test is also the generator of the fixture.
 #[test]
-fn stored_results_stay_until_they_are_acknowledged() {
-    let (written, stored, world) = (World::new(), World::new(), World::new());
-    write(&written.home());
-    fixture::unpack(
-        &fixture::unreleased("machine-6.tar.gz", &written.home()),
-        &stored.home(),
-    );
-    let peer = start(&world, &stored.home());
+fn results_written_by_this_build_stay_until_they_are_acknowledged() {
+    let written = World::new();
+    let clients = write(&written.home());
+    fixture::record(&Program::this_build(), FIXTURE, &written.home(), &clients);
+    read_back(&written.home());
+}
+
+fn read_back(root: &Path) {
+    let (world, clients) = (World::new(), fixture::expected(root));
+    let peer = start(&world, root);
     for place in ["checkpoint", "log"] {
-        let client = fs::read_to_string(stored.home().join(place)).unwrap();
-        let awaited = succeed(&peer, &pop(&client, 1)).json();
+        let client = clients[place].as_str().unwrap();
+        let awaited = succeed(&peer, &pop(client, 1)).json();
         assert!(awaited["result"]["value"] == "1".repeat(ITEM_BYTES));
-        let acknowledged = pop(&client, 2).send(peer.http).unwrap();
+        let acknowledged = pop(client, 2).send(peer.http).unwrap();
         assert_eq!(acknowledged.error(410), "answer_dropped");
     }
 }
 
-fn write(root: &Path) {
+/// Returns the ids of the clients, by the place of their results.
+fn write(root: &Path) -> Value {
+    let mut clients = json!({});
     let world = World::new();
     let peer = start(&world, root);
     for place in ["checkpoint", "log"] {
@@ -48,7 +63,7 @@ fn write(root: &Path) {
             &format!("/v1/clients/{client}"),
             json!({"last": 2, "open": [1]}),
         );
-        fs::write(root.join(place), client).unwrap();
+        clients[place] = client.into();
         if place == "checkpoint" {
             let http = format!("--http={}", peer.http);
             world
@@ -56,6 +71,7 @@ fn write(root: &Path) {
                 .code(0);
         }
     }
+    clients
 }
 
 fn pop(client: &str, number: u64) -> Request {

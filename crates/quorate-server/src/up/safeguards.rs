@@ -27,11 +27,12 @@ use crate::{
 ///
 /// A release refuses a file that names a hold it does not know, and no release knows its own. So
 /// each release from 0.1.2 on is held in a file of its own, which that release does not read.
-const HOLD_FILES: [&str; 4] = [
+const HOLD_FILES: [&str; 5] = [
     "upgrade-hold",
     "upgrade-hold-0.1.2",
     "upgrade-hold-0.1.3",
     "upgrade-hold-0.1.4",
+    "upgrade-hold-0.1.5",
 ];
 
 /// A smaller limit is most likely a number whose unit was left out.
@@ -85,6 +86,8 @@ enum Hold {
     Release013,
     #[value(name = "0.1.4", alias = "v0.1.4")]
     Release014,
+    #[value(name = "0.1.5", alias = "v0.1.5")]
+    Release015,
     #[value(alias = "off")]
     None,
 }
@@ -97,6 +100,7 @@ impl Hold {
             Self::Release012 => Some(3),
             Self::Release013 => Some(4),
             Self::Release014 => Some(5),
+            Self::Release015 => Some(6),
             Self::None => None,
         }
     }
@@ -107,6 +111,7 @@ impl Hold {
             Self::Release012 => Some(HOLD_FILES[1]),
             Self::Release013 => Some(HOLD_FILES[2]),
             Self::Release014 => Some(HOLD_FILES[3]),
+            Self::Release015 => Some(HOLD_FILES[4]),
             Self::None => None,
         }
     }
@@ -261,6 +266,8 @@ mod tests {
             Hold::Release013,
             Hold::Release011,
             Hold::Release012,
+            Hold::Release015,
+            Hold::Release014,
             Hold::Release013,
             Hold::None,
         ] {

@@ -26,7 +26,7 @@ fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() 
     match Program::released() {
         Some(old) => hold_and_lift(&old.version, &[]),
         // Without a release, this build imitates one by holding its machine version.
-        None => for_each_release(["0.1.0", "0.1.2", "0.1.3", "0.1.4"], |release| {
+        None => for_each_release(["0.1.0", "0.1.2", "0.1.3", "0.1.4", "0.1.5"], |release| {
             hold_and_lift(release, &["--hold-upgrade", release]);
         }),
     }
@@ -44,7 +44,8 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
         "0.1.1" => 2,
         "0.1.2" => 3,
         "0.1.3" => 4,
-        _ => 5,
+        "0.1.4" => 5,
+        _ => 6,
     };
     let mut peers = Vec::from_iter((0..PEERS).map(|nth| start_with(&world, &old, nth, as_old)));
     peers.iter().for_each(Up::wait_ready);
@@ -92,7 +93,8 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
 #[test]
 fn the_member_for_which_an_upgrade_waits_is_named() {
     let (world, new) = (World::new(), Program::this_build());
-    let old = match Program::released() {
+    // Release 0.1.5 has the newest machine version, so no upgrade waits for it.
+    let old = match Program::released().filter(|release| release.version != "0.1.5") {
         Some(released) => released.up(&world, &["--memory"]),
         None => new.up(&world, &["--memory", "--hold-upgrade=0.1.3"]),
     };
