@@ -22,7 +22,7 @@ pub use crate::{
     },
     routes::session::SignIn,
     serve::{
-        builder::{Prepared, site_directory, wanted_files, with_sign_in},
+        builder::{Prepared, private_files, site_directory, wanted_files, with_sign_in},
         notice::{Notice, Notify, trace},
         rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, LOCAL_TOKEN_NOTE},
         service::{Service, service},

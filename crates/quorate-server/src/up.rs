@@ -22,6 +22,7 @@ mod memory;
 pub(crate) mod options;
 mod pages;
 mod policy;
+pub(crate) mod private_paths;
 mod problems;
 mod read_only;
 mod recovery;

@@ -4,9 +4,10 @@ use std::{
     fs,
     io::{Read as _, Write as _},
     net::TcpStream,
+    process::Command,
 };
 
-use quorate_tests::{Request, Response, Up, World, eventually};
+use quorate_tests::{Request, Response, Up, World, eventually, finish};
 
 const PAGE: &str = "<!doctype html><title>one</title>";
 const SCRIPT: &str = "assets/index-B1xq_9Tz.js";
@@ -190,6 +191,49 @@ fn slow_downloads_keep_only_a_limited_amount_of_replaced_files() {
     };
     let complete = Vec::from_iter(downloads.into_iter().map(is_complete));
     assert_eq!(complete, [false, true, true]);
+}
+
+#[test]
+fn a_site_that_contains_a_path_of_the_peer_fails_the_start() {
+    let world = World::new();
+    let site = build(&world);
+    let refuses = |mut command: Command, label: &str| {
+        command.current_dir(&site);
+        let ran = finish(command, b"").code(2);
+        let is_named = ran.err.contains(label) && ran.err.contains("anybody can read");
+        assert!(is_named, "{label}: {ran:?}");
+    };
+    let up = |options: &[&str]| world.command(&[&["up", "--http-site=."], options].concat());
+    let write = |name: &str, text: &str| fs::write(format!("{site}/{name}"), text).unwrap();
+
+    write("quorate.toml", "http-site = \".\"");
+    refuses(world.command(&["up", "--config=quorate.toml"]), "--config");
+    write("peers", "127.0.0.1:1");
+    refuses(up(&["--peer=@peers"]), "--peer");
+    refuses(up(&["--backup=backups"]), "--backup");
+    refuses(up(&[&format!("--backup=file://{site}/b")]), "--backup");
+    world
+        .run(&["backup", "keygen", &format!("{site}/key")])
+        .code(0);
+    let encrypted = ["--backup=../backups", "--backup-key-file=key"];
+    refuses(up(&encrypted), "--backup-key-file");
+    for (variable, value, label) in [
+        ("QUORATE_UP_CONFIG", "quorate.toml", "--config"),
+        ("QUORATE_UP_AUDIT_LOG", "audit", "--audit-log"),
+        ("XDG_DATA_HOME", &site, "the default data directory"),
+        ("XDG_RUNTIME_DIR", &site, "the rendezvous directory"),
+        ("AWS_CONFIG_FILE", "peers", "AWS_CONFIG_FILE"),
+    ] {
+        let mut command = up(&[]);
+        command.env(variable, value);
+        refuses(command, label);
+    }
+
+    // A dotfile is never served, so the site may contain it.
+    write(".quorate.toml", "http-site = \".\"");
+    let peer = world.up(&["--config", &format!("{site}/.quorate.toml")]);
+    assert_eq!(get(&peer, "/", &[]).body, PAGE.as_bytes());
+    assert_eq!(get(&peer, "/.quorate.toml", &[]).status, 404);
 }
 
 #[test]

@@ -220,6 +220,15 @@ pub fn site_directory(builder: &Builder) -> Option<&Path> {
     builder.site.directory.as_deref()
 }
 
+/// Returns the other files that the server of `builder` would read or write, each with its purpose.
+pub fn private_files(builder: &Builder) -> impl Iterator<Item = (&'static str, &Path)> {
+    let pem_files = builder.tls.iter().flat_map(|(cert, key)| [cert, key]);
+    let audit_log = builder.audit_log.as_deref();
+    pem_files
+        .map(|file| (file.label, file.path.as_path()))
+        .chain(audit_log.map(|path| ("the audit log", path)))
+}
+
 /// Adds the route `/v1/session`. A program that has set no limit on each token's writes gets
 /// `token_writes`, because anybody may now be able to get a token.
 pub fn with_sign_in(mut listener: Listener, sign_in: SignIn, token_writes: u32) -> Listener {

@@ -77,8 +77,8 @@ pub(super) enum Accepted {
 /// A PEM file, and the name under which errors mention it.
 #[derive(Clone, Debug)]
 pub struct PemFile {
-    label: &'static str,
-    path: PathBuf,
+    pub(super) label: &'static str,
+    pub(super) path: PathBuf,
 }
 
 impl PemFile {

@@ -16,6 +16,7 @@ use crate::{
         config::{self, ParseError},
         context::{OwnOptions, own_option_id},
         options::{EXAMPLES, Program, UpArgs},
+        private_paths::OptionPaths,
     },
 };
 
@@ -82,6 +83,7 @@ impl CommandLine {
         let matches = config::parse(self.command(), arguments, &self.defaults)?;
         let mut args = UpArgs::from_arg_matches(&matches).map_err(ParseError::Parser)?;
         args.program = self.program.clone();
+        args.paths = OptionPaths::new(&self.command(), &matches);
         let options = OwnOptions {
             values: matches,
             types: self.types.clone(),

@@ -25,6 +25,7 @@ use super::{
     invitation,
     pages::PageOptions,
     policy::{Policy, policy},
+    private_paths::OptionPaths,
     tls::TlsOptions,
 };
 
@@ -34,6 +35,8 @@ use super::{
 pub struct UpArgs {
     #[arg(skip)]
     pub(crate) program: Program,
+    #[arg(skip)]
+    pub(crate) paths: OptionPaths,
     /// The network to join.
     ///
     /// [default: the ticket's network, or else the application's name or default]

@@ -1,15 +1,12 @@
 //! The options of `quorate up` for web pages.
 
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-};
+use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Args;
 use quorate::Group;
-use quorate_http::{Builder, unstable::site_directory};
+use quorate_http::Builder;
 
-use super::UpArgs;
+use super::{UpArgs, private_paths};
 use crate::base::outcome::Failure;
 
 /// The options that serve a page, and that keep its link working.
@@ -66,9 +63,7 @@ pub(super) fn apply(args: &UpArgs, mut http: Builder) -> Result<Builder, Failure
     if let Some(url) = &options.http_advertise {
         http = http.advertise(url);
     }
-    if let Some(site) = site_directory(&http) {
-        check_secrets(args, site)?;
-    }
+    private_paths::check(args, &http)?;
     Ok(http)
 }
 
@@ -87,45 +82,6 @@ fn check_lan_name(http: SocketAddr) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-/// Refuses a site that would serve one of the peer's own files.
-fn check_secrets(args: &UpArgs, site: &Path) -> Result<(), Failure> {
-    let private = [
-        ("--data-dir", &args.data_dir),
-        ("--key-file", &args.key_file),
-        ("--http-token-file", &args.http_token_file),
-        ("--http-tls-key", &args.tls.http_tls_key),
-        ("--audit-log", &args.audit_log),
-    ];
-    let Ok(site) = site.canonicalize() else {
-        // The listener reports that.
-        return Ok(());
-    };
-    for (flag, path) in private {
-        let path = path.as_deref().and_then(resolve);
-        let inside = path.as_ref().and_then(|path| path.strip_prefix(&site).ok());
-        let is_hidden = |segment: &std::ffi::OsStr| segment.to_string_lossy().starts_with('.');
-        if inside.is_some_and(|inside| !inside.iter().any(is_hidden)) {
-            return Err(Failure::usage(
-                format!(
-                    "{flag} is inside the site {}, which anybody can read",
-                    site.display()
-                ),
-                "serve only the output of the page's build, such as dist",
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Resolves the links in a path that may not exist yet.
-fn resolve(path: &Path) -> Option<PathBuf> {
-    let path = std::path::absolute(path).ok()?;
-    path.ancestors().find_map(|ancestor| {
-        let rest = path.strip_prefix(ancestor).ok()?;
-        Some(ancestor.canonicalize().ok()?.join(rest))
-    })
 }
 
 impl PageOptions {

@@ -20,7 +20,7 @@ pub(crate) struct TlsOptions {
     http_tls_cert: Option<PathBuf>,
     /// The PEM file that holds the private key of --http-tls-cert.
     #[arg(long, value_name = "FILE", requires = "http_tls_cert")]
-    pub(super) http_tls_key: Option<PathBuf>,
+    http_tls_key: Option<PathBuf>,
 }
 
 impl TlsOptions {
