@@ -351,7 +351,8 @@ pub enum StuckReason {
     FullDisk,
     /// The member acknowledges no entries until it has restored a snapshot.
     Restoring,
-    /// The member has lost its state.
+    /// The member has no usable state: it loads a checkpoint, replays its log from the disk, or has
+    /// found its state damaged or outdated. Its acks do not say which.
     NoState,
     /// The member receives or stores entries too slowly or not at all.
     Lagging,
@@ -362,7 +363,7 @@ impl fmt::Display for StuckReason {
         f.pad(match self {
             Self::FullDisk => "has a full disk",
             Self::Restoring => "is restoring a snapshot",
-            Self::NoState => "has lost its state",
+            Self::NoState => "is loading or rebuilding its state",
             Self::Lagging => "receives or stores entries too slowly",
         })
     }

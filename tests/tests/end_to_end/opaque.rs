@@ -16,7 +16,8 @@ use crate::common::{PATIENCE, eventually, rendezvous_dir, soon, steady, wait_for
 use futures::future::join_all;
 use quorate::{
     ApplyContext, Bootstrap, BuildError, Cursor, Group, GroupEvent, GroupKey, GroupProfile,
-    MemoryNetwork, Network, OpaqueMachine, PeerId, Read, StateMachine, data_dir::DataDirError,
+    GroupStatus, MemoryNetwork, Network, OpaqueMachine, PeerId, Read, StateMachine,
+    data_dir::DataDirError, health::ProblemKind,
 };
 
 /// A book of pages, each of which is made from a number.
@@ -239,14 +240,16 @@ async fn a_peer_that_crashes_during_a_restore_restores_again_and_writes_a_checkp
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
-/// A counter whose deserialization blocks on [`GATE`].
+/// A counter whose deserialization blocks on one of the [`GATES`]. Each test has its own.
 #[derive(Default)]
-struct Slow;
+struct Slow<const GATE: usize>;
 
 /// The next deserialization signals on the sender, and then waits on the receiver.
-static GATE: Mutex<Option<(SyncSender<()>, Receiver<()>)>> = Mutex::new(None);
+type Gate = Mutex<Option<(SyncSender<()>, Receiver<()>)>>;
 
-impl OpaqueMachine for Slow {
+static GATES: [Gate; 2] = [const { Mutex::new(None) }; 2];
+
+impl<const GATE: usize> OpaqueMachine for Slow<GATE> {
     type Command = u64;
     type Outcome = usize;
     type Query = ();
@@ -271,7 +274,7 @@ impl OpaqueMachine for Slow {
     }
 
     fn read(from: &mut dyn io::Read) -> io::Result<usize> {
-        let gate = GATE.lock().unwrap().take();
+        let gate = GATES[GATE].lock().unwrap().take();
         if let Some((reads, may_go_on)) = gate {
             reads.send(()).unwrap();
             may_go_on.recv().unwrap();
@@ -289,14 +292,14 @@ async fn an_install_may_take_longer_than_any_timeout() {
         fetch_timeout: Duration::from_millis(300),
         ..steady()
     };
-    let peers = voters::<Slow>(&memory, &profile, 200).await;
+    let peers = voters::<Slow<0>>(&memory, &profile, 200).await;
     let mut watched = Vec::new();
     for (_, group) in &peers {
         watched.push(group.events().await.unwrap());
     }
     let ((tell, reads), (go_on, may_go_on)) = (sync_channel(1), sync_channel(1));
-    *GATE.lock().unwrap() = Some((tell, may_go_on));
-    let (net, late) = open::<Slow>(&memory, Bootstrap::Join, profile).await;
+    *GATES[0].lock().unwrap() = Some((tell, may_go_on));
+    let (net, late) = open::<Slow<0>>(&memory, Bootstrap::Join, profile).await;
     let mut events = net.events().await.unwrap();
     let reads = tokio::task::spawn_blocking(move || reads.recv_timeout(Duration::from_secs(60)));
     reads.await.unwrap().expect("it restores");
@@ -325,4 +328,36 @@ async fn an_install_may_take_longer_than_any_timeout() {
     assert_eq!(soon(late.query((), Read::Linearizable)).await, Ok(201));
     net.close().await;
     join_all(peers.iter().map(|(net, _)| net.close())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_loads_its_checkpoint_slowly_is_not_said_to_have_lost_its_state() {
+    let (memory, own) = (MemoryNetwork::new(), rendezvous_dir());
+    let (_leader_net, leader) = open::<Slow<1>>(&memory, Bootstrap::Alone, steady()).await;
+    let join = |net: &Network| {
+        let member = net.group(GroupKey::named("book")).machine(Slow::<1>);
+        member.bootstrap(Bootstrap::Join).profile(steady()).open()
+    };
+    let net = durable(&memory, own.path()).await;
+    let member = join(&net).await.unwrap();
+    let written = soon(member.execute(0)).await.unwrap().cursor;
+    soon(member.when().applied(written)).await.unwrap();
+    soon(member.checkpoint().timeout(PATIENCE)).await.unwrap();
+    net.close().await;
+    drop((net, member));
+
+    let ((tell, reads), (go_on, may_go_on)) = (sync_channel(1), sync_channel(1));
+    *GATES[1].lock().unwrap() = Some((tell, may_go_on));
+    let net = durable(&memory, own.path()).await;
+    let member = join(&net).await.unwrap();
+    let is_reported = |status: &GroupStatus| !status.stuck_members.is_empty();
+    soon(leader.when().holds(is_reported)).await.unwrap();
+    let mut problems = leader.problems().into_iter();
+    let stuck = problems.find(|problem| problem.kind == ProblemKind::StuckMember);
+    let (was_loading, message) = (reads.try_recv().is_ok(), stuck.unwrap().message);
+    go_on.send(()).unwrap();
+    assert!(was_loading);
+    assert!(message.contains("is loading"), "{message}");
+    assert_eq!(soon(member.query((), Read::Linearizable)).await, Ok(1));
+    net.close().await;
 }
