@@ -7,6 +7,10 @@ pub use crate::compat::limits::*;
 /// [`crate::Peer::with_distinct_terms`]. They fit into a varint of three bytes.
 pub(crate) const FIRST_TERMS: std::ops::Range<u64> = 100_000..900_000;
 
+/// The most terms that a lone voter skips at an election. A copy of its data directory then picks
+/// the same term once in this many cases, and terms still grow slowly.
+pub(crate) const SKIPPED_TERMS: u64 = 10_000;
+
 /// The most voters in one half of a configuration. Larger quorums cost more than they protect.
 pub const VOTERS: usize = 15;
 

@@ -180,7 +180,9 @@ impl Peer {
     /// selects, instead of at term 2. Call this before the first group is opened.
     ///
     /// A group that starts again empty then does not repeat its cursors, so a cursor or a revision
-    /// that a client has kept matches nothing in it. Released peers follow any term.
+    /// that a client has kept matches nothing in it. A lone voter also skips up to 10,000 terms at
+    /// each election, so that a copy of its data directory does not repeat its cursors. Released
+    /// peers follow any term.
     #[must_use]
     pub fn with_distinct_terms(mut self) -> Self {
         self.has_distinct_terms = true;

@@ -209,7 +209,7 @@ impl Raft {
             configurations,
             commit: Commit::at(base),
             role: CurrentRole::FOLLOWER,
-            election: Election::new(start.has_distinct_terms),
+            election: Election::new(start.has_distinct_terms.then_some(first_number)),
             profile: start.profile.into(),
             timeouts,
             takeover: Takeover::default(),

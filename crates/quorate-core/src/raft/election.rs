@@ -64,8 +64,8 @@ pub(super) struct Election {
     is_counted: bool,
     /// The elections that this peer has lost since it last had a leader.
     lost: u32,
-    /// Whether the history's first election skips to a term that depends on the history's id.
-    has_distinct_terms: bool,
+    /// A random number of this start, if elections skip terms that another leader could repeat.
+    skip: Option<u64>,
 }
 
 /// The state of a pre-vote or an election in progress.
@@ -86,7 +86,7 @@ pub(crate) struct Campaign {
 }
 
 impl Election {
-    pub(super) fn new(has_distinct_terms: bool) -> Self {
+    pub(super) fn new(skip: Option<u64>) -> Self {
         Self {
             leader: None,
             leader_contact: Time(0),
@@ -94,7 +94,7 @@ impl Election {
             timeout_nanos: 0,
             is_counted: false,
             lost: 0,
-            has_distinct_terms,
+            skip,
         }
     }
 
@@ -190,16 +190,27 @@ impl Raft {
     }
 
     /// Returns the term of this peer's next campaign. Raft allows any later term.
+    ///
+    /// Only the votes of other peers keep a term from being used twice. Nobody remembers the terms
+    /// of an earlier history, or those that a lone voter has used since its data directory was
+    /// copied. Different entries would get equal cursors, so both kinds of election skip terms.
     pub(super) fn next_term(&self) -> Term {
         let term = self.hard_state.term();
-        if !self.election.has_distinct_terms
-            || term.max(self.log.last().term) > Genesis::CURSOR.term
-        {
+        let Some(skip) = self.election.skip else {
             return term.next();
+        };
+        if term.max(self.log.last().term) <= Genesis::CURSOR.term {
+            let [a, b, c, d, ..] = self.genesis.0;
+            let Range { start, end } = limits::FIRST_TERMS;
+            return Term(start + u64::from(u32::from_le_bytes([a, b, c, d])) % (end - start));
         }
-        let [a, b, c, d, ..] = self.genesis.0;
-        let Range { start, end } = limits::FIRST_TERMS;
-        Term(start + u64::from(u32::from_le_bytes([a, b, c, d])) % (end - start))
+        let is_alone = (self.configurations.latest().1).quorum(|voter| voter == self.me);
+        let skipped = if is_alone {
+            skip % term_choices(term)
+        } else {
+            0
+        };
+        Term(term.next().0.saturating_add(skipped))
     }
 
     /// Starts an election in the next term. This peer's own vote counts once it is durable.
@@ -523,6 +534,20 @@ impl Raft {
     }
 }
 
+/// Returns the number of terms after `term` from which a lone voter chooses.
+///
+/// No number of restarts may skip to a term that changes a behaviour. A joiner refuses a term above
+/// [`limits::TERM_JUMP`], and a history of release 0.1.1 or earlier is recognized by a term below
+/// [`limits::FIRST_TERMS`]. A skip therefore takes at most 1 % of the way to half of that bound.
+fn term_choices(term: Term) -> u64 {
+    let bound = if term.0 < limits::FIRST_TERMS.start {
+        limits::FIRST_TERMS.start
+    } else {
+        limits::TERM_JUMP
+    };
+    ((bound / 2).saturating_sub(term.0) / 100).clamp(1, limits::SKIPPED_TERMS)
+}
+
 impl Campaign {
     /// Starts a pre-vote for `term`, with this peer's own pre-vote granted.
     pub(super) fn asking(term: Term, me: Member) -> Self {
@@ -550,5 +575,24 @@ impl Campaign {
 
     pub(super) fn is_transfer(&self) -> bool {
         self.is_transfer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_million_restarts_skip_past_no_bound() {
+        let after_restarts = |first: u64, restarts: u64| {
+            (0..restarts).fold(first, |term, _| term + term_choices(Term(term)))
+        };
+        assert_eq!(
+            term_choices(Term(limits::FIRST_TERMS.end)),
+            limits::SKIPPED_TERMS
+        );
+        assert!(after_restarts(limits::FIRST_TERMS.end, 1_000_000) < limits::TERM_JUMP);
+        assert!(term_choices(Term(2)) > 100);
+        assert!(after_restarts(2, 50_000) < limits::FIRST_TERMS.start);
     }
 }

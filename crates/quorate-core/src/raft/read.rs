@@ -314,7 +314,12 @@ impl Raft {
     /// Handles a ReadIndex response. A refusal leaves the request pending.
     pub(super) fn on_read_at(&mut self, id: u64, index: Option<Index>) {
         let Some(index) = index else { return };
-        if !self.reads.asked.contains_key(&id) {
+        // A leader's read index is in its own term. If this peer has committed another term's entry
+        // there, the answer is late, or a copy of a lone voter has written this log.
+        let commit = self.commit.index();
+        let is_foreign =
+            index <= commit && self.log.term_at(commit) != Some(self.hard_state.term());
+        if is_foreign || !self.reads.asked.contains_key(&id) {
             return;
         }
         // The reads of earlier requests arrived even earlier, so this index covers them too.

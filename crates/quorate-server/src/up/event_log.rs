@@ -293,7 +293,8 @@ impl EventLog {
                 committed: true,
             } => self.log_voters(&configuration),
             GroupEvent::CommittedTruncationRefused { peer } => self.line(format!(
-                "ALARM: peer {} tried to truncate committed entries; nothing was changed",
+                "ALARM: peer {} tried to truncate committed entries; nothing was changed. If \
+                 this peer has followed the copy of a data directory, start it with an empty one",
                 self.words.peer(peer)
             )),
             GroupEvent::StateLost { at, text } => self.line(format!(

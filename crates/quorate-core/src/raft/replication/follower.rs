@@ -176,6 +176,9 @@ impl Raft {
         if self.stage_entries(previous, &entries, out) {
             return;
         }
+        if self.contradicts_base(previous, &entries) {
+            return refuse_truncation(from, out);
+        }
         let (previous, entries) = self.skip_known(previous, entries);
         if !self.log.matches(previous) {
             self.reject(from, previous, out);
@@ -232,9 +235,7 @@ impl Raft {
     /// entry.
     fn drop_after(&mut self, keep: Index, from: Member, out: &mut Outbox) -> bool {
         if keep < self.commit.index() {
-            out.mark("raft.committed_truncation_refused");
-            out.event(GroupEvent::CommittedTruncationRefused { peer: from.peer });
-            out.misbehaved.push(from.peer);
+            refuse_truncation(from, out);
             return false;
         }
         out.mark("raft.truncated");
@@ -256,6 +257,15 @@ impl Raft {
             .zip(entries)
             .take_while(|(index, entry)| term_here(*index) == Some(entry.term))
             .count()
+    }
+
+    /// Returns true if `entries` have another term at the base of this log, as they do if the copy
+    /// of a lone voter has written it.
+    fn contradicts_base(&self, previous: Cursor, entries: &Entries) -> bool {
+        let base = self.log.base();
+        let offset = base.index.0.checked_sub(previous.index.0.saturating_add(1));
+        let entry = offset.and_then(|offset| entries.get(usize::try_from(offset).ok()?));
+        entry.is_some_and(|entry| entry.term != base.term)
     }
 
     /// Skips entries up to the base: they are committed, so the leader's are the same.
@@ -407,5 +417,59 @@ impl Raft {
                 .catch_up_target()
                 .is_some_and(|catch_up_target| catch_up_target <= self.commit.index());
         has && self.log.term_at(self.commit.index()) == Some(self.hard_state.term())
+    }
+}
+
+fn refuse_truncation(from: Member, out: &mut Outbox) {
+    out.mark("raft.committed_truncation_refused");
+    out.event(GroupEvent::CommittedTruncationRefused { peer: from.peer });
+    out.misbehaved.push(from.peer);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        canary::Planted,
+        configuration::Configuration,
+        cursor::Term,
+        disk_op::HardState,
+        entry::{Body, Entry},
+        id::{GenesisId, Incarnation, PeerId},
+        profile::GroupProfile,
+        raft::RaftStart,
+        random::Random,
+        versions::Versions,
+    };
+
+    #[test]
+    fn entries_with_another_term_at_the_base_are_refused() {
+        let [me, leader] = [1, 2].map(|number| Member {
+            peer: PeerId([number; 32]),
+            incarnation: Incarnation(1),
+        });
+        for (term, is_refused) in [(Term(5), false), (Term(7), true)] {
+            let start = RaftStart {
+                me,
+                planted: Planted::default(),
+                genesis: GenesisId([7; 16]),
+                profile: GroupProfile::default(),
+                versions: Versions::ONLY_THE_FIRST,
+                random: Random::new(7, me.peer),
+                hard_state: HardState::default(),
+                base: Cursor::new(Term(5), Index(10)),
+                configuration: Configuration::of_voters(vec![leader]),
+                entries: Vec::new(),
+                vote_floor: None,
+                has_distinct_terms: false,
+            };
+            let (mut raft, mut out) = (Raft::new(start, Time(0)), Outbox::default());
+            let body = Body::Command(vec![0].into());
+            let entries = Entries::from(vec![Entry { term, body }; 3]);
+            let previous = Cursor::new(Term(2), Index(8));
+            raft.take_entries(leader, previous, entries, Index(0), &mut out);
+            assert_eq!(out.misbehaved == [leader.peer], is_refused);
+            assert_eq!(raft.log.last().index == Index(10), is_refused);
+        }
     }
 }
