@@ -16,6 +16,7 @@
 //! | [`memory`] | eviction of entries, and shortages of memory |
 //! | [`divergence`], [`digest_comparison`] | comparison of state digests |
 //! | [`members`] | names, and operator membership requests |
+//! | [`newest_voters`] | the voters for which a peer with an outdated log waits |
 //! | [`clocks`] | readings of the voters' wall clocks |
 //! | [`links`] | the peers to which the group needs links |
 //! | [`tunnel`] | the path to the leader through a voter |
@@ -35,6 +36,7 @@ mod history;
 pub(crate) mod links;
 mod members;
 mod memory;
+mod newest_voters;
 pub(crate) mod presence;
 pub(crate) mod quiescence;
 pub(crate) mod snapshot_sharing;
@@ -79,7 +81,7 @@ use crate::{
     random::{Purpose, Random},
     state_op::StateOp,
     time::{Now, Time},
-    wire::{Proposal, Slot},
+    wire::{LastVoters, Proposal, Slot},
 };
 
 /// One group.
@@ -116,6 +118,8 @@ pub(crate) struct Group {
     // The other peers.
     presence: Presence,
     directory: Directory,
+    /// The voters of the most recent log that other peers have told of.
+    heard_voters: Option<LastVoters>,
     link_needs: LinkNeeds,
     pub(crate) tunnels: Tunnels,
 
@@ -188,6 +192,7 @@ impl Group {
             joining: Joining::new(owner.has_restarted),
             pending_requests: PendingRequests::default(),
             directory: Directory::default(),
+            heard_voters: None,
             link_needs: LinkNeeds::default(),
             tunnels: Tunnels::default(),
             has_distinct_terms: owner.has_distinct_terms,

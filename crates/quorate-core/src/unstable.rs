@@ -7,9 +7,9 @@ pub use crate::group::clocks::ClockReading;
 pub use crate::group::state::{FILES_LOST, STALE_COPY};
 pub use crate::group::view::{
     Quota, are_writes_blocked, has_durable_successor, has_slow_writes, has_unchecked_entries,
-    is_lagging, leader_commit, member_names, needed_memory_voters, outrun_member, own_state_limit,
-    parent, quota, readable_base, slow_leader, stuck_members, tunnel, unlinked_voters,
-    wanted_entries,
+    is_lagging, is_linked, leader_commit, member_names, needed_memory_voters, newer_voters,
+    outrun_member, own_state_limit, parent, quota, readable_base, slow_leader, stuck_members,
+    tunnel, unlinked_voters, wanted_entries,
 };
 use crate::id::Member;
 pub use crate::invariant::BrokenInvariant;
@@ -20,8 +20,13 @@ pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
 pub use crate::scrub::Scrub;
 pub use crate::selection::{Comparison, Query, is_itemize};
 use crate::wire::{
-    Address, Append, Encoder, EntriesFrame, Extension, Fragment, Malformed, decode_entries_frame,
+    self, Address, Append, Encoder, EntriesFrame, Extension, Fragment, Malformed,
+    decode_entries_frame,
 };
+
+/// The first bytes of a control frame with a driver's roster. Every peer that has announced
+/// [`wire::Capabilities::MEMBERSHIP`] reads or skips such a frame.
+pub const ROSTER_FRAME: [u8; 2] = [wire::EXTENSION, wire::ROSTER];
 
 /// Checks the private state of every group of `peer`, in time proportional to that state's size.
 ///

@@ -33,6 +33,7 @@ mod replication;
 mod sync;
 mod tree;
 mod tunnel;
+mod voters;
 
 pub(crate) use access::AccessState;
 pub use access::Redemption;
@@ -44,7 +45,7 @@ pub use control::{
 };
 pub(crate) use control_frame::encode_control_in;
 pub use control_frame::{decode_control, decode_control_into, encode_control};
-pub(crate) use extension::Extension;
+pub(crate) use extension::{Extension, ROSTER, TAG as EXTENSION};
 pub(crate) use fragment::{Fragment, FragmentContent, FragmentHash};
 pub use log_fetch::{LogFetch, LogReply, LogRequest};
 pub(crate) use membership::{BlockedSwap, MemberMessage, Report, Row};
@@ -63,6 +64,7 @@ pub(crate) use replication::{
 pub(crate) use sync::SyncMessage;
 pub(crate) use tree::{Assignment, TreeMessage, TreeStatus};
 pub(crate) use tunnel::{Origin, Tunneled};
+pub(crate) use voters::LastVoters;
 
 #[allow(deprecated)]
 pub use crate::compat::wire::*;

@@ -49,6 +49,7 @@ mod offline_log;
 mod options;
 pub(crate) mod recovery;
 mod retired;
+mod roster;
 mod step_aside;
 pub(crate) mod stray;
 pub(crate) mod volume;
@@ -81,6 +82,7 @@ pub(crate) use options::DiscoveryOptions;
 pub use quorate_state::{Fork, new_history::ReplayError};
 pub use quorate_store::RecoveryError;
 pub use recovery::{Recovery, Survivor};
+pub(crate) use roster::Roster;
 pub use step_aside::{SteppedAside, step_aside};
 
 pub use quorate_store::{Inspection as LogInspection, Position as LogPosition};

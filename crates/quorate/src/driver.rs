@@ -33,6 +33,7 @@ mod precedence;
 mod quota;
 mod read_barrier;
 mod redemption;
+mod roster;
 mod silence;
 mod trace;
 mod turn;
@@ -48,8 +49,9 @@ use std::{
 };
 
 use quorate_core::{
-    DiskOp, Event, GroupId, Input, Now, Peer, PeerId, PeerInput, PeerOutput, Reply, Time,
-    unstable::{MemoryPolicy, with_memory},
+    Configuration, DiskOp, Event, GroupId, Input, Now, Peer, PeerId, PeerInput, PeerOutput, Reply,
+    Time,
+    unstable::{MemoryPolicy, newer_voters, with_memory},
 };
 use quorate_net::AnyTransport;
 use quorate_store::DiskCompletion;
@@ -375,11 +377,14 @@ async fn yield_to_all() {
     .await;
 }
 
-/// Returns the other members of all open groups.
+/// Returns the other members of all open groups, also those that only a newer log names.
 fn other_members(peer: &Peer, hosts: &Hosts) -> BTreeSet<PeerId> {
     let mut others = BTreeSet::new();
     for view in hosts.keys().filter_map(|group| peer.view(*group)) {
-        let members = view.configuration.members().into_iter().map(|it| it.peer);
+        let known = newer_voters(&view).into_iter().chain([view.configuration]);
+        let members = known
+            .flat_map(Configuration::members)
+            .map(|member| member.peer);
         others.extend(members.filter(|peer| *peer != view.me.peer));
     }
     others

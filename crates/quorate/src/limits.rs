@@ -239,6 +239,14 @@ pub const FORGET_DIALS: u32 = 16;
 /// The time without a link or news after which one failed dial makes such a peer forgotten.
 pub(crate) const FORGET_TIME: Duration = Duration::from_secs(90);
 
+/// Peers whose names or returns a peer remembers: the voters of many groups, and an office of
+/// laptops that leave at their stop.
+pub(crate) const ROSTER: usize = 256;
+
+/// The days for which a peer that leaves at its stop is dialed after it was last seen. That covers
+/// a long holiday, and a laptop that is gone for good costs at most one dial a minute until then.
+pub(crate) const RETURN_DAYS: u64 = 60;
+
 /// Peers given as `HOST:PORT`. Each has a task that resolves and probes it.
 pub const HOSTS: usize = 64;
 

@@ -1,5 +1,7 @@
 //! Peers that come and go leave their group as available as it was.
 
+use std::time::Duration;
+
 use quorate_tests::{Request, Up, World, eventually, settles, skip};
 
 /// Starts a named peer with a data directory of that name.
@@ -207,4 +209,110 @@ fn guests_that_have_asked_for_votes_lose_them_when_they_stay_away() {
     await_voters(5);
     guests.iter_mut().for_each(Up::kill);
     await_voters(3);
+}
+
+/// Starts a laptop that leaves at its stop, without waiting for its group.
+fn laptop(world: &World, name: &str, options: &[&str]) -> Up {
+    let dir = world.path(name).display().to_string();
+    let own = ["--data-dir", &dir, "--name", name, "--leave-on-stop"];
+    world.up(&[&own, options].concat())
+}
+
+/// Waits until `peer` is unavailable because of the voter `name`, and names no other peer.
+fn await_blame(peer: &Up, name: &str) -> String {
+    settles("the name of the awaited voter", || {
+        let stall = peer.status()["standstill"].to_string();
+        let is_alone = stall.contains(&format!("({name} ")) && stall.matches("laptop").count() == 1;
+        is_alone.then(|| stall.clone()).ok_or(stall)
+    })
+}
+
+#[test]
+fn laptops_with_outdated_logs_name_the_last_one_and_stop_at_once() {
+    let world = World::new();
+    let names = [1, 2, 3, 4, 5].map(|number| format!("laptop-{number}"));
+    let mut laptops = (names.each_ref()).map(|name| durable(&world, name, &["--leave-on-stop"]));
+    for peer in &laptops {
+        eventually("five voters", || {
+            (peer.status()["tolerated_failures"] == 2).then_some(())
+        });
+    }
+    for peer in &mut laptops {
+        write(peer, "evening", 1);
+        peer.stop("INT");
+    }
+    let is_first = |line: &str| line.contains("must start first");
+    laptops[4].wait_line(is_first);
+    assert!(!laptops[3].lines().iter().any(|line| is_first(line)));
+
+    let mut waiting = Vec::from_iter(names[..4].iter().map(|name| laptop(&world, name, &[])));
+    for peer in &waiting {
+        assert!(await_blame(peer, "laptop-5").contains("last_known"));
+    }
+    let outdated = waiting[0].status();
+    assert!(outdated["voters"].as_array().unwrap().len() > 3);
+    await_blame(&laptop(&world, "guest", &[]), "laptop-5");
+    let (_, took) = waiting[0].stop("INT");
+    assert!(took < Duration::from_secs(30), "{took:?}");
+    waiting[0].wait_line(|line| line.ends_with("stopped"));
+    assert!(
+        !waiting[0]
+            .lines()
+            .iter()
+            .any(|line| line.contains("its vote"))
+    );
+
+    let _last = laptop(&world, "laptop-5", &[]);
+    write(&waiting[1], "morning", 1);
+}
+
+#[test]
+fn the_last_laptop_dials_one_that_had_left_before_it_joined() {
+    let machines = [(); 3].map(|()| World::new());
+    let start = |number: usize, through: Option<&Up>| {
+        let ticket = through.map(|peer| peer.wait_line(|line| line.starts_with("ticket")));
+        let ticket = ticket
+            .iter()
+            .filter_map(|line| line.split_whitespace().nth(1));
+        let options = Vec::from_iter(ticket.flat_map(|ticket| ["--peer", ticket]));
+        let peer = laptop(&machines[number], "laptop", &options);
+        peer.wait_ready();
+        peer
+    };
+    let mut first = start(0, None);
+    let mut second = start(1, Some(&first));
+    first.stop("INT");
+    write(&second, "without-the-first", 1);
+    let mut last = start(2, Some(&second));
+    second.stop("INT");
+    write(&last, "alone", 1);
+    last.stop("INT");
+    last.wait_line(|line| line.contains("must start first"));
+
+    let first = laptop(&machines[0], "laptop", &[]);
+    await_blame(&first, "laptop");
+    let _last = start(2, None);
+    write(&first, "morning", 1);
+}
+
+#[test]
+fn a_laptop_that_has_followed_a_copy_does_not_take_its_entries_for_those_of_the_group() {
+    let world = World::new();
+    durable(&world, "one", &["--leave-on-stop"]).stop("INT");
+    let mut copy = world.command_of("cp", &["-a"]);
+    copy.arg(world.path("one")).arg(world.path("copy"));
+    assert!(copy.status().unwrap().success());
+    let [mut one, mut two] = ["one", "two"].map(|name| durable(&world, name, &[]));
+    write(&one, "tuesday", 1);
+    one.stop("INT");
+    two.stop("INT");
+
+    let [mut copy, three] = ["copy", "three"].map(|name| durable(&world, name, &[]));
+    // The copy's log becomes the longer one, so it covers any read index of the group.
+    (0..40).for_each(|_| write(&three, "wednesday", 1));
+    copy.kill();
+    let _two = durable(&world, "two", &[]);
+    three.wait_line(|line| line.contains("truncate committed entries"));
+    let read = Request::get("/v1/kv/tuesday?timeout_ms=2000").send(three.http);
+    assert_eq!(read.unwrap().status, 503);
 }

@@ -125,7 +125,8 @@ impl Group {
         let is_asked_for = requested.is_some_and(|it| it.paced.contains(&peer))
             || needs.demanded.contains_key(&peer)
             || self.parent().is_some_and(|it| it.peer == peer)
-            || self.tunnels.uses(peer);
+            || self.tunnels.uses(peer)
+            || self.is_new_voter(peer);
         by_role.max(if is_asked_for { Need::Soon } else { Need::None })
     }
 
@@ -181,6 +182,7 @@ impl Group {
         let leaders = self.announced_leaders(now);
         self.choose_backup(now);
         self.joining.forget_refusal(|_| has_leader);
+        self.heard_voters.take_if(|_| has_leader);
         let (backup, timeout) = (self.link_needs.backup, self.profile.election_max);
         let backup = backup.filter(|(peer, _)| !self.is_linked(*peer));
         let needs = &mut self.link_needs;

@@ -120,7 +120,13 @@ impl Group {
             (MemberMessage::Placement(PlacementMessage::Full), _) => {
                 self.joining.on_refused(from.peer);
             }
+            (MemberMessage::Voters(voters), None)
+                if !self.split_brain.is_dissolved(address.genesis) =>
+            {
+                self.on_voters(voters);
+            }
             _ if self.history.genesis() != Some(address.genesis) => {}
+            (MemberMessage::Voters(voters), _) => self.on_voters(voters),
             (MemberMessage::Placement(PlacementMessage::Directory(entries)), _) => {
                 if (self.raft.as_ref()).is_some_and(|it| it.is_stream_leader(from)) {
                     self.on_directory(entries);

@@ -312,6 +312,16 @@ pub fn member_names<'a>(view: &GroupView<'a>) -> impl Iterator<Item = (PeerId, &
     profiles.filter_map(|(peer, profile)| Some((peer, profile.name.as_ref()?)))
 }
 
+/// Returns the voters of another peer's log, if that log is more recent and no leader is known.
+pub fn newer_voters<'a>(view: &GroupView<'a>) -> Option<&'a Configuration> {
+    Some(&view.group.newer_voters()?.configuration)
+}
+
+/// Returns true if this peer has a link to that incarnation, which has opened the group.
+pub fn is_linked(view: &GroupView<'_>, member: Member) -> bool {
+    view.group.presence.linked().contains(&member)
+}
+
 /// Returns the stuck members: all on the leader, and the voters elsewhere.
 pub fn stuck_members(view: &GroupView<'_>) -> Vec<(PeerId, StuckReason)> {
     view.raft().map(Raft::stuck_members).unwrap_or_default()

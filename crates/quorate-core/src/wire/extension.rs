@@ -13,17 +13,20 @@ use super::{
     AccessState, Address, Capabilities, FragmentHash, Malformed, MemberMessage, QuiescenceMessage,
     Reader, SyncMessage, Tunneled, access, clock, fragment, membership, quiescence,
     replication::{put_address, take_address},
-    sync, tunnel,
+    sync, tunnel, voters,
 };
 
 /// The first byte of an extension frame.
-pub(super) const TAG: u8 = 0x40;
+pub(crate) const TAG: u8 = 0x40;
 
 /// The kind of [`Extension::RoundTrip`]. Its payload is microseconds (u32, little-endian).
 const ROUND_TRIP: u8 = 0;
 
 /// The kind of [`Extension::Release`], which has no payload.
 const RELEASE: u8 = 0x33;
+
+/// The kind of a roster, which drivers exchange. The core skips it.
+pub(crate) const ROSTER: u8 = 0x75;
 
 /// A message that only some peers understand.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -111,7 +114,8 @@ impl Extension {
                 Ok(Some(Self::RoundTrip(Duration::from_micros(micros.into()))))
             }
             [TAG, kind, ref payload @ ..]
-                if membership::KINDS.contains(&kind) || kind == clock::KIND =>
+                if membership::KINDS.contains(&kind)
+                    || matches!(kind, clock::KIND | voters::KIND) =>
             {
                 let (address, message) =
                     MemberMessage::decode(kind, Bytes::copy_from_slice(payload))?;

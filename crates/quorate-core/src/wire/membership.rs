@@ -36,6 +36,7 @@ use super::{
     placement, put_bytes, put_varint,
     replication::{put_address, take_address},
     tree,
+    voters::{self, LastVoters},
 };
 use crate::{
     cursor::{Cursor, Index, Term},
@@ -133,6 +134,8 @@ pub(crate) enum MemberMessage {
     Tree(TreeMessage),
     /// A reading of a wall clock, or the request for it.
     Clock(ClockMessage),
+    /// The newest voters that a peer without a quorum knows of.
+    Voters(LastVoters),
 }
 
 /// The leader's view of the members.
@@ -190,6 +193,7 @@ impl MemberMessage {
             Self::Placement(message) => message.kind(),
             Self::Tree(_) => tree::KIND,
             Self::Clock(_) => clock::KIND,
+            Self::Voters(_) => voters::KIND,
         });
         put_address(out, address);
         match self {
@@ -227,10 +231,11 @@ impl MemberMessage {
             Self::Placement(message) => message.encode(out),
             Self::Tree(message) => message.encode(out),
             Self::Clock(message) => message.encode(out),
+            Self::Voters(message) => message.encode(out),
         }
     }
 
-    /// Decodes the payload of a message whose kind is in [`KINDS`], or is [`clock::KIND`].
+    /// Decodes the payload of a message whose kind is in [`KINDS`], or is that of another variant.
     pub(super) fn decode(kind: u8, payload: Bytes) -> Result<(Address, Self), Malformed> {
         let reader = &mut Reader::new(payload);
         let address = take_address(reader)?;
@@ -261,6 +266,7 @@ impl MemberMessage {
                 report: take_report(reader)?,
             },
             clock::KIND => Self::Clock(ClockMessage::decode(reader)?),
+            voters::KIND => Self::Voters(LastVoters::decode(reader)?),
             tree::KIND => Self::Tree(TreeMessage::decode(reader)?),
             _ => Self::Placement(PlacementMessage::decode(kind, reader)?),
         };

@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate::{
-    Group,
+    Group, GroupStatus,
     backup::Backup,
     unstable::{
         LEAVE_ON_CLOSE_TIME,
-        problems::{add_source, dependent_members},
+        problems::{add_source, dependent_members, must_start_first},
     },
     with_causes,
 };
@@ -18,6 +18,7 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{
     backup, banner, default_dir, discovery,
     event_log::EventLog,
+    options::UpArgs,
     problems::OwnProblems,
     recovery,
     rescue::Rescue,
@@ -149,7 +150,7 @@ impl Running {
             }
         }
         tasks.abort_all();
-        let dependents = dependent_members(&self.group.status());
+        let before = self.group.status();
         // The network stops last, so that the requests in flight still find a peer.
         let stopping = Box::pin(async {
             server.shutdown().await;
@@ -157,34 +158,45 @@ impl Running {
             network.close().await;
             tasks.shutdown().await;
         });
-        let leaves = self.peer.args.role.leave_on_stop;
-        let extra = if leaves {
+        let extra = if self.peer.args.role.leave_on_stop {
             LEAVE_ON_CLOSE_TIME
         } else {
             Duration::ZERO
         };
         let stopped = wait_for_stop(self.rescue.finish(), stopping, extra, stop.next()).await;
-        let status = self.group.status();
-        let keeps_vote = status.is_voter() && !status.left;
-        if let Some(members) = dependents.filter(|_| keeps_vote) {
-            let advice = if leaves || self.peer.args.memory {
-                "this peer could not give up its vote"
-            } else {
-                "with --leave-on-stop on every peer, the last one goes on writing"
-            };
-            log.warn(format!(
-                "this stop ends the quorum: {members} cannot write until a voter returns; {advice}"
-            ));
-        } else if leaves && keeps_vote && status.configuration.all_voters().len() > 1 {
-            log.warn(
-                "this peer could not give up its vote, so the others count it as missing until \
-                 you start it again",
-            );
-        }
+        log_vote(&log, &self.peer.args, &before, &self.group.status());
         log.line(stopped);
         // A peer that has stopped by itself makes its tasks fail too.
         check_end(&network)?;
         log.failure.map_or(Ok(()), Err)
+    }
+}
+
+/// Logs what the vote of this peer means for the others, from its status before and after its stop.
+fn log_vote(log: &EventLog, args: &UpArgs, before: &GroupStatus, after: &GroupStatus) {
+    if after.left || !after.is_voter() {
+        return;
+    }
+    let leaves = args.role.leave_on_stop;
+    let has_other_voters = after.configuration.all_voters().len() > 1;
+    if let Some(members) = dependent_members(before) {
+        let advice = if leaves || args.memory {
+            "this peer could not give up its vote"
+        } else {
+            "with --leave-on-stop on every peer, the last one goes on writing"
+        };
+        log.warn(format!(
+            "this stop ends the quorum: {members} cannot write until a voter returns; {advice}"
+        ));
+    } else if leaves && has_other_voters && before.leader.is_some() {
+        // Without a leader, the log may show a vote that this peer has lost long ago.
+        log.line("this peer keeps its vote, so the others count it as missing until it is back");
+    }
+    if must_start_first(after) && !args.memory {
+        log.line(
+            "this peer is the only voter, so it must start first: the others cannot write until \
+             it is back",
+        );
     }
 }
 

@@ -13,7 +13,8 @@
 //!
 //! The addresses are only hints: they grant no access, and a live peer's announcement overrides
 //! them. A file that is missing, damaged or of a newer version counts as empty. After a change, a
-//! task rewrites the whole file, and skips all pending versions but the latest.
+//! task rewrites the whole file, and skips all pending versions but the latest. The book keeps the
+//! file of the [`Roster`] in the same way.
 
 use std::{
     collections::BTreeMap,
@@ -29,14 +30,30 @@ use quorate_net::Address;
 use tokio::{sync::watch, task::JoinHandle};
 
 use super::{
-    DirLock,
+    DirLock, Roster,
     identity::{check, unhex},
     io::write_whole,
 };
 use crate::limits::{BOOK_LINE, KNOWN_ADDRESSES};
 
-const NAME: &str = "peers";
-const FIRST: &str = "quorate-peers 1";
+/// A file of hints: its name, and its first line.
+#[derive(Clone, Copy, Debug)]
+struct HintFile {
+    name: &'static str,
+    first: &'static str,
+}
+
+const ADDRESSES: HintFile = HintFile {
+    name: "peers",
+    first: "quorate-peers 1",
+};
+
+const ROSTER: HintFile = HintFile {
+    name: "roster",
+    first: "quorate-roster 1",
+};
+
+const DAMAGED: &str = "the file is damaged";
 
 type Contacts = BTreeMap<PeerId, Vec<Address>>;
 
@@ -45,8 +62,9 @@ type Contacts = BTreeMap<PeerId, Vec<Address>>;
 pub(crate) struct AddressBook {
     contacts: Contacts,
     has_changed: bool,
-    /// None if this peer has no data directory.
-    writer: Option<Writer>,
+    pub(crate) roster: Roster,
+    /// The writers of the addresses and of the roster. None if this peer has no data directory.
+    writers: Option<[Writer; 2]>,
 }
 
 #[derive(Debug)]
@@ -59,21 +77,16 @@ impl AddressBook {
     /// Opens the address book of a data directory, which stays locked until the last write has
     /// finished. Must be called in a tokio runtime.
     pub(crate) fn open(directory: &Path, lock: Arc<DirLock>) -> Self {
-        let contacts = read(directory).unwrap_or_else(|why| {
-            tracing::warn!(
-                target: "quorate::disk",
-                path = %directory.join(NAME).display(),
-                why,
-                "cannot load the saved addresses of remote peers"
-            );
-            Contacts::new()
-        });
-        let (text, texts) = watch::channel(String::new());
-        let task = tokio::spawn(write(directory.to_owned(), lock, texts));
+        let start = |file: HintFile| {
+            let (text, texts) = watch::channel(String::new());
+            let task = tokio::spawn(file.write(directory.to_owned(), Arc::clone(&lock), texts));
+            Writer { text, task }
+        };
         Self {
-            contacts,
+            contacts: ADDRESSES.load(directory, parse),
             has_changed: false,
-            writer: Some(Writer { text, task }),
+            roster: ROSTER.load(directory, |lines| Ok(Roster::parse(lines))),
+            writers: Some([ADDRESSES, ROSTER].map(start)),
         }
     }
 
@@ -101,17 +114,21 @@ impl AddressBook {
     /// Schedules a write if the book has changed. Call this infrequently, because each write
     /// replaces the whole file.
     pub(crate) fn keep(&mut self) {
-        if std::mem::take(&mut self.has_changed)
-            && let Some(writer) = &self.writer
-        {
-            writer.text.send_replace(text(&self.contacts));
+        let Some([addresses, roster]) = &self.writers else {
+            return;
+        };
+        if std::mem::take(&mut self.has_changed) {
+            addresses.text.send_replace(text(&self.contacts));
+        }
+        if let Some(lines) = self.roster.take_changed() {
+            roster.text.send_replace(ROSTER.seal(&lines));
         }
     }
 
     /// Writes the pending changes, and waits until the write has succeeded or failed.
     pub(crate) async fn close(mut self) {
         self.keep();
-        if let Some(Writer { text, task }) = self.writer {
+        for Writer { text, task } in self.writers.into_iter().flatten() {
             drop(text);
             // A task that panicked has ended too.
             task.await.unwrap_or_default();
@@ -119,26 +136,73 @@ impl AddressBook {
     }
 }
 
-/// Writes each new version of the file, until the sender is dropped.
-async fn write(directory: PathBuf, _lock: Arc<DirLock>, mut texts: watch::Receiver<String>) {
-    while texts.changed().await.is_ok() {
-        let text = texts.borrow_and_update().clone();
-        let path = directory.clone();
-        let write = move || write_whole(&path, NAME, text.as_bytes());
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-            // The next change retries, and a peer can start without the file.
+impl HintFile {
+    /// Writes each new version of the file, until the sender is dropped.
+    async fn write(
+        self,
+        directory: PathBuf,
+        _lock: Arc<DirLock>,
+        mut texts: watch::Receiver<String>,
+    ) {
+        while texts.changed().await.is_ok() {
+            let text = texts.borrow_and_update().clone();
+            let path = directory.clone();
+            let write = move || write_whole(&path, self.name, text.as_bytes());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+                // The next change retries, and a peer can start without the file.
+                tracing::warn!(
+                    target: "quorate::disk",
+                    path = %directory.join(self.name).display(),
+                    %error,
+                    "cannot save the addresses or names of other peers for the next start"
+                );
+            }
+        }
+    }
+
+    /// Parses the file's lines. A file that cannot be used counts as empty.
+    fn load<T: Default>(self, directory: &Path, parse: fn(&str) -> Result<T, &'static str>) -> T {
+        const MOST: u64 = (PEERS as u64 + 2) * BOOK_LINE as u64;
+        let path = directory.join(self.name);
+        let mut text = String::new();
+        let read = File::open(&path).and_then(|file| file.take(MOST).read_to_string(&mut text));
+        let parsed = match read {
+            Ok(_) => self.unseal(&text).and_then(parse),
+            Err(error) if error.kind() == ErrorKind::NotFound => return T::default(),
+            Err(_) => Err("the file cannot be read"),
+        };
+        parsed.unwrap_or_else(|why| {
             tracing::warn!(
                 target: "quorate::disk",
-                path = %directory.join(NAME).display(),
-                %error,
-                "cannot save the addresses of remote peers for the next start"
+                path = %path.display(),
+                why,
+                "cannot load the saved addresses or names of other peers"
             );
+            T::default()
+        })
+    }
+
+    /// Puts `lines` between the first line and the checksum.
+    fn seal(self, lines: &str) -> String {
+        let text = format!("{}\n{lines}", self.first);
+        format!("{text}check {}\n", check(&text))
+    }
+
+    /// Returns the lines that [`Self::seal`] was given.
+    fn unseal(self, text: &str) -> Result<&str, &'static str> {
+        let (before, stated) = text.rsplit_once("check ").ok_or(DAMAGED)?;
+        if stated.strip_suffix('\n') != Some(&check(before)) {
+            return Err(DAMAGED);
+        }
+        match before.split_once('\n') {
+            Some((first, lines)) if first == self.first => Ok(lines),
+            _ => Err("a newer version wrote the file"),
         }
     }
 }
 
 fn text(contacts: &Contacts) -> String {
-    let mut text = format!("{FIRST}\n");
+    let mut text = String::new();
     for (peer, addresses) in contacts {
         let begin = text.len();
         // Writing to a string never fails.
@@ -152,34 +216,10 @@ fn text(contacts: &Contacts) -> String {
         }
         text.push('\n');
     }
-    let check = check(&text);
-    writeln!(text, "check {check}").unwrap_or_default();
-    text
+    ADDRESSES.seal(&text)
 }
 
-/// Reads a directory's address book, or returns the reason why it cannot be used.
-fn read(directory: &Path) -> Result<Contacts, &'static str> {
-    const MOST: u64 = (PEERS as u64 + 2) * BOOK_LINE as u64;
-    let file = match File::open(directory.join(NAME)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Contacts::new()),
-        file => file,
-    };
-    let mut text = String::new();
-    let read = file.and_then(|file| file.take(MOST).read_to_string(&mut text));
-    read.map_err(|_| "the file cannot be read")?;
-    parse(&text)
-}
-
-fn parse(text: &str) -> Result<Contacts, &'static str> {
-    let damaged = "the file is damaged";
-    let (before, stated) = text.rsplit_once("check ").ok_or(damaged)?;
-    if stated.strip_suffix('\n') != Some(&check(before)) {
-        return Err(damaged);
-    }
-    let mut lines = before.lines();
-    if lines.next() != Some(FIRST) {
-        return Err("a newer version wrote the file");
-    }
+fn parse(lines: &str) -> Result<Contacts, &'static str> {
     let contact = |line: &str| {
         let mut words = line.split(' ');
         let peer = PeerId(unhex(words.next()?)?);
@@ -187,8 +227,8 @@ fn parse(text: &str) -> Result<Contacts, &'static str> {
         let addresses = words.filter_map(|word| word.parse().ok());
         Some((peer, addresses.take(KNOWN_ADDRESSES).collect()))
     };
-    let contacts = lines.take(PEERS).map(contact);
-    contacts.collect::<Option<_>>().ok_or(damaged)
+    let contacts = lines.lines().take(PEERS).map(contact);
+    contacts.collect::<Option<_>>().ok_or(DAMAGED)
 }
 
 #[cfg(test)]
@@ -198,6 +238,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    fn parse(text: &str) -> Result<Contacts, &'static str> {
+        ADDRESSES.unseal(text).and_then(super::parse)
+    }
 
     fn books() -> impl Strategy<Value = Contacts> {
         let address = any::<([u8; 4], u16)>().prop_map(|at| Address::Ip(at.into()));
@@ -254,12 +298,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_roster_has_the_documented_lines_and_survives_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut book = open(directory.path());
+        book.roster.note_name(peer(1), &"check in".parse().unwrap());
+        book.close().await;
+        let lines = format!("quorate-roster 1\n{} 0 check in\n", "01".repeat(32));
+        let stored = fs::read_to_string(directory.path().join("roster")).unwrap();
+        assert_eq!(stored, format!("{lines}check {}\n", check(&lines)));
+        let book = open(directory.path());
+        assert_eq!(book.roster.name(peer(1)).unwrap().as_str(), "check in");
+    }
+
+    #[tokio::test]
     async fn an_unreadable_book_counts_as_empty_and_is_rewritten() {
         let directory = tempfile::tempdir().unwrap();
         let newer = "quorate-peers 2\nwho knows\n";
         let newer = format!("{newer}check {}\n", check(newer));
         for bad in ["", "nonsense", &newer] {
-            fs::write(directory.path().join(NAME), bad).unwrap();
+            fs::write(directory.path().join(ADDRESSES.name), bad).unwrap();
             let mut book = open(directory.path());
             assert!(book.contacts().is_empty(), "{bad:?}");
             book.note(peer(1), &at(1));

@@ -23,7 +23,10 @@ use std::{collections::BTreeMap, future::pending, path::PathBuf, sync::Arc};
 
 use chrono::{DateTime, Utc};
 use futures::FutureExt as _;
-use quorate_core::{Event, GenesisId, GroupId, Input, LinkId, PeerId};
+use quorate_core::{
+    Configuration, Event, GenesisId, GroupId, GroupView, Input, LinkId, MemberView, PeerId,
+    unstable::{member_names, newer_voters},
+};
 use quorate_net::{
     Address, AnyTransport, Transport,
     limits::DIAL_TIME,
@@ -74,7 +77,7 @@ pub(super) struct Discovery {
     discovered: Option<DiscoveryEvent>,
     pub(super) addresses: Addresses,
     pub(super) sources: Sources,
-    peer_exchange: PeerExchange,
+    pub(super) peer_exchange: PeerExchange,
     pub(super) peer_table: PeerTable,
     data_dir: Option<PathBuf>,
     /// The histories in the data directory that have a bootstrap guard.
@@ -175,6 +178,26 @@ impl Discovery {
         true
     }
 
+    /// Lists a group's `members` and newest voters in the peer table, and keeps the voters' names.
+    pub(super) fn note_members(&mut self, view: &GroupView<'_>, members: &[MemberView]) {
+        let newer = newer_voters(view).map(Configuration::all_voters);
+        let members = members.iter().map(|other| other.member);
+        for member in members.chain(
+            newer
+                .into_iter()
+                .flatten()
+                .filter(|voter| voter.peer != view.me.peer),
+        ) {
+            self.peer_table.expect(member.peer, self.date);
+        }
+        let votes = |peer| (view.configuration.voters.iter()).any(|voter| voter.peer == peer);
+        for (peer, name) in member_names(view) {
+            if peer != view.me.peer && votes(peer) {
+                self.peer_exchange.roster_mut().note_name(peer, name);
+            }
+        }
+    }
+
     /// Returns the addresses for a dial that starts now.
     pub(super) fn start_dial(&mut self, peer: PeerId) -> Vec<Address> {
         self.sources.dials.insert(peer, tokio::time::Instant::now());
@@ -194,6 +217,9 @@ impl Discovery {
     }
 
     pub(super) fn on_link_down(&mut self, link: LinkId) {
+        if let Some(peer) = self.peer_exchange.proven_peer(link) {
+            self.peer_exchange.roster_mut().note_gone(peer, self.date);
+        }
         if let Some(peer) = self.peer_exchange.down(link) {
             self.remove_addresses(peer, &[Source::Rendezvous]);
         }
@@ -219,7 +245,9 @@ impl Discovery {
             self.sources.is_stale = true;
             self.update_seed(peer);
         }
-        if self.peer_exchange.failed(peer, is_member) {
+        let is_expected =
+            (self.peer_exchange.roster().expected(self.date)).any(|other| other == peer);
+        if self.peer_exchange.failed(peer, is_member || is_expected) {
             self.remove_addresses(peer, &EXCHANGED);
         }
         self.refresh_record();

@@ -8,7 +8,7 @@ use quorate_core::{
 };
 
 use crate::{
-    driver::{Driver, discovery::addresses::Addresses, other_members, trace},
+    driver::{Driver, discovery::addresses::Addresses, other_members, roster, trace},
     limits::TURN_EVENTS,
 };
 
@@ -55,6 +55,9 @@ impl Driver {
                 if Redemption::is_frame(lane, &bytes) =>
             {
                 self.on_redemption_frame(link, &bytes);
+            }
+            quorate_net::Event::Frame { link, lane, bytes } if roster::is_frame(lane, &bytes) => {
+                self.on_roster_frame(link, &bytes);
             }
             quorate_net::Event::LinkUp { link, peer, .. } => {
                 self.step(now, input_of(event, &self.discovery.addresses));

@@ -24,7 +24,13 @@ impl Driver {
         let input = match op {
             MemberOp::SetProfile(profile) => PeerInput::SetMemberProfile { group, profile },
             MemberOp::AskForVoters(voters) => PeerInput::AskForVoters(group, voters),
-            MemberOp::LeavesOnClose => PeerInput::LeavesOnClose(group),
+            MemberOp::LeavesOnClose => {
+                // A peer in memory returns with a new key.
+                if self.shared.disk.is_some() {
+                    self.discovery.peer_exchange.announce_leaving();
+                }
+                PeerInput::LeavesOnClose(group)
+            }
             MemberOp::DiskTested(fault) => PeerInput::DiskTested(group, fault),
             MemberOp::ReadClocks(round, recipient) => {
                 self.clock_rounds.retain(|_, other| !other.is_closed());

@@ -83,6 +83,7 @@ impl Driver {
         self.discovery
             .review_members(|| other_members(&self.peer, &self.hosts));
         self.done.extend(self.discovery.take_inputs());
+        self.share_roster();
         self.show();
         self.answer_member_requests();
         stop
@@ -780,9 +781,7 @@ impl Driver {
             };
             leaderless |= view.leader.is_none();
             let members = view.members();
-            for other in &members {
-                self.discovery.peer_table.expect(other.member.peer, date);
-            }
+            self.discovery.note_members(&view, &members);
             let peers = self.discovery.peer_table.show();
             host.follow_eviction(&view, &self.log);
             host.show(
@@ -790,6 +789,7 @@ impl Driver {
                 &members,
                 &peers,
                 self.silence.peers(),
+                self.discovery.peer_exchange.roster(),
                 (self.now.time, date),
             );
             host.show_last_known(&view, &members, self.now);

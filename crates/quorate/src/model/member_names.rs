@@ -2,19 +2,33 @@
 
 use std::sync::Arc;
 
-use quorate_core::{GroupView, MemberName, PeerId, unstable::member_names};
+use quorate_core::{
+    GroupView, MemberName, PeerId,
+    unstable::{is_linked, member_names, newer_voters},
+};
 
-/// The names that the members have announced.
+use crate::data_dir::Roster;
+
+/// The names that the members have announced, and the remembered names of voters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct MemberNames(Arc<Vec<(PeerId, MemberName)>>);
 
 impl MemberNames {
     /// Returns the names in `view`. Allocates only if they have changed.
-    pub(crate) fn updated(&self, view: &GroupView<'_>) -> Self {
-        if member_names(view).eq(self.0.iter().map(|(peer, name)| (*peer, name))) {
+    pub(crate) fn updated(&self, view: &GroupView<'_>, roster: &Roster) -> Self {
+        let newest = newer_voters(view).unwrap_or(view.configuration);
+        // An announced name comes first, so `get` prefers it.
+        let names = || {
+            let voters = newest.voters.iter().chain(&newest.outgoing);
+            let absent = voters.filter(|voter| !is_linked(view, **voter));
+            let remembered =
+                absent.filter_map(|voter| Some((voter.peer, roster.name(voter.peer)?)));
+            member_names(view).chain(remembered)
+        };
+        if names().eq(self.0.iter().map(|(peer, name)| (*peer, name))) {
             return self.clone();
         }
-        let names = member_names(view).map(|(peer, name)| (peer, name.clone()));
+        let names = names().map(|(peer, name)| (peer, name.clone()));
         Self(Arc::new(names.collect()))
     }
 

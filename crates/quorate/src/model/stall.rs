@@ -1,7 +1,7 @@
 //! Stall diagnosis: why a group is unavailable, as one peer sees it.
 //!
 //! No protocol decision depends on the diagnosis. It can be wrong about other peers, because a peer
-//! sees only its own links and its own log.
+//! sees only its own links, its own log, and the voters that other peers without a quorum state.
 
 use std::{fmt, mem::discriminant, path::PathBuf};
 
@@ -179,7 +179,8 @@ pub enum StallReason {
         /// The other data directory.
         directory: PathBuf,
     },
-    /// This peer has discovered other peers, but none of them has the group.
+    /// This peer has discovered other peers, but none of them has the group, or the group has no
+    /// quorum to add this peer. [`Stall::missing`] then has the voters that it waits for.
     NoGroup {
         /// The number of discovered peers.
         in_sight: usize,
@@ -280,6 +281,10 @@ const REFILL_LOG: &str = "start the other members; if there are none, stop this 
 const AWAIT_ELECTION: &str = "if this lasts longer than an election, start any missing voter, and \
                               check the voters' disks and the links between them";
 
+/// The next step for a new peer that has found only members without a quorum.
+const START_VOTERS: &str = "start the missing voters with their data directories, or restore the \
+                            network to them; this peer then joins";
+
 /// The next step for [`StallReason::GroupFull`].
 const MAKE_ROOM: &str = "stop a learner, and remove it with `quorate member remove` or wait until \
                          the leader has; this peer then joins";
@@ -308,10 +313,13 @@ impl StallReason {
                 runs: status.versions,
             });
         }
-        let quorum = || status.configuration.quorum(|it| status.reaches(it.peer));
+        let quorum = || status.reaches_quorum();
         let led = status.leader.is_some() && (status.role != Role::Leader || quorum());
         // A joiner learns the membership only from its snapshot.
         let is_joining = status.configuration.voters.is_empty() && !status.left;
+        let is_member = status.is_voter() || status.is_learner();
+        // A group without a quorum admits nobody, so its missing voters are the cause.
+        let may_be_admitted = || led || quorum() || status.newest_voters().voters.is_empty();
         match &status.progress {
             Some(progress) if led || is_joining => Some(Self::CatchingUp {
                 phase: progress.phase,
@@ -319,7 +327,7 @@ impl StallReason {
                 total: progress.items_total,
             }),
             _ if status.left => Some(Self::Left),
-            _ if !(status.is_voter() || status.is_learner()) => Some(Self::NotAdmitted),
+            _ if !is_member && may_be_admitted() => Some(Self::NotAdmitted),
             _ if led && status.lacks_state() => Some(Self::NoState),
             _ if led && status.are_writes_blocked => Some(Self::StuckVoters),
             _ if led && status.lacks_space => Some(Self::FullDisk),
@@ -329,7 +337,7 @@ impl StallReason {
             _ if status.log_cut_short && status.votes_alone() => Some(Self::LogCutShort),
             _ if quorum() => Some(Self::NoLeader),
             _ => {
-                let voters = status.configuration.all_voters().len();
+                let voters = status.awaited_voters().len();
                 let alone = status.is_learner() && status.missing().len() == voters;
                 Some(match alone {
                     true => Self::OnlyLearner { voters },
@@ -358,6 +366,9 @@ impl StallReason {
         if let Some(into) = status.awaits {
             return Self::Dissolved { into };
         }
+        if status.voting.newer.is_some() && !status.reaches_quorum() {
+            return Self::NoGroup { in_sight };
+        }
         if let Some(it) = &status.elsewhere {
             let directory = it.directory.clone();
             return Self::HistoryElsewhere { directory };
@@ -381,6 +392,7 @@ impl Stall {
             | StallReason::OnlyLearner { .. }
             | StallReason::StuckVoters
             | StallReason::NoLeader => status.missing(),
+            StallReason::NoGroup { .. } if !status.reaches_quorum() => status.missing(),
             _ => Vec::new(),
         };
         let refused = match cause {
@@ -397,7 +409,7 @@ impl Stall {
             _ => None,
         };
         let mut stuck = status.stuck_members.clone();
-        let voters = status.configuration.all_voters();
+        let voters = status.newest_voters().all_voters();
         stuck.retain(|(peer, _)| voters.iter().any(|voter| voter.peer == *peer));
         let lags = |(peer, reason): &&(PeerId, StuckReason)| {
             *reason == StuckReason::Lagging
@@ -501,6 +513,7 @@ impl Stall {
             StallReason::HistoryElsewhere { .. } if self.is_holder_running => AWAIT_HOLDER,
             StallReason::HistoryElsewhere { .. } => USE_OTHER_DIRECTORY,
             StallReason::Founding { .. } => "start the other peers, or check the network to them",
+            StallReason::NoGroup { .. } if !self.missing.is_empty() => START_VOTERS,
             StallReason::NoGroup { .. } => {
                 "start a member of the group, or check the network to it; this peer then joins"
             }
@@ -613,6 +626,9 @@ impl Stall {
             } => {
                 write!(f, "catching up for {ago}: ")?;
                 self.describe_catch_up(f, *phase, *items, *total)
+            }
+            StallReason::NoGroup { .. } if !self.missing.is_empty() => {
+                write!(f, "waiting to join for {ago}: the group has no quorum")
             }
             cause @ (StallReason::NobodyInSight
             | StallReason::EarlierLifeOver

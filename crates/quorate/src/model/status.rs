@@ -7,6 +7,7 @@ use quorate_core::{
     Bootstrap, CloseCode, Configuration, Cursor, DivergenceState, GenesisId, GroupId, GroupView,
     LearnerReason, Member, MemberView, PeerId, Role, SessionView, Term, Versions,
     membership::StuckReason,
+    unstable::{is_linked, newer_voters},
 };
 use quorate_env::unstable as env;
 use quorate_net::rendezvous::BootstrapGuard;
@@ -18,7 +19,7 @@ use super::{
     stall::{Absence, Stall, StallReason},
     voting::Voting,
 };
-use crate::base::position::Position;
+use crate::{base::position::Position, data_dir::Roster};
 
 /// A group's Raft state on this peer, as of the driver's last turn.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -171,7 +172,7 @@ pub struct GroupStatus {
     /// The voters that take no part although a link to their peers is up.
     pub(super) absent: Vec<(PeerId, Absence)>,
     /// The reason for the current stall, and when it began.
-    stalled: Option<(StallReason, DateTime<Utc>)>,
+    pub(super) stalled: Option<(StallReason, DateTime<Utc>)>,
 }
 
 /// The parts of a group's status that come from the driver and not from the core.
@@ -186,6 +187,7 @@ pub(crate) struct Shown<'a> {
     pub(crate) peers: &'a Arc<[PeerStatus]>,
     /// The peers whose links carry nothing.
     pub(crate) silent: &'a [PeerId],
+    pub(crate) roster: &'a Roster,
     pub(crate) now: DateTime<Utc>,
 }
 
@@ -194,13 +196,13 @@ impl Shown<'_> {
     fn absent(&self, group: &GroupView<'_>) -> Vec<(PeerId, Absence)> {
         let others = group.reported_conflicts();
         let elsewhere = Vec::from_iter(others.flat_map(|other| group.peers_in(other)));
-        let absence = |view: &MemberView| {
-            let peer = view.member.peer;
+        let absence = |voter: Member| {
+            let peer = voter.peer;
             let silent = group.leader.is_none() && self.silent.contains(&peer);
             let is_up = |it: &PeerStatus| it.peer == peer && it.link == LinkState::Up;
             if elsewhere.contains(&peer) {
                 Some((peer, Absence::OtherHistory))
-            } else if view.linked {
+            } else if is_linked(group, voter) {
                 silent.then_some((peer, Absence::Silent))
             } else {
                 self.peers
@@ -209,8 +211,8 @@ impl Shown<'_> {
                     .then_some((peer, Absence::WithoutLog))
             }
         };
-        let is_voter = |view: &&MemberView| group.configuration.is_voter(view.member);
-        let voters = self.members.iter().filter(is_voter);
+        let newest = newer_voters(group).unwrap_or(group.configuration);
+        let voters = newest.all_voters().into_iter();
         voters.filter_map(absence).collect()
     }
 }
@@ -357,7 +359,7 @@ impl GroupStatus {
         !self.is_leader() && (self.is_lagging || self.is_outrun || !self.log_caught_up)
     }
 
-    /// Returns true if this member follows no leader and reaches too few voters to elect one.
+    /// Returns true if this peer follows no leader and reaches too few voters to elect one.
     ///
     /// Local reads and change streams then stay where they are, while the other peers may go on.
     /// An election among reachable voters does not count. [`Self::stall`] has the details.
@@ -407,7 +409,7 @@ impl GroupStatus {
 
     /// Returns the voters that cannot be reached.
     pub(crate) fn missing(&self) -> Vec<PeerStatus> {
-        let voters = self.configuration.all_voters().into_iter();
+        let voters = self.awaited_voters().into_iter();
         voters
             .filter(|voter| !self.reaches(voter.peer))
             .filter_map(|voter| self.peer(voter.peer).copied())
@@ -486,8 +488,8 @@ impl GroupStatus {
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
             last_catch_up: shown.last_catch_up.cloned(),
-            names: self.names.updated(view),
-            voting: Voting::of(view),
+            names: self.names.updated(view, shown.roster),
+            voting: Voting::of(view, shown),
             log_caught_up: view.is_log_caught_up(),
             is_lagging: quorate_core::unstable::is_lagging(view),
             has_slow_writes: quorate_core::unstable::has_slow_writes(view),

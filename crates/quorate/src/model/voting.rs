@@ -1,11 +1,18 @@
 //! What a status knows about the voters, beyond their list.
 
+use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
-    GroupView, PeerId,
-    unstable::{needed_memory_voters, own_state_limit, quota, slow_leader},
+    Configuration, GroupView, Member, PeerId,
+    unstable::{needed_memory_voters, newer_voters, own_state_limit, quota, slow_leader},
 };
 
-use super::status::GroupStatus;
+use super::{
+    stall::Stall,
+    status::{GroupStatus, Shown},
+};
+
+/// The time without a leader after which a stopping peer assumes that no election is in progress.
+const LONGEST_ELECTION: TimeDelta = TimeDelta::seconds(5);
 
 /// The facts behind the problems that concern votes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -18,20 +25,49 @@ pub(super) struct Voting {
     pub(super) in_memory: Vec<PeerId>,
     /// The member that has recently been too slow as the leader.
     pub(super) slow_leader: Option<PeerId>,
+    /// Without a leader: the voters of another peer's log, if that log is more recent.
+    pub(super) newer: Option<Configuration>,
+    /// Whether other peers leave at their stop, and so may return without being members.
+    pub(super) expects_peers: bool,
 }
 
 impl Voting {
-    pub(super) fn of(view: &GroupView<'_>) -> Self {
+    pub(super) fn of(view: &GroupView<'_>, shown: &Shown<'_>) -> Self {
         Self {
             quota_voter: quota(view).map(|quota| quota.voter),
             own_limit: own_state_limit(view),
             in_memory: needed_memory_voters(view),
             slow_leader: slow_leader(view),
+            newer: newer_voters(view).cloned(),
+            expects_peers: shown.roster.expected(shown.now).next().is_some(),
         }
     }
 }
 
 impl GroupStatus {
+    /// Returns the newest voters that this peer knows of. Its own log may be outdated.
+    pub(super) fn newest_voters(&self) -> &Configuration {
+        self.voting.newer.as_ref().unwrap_or(&self.configuration)
+    }
+
+    pub(super) fn reaches_quorum(&self) -> bool {
+        (self.newest_voters()).quorum(|voter| self.reaches(voter.peer))
+    }
+
+    /// Returns the voters whose absence this peer reports.
+    ///
+    /// A log often ends in a joint change that was completed without its peer. The outgoing voters
+    /// therefore count only once this peer has a leader, or reaches a majority of the new ones.
+    pub(super) fn awaited_voters(&self) -> Vec<Member> {
+        let newest = self.newest_voters();
+        let reached = (newest.voters.iter()).filter(|voter| self.reaches(voter.peer));
+        if self.leader.is_some() || 2 * reached.count() > newest.voters.len() {
+            newest.all_voters()
+        } else {
+            newest.voters.clone()
+        }
+    }
+
     pub(crate) fn describe_quota_voter(&self) -> String {
         (self.names).describe(self.voting.quota_voter.unwrap_or(self.peer))
     }
@@ -39,22 +75,36 @@ impl GroupStatus {
 
 /// Returns the members that have a quorum now and none without this peer, as text.
 pub fn dependent_members(status: &GroupStatus) -> Option<String> {
-    let configuration = &status.configuration;
+    let configuration = status.newest_voters();
     let stays = |peer: PeerId| peer != status.peer && status.reaches(peer);
-    let is_needed = configuration.quorum(|voter| status.reaches(voter.peer))
-        && !configuration.quorum(|voter| stays(voter.peer));
-    let mut others = Vec::from_iter(configuration.members().iter().map(|member| member.peer));
+    let is_needed = status.reaches_quorum() && !configuration.quorum(|voter| stays(voter.peer));
+    let members = status.configuration.members();
+    let mut others = Vec::from_iter(members.iter().map(|member| member.peer));
     others.retain(|peer| stays(*peer));
     (is_needed && !others.is_empty()).then(|| status.names.list(&others))
 }
 
+/// Returns true if this peer has the only vote, and other peers will wait for it: members, or peers
+/// that have left at their stop.
+pub fn must_start_first(status: &GroupStatus) -> bool {
+    let voters = &status.newest_voters().voters;
+    let has_others = status.voting.expects_peers || status.configuration.members().len() > 1;
+    has_others && !status.left && status.me.is_some_and(|me| *voters == [me])
+}
+
 /// Returns true if this peer is a voter, and reaches the voters that its removal needs.
-pub(crate) fn could_leave(status: &GroupStatus) -> bool {
-    let configuration = &status.configuration;
-    let others = || (configuration.voters.iter()).filter(|voter| voter.peer != status.peer);
+///
+/// The log of a peer that has waited for a while without a leader may be outdated, and peers of
+/// release 0.1.5 or earlier do not tell it so. No removal is in progress there.
+pub(crate) fn could_leave(status: &GroupStatus, stop_began: DateTime<Utc>) -> bool {
+    let others =
+        || (status.newest_voters().voters.iter()).filter(|voter| voter.peer != status.peer);
     let reached = others().filter(|voter| status.reaches(voter.peer)).count();
+    let has_waited = |stall: Stall| stop_began - stall.since > LONGEST_ELECTION;
+    let was_waiting = status.leader.is_none() && status.stall().is_some_and(has_waited);
     !status.left
         && !status.is_learner()
-        && configuration.quorum(|voter| status.reaches(voter.peer))
+        && !was_waiting
+        && status.reaches_quorum()
         && (2 * reached > others().count() || status.votes_alone())
 }

@@ -163,6 +163,7 @@ impl Group {
         if let Some(raft) = &mut self.raft {
             raft.exchange_full_disks(now, out);
         }
+        self.tell_newest_voters(out);
         if !wants_out {
             self.ask_through_tunnel(now, out);
         }

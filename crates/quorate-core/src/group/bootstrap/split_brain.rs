@@ -536,6 +536,7 @@ impl Group {
         self.state_sync = StateSync::new(profile);
         self.applier = Applier::new(self.applier.versions(), self.planted);
         self.checkpoints.forget();
+        self.heard_voters = None;
         self.history.restart_state();
     }
 

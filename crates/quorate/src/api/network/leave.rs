@@ -5,6 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
+    base::clock::Clock,
     limits::LEAVE_TIME,
     mailbox::{request::Request, shared::Shared},
     model::voting::could_leave,
@@ -24,7 +25,9 @@ pub(super) async fn as_asked(shared: &Shared) {
         return;
     }
     let mut over = send(shared, LEAVE_ON_CLOSE_TIME, true);
-    let may_succeed = || (groups.iter()).any(|(group, _)| could_leave(&group.status.borrow()));
+    let began = Clock::date(shared.clock.now());
+    let may_succeed =
+        || (groups.iter()).any(|(group, _)| could_leave(&group.status.borrow(), began));
     let waiting = async { while timeout(LEAVE_TIME, &mut over).await.is_err() && may_succeed() {} };
     timeout(LEAVE_ON_CLOSE_TIME, waiting)
         .await

@@ -7,20 +7,22 @@
 //! | When | To | Content |
 //! |---|---|---|
 //! | A peer has authenticated | That peer | The addresses of this peer and of its other peers |
+//! | A peer has authenticated | That peer | The saved addresses of awaited and expected peers |
 //! | This peer's addresses have changed | All peers | The new addresses |
 //! | A peer announces its own addresses | All other peers | Those addresses |
 //!
 //! The address from which an announcement came counts as part of it. Two peers behind NAT can then
 //! dial each other.
 //!
-//! Forwarded addresses are not forwarded again, so there are no loops. Peers of the same rendezvous
-//! directory are not told about each other. A peer's own announcement replaces its known addresses.
-//! Forwarded addresses are added unless the peer is connected, so a peer that restarts elsewhere is
-//! found through the peers that it dials.
+//! Forwarded addresses cause no further message, so there are no loops. Peers of the same
+//! rendezvous directory are not told about each other. A peer's own announcement replaces its known
+//! addresses. Forwarded addresses are added unless the peer is connected, so a peer that restarts
+//! elsewhere is found through the peers that it dials.
 //!
 //! A peer that is known only through peer exchange is forgotten once its dials keep failing,
 //! because in-memory peers return with new keys. Members are never forgotten: two members that were
-//! long separated may form the majority when they reconnect.
+//! long separated may form the majority when they reconnect. Neither are the peers that the
+//! [`Roster`] expects back.
 //!
 //! Announcements are saved in the address book, whose peers count as introduced at the next start.
 //! That includes forwarded ones, because a learner of a large group hears few directly.
@@ -32,7 +34,7 @@ use quorate_net::Address;
 use tokio::time::Instant;
 
 use crate::{
-    data_dir::AddressBook,
+    data_dir::{AddressBook, Roster},
     limits::{FORGET_DIALS, FORGET_TIME},
 };
 
@@ -54,6 +56,10 @@ pub(in crate::driver) struct PeerExchange {
     /// the time of its last link or announcement.
     told: BTreeMap<PeerId, (u32, Instant)>,
     book: AddressBook,
+    /// The authenticated links on which the roster is still to be sent.
+    without_roster: BTreeSet<LinkId>,
+    /// Whether this peer leaves a group at its stop, and returns with the same key.
+    leaves: bool,
 }
 
 /// The actions that follow from an announcement.
@@ -86,6 +92,45 @@ impl PeerExchange {
     /// Waits until the address book is written.
     pub(in crate::driver) async fn close(self) {
         self.book.close().await;
+    }
+
+    pub(in crate::driver) fn roster(&self) -> &Roster {
+        &self.book.roster
+    }
+
+    pub(in crate::driver) fn roster_mut(&mut self) -> &mut Roster {
+        &mut self.book.roster
+    }
+
+    pub(in crate::driver) fn leaves(&self) -> bool {
+        self.leaves
+    }
+
+    /// Records that this peer leaves at its stop, which all linked peers must learn.
+    pub(in crate::driver) fn announce_leaving(&mut self) {
+        if !std::mem::replace(&mut self.leaves, true) {
+            self.without_roster.extend(self.links.keys());
+        }
+    }
+
+    pub(in crate::driver) fn take_links_without_roster(&mut self) -> Vec<(LinkId, PeerId)> {
+        let links = std::mem::take(&mut self.without_roster).into_iter();
+        links
+            .filter_map(|link| Some((link, self.proven_peer(link)?)))
+            .collect()
+    }
+
+    /// Returns the peer of `link`, if it has proven a group's key.
+    pub(in crate::driver) fn proven_peer(&self, link: LinkId) -> Option<PeerId> {
+        let (peer, is_proven) = self.links.get(&link)?;
+        is_proven.then_some(*peer)
+    }
+
+    /// Returns the saved addresses of those of `peers` that have no link.
+    pub(in crate::driver) fn absent_addresses(&self, peers: BTreeSet<PeerId>) -> Vec<PeerAddrs> {
+        let absent = peers.into_iter().filter(|peer| !self.is_linked(*peer));
+        let saved = |peer| Some((peer, self.book.contacts().get(&peer)?.clone()));
+        absent.filter_map(saved).collect()
     }
 
     /// Records a new link.
@@ -141,6 +186,7 @@ impl PeerExchange {
         };
         *proven = true;
         let peer = *peer;
+        self.without_roster.insert(link);
         let discovered = self.discovered.contains(&peer);
         let others = self
             .said
@@ -188,10 +234,10 @@ impl PeerExchange {
         news
     }
 
-    /// Records a failed dial. Returns true if the peer must be forgotten. `is_member` says whether
-    /// the peer is a member of a local group, which is never forgotten.
-    pub(in crate::driver) fn failed(&mut self, peer: PeerId, is_member: bool) -> bool {
-        let Some((failed, seen)) = self.told.get_mut(&peer).filter(|_| !is_member) else {
+    /// Records a failed dial. Returns true if the peer must be forgotten. `is_kept` says whether
+    /// the peer is a member of a local group or is expected back, and so is never forgotten.
+    pub(in crate::driver) fn failed(&mut self, peer: PeerId, is_kept: bool) -> bool {
+        let Some((failed, seen)) = self.told.get_mut(&peer).filter(|_| !is_kept) else {
             return false;
         };
         *failed += 1;

@@ -4,7 +4,10 @@ use quorate_core::NetworkId;
 use quorate_net::MemoryNetwork;
 
 use super::*;
-use crate::{data_dir::DiscoveryOptions, limits::FORGET_DIALS};
+use crate::{
+    data_dir::{DiscoveryOptions, Roster},
+    limits::{FORGET_DIALS, RETURN_DAYS},
+};
 
 const LINK: LinkId = LinkId(1);
 const GIVEN: PeerId = PeerId([1; 32]);
@@ -58,6 +61,27 @@ async fn only_an_authenticated_peer_can_introduce_others() {
     discovery.on_introduction(LINK, vec![at(FORWARDED)]);
     assert_eq!(inputs(&mut discovery), [(FORWARDED, true)]);
     assert_eq!(discovery.addresses.to_dial(FORWARDED), at(FORWARDED).1);
+}
+
+#[tokio::test]
+async fn a_peer_that_leaves_at_its_stop_outlasts_failed_dials_while_it_is_expected() {
+    let mut discovery = linked();
+    discovery.on_authenticated(LINK);
+    discovery.on_introduction(LINK, vec![at(FORWARDED)]);
+    let (line, start) = (
+        Roster::leaver_line(FORWARDED, discovery.date),
+        discovery.date,
+    );
+    (discovery.peer_exchange.roster_mut()).merge(&line, GIVEN, start);
+    inputs(&mut discovery);
+    for (days, expected) in [
+        (RETURN_DAYS, &[][..]),
+        (RETURN_DAYS + 1, &[(FORWARDED, false)]),
+    ] {
+        discovery.set_date(start + chrono::Days::new(days));
+        (0..FORGET_DIALS).for_each(|_| discovery.on_dial_failed(FORWARDED, false));
+        assert_eq!(inputs(&mut discovery), expected);
+    }
 }
 
 #[tokio::test]

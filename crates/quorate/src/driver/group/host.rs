@@ -595,6 +595,7 @@ impl Host {
         members: &[MemberView],
         peers: &Arc<[PeerStatus]>,
         silent: &[quorate_core::PeerId],
+        roster: &crate::data_dir::Roster,
         (time, now): (quorate_core::Time, DateTime<Utc>),
     ) {
         self.state.end_turn(view);
@@ -621,6 +622,7 @@ impl Host {
             members,
             peers,
             silent,
+            roster,
             now,
         };
         self.meter.show(view, members, self.items, self.bytes);

@@ -6,6 +6,7 @@ use quorate_core::{Configuration, GroupId, Incarnation, Member};
 use quorate_net::rendezvous::BootstrapGuard;
 
 use super::*;
+use crate::model::voting::could_leave;
 
 fn member(number: u8) -> Member {
     Member {
@@ -159,6 +160,8 @@ fn missing_voters_are_named_with_their_link_state() {
     lost.role = Role::Follower;
     lost.leader = None;
     lost.peer = PeerId([4; 32]);
+    assert_said(&lost, 0, &["no quorum", "0202020202 stopped"]);
+    lost.peers = [seen(2, UP, None), seen(3, UP, None)].into();
     assert_said(&lost, 0, &["has not admitted this peer"]);
     let mut with_learner = Configuration::clone(&lost.configuration);
     with_learner.learners = vec![member(4)];
@@ -169,6 +172,42 @@ fn missing_voters_are_named_with_their_link_state() {
         5,
         &["this peer is a learner and has reached none of 3 voters for 5 s"],
     );
+}
+
+#[test]
+fn the_newest_voters_count_and_those_that_a_joint_change_removes_come_last() {
+    let peers = [2, 3].map(|number| seen(number, UP, None));
+    let mut status = status(
+        &[
+            &peers[..],
+            &[4, 5, 6].map(|number| seen(number, GONE, None)),
+        ]
+        .concat(),
+    );
+    assert_said(&status, 9, &["no heartbeat from 0202020202"]);
+    status.voting.newer = Some(Configuration {
+        voters: vec![member(4)],
+        outgoing: [4, 5, 6].map(member).into(),
+        learners: Vec::new(),
+    });
+    let last = "1 of 1 voter missing (0404040404 unreachable for 30 s); start";
+    assert_said(&status, 9, &[last, "last_known"]);
+    status.genesis = None;
+    assert_said(&status, 9, &["the group has no quorum (0404040404 unreach"]);
+    status.genesis = Some(GenesisId([8; 16]));
+    status.peers = [seen(4, UP, None), seen(5, GONE, None), seen(6, GONE, None)].into();
+    assert_said(&status, 9, &["2 of 3 voters missing (0505050505"]);
+}
+
+#[test]
+fn a_stop_waits_only_while_the_newest_voters_could_remove_the_peer() {
+    let mut status = status(&[seen(2, UP, None), seen(3, UP, None)]);
+    let now = Utc::now();
+    status.stalled = Some((StallReason::NoLeader, now));
+    assert!(could_leave(&status, now));
+    assert!(!could_leave(&status, now + TimeDelta::seconds(6)));
+    status.voting.newer = Some(Configuration::of_voters(vec![member(4)]));
+    assert!(!could_leave(&status, now));
 }
 
 #[test]
