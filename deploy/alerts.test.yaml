@@ -183,7 +183,13 @@ tests:
       - { series: 'quorate_group_problems{kind="late_schedule"}', values: 0x4 1x9 }
       - { series: 'quorate_group_problems{kind="failed_jobs"}', values: 0x4 1x9 }
       - { series: 'quorate_group_problems{kind="starving_procedure"}', values: 0x4 1x9 }
+      - { series: 'quorate_group_problems{kind="removed_voter"}', values: 0x4 1x9 }
     promql_expr_test:
+      - expr: count(ALERTS{alertname="QuorateGroupWeakened", alertstate="firing"})
+        eval_time: 9m
+      - expr: count(ALERTS{alertname="QuorateGroupWeakened", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ value: 1 }]
       - expr: count(ALERTS{alertname="QuorateScheduleLate", alertstate="firing"})
         eval_time: 9m
       - expr: count(ALERTS{alertname="QuorateScheduleLate", alertstate="firing"})

@@ -25,6 +25,17 @@ groups:
           summary: A voter is down.
           description: Start the voter, or remove it with `quorate member remove`.
 
+      - alert: QuorateGroupWeakened
+        expr: |
+          max by (job, group) (
+            quorate_group_problems{kind="removed_voter"} or quorate_group_problems{kind="dominant_zone"}
+          ) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The group has removed voters without a successor, or depends on one zone.
+          description: "`quorate status` names them."
+
       - alert: QuorateSplitBrain
         expr: quorate_group_conflicts > 0
         labels: { severity: critical }

@@ -155,6 +155,18 @@ pub enum Bug {
     AbsentVotersKept,
     /// A leader stays however slow it is.
     SlowLeaderKept,
+    /// A lone voter that stops gives its vote to any learner, even one without a disk.
+    LastVoteToMemory,
+    /// The number of peers for the bootstrap lets peers in memory vote for ever.
+    ExpectIsConsent,
+    /// Durable voters are removed without a successor after less time than a reboot takes.
+    ShrinkWithoutWait,
+    /// The first of three voters to stop gives up its vote, so both others are needed.
+    StopLeavesTwoVoters,
+    /// A voter that returns counts as a spare before it has caught up.
+    ReturnedVoterCounted,
+    /// New voters give one zone the majority of a group that survived the loss of any zone.
+    GrowthIgnoresZones,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -269,6 +281,12 @@ impl Bug {
             Self::SmallPeerPromoted,
             Self::AbsentVotersKept,
             Self::SlowLeaderKept,
+            Self::LastVoteToMemory,
+            Self::ExpectIsConsent,
+            Self::ShrinkWithoutWait,
+            Self::StopLeavesTwoVoters,
+            Self::ReturnedVoterCounted,
+            Self::GrowthIgnoresZones,
         ])
     }
 

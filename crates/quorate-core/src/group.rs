@@ -191,7 +191,7 @@ impl Group {
             announcer: Announcer::default(),
             joining: Joining::new(owner.has_restarted),
             pending_requests: PendingRequests::default(),
-            directory: Directory::default(),
+            directory: Directory::for_bootstrap(open.form),
             heard_voters: None,
             link_needs: LinkNeeds::default(),
             tunnels: Tunnels::default(),

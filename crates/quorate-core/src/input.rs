@@ -191,6 +191,10 @@ pub enum PeerInput {
     /// The members of the group leave it when they stop. The input has no stable API.
     #[doc(hidden)]
     LeavesOnClose(GroupId),
+    /// The process is about to end. A request to leave the group then keeps the peer's vote if the
+    /// group is safer that way. The input has no stable API.
+    #[doc(hidden)]
+    Stopping(GroupId),
     /// The result of a test write to the disk has changed. The input has no stable API.
     #[doc(hidden)]
     DiskTested(GroupId, Option<StuckReason>),

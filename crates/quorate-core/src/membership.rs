@@ -277,6 +277,9 @@ pub struct MemberProfile {
     /// On a voter: whether the group has no replication tree. On a learner: whether that learner
     /// stays outside the tree.
     pub disables_tree: bool,
+    /// How long a durable voter must be away before this peer, as the leader, removes it without a
+    /// successor. `None` is an hour. This setting is not announced.
+    pub shrink_after: Option<Duration>,
     pub(crate) reports: Reports,
 }
 
@@ -287,16 +290,20 @@ pub(crate) struct Reports {
     pub(crate) asked_voters: usize,
     /// The reason why the last test write to the peer's disk has failed.
     pub(crate) disk_fault: Option<StuckReason>,
+    /// Whether the peer's process is about to end, and wants to give up its vote.
+    pub(crate) is_stopping: bool,
 }
 
 /// The reason why a healthy learner would make its group worse as a voter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Unfit {
-    /// The learner has no data directory, and the quorum would depend on such peers.
+    /// The learner has no data directory, and a write would be on fewer disks if it voted.
     InMemory,
     /// The learner's limit on the state's size is below what the group stores.
     TooSmall,
+    /// With the learners that are ready, the group would survive the loss of fewer zones.
+    Zone,
 }
 
 impl MemberProfile {

@@ -282,6 +282,7 @@ impl Peer {
             }),
             PeerInput::AskForVoters(id, voters) => self.ask_for_voters(now, id, voters, effects),
             PeerInput::LeavesOnClose(id) => self.boots.note_leaving_group(id),
+            PeerInput::Stopping(id) => self.on_stopping(now, id, effects),
             PeerInput::DiskTested(id, fault) => self.on_disk_tested(now, id, fault, effects),
             PeerInput::ReadClocks(id, round) => self.read_clocks(now, id, round, effects),
             PeerInput::FilesLost => self.on_disk_lost(now, FILES_LOST, effects),

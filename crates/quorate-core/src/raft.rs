@@ -65,6 +65,7 @@
 //!   Either its removal is in an entry that others may lack (D 4.2.2 has the leader do this), or
 //!   peers with shorter logs count on its vote.
 
+pub(crate) mod assessment;
 pub(crate) mod compaction;
 mod disk;
 mod dispatch;
@@ -290,6 +291,7 @@ impl Raft {
         self.hard_state.flush_votes(self.planted, out);
         self.drive_transfer_requests(now, out);
         self.drive_member_requests(now, out);
+        self.finish_stop(out);
         self.settle_tree(now, out);
         if self.is_leader() {
             self.settle_leader(now, wall, out);

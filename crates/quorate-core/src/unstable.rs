@@ -6,12 +6,13 @@ pub use crate::canary::part::PartBug;
 pub use crate::group::clocks::ClockReading;
 pub use crate::group::state::{FILES_LOST, STALE_COPY};
 pub use crate::group::view::{
-    Quota, are_writes_blocked, has_durable_successor, has_slow_writes, has_unchecked_entries,
-    is_lagging, is_linked, leader_commit, member_names, needed_memory_voters, newer_voters,
-    outrun_member, own_state_limit, parent, quota, readable_base, slow_leader, stuck_members,
-    tunnel, unlinked_voters, wanted_entries,
+    Quota, are_writes_blocked, dominant_zone, dropped_voters, has_slow_writes,
+    has_unchecked_entries, is_lagging, is_linked, leader_commit, member_names,
+    needed_memory_voters, newer_voters, outrun_member, own_state_limit, parent, quota,
+    readable_base, slow_leader, stuck_members, tunnel, unlinked_voters, wanted_entries,
 };
 use crate::id::Member;
+use crate::input::PeerInput;
 pub use crate::invariant::BrokenInvariant;
 pub use crate::memory::{MemoryInput, MemoryPolicy};
 pub use crate::outage::LONGEST_OUTAGE_TTLS;
@@ -27,6 +28,40 @@ use crate::wire::{
 /// The first bytes of a control frame with a driver's roster. Every peer that has announced
 /// [`wire::Capabilities::MEMBERSHIP`] reads or skips such a frame.
 pub const ROSTER_FRAME: [u8; 2] = [wire::EXTENSION, wire::ROSTER];
+
+/// The pure functions that choose the voters, for a model checker.
+pub mod policy {
+    pub use crate::raft::{
+        assessment::{Assessment, Contact, Duty, Obstacle},
+        membership::{
+            placement::{Absence, AtStop, Candidate, Placement, Reason, VoterChange},
+            rules::{Approved, Refusal},
+        },
+    };
+}
+
+/// Lists the variants of [`PeerInput`] once. A variant that is missing here does not compile.
+macro_rules! input_kinds {
+    ($($kind:ident)*) => {
+        /// The names of the variants of [`PeerInput`].
+        pub const INPUT_KINDS: &[&str] = &[$(stringify!($kind)),*];
+
+        /// Returns the position of the variant of `input` in [`INPUT_KINDS`].
+        #[inline]
+        pub fn input_kind(input: &PeerInput) -> usize {
+            enum Kind { $($kind),* }
+            match input {
+                $(PeerInput::$kind { .. } => Kind::$kind as usize),*
+            }
+        }
+    };
+}
+
+input_kinds! {
+    Io Settle RoundTrip BulkTraffic Arriving FoundRunning RestoreBlocked Memory FreeSpace
+    CheckpointCost SetMemberProfile ChangeMember QueryMembers HoldLog Admission Connect
+    AdmissionSaved FilesLost Scrub AskForVoters LeavesOnClose Stopping DiskTested ReadClocks
+}
 
 /// Checks the private state of every group of `peer`, in time proportional to that state's size.
 ///

@@ -193,7 +193,7 @@ pub mod problems {
         log::PROBLEM_TARGET,
         problem,
     };
-    pub use crate::model::voting::{dependent_members, must_start_first};
+    pub use crate::model::voting::{dependent_members, must_start_first, removed_voters};
 
     /// Includes the problems of `source` in those of `group`, while anything else holds `source`.
     pub fn add_source<M>(group: &crate::Group<M>, source: Arc<dyn ProblemSource>) {

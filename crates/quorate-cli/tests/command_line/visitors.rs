@@ -48,6 +48,8 @@ fn peers_in_memory_vote_beside_a_durable_one_only_on_request() {
     await_reason(&world, &server, "has no data directory", 2);
     guests.iter_mut().for_each(Up::kill);
     write(&server, "after", 1);
+    // The request below would give a vote to a guest that the leader still takes for alive.
+    await_reason(&world, &server, "has no data directory", 0);
 
     let _asking = [(); 2].map(|()| world.up(&["--voters", "3", "--name", "guest"]));
     await_spare(&server);
@@ -200,15 +202,112 @@ fn an_old_copy_of_the_last_laptop_stops_leading_once_it_meets_the_group() {
 fn guests_that_have_asked_for_votes_lose_them_when_they_stay_away() {
     let world = World::new();
     let servers = ["one", "two", "three"].map(|name| durable(&world, name, &[]));
-    let await_voters = |count: usize| {
-        eventually("the voters", || {
-            (servers[0].status()["voters"].as_array()?.len() == count).then_some(())
-        });
-    };
     let mut guests = [(); 2].map(|()| world.up(&["--voters", "5"]));
-    await_voters(5);
+    await_voters(&servers[0], 5);
     guests.iter_mut().for_each(Up::kill);
-    await_voters(3);
+    await_voters(&servers[0], 3);
+}
+
+fn await_voters(peer: &Up, count: usize) {
+    settles("the voters", || {
+        let voters = peer.status()["voters"].clone();
+        let is_met = voters.as_array().is_some_and(|all| all.len() == count);
+        is_met.then_some(()).ok_or(voters.to_string())
+    });
+}
+
+/// Waits until the problem `kind` names exactly `named` of `all`. Without any, it must be absent.
+fn await_problem(peer: &Up, kind: &str, all: &[&str], named: &[&str]) {
+    settles(kind, || {
+        let problems = peer.status()["problems"].clone();
+        let mut list = problems.as_array().into_iter().flatten();
+        let found = list.find(|problem| problem["kind"] == kind);
+        let text = found.map(|problem| problem["message"].to_string());
+        let names = (all.iter()).filter(|name| text.as_ref().is_some_and(|it| it.contains(*name)));
+        (names.eq(named) && text.is_some() != named.is_empty())
+            .then_some(())
+            .ok_or(problems.to_string())
+    });
+}
+
+#[test]
+fn removed_servers_are_named_across_restarts_until_they_are_back_or_an_operator_removes_them() {
+    let world = World::new();
+    let names = ["db-1", "db-2", "db-3", "db-4", "db-5"];
+    let options = ["--shrink-after", "2s"];
+    let mut servers = names.map(|name| durable(&world, name, &options));
+    await_voters(&servers[0], 5);
+    servers[3..].iter_mut().for_each(Up::kill);
+    await_problem(&servers[0], "removed_voter", &names, &names[3..]);
+    await_voters(&servers[0], 3);
+
+    servers[..3].iter_mut().for_each(Up::kill);
+    let restart = |name: &str| {
+        let dir = world.path(name).display().to_string();
+        world.up(&["--data-dir", &dir, "--name", name])
+    };
+    let servers = Vec::from_iter(names[..3].iter().map(|name| restart(name)));
+    await_problem(&servers[1], "removed_voter", &names, &names[3..]);
+    let _back = restart(names[3]);
+    await_problem(&servers[1], "removed_voter", &names, &names[4..]);
+    let http = servers[1].http.to_string();
+    let removal = world.run(&["member", "remove", "db-5", "--http", &http]);
+    assert!(removal.code(0).out.contains("db-5"));
+    await_problem(&servers[1], "removed_voter", &names, &[]);
+}
+
+#[test]
+fn the_wait_before_a_shrink_needs_a_unit_and_a_second() {
+    let world = World::new();
+    for (wait, hint) in [("10", "with a unit"), ("0s", "`never`")] {
+        let ran = world.run(&["up", "--memory", "--shrink-after", wait]);
+        assert!(ran.code(2).err.contains(hint), "{wait}");
+    }
+}
+
+#[test]
+fn servers_that_stop_beside_a_guest_keep_a_vote_on_a_disk() {
+    let world = World::new();
+    let names = ["one", "two", "three"];
+    let options = ["--expect", "3"];
+    let mut servers = names.map(|name| laptop(&world, name, &options));
+    servers.iter().for_each(await_spare);
+    let mut guest = world.up(&["--memory"]);
+    await_reason(&world, &servers[0], "has no data directory", 1);
+    for server in &mut servers {
+        write(server, "evening", 1);
+        server.stop("INT");
+    }
+    servers[0].wait_line(|line| line.contains("keeps its vote"));
+    servers[2].wait_line(|line| line.contains("must start first"));
+    guest.kill();
+
+    let servers = names.map(|name| laptop(&world, name, &options));
+    write(&servers[0], "morning", 1);
+}
+
+#[test]
+fn two_laptops_of_three_write_whichever_has_stopped_first() {
+    let world = World::new();
+    let [mut one, mut two, three] = ["one", "two", "three"].map(|name| laptop(&world, name, &[]));
+    [&one, &two, &three].into_iter().for_each(await_spare);
+    one.stop("INT");
+    two.kill();
+    let one = laptop(&world, "one", &[]);
+    write(&one, "key", 1);
+}
+
+#[test]
+fn more_servers_give_one_zone_the_majority_only_on_request_and_the_group_says_so() {
+    let world = World::new();
+    let start = |name: &str| durable(&world, name, &["--zone", &name[..1]]);
+    let first = ["a1", "b1", "c1"].map(start);
+    await_spare(&first[0]);
+    let _more = ["a2", "a3"].map(start);
+    await_reason(&world, &first[0], "would unbalance the zones", 2);
+
+    let _asking = world.up(&["--memory", "--reader", "--voters", "5"]);
+    await_problem(&first[0], "dominant_zone", &["zone a"], &["zone a"]);
 }
 
 /// Starts a laptop that leaves at its stop, without waiting for its group.

@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 90] = [
+static CATALOG: [Description; 96] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -548,5 +548,35 @@ static CATALOG: [Description; 90] = [
         Bug::SlowLeaderKept,
         "slow-leader-kept",
         "A leader stays however slow it is.",
+    ),
+    own(
+        Bug::LastVoteToMemory,
+        "last-vote-to-memory",
+        "A lone voter that stops gives its vote to any learner, even one without a disk.",
+    ),
+    own(
+        Bug::ExpectIsConsent,
+        "expect-is-consent",
+        "The number of peers for the bootstrap lets peers in memory vote for ever.",
+    ),
+    own(
+        Bug::ShrinkWithoutWait,
+        "shrink-without-wait",
+        "Durable voters are removed without a successor after less time than a reboot takes.",
+    ),
+    own(
+        Bug::StopLeavesTwoVoters,
+        "stop-leaves-two-voters",
+        "The first of three voters to stop gives up its vote, so both others are needed.",
+    ),
+    own(
+        Bug::ReturnedVoterCounted,
+        "returned-voter-counted",
+        "A voter that returns counts as a spare before it has caught up.",
+    ),
+    own(
+        Bug::GrowthIgnoresZones,
+        "growth-ignores-zones",
+        "New voters give one zone the majority of a group that survived the loss of any zone.",
     ),
 ];

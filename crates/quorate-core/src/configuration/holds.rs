@@ -8,6 +8,8 @@
 //! ff ff ff ff ff ff 01 NN   demoted; automatic promotion stops at NN voters
 //! ```
 //!
+//! [`records`] has two more kinds.
+//!
 //! A hold therefore commits, rolls back, is compacted and reaches snapshots together with its
 //! configuration, and no format changes. Raft turns each stored configuration into a [`Decoded`]
 //! as soon as it reads one, and no other type converts between the two forms. A random incarnation
@@ -22,6 +24,8 @@
 //! A leader of release 0.1.0 would ignore a hold, so a leader writes one only if the members have
 //! announced the capability. The removal of a disconnected member checks only the connected
 //! members. Views, events and upgrade checks never see a hold.
+
+mod records;
 
 use super::Configuration;
 use crate::{
@@ -72,10 +76,12 @@ pub(crate) fn is_reserved(member: &Member) -> bool {
     member.incarnation.0 >= RESERVED
 }
 
-fn kind(record: &Member) -> Hold {
+/// Returns the hold that `record` stands for, unless it is one of [`records`].
+fn kind(record: &Member) -> Option<Hold> {
     match record.incarnation.0 & !VALUE {
-        DEMOTED => Hold::Demoted,
-        _ => Hold::Removed,
+        DEMOTED => Some(Hold::Demoted),
+        records::DROPPED | records::STOPPED => None,
+        _ => Some(Hold::Removed),
     }
 }
 
@@ -104,14 +110,15 @@ impl Holds {
 
     /// Returns the hold on `peer`.
     pub(crate) fn get(&self, peer: PeerId) -> Option<Hold> {
-        self.0.iter().find(|it| it.peer == peer).map(kind)
+        self.0.iter().find(|it| it.peer == peer).and_then(kind)
     }
 
     /// Returns the number of voters at which automatic promotion stops.
     ///
     /// Only the demotion of a current member counts, so an operator can always see the cause.
     pub(crate) fn voter_limit(&self, members: &Configuration) -> usize {
-        let counts = |it: &&Member| kind(it) == Hold::Demoted && members.life_of(it.peer).is_some();
+        let counts =
+            |it: &&Member| kind(it) == Some(Hold::Demoted) && members.life_of(it.peer).is_some();
         let limits = self.0.iter().filter(counts).map(value);
         limits.fold(limits::VOTERS, usize::min)
     }
@@ -131,7 +138,10 @@ impl Holds {
         self.forget(peer);
         self.0.push(encode(peer, REMOVED, usize::MAX));
         self.0.sort_by_key(|it| it.incarnation);
-        let removed = self.0.iter_mut().filter(|it| kind(it) == Hold::Removed);
+        let removed = self
+            .0
+            .iter_mut()
+            .filter(|it| kind(it) == Some(Hold::Removed));
         for (order, record) in removed.enumerate() {
             *record = encode(record.peer, REMOVED, order);
         }
@@ -146,13 +156,18 @@ impl Holds {
     /// Lifts the hold on `peer`, whose promotion gives the group `voters` voters.
     pub(crate) fn promote(&mut self, peer: PeerId, voters: usize) {
         self.0.retain(|it| it.peer != peer);
-        for record in self.0.iter_mut().filter(|it| kind(it) == Hold::Demoted) {
+        for record in self
+            .0
+            .iter_mut()
+            .filter(|it| kind(it) == Some(Hold::Demoted))
+        {
             *record = encode(record.peer, DEMOTED, value(record).max(voters));
         }
     }
 
-    /// Drops the hold and the pin of `peer`.
+    /// Drops the hold, the pin and the record of `peer`.
     fn forget(&mut self, peer: PeerId) {
+        self.forget_record(peer);
         (self.0).retain(|it| it.peer != peer && it.peer != inverted(peer));
     }
 

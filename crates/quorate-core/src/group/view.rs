@@ -525,18 +525,21 @@ pub fn needed_memory_voters(view: &GroupView<'_>) -> Vec<PeerId> {
     in_memory().map(|(peer, _)| peer).collect()
 }
 
-/// Returns true if a peer with a disk would vote after this peer has left.
-pub fn has_durable_successor(view: &GroupView<'_>) -> bool {
-    let Configuration {
-        voters, learners, ..
-    } = view.configuration;
-    if *voters == [view.me] {
-        // The leader may choose any learner.
-        let mut profiles = view.group.profiles(learners.iter());
-        return !learners.is_empty() && profiles.all(|(_, profile)| !profile.is_in_memory);
-    }
-    let mut profiles = view.group.profiles(voters.iter());
-    profiles.any(|(peer, profile)| peer != view.me.peer && !profile.is_in_memory)
+/// Returns the voters that the group has removed by itself without a successor, until they are
+/// back, an operator has removed them, or the group has as many voters again.
+pub fn dropped_voters(view: &GroupView<'_>) -> Vec<PeerId> {
+    view.raft().map(Raft::dropped_voters).unwrap_or_default()
+}
+
+/// Returns the zone that has half of the voters or more, although they are in three zones.
+pub fn dominant_zone<'a>(view: &GroupView<'a>) -> Option<&'a str> {
+    let voters = &view.configuration.voters;
+    let profiles = view.group.profiles(voters.iter());
+    let mut zones = Vec::from_iter(profiles.filter_map(|(_, profile)| profile.zone.as_deref()));
+    zones.sort_unstable();
+    let groups = || zones.chunk_by(|one, other| one == other);
+    let largest = groups().max_by_key(|zone| zone.len())?;
+    (groups().count() >= 3 && 2 * largest.len() >= voters.len()).then(|| largest[0])
 }
 
 /// Returns the member that has recently lost the leadership because it was too slow.

@@ -39,6 +39,13 @@ impl Peer {
         });
     }
 
+    /// Handles [`crate::PeerInput::Stopping`].
+    pub(super) fn on_stopping(&mut self, now: Now, id: GroupId, effects: &mut Effects) {
+        self.with_group(now, id, effects, |group, out| {
+            group.update_reports(out, |reports| reports.is_stopping = true);
+        });
+    }
+
     /// Handles [`crate::PeerInput::DiskTested`].
     pub(super) fn on_disk_tested(
         &mut self,

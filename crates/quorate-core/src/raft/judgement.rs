@@ -14,11 +14,20 @@
 //! symptom for [`GRACE`], and until it has had none for [`RECOVERY`]. Only a stuck member loses
 //! something that it has, so a burst of writes or a short pause changes nothing.
 //!
+//! A member that returns has no such grace: it is not *current* until it has the entries that were
+//! committed while it was away. [`Raft::assess`] combines all this into an [`Assessment`], which is
+//! all that other modules see.
+//!
 //! Like reachability, the judgement informs the leader's proposals and never a quorum.
 
 use std::{collections::VecDeque, time::Duration};
 
-use super::{Raft, replication::progress::Progress, tree::assignment::ROUND};
+use super::{
+    Raft,
+    assessment::{Assessment, Contact, Duty},
+    replication::progress::Progress,
+    tree::assignment::ROUND,
+};
 use crate::{
     cursor::Index,
     id::{Member, PeerId},
@@ -36,6 +45,9 @@ const GRACE: Duration = Duration::from_secs(2);
 /// How long a stuck member must be without a symptom until it is healthy.
 const RECOVERY: Duration = Duration::from_secs(1);
 
+/// The heartbeats that a member must answer without a pause until it is steady.
+const STEADY_BEATS: u32 = 4;
+
 /// The commit indexes that are kept to measure lag, one per [`ROUND`].
 const SAMPLES: usize = 32;
 
@@ -46,6 +58,8 @@ pub(crate) struct Judgement {
     acked_at: Time,
     /// When the follower last reported a full disk.
     full_at: Option<Time>,
+    /// The commit index when the follower was last unreachable or restoring.
+    missed: Index,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -84,12 +98,7 @@ impl Judgement {
         self.acked_at = now;
     }
 
-    /// Returns true if the member is not stuck, and had no symptom at the last heartbeat.
-    pub(super) fn is_clear(&self) -> bool {
-        self.condition == Condition::Healthy
-    }
-
-    pub(super) fn stuck(&self) -> Option<StuckReason> {
+    fn stuck(&self) -> Option<StuckReason> {
         match self.condition {
             Condition::Stuck { reason, .. } => Some(reason),
             Condition::Healthy | Condition::Suspect(_) => None,
@@ -165,16 +174,22 @@ impl Raft {
         };
         (leader.log_times).sample(now, self.commit.index(), self.log.last().index);
         let change = |(member, progress): (&Member, &Progress)| {
-            let before = progress.judgement.condition;
-            let next = before.next(now, self.symptom(now, *member, progress));
-            (next != before).then_some((*member, next))
+            let Judgement {
+                condition, missed, ..
+            } = progress.judgement;
+            let next = condition.next(now, self.symptom(now, *member, progress));
+            let is_away = self.contact(now, *member, progress) < Contact::Answering
+                || progress.is_restoring();
+            let next_missed = if is_away { self.commit.index() } else { missed };
+            (next != condition || next_missed != missed).then_some((*member, next, next_missed))
         };
         let followers = self.role.leader().map(|leader| leader.followers.iter());
         let changes = Vec::from_iter(followers.into_iter().flatten().filter_map(change));
-        for (member, condition) in changes {
+        for (member, condition, missed) in changes {
             if let Some(progress) = self.role.progress_mut(member) {
                 let was_stuck = progress.judgement.stuck().is_some();
                 progress.judgement.condition = condition;
+                progress.judgement.missed = missed;
                 if !was_stuck && progress.judgement.stuck().is_some() {
                     out.mark("health.member_stuck");
                 }
@@ -190,33 +205,73 @@ impl Raft {
         self.note_full_voter(now, from);
     }
 
-    /// On the leader: returns the reason why `member`, which may be this peer, is stuck.
-    pub(super) fn stuck(&self, now: Time, member: Member) -> Option<StuckReason> {
-        if member != self.me {
-            return self.role.progress(member)?.judgement.stuck();
+    /// On the leader: returns what it knows of `member`, which may be this peer. Allocates nothing.
+    pub(super) fn assess(&self, now: Time, member: Member) -> Assessment {
+        let reports = self.profile_of(member).map(|profile| profile.reports);
+        let is_stopping = reports.is_some_and(|reports| reports.is_stopping);
+        let mut assessment = Assessment {
+            disk_fault: self.disk_fault(member),
+            is_stopping,
+            ..Assessment::healthy(self.planted)
+        };
+        let leader = self.role.leader();
+        if let Some(leader) = leader.filter(|_| member == self.me) {
+            // A leader with any other symptom steps down.
+            let waited = (leader.log_times).commit_wait(now, self.log.durable().index());
+            assessment.has_symptom = waited > LATE + GRACE;
+            assessment.stuck = assessment.has_symptom.then_some(StuckReason::Lagging);
+            assessment.has_state = !self.health.lacks_state();
+            assessment.runs_version = Some(!self.is_version_unsupported());
+            return assessment;
         }
-        // A leader with any other symptom steps down.
-        let log_times = &self.role.leader()?.log_times;
-        let waited = log_times.commit_wait(now, self.log.durable().index());
-        (waited > LATE + GRACE).then_some(StuckReason::Lagging)
+        let Some((leader, progress)) = leader.zip(self.role.progress(member)) else {
+            assessment.contact = Contact::Silent;
+            assessment.has_state = false;
+            return assessment;
+        };
+        let judgement = &progress.judgement;
+        let contact = self.contact(now, member, progress);
+        let is_overdue = self.is_overdue(now, member, progress);
+        let lags = judgement
+            .stuck()
+            .or(is_overdue.then_some(StuckReason::Lagging));
+        let is_full = lags == Some(StuckReason::Lagging)
+            && contact > Contact::Silent
+            && self.was_lately_full(now, member);
+        // A process announces its profile on a new link before it acks anything there.
+        let has_answered_on_link = contact > Contact::Silent && progress.versions().is_some();
+        let has_stopped = self.configurations.holds().has_stopped(member.peer);
+        let is_unsaid = progress.versions().is_none() && self.version_in_effect().is_some();
+        Assessment {
+            contact,
+            has_symptom: judgement.condition != Condition::Healthy
+                || self.is_late(member, progress),
+            stuck: (is_full.then_some(StuckReason::FullDisk)).or(judgement.stuck()),
+            is_overdue,
+            is_current: progress.matched() >= judgement.missed.max(leader.first()),
+            is_stopping: is_stopping || (has_stopped && !has_answered_on_link),
+            has_state: !progress.stateless(),
+            runs_version: (!is_unsaid).then(|| self.runs_what_is_in_effect(progress)),
+            ..assessment
+        }
     }
 
-    /// As [`Self::stuck`], but only for a member that still answers, and also for an overdue voter.
-    /// A member with a full disk may be unable to store the term, and then sends its reports but no
-    /// acks.
-    pub(super) fn reported_stuck(&self, now: Time, member: Member) -> Option<StuckReason> {
-        // The leader keeps its quorum for this long. With a shorter time, the group would seem
-        // available whenever the answer of a stuck voter is late.
-        let answers =
-            member == self.me || self.has_answered(now, member, self.profile.election_max);
-        let overdue = (answers && self.is_overdue(now, member)).then_some(StuckReason::Lagging);
-        match self.stuck(now, member).or(overdue) {
-            None => self.disk_fault(member),
-            Some(StuckReason::FullDisk) => Some(StuckReason::FullDisk),
-            Some(StuckReason::Lagging) if answers && self.was_lately_full(now, member) => {
-                Some(StuckReason::FullDisk)
-            }
-            reason => reason.filter(|_| answers),
+    fn contact(&self, now: Time, member: Member, progress: &Progress) -> Contact {
+        let silence = now.since(progress.last_contact());
+        let has_settled = self.peers.is_linked(member)
+            && now.since(progress.stable_since()) >= self.profile.heartbeat * STEADY_BEATS;
+        if !self.peers.has_path(member) || !progress.spoke() {
+            Contact::Silent
+        } else if silence <= self.profile.heartbeat * 2 && has_settled {
+            Contact::Steady
+        } else if silence <= self.profile.heartbeat * 2 {
+            Contact::Recent
+        } else if silence < self.profile.election_min {
+            Contact::Answering
+        } else if silence < self.profile.election_max {
+            Contact::Late
+        } else {
+            Contact::Silent
         }
     }
 
@@ -224,9 +279,8 @@ impl Raft {
     ///
     /// The judgement allows for round trips, which the queue of a thin link stretches to seconds.
     /// Writes fail long before that allowance ends, so the reports do not wait for it.
-    pub(super) fn is_overdue(&self, now: Time, member: Member) -> bool {
-        let (Some(leader), Some(progress)) = (self.role.leader(), self.role.progress(member))
-        else {
+    fn is_overdue(&self, now: Time, member: Member, progress: &Progress) -> bool {
+        let Some(leader) = self.role.leader() else {
             return false;
         };
         let limit = (LATE + GRACE).max(self.timeouts.configured_max());
@@ -287,15 +341,10 @@ impl Raft {
         stuck
     }
 
-    /// On the leader: returns true if `member` is reachable and not stuck.
-    pub(super) fn is_healthy(&self, now: Time, member: Member) -> bool {
-        (member == self.me || self.reaches(now, member)) && self.stuck(now, member).is_none()
-    }
-
-    /// On the leader: returns true if the healthy voters can commit without the others.
-    pub(super) fn has_healthy_quorum(&self, now: Time) -> bool {
+    /// On the leader: returns true if a quorum of the voters can take `duty`.
+    pub(super) fn has_quorum_for(&self, now: Time, duty: Duty) -> bool {
         let configuration = self.configurations.latest().1;
-        configuration.quorum(|voter| self.is_healthy(now, voter))
+        configuration.quorum(|voter| self.assess(now, voter).can(duty))
     }
 
     /// Returns true if `member` lacked, at its last ack, an entry that was committed long before.

@@ -9,11 +9,13 @@ mod join;
 mod learners;
 pub(crate) mod leave;
 pub(crate) mod operator;
-mod placement;
+pub(crate) mod placement;
 pub(crate) mod priority;
 mod promotion;
 mod report;
 pub(crate) mod requests;
+pub(crate) mod rules;
+mod stop;
 mod tolerance;
 pub(crate) mod transfer;
 

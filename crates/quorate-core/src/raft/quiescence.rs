@@ -16,7 +16,7 @@
 
 use std::time::Duration;
 
-use super::{Raft, replication::progress::Progress};
+use super::{Raft, assessment::Contact, replication::progress::Progress};
 use crate::{
     cursor::Index,
     event::Role,
@@ -246,14 +246,16 @@ impl Raft {
                         .needs()
                         .is_none_or(|index| index > self.commit.index());
             }
+            let assessment = self.assess(now, *member);
             progress.is_replicating()
                 && progress.matched() == self.commit.index()
                 && (progress.read() == self.reads.sequence() || progress.is_relayed())
                 && !progress.branch.is_pending()
-                && progress.judgement.is_clear()
-                && !progress.stateless()
+                && !assessment.has_symptom
+                && assessment.has_state
+                && !assessment.is_stopping
                 // Promotions and transfers by priority wait until a member has been stable.
-                && self.is_steady(now, *member, progress)
+                && assessment.contact == Contact::Steady
                 && !self.has_higher_priority(*member)
         };
         self.is_at_rest()

@@ -58,6 +58,8 @@ impl Capabilities {
     pub(crate) const TAKEOVER: Self = Self(1 << 15);
     /// The peer decodes tokens that have the grant `Monitor`.
     pub const MONITOR: Self = Self(1 << 16);
+    /// The peer, as the leader, decides whether a stopping voter gives up its vote.
+    pub(crate) const STOPS: Self = Self(1 << 18);
     /// All capabilities of this build that do not depend on its transport.
     pub const SUPPORTED: Self = Self(
         Self::ROUND_TRIP.0
@@ -72,6 +74,7 @@ impl Capabilities {
             | Self::SYNC_3.0
             | Self::FRAGMENTS.0
             | Self::TAKEOVER.0
+            | Self::STOPS.0
             | Self::PLACEMENT.0
             | Self::REPLICATION_TREE.0,
     );

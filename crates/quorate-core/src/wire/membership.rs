@@ -16,9 +16,9 @@
 //! version, and the digest interval in milliseconds. A setting is written as its value plus one, or
 //! as 0 if it is absent. The settings are left out if all are absent, as release 0.1.1 does. The
 //! zone, the voter priority and flags follow them, unless all are defaults. The flags are 1 for a
-//! peer in memory, 2 if it declines children, and 4 if it turns the replication tree off. The
-//! number of voters that the peer has asked for and the fault of its disk come last, unless both
-//! are 0.
+//! peer in memory, 2 if it declines children, 4 if it turns the replication tree off, and 8 if it
+//! stops. The number of voters that the peer has asked for and the fault of its disk come last,
+//! unless the peer reports nothing.
 //!
 //! If a member is stuck or a swap is blocked, a report continues with four bits for each row, the
 //! low ones first: 0, or the reason why the member is stuck. Whole bytes would not fit into a
@@ -66,6 +66,7 @@ const LACKS_LINKS: u8 = 0x20;
 /// The codes that follow those of the learner reasons. Earlier releases read them as no reason.
 const IN_MEMORY: u8 = 10;
 const TOO_SMALL: u8 = 11;
+const ZONE: u8 = 12;
 
 const MOST_ROWS: usize = limits::LEARNERS + 2 * limits::VOTERS;
 const _: () =
@@ -287,7 +288,8 @@ pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
     ];
     let flags = u8::from(profile.is_in_memory)
         | u8::from(profile.declines_children) << 1
-        | u8::from(profile.disables_tree) << 2;
+        | u8::from(profile.disables_tree) << 2
+        | u8::from(profile.reports.is_stopping) << 3;
     let has_reports = profile.reports != Reports::default();
     let is_placed =
         has_reports || profile.zone.is_some() || profile.voter_priority > 0 || flags != 0;
@@ -332,6 +334,7 @@ pub(super) fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malform
         profile.is_in_memory = flags & 1 != 0;
         profile.declines_children = flags & 2 != 0;
         profile.disables_tree = flags & 4 != 0;
+        profile.reports.is_stopping = flags & 8 != 0;
     }
     if reader.remaining() > 0 {
         profile.reports.asked_voters = reader.varint()?.min(limits::VOTERS as u64) as usize;
@@ -415,6 +418,7 @@ fn put_report(out: &mut Vec<u8>, report: &Report) {
         let reason = match row.unfit {
             Some(Unfit::InMemory) => IN_MEMORY,
             Some(Unfit::TooSmall) => TOO_SMALL,
+            Some(Unfit::Zone) => ZONE,
             None => row.learner.map_or(0, |reason| 1 + code(&REASONS, &reason)),
         };
         out.extend_from_slice(&row.key);
@@ -453,6 +457,7 @@ fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
             unfit: match reason {
                 IN_MEMORY => Some(Unfit::InMemory),
                 TOO_SMALL => Some(Unfit::TooSmall),
+                ZONE => Some(Unfit::Zone),
                 _ => None,
             },
             learner: reason_of(reason),

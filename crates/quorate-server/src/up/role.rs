@@ -2,9 +2,13 @@
 
 mod stored;
 
+use std::time::Duration;
+
 use clap::Args;
 use quorate::{Bootstrap, GroupBuilder, MemberName, limits::VOTERS};
+use quorate_api::parse;
 
+use super::safeguards::is_off;
 use crate::base::outcome::Failure;
 
 /// The peer's name and role.
@@ -16,12 +20,20 @@ pub(crate) struct RoleArgs {
     pub(crate) name: Option<MemberName>,
     /// The target number of voters; further peers stay learners. An even number is rounded down.
     ///
-    /// The leader's value applies, so use the same on every peer. With this option, peers with
-    /// --memory get votes even if a durable group then depends on them.
+    /// The leader's value applies, so use the same on every peer. With this option, peers get
+    /// votes even if the group then depends on peers with --memory, or on one zone.
     ///
     /// [default: 5]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = voters)]
     pub(crate) voters: Option<usize>,
+    /// How long durable voters must be away until they are removed without a successor, or `never`.
+    ///
+    /// The smaller group survives a further failure, but stores each write on fewer disks. The
+    /// leader's value applies, so use the same on every peer.
+    ///
+    /// [default: 1h]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = shrink_wait)]
+    shrink_after: Option<Duration>,
     /// Replicate and serve the data, but never become a voter. A reader only joins a group.
     ///
     /// A peer that already votes keeps its vote until `quorate member demote`. A data directory
@@ -31,7 +43,8 @@ pub(crate) struct RoleArgs {
     /// Leave the group at an orderly stop, and join it again at the next start. The data stays.
     ///
     /// Machines can then stop one after the other, and the last goes on writing. Its writes are on
-    /// one disk, and it must return before any other machine can write.
+    /// one disk, and it must return before any other machine can write. Of three voters, the first
+    /// to stop keeps its vote, and the second stop removes both.
     #[arg(long)]
     pub(crate) leave_on_stop: bool,
 
@@ -81,6 +94,9 @@ impl RoleArgs {
         if let Some(voters) = self.voters {
             builder = builder.voters(voters);
         }
+        if let Some(wait) = self.shrink_after {
+            builder = builder.shrink_after(wait);
+        }
         if self.reader {
             builder = builder.reader();
         }
@@ -107,6 +123,18 @@ fn voters(text: &str) -> Result<usize, String> {
     number
         .filter(|number| (1..=VOTERS).contains(number))
         .ok_or_else(|| format!("expected a number from 1 to {VOTERS}, such as 3 or 5"))
+}
+
+fn shrink_wait(text: &str) -> Result<Duration, String> {
+    if is_off(text) {
+        return Ok(Duration::MAX);
+    }
+    match parse::duration(text)? {
+        wait if wait < Duration::from_secs(1) => {
+            Err("the wait must be at least 1s; `never` keeps the votes".to_owned())
+        }
+        wait => Ok(wait),
+    }
 }
 
 fn priority(text: &str) -> Result<u32, String> {

@@ -206,7 +206,7 @@ fn remember(dir: &Path, given: Option<Hold>) -> io::Result<Option<Hold>> {
     Ok(given)
 }
 
-fn is_off(text: &str) -> bool {
+pub(super) fn is_off(text: &str) -> bool {
     let words = ["none", "never", "off", "unlimited"];
     words.iter().any(|it| text.trim().eq_ignore_ascii_case(it))
 }

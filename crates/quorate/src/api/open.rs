@@ -203,8 +203,8 @@ impl<M> GroupBuilder<M> {
     /// Sets the target number of voters, [`GroupProfile::voters`]. The leader's value applies, so
     /// use the same on all peers. A later [`Self::profile`] replaces it.
     ///
-    /// The group then gets that many voters even if it comes to depend on peers in memory, and
-    /// absent voters keep their votes until learners replace them.
+    /// The group then gets that many voters even if it comes to depend on peers in memory or on one
+    /// zone, and absent voters keep their votes until learners replace them.
     pub fn voters(mut self, voters: usize) -> Self {
         self.has_chosen_voters = true;
         self.profile.voters = voters;
@@ -222,10 +222,21 @@ impl<M> GroupBuilder<M> {
     /// its data, and joins again at its next start.
     ///
     /// Members can then stop one after the other, and the last goes on writing. Those writes are on
-    /// one disk, and that member must return before any other can write. A peer stays a member if
-    /// only peers in memory would vote after it.
+    /// one disk, and that member must return before any other can write. A peer keeps its vote if
+    /// two voters would remain, or if the group would depend on peers in memory. Of three voters,
+    /// the second to stop therefore removes both.
     pub fn leave_on_close(mut self) -> Self {
         self.leaves_on_close = true;
+        self
+    }
+
+    /// Sets how long voters with a data directory must be away before this peer, as the leader,
+    /// removes them without a successor. The default is an hour, and [`Duration::MAX`] is never.
+    ///
+    /// The smaller group survives a further failure, but stores each write on fewer disks. The wait
+    /// is at least an election timeout, and starts again with each leader.
+    pub fn shrink_after(mut self, wait: Duration) -> Self {
+        self.member.shrink_after = Some(wait);
         self
     }
 
@@ -405,7 +416,11 @@ impl<M> GroupBuilder<M> {
     pub async fn open(self) -> Result<Group<M>, OpenError> {
         self.check()?;
         let opaque = self.runs.opaque();
-        let asked_voters = self.asked_voters();
+        let asked_voters = if self.has_chosen_voters {
+            self.profile.voters
+        } else {
+            0
+        };
         let (member, is_default_member) = (
             self.member_profile()?,
             self.member == MemberProfile::default(),
@@ -479,15 +494,6 @@ impl<M> GroupBuilder<M> {
             let label = &group.group_shared.log_label;
             tracing::warn!(target: "quorate::group", group = label, "waiting: {why}");
             patience = WAIT_NOTICES.end.min(patience * 2);
-        }
-    }
-
-    /// Returns the number of voters that the application has asked for, or 0.
-    fn asked_voters(&self) -> usize {
-        match self.form {
-            _ if self.has_chosen_voters => self.profile.voters,
-            Some(Bootstrap::Expect(expected)) => expected,
-            _ => 0,
         }
     }
 

@@ -9,7 +9,6 @@ use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
     GroupId, Input, Now, OpenGroup, PeerInput, Reply, RequestId, Role, StateOp, Time,
-    unstable::has_durable_successor,
     unstable::{Scrub, readable_base},
 };
 use quorate_net::AnyBatch;
@@ -618,14 +617,16 @@ impl Driver {
     fn leave(&mut self, now: Now, deadline: Time, is_asked: bool, done: oneshot::Sender<()>) {
         let done = Arc::new(done);
         for group in self.hosts.keys().copied().collect::<Vec<_>>() {
-            let view = self.peer.view(group);
             let host = self.hosts.get(&group);
             let leaves = host
-                .is_some_and(|host| host.group_shared().leaves_on_close.load(Ordering::Relaxed))
-                && view.as_ref().is_some_and(has_durable_successor);
-            let leads = view.is_some_and(|view| view.role == Role::Leader);
-            if is_asked && !leaves {
+                .is_some_and(|host| host.group_shared().leaves_on_close.load(Ordering::Relaxed));
+            let leads = (self.peer.view(group)).is_some_and(|view| view.role == Role::Leader);
+            // A peer in memory cannot keep a vote, so it leaves for good in any case.
+            if is_asked && (!leaves || self.shared.disk.is_none()) {
                 continue;
+            }
+            if is_asked {
+                self.step(now, PeerInput::Stopping(group));
             }
             let op = if is_asked || self.shared.disk.is_none() {
                 let dissolve = false;

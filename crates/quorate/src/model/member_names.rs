@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_core::{
     GroupView, MemberName, PeerId,
-    unstable::{is_linked, member_names, newer_voters},
+    unstable::{dropped_voters, is_linked, member_names, newer_voters},
 };
 
 use crate::data_dir::Roster;
@@ -17,12 +17,15 @@ impl MemberNames {
     /// Returns the names in `view`. Allocates only if they have changed.
     pub(crate) fn updated(&self, view: &GroupView<'_>, roster: &Roster) -> Self {
         let newest = newer_voters(view).unwrap_or(view.configuration);
+        let dropped = dropped_voters(view);
         // An announced name comes first, so `get` prefers it.
         let names = || {
             let voters = newest.voters.iter().chain(&newest.outgoing);
             let absent = voters.filter(|voter| !is_linked(view, **voter));
-            let remembered =
-                absent.filter_map(|voter| Some((voter.peer, roster.name(voter.peer)?)));
+            let absent = absent
+                .map(|voter| voter.peer)
+                .chain(dropped.iter().copied());
+            let remembered = absent.filter_map(|peer| Some((peer, roster.name(peer)?)));
             member_names(view).chain(remembered)
         };
         if names().eq(self.0.iter().map(|(peer, name)| (*peer, name))) {

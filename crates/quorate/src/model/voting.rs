@@ -2,8 +2,11 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
-    Configuration, GroupView, Member, PeerId,
-    unstable::{needed_memory_voters, newer_voters, own_state_limit, quota, slow_leader},
+    Configuration, GroupView, Member, MemberName, PeerId,
+    unstable::{
+        dominant_zone, dropped_voters, needed_memory_voters, newer_voters, own_state_limit, quota,
+        slow_leader,
+    },
 };
 
 use super::{
@@ -23,6 +26,10 @@ pub(super) struct Voting {
     pub(super) own_limit: Option<u64>,
     /// The voters in memory, if a group with a durable voter depends on them.
     pub(super) in_memory: Vec<PeerId>,
+    /// The voters that the group has removed without a successor.
+    pub(super) dropped: Vec<PeerId>,
+    /// The zone that has half of the votes or more, although the voters are in three zones.
+    pub(super) dominant_zone: Option<String>,
     /// The member that has recently been too slow as the leader.
     pub(super) slow_leader: Option<PeerId>,
     /// Without a leader: the voters of another peer's log, if that log is more recent.
@@ -37,6 +44,8 @@ impl Voting {
             quota_voter: quota(view).map(|quota| quota.voter),
             own_limit: own_state_limit(view),
             in_memory: needed_memory_voters(view),
+            dropped: dropped_voters(view),
+            dominant_zone: dominant_zone(view).map(str::to_owned),
             slow_leader: slow_leader(view),
             newer: newer_voters(view).cloned(),
             expects_peers: shown.roster.expected(shown.now).next().is_some(),
@@ -73,6 +82,12 @@ impl GroupStatus {
     }
 }
 
+/// Returns the voters that the group has removed without a successor, with their last names.
+pub fn removed_voters(status: &GroupStatus) -> Vec<(PeerId, Option<MemberName>)> {
+    let named = |peer: &PeerId| (*peer, status.names.get(*peer).cloned());
+    status.voting.dropped.iter().map(named).collect()
+}
+
 /// Returns the members that have a quorum now and none without this peer, as text.
 pub fn dependent_members(status: &GroupStatus) -> Option<String> {
     let configuration = status.newest_voters();
@@ -92,19 +107,12 @@ pub fn must_start_first(status: &GroupStatus) -> bool {
     has_others && !status.left && status.me.is_some_and(|me| *voters == [me])
 }
 
-/// Returns true if this peer is a voter, and reaches the voters that its removal needs.
+/// Returns true if this peer is a voter, and reaches the quorum that the answer to its stop needs.
 ///
 /// The log of a peer that has waited for a while without a leader may be outdated, and peers of
 /// release 0.1.5 or earlier do not tell it so. No removal is in progress there.
 pub(crate) fn could_leave(status: &GroupStatus, stop_began: DateTime<Utc>) -> bool {
-    let others =
-        || (status.newest_voters().voters.iter()).filter(|voter| voter.peer != status.peer);
-    let reached = others().filter(|voter| status.reaches(voter.peer)).count();
     let has_waited = |stall: Stall| stop_began - stall.since > LONGEST_ELECTION;
     let was_waiting = status.leader.is_none() && status.stall().is_some_and(has_waited);
-    !status.left
-        && !status.is_learner()
-        && !was_waiting
-        && status.reaches_quorum()
-        && (2 * reached > others().count() || status.votes_alone())
+    !status.left && !status.is_learner() && !was_waiting && status.reaches_quorum()
 }

@@ -8,7 +8,7 @@
 //! The leader proposes changes in this order:
 //!
 //! 1. Execute an operator's request ([`super::operator`]), or remove a member that asked to leave
-//!    ([`super::leave`]).
+//!    ([`super::leave`]) or that stops ([`super::stop`]).
 //! 2. Add a joining peer as a learner.
 //! 3. Replace a voter's old incarnation with its new one.
 //! 4. Replace a voter that has long been absent or stuck with a healthy learner. An absent voter
@@ -17,7 +17,8 @@
 //! 6. Remove absent voters that no learner replaces.
 //! 7. Swap a voter for a better learner ([`super::promotion`]).
 //!
-//! [`super::placement`] chooses the learners.
+//! [`super::placement`] chooses the learners, and every change of the voters passes
+//! [`super::rules`].
 //!
 //! Learners that have been absent for very long are removed with the next change of learners. A
 //! learner with a hold is never promoted automatically.
@@ -29,7 +30,7 @@
 //! A leader that is not in the new half transfers leadership to a voter that is, and completes the
 //! change itself if the transfer fails ([`super::leave`]). Nothing is proposed during a transfer.
 
-use super::join::admit;
+use super::{join::admit, placement::Reason, rules::Approved};
 use crate::{
     canary::{Bug, Canary},
     configuration::{Configuration, holds::Decoded},
@@ -38,7 +39,11 @@ use crate::{
     limits,
     membership::Hold,
     outbox::Outbox,
-    raft::{Raft, replication::progress::Progress, status::LearnerReason},
+    raft::{
+        Raft,
+        assessment::{Contact, Duty, Obstacle},
+        status::LearnerReason,
+    },
     time::Time,
 };
 
@@ -55,24 +60,20 @@ impl Raft {
         if !may || self.is_transferring() || index > self.commit.index() {
             return;
         }
-        let mut holds = self.configurations.holds().clone();
         let next = if !configuration.is_joint() {
             if !self.is_leaving() && !self.cannot_serve() {
                 self.cancel_step_down();
             }
             match self.next_operator_change(now, out) {
-                Some(next) => {
-                    holds = next.holds;
-                    Some(next.members)
-                }
                 None if self.is_transferring() => return,
                 None => self.next_change(now, out),
+                next => next,
             }
         } else if configuration.voters.contains(&self.me) {
-            Some(self.leave_joint(now))
+            Some(self.with_members(self.leave_joint(now)))
         } else if self.has_transfer_timed_out(now) {
             out.mark("raft.leader_completes_its_removal");
-            Some(self.leave_joint(now))
+            Some(self.with_members(self.leave_joint(now)))
         } else {
             self.transfer_before_leave(now, out);
             return;
@@ -82,16 +83,15 @@ impl Raft {
             let joiners = &mut leader.membership.joiners;
             joiners.retain(|member| !admitted.contains(member));
         }
-        let next = match next {
-            Some(next) if self.planted.has(Canary::RaftSingleServer2015) => {
-                Some(self.single_change(&next))
-            }
-            next => next,
+        let Some(mut next) = next else {
+            return;
         };
-        if let Some(next) = next.map(|members| Decoded { members, holds })
-            && let stored = next.to_stored()
-            && stored.is_valid()
-        {
+        if self.planted.has(Canary::RaftSingleServer2015) {
+            next.members = self.single_change(&next.members);
+        }
+        next.holds.forget_outdated_records(&next.members);
+        let stored = next.to_stored();
+        if stored.is_valid() {
             out.mark(self.kind_of_change(&next.members));
             let body = Body::Configuration(Box::new(stored));
             let term = self.hard_state.term();
@@ -112,6 +112,8 @@ impl Raft {
             "membership.successor_completes_joint"
         } else if now.is_joint() {
             "membership.joint_completed"
+        } else if next == now {
+            "membership.only_holds_change"
         } else if !next.is_joint() && next.learners.len() < now.learners.len() {
             "membership.learners_let_go"
         } else if !next.is_joint() {
@@ -130,7 +132,7 @@ impl Raft {
     }
 
     /// Returns the next automatic change. The latest configuration is not joint.
-    fn next_change(&mut self, now: Time, out: &mut Outbox) -> Option<Configuration> {
+    fn next_change(&mut self, now: Time, out: &mut Outbox) -> Option<Decoded> {
         if let Some(next) = self.next_removal(now, out) {
             return Some(next);
         }
@@ -140,7 +142,35 @@ impl Raft {
         let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
         admit(forgotten.as_ref().unwrap_or(configuration), joins, room)
             .or(forgotten)
-            .or_else(|| self.next_voter_change(now, out))
+            .map(|members| self.with_members(members))
+            .or_else(|| Some(self.joint_of(&self.next_voter_change(now, out)?, None)))
+            .or_else(|| self.without_returned_voters(now))
+    }
+
+    /// Returns `members` with the holds of the latest configuration.
+    pub(super) fn with_members(&self, members: Configuration) -> Decoded {
+        let holds = self.configurations.holds().clone();
+        Decoded { members, holds }
+    }
+
+    /// Returns the joint configuration of a change. It records the voters that go without a
+    /// successor, apart from the one whose removal was ordered.
+    pub(super) fn joint_of(&self, approved: &Approved, ordered: Option<PeerId>) -> Decoded {
+        let (change, current) = (approved.change(), self.configurations.latest().1);
+        let mut next = self.with_members(joint(current, &change.old, &change.new));
+        if change.new.is_empty() && change.reason != Reason::Order && self.may_write_records() {
+            for voter in change.old.iter().filter(|it| Some(it.peer) != ordered) {
+                next.holds.record_drop(voter.peer, current.voters.len());
+            }
+            next.holds.make_room(current, current.learners.len());
+        }
+        next
+    }
+
+    /// Returns false if a member would take a record for a learner, as release 0.1.0 does.
+    pub(super) fn may_write_records(&self) -> bool {
+        let members = self.configurations.latest().1.members();
+        !(members.iter()).any(|member| self.peers.directory().is_too_old(member.peer))
     }
 
     /// Returns the configuration that the latest, joint one leads to. A voter that was demoted,
@@ -149,22 +179,22 @@ impl Raft {
         let mut next = self.configurations.latest().1.clone();
         let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
         let is_swapped = |member: Member| {
-            if member == self.me {
-                !self.is_leaving() && !self.cannot_serve()
+            let candidate = self.candidate(now, member);
+            let assessment = candidate.assessment;
+            let goes = if member == self.me {
+                self.is_leaving() || self.cannot_serve()
             } else {
-                self.reaches(now, member) && !self.has_asked_to_leave(member.peer)
-            }
-        };
-        // A removal would interrupt the catch-up of a stuck member.
-        let may_stay = |member| {
-            self.uses_placement()
-                || !self.candidate(member).is_durable
-                || self.stuck(now, member).is_some()
+                assessment.contact < Contact::Answering || self.has_asked_to_leave(member.peer)
+            };
+            // A removal would interrupt the catch-up of a stuck member.
+            let may_stay =
+                self.uses_placement() || !candidate.is_durable || assessment.stuck.is_some();
+            may_stay && !goes && !assessment.is_stopping
         };
         for member in std::mem::take(&mut next.outgoing) {
             let stays = match self.hold(member.peer) {
                 Some(hold) => hold == Hold::Demoted,
-                None => next.learners.len() < room && may_stay(member) && is_swapped(member),
+                None => next.learners.len() < room && is_swapped(member),
             };
             if stays && next.life_of(member.peer).is_none() {
                 next.learners.push(member);
@@ -172,28 +202,6 @@ impl Raft {
         }
         next.learners.sort_unstable();
         next
-    }
-
-    /// Returns true if a learner has no symptom. Lag is measured only from the start of this term,
-    /// so the learner must also have an entry of this term.
-    fn is_caught_up(&self, member: Member, learner: &Progress) -> bool {
-        let leader = self.role.leader();
-        learner.is_replicating()
-            && leader.is_some_and(|leader| learner.matched() >= leader.first())
-            && learner.judgement.is_clear()
-            && self.disk_fault(member).is_none()
-            && !self.is_late(member, learner)
-    }
-
-    /// Returns true if a learner has answered recently, and without a pause for a while.
-    ///
-    /// A learner without a link has just died or has a new incarnation, and its promotion could
-    /// cost the quorum. Two heartbeats are allowed because the answer to the last one may be in
-    /// flight.
-    pub(in crate::raft) fn is_steady(&self, now: Time, member: Member, learner: &Progress) -> bool {
-        self.peers.is_linked(member)
-            && now.since(learner.last_contact()) <= self.profile.heartbeat * 2
-            && now.since(learner.stable_since()) >= self.profile.heartbeat * STEADY_BEATS
     }
 
     /// Returns the learners that may be promoted, longest stable first.
@@ -204,18 +212,18 @@ impl Raft {
         let mut ready: Vec<(Time, Member)> = leader
             .followers
             .iter()
-            .filter(|(member, progress)| {
+            .filter(|(member, _)| {
+                let is_fit = || match self.promotion_obstacle(now, **member) {
+                    Some(LearnerReason::NotSteady) => {
+                        self.keeps_planned_swap(**member)
+                            && self.assess(now, **member).contact >= Contact::Answering
+                    }
+                    obstacle => obstacle.is_none(),
+                };
                 self.configurations.latest().1.is_learner(**member)
-                    && !self.has_asked_to_leave(member.peer)
-                    && self.peers.is_trusted(member.peer)
-                    && !progress.reader()
                     && !self.is_held(member.peer)
                     && !self.would_ignore_holds(member.peer)
-                    && !progress.stateless()
-                    && self.runs_what_is_in_effect(progress)
-                    && self.is_caught_up(**member, progress)
-                    && (self.is_steady(now, **member, progress)
-                        || self.keeps_planned_swap(now, **member))
+                    && is_fit()
             })
             .map(|(member, progress)| (progress.stable_since(), *member))
             .collect();
@@ -248,23 +256,35 @@ impl Raft {
         let Some(progress) = self.role.progress(member) else {
             return Some(LearnerReason::NotSteady);
         };
+        let assessment = self.assess(now, member);
         if self.has_asked_to_leave(member.peer) {
             Some(LearnerReason::Leaving)
         } else if progress.reader() {
             Some(LearnerReason::Reader)
         } else if !self.peers.is_trusted(member.peer) {
             Some(LearnerReason::Stranger)
-        } else if progress.versions().is_some() && !self.runs_what_is_in_effect(progress) {
+        } else if assessment.runs_version == Some(false) {
             Some(LearnerReason::OtherVersion)
-        } else if !self.reaches(now, member) {
-            Some(LearnerReason::NotSteady)
-        } else if !self.is_caught_up(member, progress) || progress.stateless() {
-            Some(LearnerReason::NotCaughtUp)
-        } else if !self.is_steady(now, member, progress) {
-            Some(LearnerReason::NotSteady)
         } else {
-            None
+            match assessment.obstacle(Duty::Vote) {
+                Some(Obstacle::Unreachable) => Some(LearnerReason::NotSteady),
+                Some(Obstacle::Stuck(_) | Obstacle::Behind) => Some(LearnerReason::NotCaughtUp),
+                Some(Obstacle::Stopping) => Some(LearnerReason::Leaving),
+                _ if !progress.is_replicating() => Some(LearnerReason::NotCaughtUp),
+                Some(Obstacle::Unsteady) => Some(LearnerReason::NotSteady),
+                None => None,
+            }
         }
+    }
+
+    /// Returns the voters that were removed without a successor and without an order, until they
+    /// are back or the group has as many voters again.
+    pub(crate) fn dropped_voters(&self) -> Vec<PeerId> {
+        let members = self.configurations.latest().1;
+        let dropped = self.configurations.holds().dropped();
+        dropped
+            .filter(|peer| members.life_of(*peer).is_none())
+            .collect()
     }
 
     /// Returns the hold on `peer` in the latest configuration.
@@ -272,9 +292,6 @@ impl Raft {
         self.configurations.holds().get(peer)
     }
 }
-
-/// The heartbeats that a learner must answer without a pause before it is promoted.
-const STEADY_BEATS: u32 = 4;
 
 /// Returns the joint configuration that removes the voters `leave` and promotes `enter`.
 ///

@@ -21,14 +21,14 @@ use std::{
     time::Duration,
 };
 
-use super::placement::{Pair, VoterChange, pair};
+use super::placement::{Pair, Reason, VoterChange, pair};
 use crate::{
     canary::Bug,
     cursor::Index,
     id::{Member, PeerId},
     limits,
     outbox::Outbox,
-    raft::Raft,
+    raft::{Raft, assessment::Duty},
     time::Time,
     wire::{Capabilities, LISTED_PEERS, PlacementMessage, Requested},
 };
@@ -190,14 +190,14 @@ impl Raft {
         };
         let is_linked = |(one, other): &(Member, Member)| self.are_linked(*one, *other);
         let is_ready = |new: &Member| has_answered(new) && self.has_checked_log(*new);
-        change.parts().1.iter().all(is_ready) && self.pairs_of(change).iter().all(is_linked)
+        change.new.iter().all(is_ready) && self.pairs_of(change).iter().all(is_linked)
     }
 
     /// On the leader, at each heartbeat: plans the next change, and asks for the links that it and
     /// the restores need.
     pub(in crate::raft) fn tick_connectivity(&mut self, now: Time, out: &mut Outbox) {
         let (next, changes) = self.planned_changes(now);
-        for new in changes.iter().flat_map(|change| change.parts().1) {
+        for new in changes.iter().flat_map(|change| &change.new) {
             self.prepare_promotion(now, *new);
         }
         let mut wanted = Vec::from_iter(changes.iter().flat_map(|change| self.pairs_of(change)));
@@ -208,16 +208,16 @@ impl Raft {
         }
         wanted.retain(|(one, other)| !self.are_linked(*one, *other));
         let trials = self.next_trials(now, &wanted);
-        let mut requests = self.restore_requests();
+        let mut requests = self.restore_requests(now);
         for change in changes
             .iter()
             .filter(|change| self.is_sparse() || !self.has_links(change))
         {
             let voters = &self.configurations.latest().1.voters;
-            for new in change.parts().1 {
+            for new in &change.new {
                 let others = voters
                     .iter()
-                    .chain(change.parts().1)
+                    .chain(&change.new)
                     .filter(|other| *other != new);
                 let urgent = &mut requests.entry(*new).or_default().urgent;
                 urgent.extend(others.map(|other| other.peer));
@@ -253,7 +253,7 @@ impl Raft {
         let mut changes = Vec::from_iter(
             leavers
                 .iter()
-                .filter_map(|leaver| placement.replace(*leaver)),
+                .filter_map(|leaver| placement.replace(*leaver, Reason::Order)),
         );
         changes.extend(next.clone());
         if !placement.unreachable.is_empty() {
@@ -275,14 +275,13 @@ impl Raft {
     /// out, and so are those to voters that it has no link to.
     fn pairs_of(&self, change: &VoterChange) -> Vec<(Member, Member)> {
         let is_exempt = self.planted.has_bug(Bug::PromotedWithoutLinks);
-        if is_exempt || matches!(change, VoterChange::Restart { .. }) {
+        if is_exempt || change.reason == Reason::Restart {
             return Vec::new();
         }
-        let (old, entering) = change.parts();
         let mut others = self.configurations.latest().1.voters.clone();
-        others.retain(|voter| !old.contains(voter) && self.peers.is_linked(*voter));
+        others.retain(|voter| !change.old.contains(voter) && self.peers.is_linked(*voter));
         let mut pairs = Vec::new();
-        for new in entering {
+        for new in &change.new {
             pairs.extend(others.iter().map(|other| (*new, *other)));
             others.push(*new);
         }
@@ -315,7 +314,7 @@ impl Raft {
     }
 
     /// Returns the links that each follower needs to catch up.
-    fn restore_requests(&self) -> BTreeMap<Member, Requested> {
+    fn restore_requests(&self, now: Time) -> BTreeMap<Member, Requested> {
         let Some(leader) = self.role.leader() else {
             return BTreeMap::new();
         };
@@ -330,7 +329,7 @@ impl Raft {
             if is_restoring && self.peers.is_linked(*member) {
                 restoring.push(*member);
             } else if progress.is_replicating() && configuration.is_learner(*member) {
-                providers.extend(progress.judgement.is_clear().then_some(*member));
+                providers.extend(self.assess(now, *member).can(Duty::Feed).then_some(*member));
             } else if progress.is_delegating() && configuration.is_sparse() {
                 all.insert(*member, voters());
             }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use crate::{
     access::Progress,
     id::{Member, PeerId},
+    input::Bootstrap,
     membership::MemberProfile,
     outbox::Outbox,
     raft::Raft,
@@ -25,6 +26,8 @@ pub(crate) struct Directory {
     pub(crate) others: BTreeMap<PeerId, Contact>,
     /// Whether the group has access records, and so refuses every earlier release.
     pub(crate) uses_access: bool,
+    /// The number of peers that this peer expects for the bootstrap, or 0.
+    pub(crate) expected: usize,
 }
 
 /// The announcements of one peer, from its latest link or from the leader.
@@ -51,6 +54,17 @@ pub(in crate::raft) struct SharedDirectory {
 }
 
 impl Directory {
+    pub(crate) fn for_bootstrap(form: Bootstrap) -> Self {
+        let expected = match form {
+            Bootstrap::Expect(peers) => peers,
+            _ => 0,
+        };
+        Self {
+            expected,
+            ..Self::default()
+        }
+    }
+
     /// Returns true if `peer` last connected with a release that knows no holds.
     pub(crate) fn is_too_old(&self, peer: PeerId) -> bool {
         self.lacks(peer, Capabilities::MEMBERSHIP)

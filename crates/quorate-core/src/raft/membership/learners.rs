@@ -7,7 +7,7 @@ use crate::{
     id::Member,
     membership::{LearnerReason, Unfit},
     outbox::Outbox,
-    raft::Raft,
+    raft::{Raft, assessment::Contact},
     time::Time,
 };
 
@@ -63,11 +63,13 @@ impl Raft {
         let fit = placement.ready.iter();
         let fit = fit.filter(|learner| placement.unfit(learner, &[]).is_none());
         let growth_reason = if configuration.voters.len() + step > placement.target {
-            LearnerReason::Enough
+            Waiting::Reason(LearnerReason::Enough)
+        } else if placement.is_growth_refused() {
+            Waiting::Unfit(Unfit::Zone)
         } else if fit.count() >= step {
-            LearnerReason::Next
+            Waiting::Reason(LearnerReason::Next)
         } else {
-            LearnerReason::Odd
+            Waiting::Reason(LearnerReason::Odd)
         };
         let waiting = |learner: Member| {
             let mut pairs = placement.unreachable.iter();
@@ -78,8 +80,8 @@ impl Raft {
             } else if successors.contains(&learner) {
                 Waiting::Reason(LearnerReason::Next)
             } else {
-                let unfit = placement.unfit(&self.candidate(learner), &missing);
-                unfit.map_or(Waiting::Reason(growth_reason), Waiting::Unfit)
+                let unfit = placement.unfit(&self.candidate(now, learner), &missing);
+                unfit.map_or(growth_reason, Waiting::Unfit)
             }
         };
         let learners = configuration.learners.iter().copied();
@@ -91,7 +93,8 @@ impl Raft {
 
     /// Returns the reason that does not depend on the other members, if there is one.
     fn own_obstacle(&self, now: Time, learner: Member) -> Option<Waiting> {
-        let is_tunneled = self.peers.tunnels().contains_key(&learner) && self.reaches(now, learner);
+        let is_tunneled = self.peers.tunnels().contains_key(&learner)
+            && self.assess(now, learner).contact >= Contact::Answering;
         Some(match self.promotion_obstacle(now, learner) {
             _ if self.is_held(learner.peer) => Waiting::Reason(LearnerReason::Reader),
             Some(LearnerReason::NotSteady) if is_tunneled => Waiting::LacksLinks,

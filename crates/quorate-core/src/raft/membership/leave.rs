@@ -51,10 +51,7 @@
 //! - There is no quorum. The client gets `Unavailable` at its deadline, and the change may still
 //!   commit later. The removed peer then notices that it has no leader and asks to join.
 //! - A learner dies while it replaces the sole voter. The change waits until the learner is back.
-//! - The remaining voters are unfit. The leader shrinks the group only if it has just heard from a
-//!   majority of them that is not stuck, one of them has the state, and one can run the active
-//!   version if the leaving peer can. Otherwise the removal could stall the group or lose its
-//!   state.
+//! - The remaining voters are unfit. The request waits until its change passes [`super::rules`].
 //!
 //! **Without a history** the peer is no member, and the client is told so at once. A peer that has
 //! asked to join, or expects to bootstrap with others, may be a member without knowing it. It waits
@@ -64,23 +61,28 @@
 //! the group and no learner is ready, it stops at once, since no other voter is left to commit
 //! anything.
 //!
+//! **A peer that stops** may keep its vote instead; see [`super::stop`].
+//!
 //! A peer that has left neither campaigns nor asks to join in this incarnation. If a delayed join
 //! request of its own makes it a member again, it leaves again, and a client that asks it to leave
 //! waits for that removal too.
 
 use std::collections::BTreeMap;
 
-use super::learners::Waiting;
+use super::{placement::Reason, rules::Refusal};
 use crate::{
     client::{Reply, RequestId},
-    configuration::Configuration,
+    configuration::holds::Decoded,
     cursor::{Index, Term},
     event::GroupEvent,
     id::{Member, PeerId},
     limits,
-    membership::Unfit,
     outbox::Outbox,
-    raft::{Raft, role::Cause},
+    raft::{
+        Raft,
+        assessment::{Contact, Duty},
+        role::Cause,
+    },
     time::Time,
     wire::Message,
 };
@@ -152,7 +154,7 @@ impl Raft {
     /// Sends a pending leave request to a new leader at once. Two leaving peers would otherwise
     /// pass leadership back and forth before either had the other's request.
     pub(in crate::raft) fn tell_leader_of_leave(&self, leader: Member, out: &mut Outbox) {
-        if self.is_leaving() {
+        if self.is_leaving() && self.may_ask_to_leave() {
             let member = self.me;
             let number = self.membership.departure.number;
             out.send(
@@ -228,7 +230,7 @@ impl Raft {
     /// Returns true if this peer must ask the leader to remove it.
     pub(crate) fn wants_out(&self) -> bool {
         let led = self.has_left() && self.leader().is_some();
-        (self.is_leaving() || led) && !self.is_leader()
+        (self.is_leaving() || led) && !self.is_leader() && self.may_ask_to_leave()
     }
 
     /// On a leaving leader: transfers leadership, or dissolves the group as its last voter.
@@ -242,13 +244,13 @@ impl Raft {
         }
         if configuration.voters != [self.me] {
             let by_itself =
-                self.has_transfer_timed_out(now) && self.without(now, self.me, out).is_some();
+                self.has_transfer_timed_out(now) && self.own_removal(now, out).is_some();
             if !by_itself {
                 self.transfer_before_leave(now, out);
             }
             return;
         }
-        if self.best_replacement(now, self.me).is_some() {
+        if (self.placement(now).replace(self.me, self.own_reason())).is_some() {
             // That learner replaces this leader once its links and its log are checked.
             return;
         }
@@ -272,14 +274,30 @@ impl Raft {
         let Some(leader) = self.role.leader() else {
             return false;
         };
+        let placement = self.placement(now);
         leader.followers.iter().any(|(member, progress)| {
+            let learner = self.candidate(now, *member);
+            // A learner that was just admitted has not answered yet.
             now.since(progress.last_contact()) < self.profile.election_min
                 && !self.has_asked_to_leave(member.peer)
+                && !learner.assessment.is_stopping
                 && self.peers.is_trusted(member.peer)
                 && !progress.reader()
                 && !self.is_held(member.peer)
-                && leader.membership.learners.get(member) != Some(&Waiting::Unfit(Unfit::TooSmall))
+                && placement.holds_state(&learner)
+                && placement.may_vote(&learner, 1, self.own_reason())
         })
+    }
+
+    /// Returns the reason for which this leader gives up its vote.
+    fn own_reason(&self) -> Reason {
+        if self.is_stopping() {
+            Reason::Stop
+        } else if self.is_leaving() {
+            Reason::Order
+        } else {
+            Reason::Replace
+        }
     }
 
     /// Completes the leave and answers its clients.
@@ -453,47 +471,45 @@ impl Raft {
 
     /// On the leader: drops the requests that are no longer repeated, and returns the configuration
     /// for the next removal.
-    pub(in crate::raft) fn next_removal(
-        &mut self,
-        now: Time,
-        out: &mut Outbox,
-    ) -> Option<Configuration> {
+    pub(super) fn next_removal(&mut self, now: Time, out: &mut Outbox) -> Option<Decoded> {
         let lapse = self.profile.election_max * 4;
         let requests = &mut self.role.leader_mut()?.membership.leavers.0;
         requests.retain(|_, leaver| now.since(leaver.asked) < lapse);
-        let requests = &self.role.leader()?.membership.leavers.0;
+        let leavers = &self.role.leader()?.membership.leavers;
         let (_, configuration) = self.configurations.latest();
-        let leavers = requests.values().map(|leaver| leaver.member);
-        let learners = &configuration.learners;
-        if leavers.clone().any(|member| learners.contains(&member)) {
+        if (configuration.learners.iter()).any(|learner| leavers.contains(*learner)) {
             let mut next = configuration.clone();
-            next.learners
-                .retain(|learner| !leavers.clone().any(|member| member == *learner));
-            return Some(next);
+            next.learners.retain(|learner| !leavers.contains(*learner));
+            return Some(self.with_members(next));
         }
-        // A voter that cannot be removed yet does not block the others.
-        let voters = leavers.filter(|member| configuration.voters.contains(member));
-        let mut voters = voters.peekable();
-        if voters.peek().is_some() {
-            let waits = |leaver: &Member| {
-                let since = requests
-                    .get(&leaver.peer)
-                    .map_or(now, |request| request.since);
-                self.may_await_replacement(now, since)
-                    && matches!(self.best_replacement(now, *leaver), Some((_, false)))
-            };
-            let mut ready = voters.filter(|voter| !waits(voter));
-            return ready.find_map(|leaver| self.without(now, leaver, out));
+        let is_ordered = |leaver: &&Leaver| {
+            configuration.voters.contains(&leaver.member)
+                && !self.assess(now, leaver.member).is_stopping
+        };
+        let mut ordered = leavers.0.values().filter(is_ordered).peekable();
+        if ordered.peek().is_some() {
+            // A voter that cannot be removed yet does not block the others.
+            return ordered.find_map(|leaver| {
+                let may_wait = self.may_await_replacement(now, leaver.since);
+                self.without(now, (leaver.member, Reason::Order), may_wait, out)
+            });
         }
+        self.next_stop(now, out)
+            .or_else(|| self.next_own_removal(now, out))
+    }
+
+    /// Returns the removal of this leader, if it must go and no transfer can do that.
+    fn next_own_removal(&self, now: Time, out: &mut Outbox) -> Option<Decoded> {
         if !self.is_leaving() && !self.cannot_serve() {
             return None;
         }
-        let has_replacement = self.replacement(now, self.me).is_some();
-        let alone = configuration.voters == [self.me] && has_replacement;
+        let replacement = self.placement(now).replace(self.me, self.own_reason());
+        let has_replacement = replacement.is_some_and(|change| self.has_links(&change));
+        let alone = self.configurations.latest().1.voters == [self.me] && has_replacement;
         let tried = self.has_transfer_timed_out(now);
         let useless = has_replacement && tried && self.cannot_serve() && !self.another_serves(now);
         let own = useless || (self.is_leaving() && (alone || tried));
-        let next = own.then(|| self.without(now, self.me, out)).flatten();
+        let next = own.then(|| self.own_removal(now, out)).flatten();
         if next.is_some() && useless {
             out.mark("leave.seat_for_who_can_answer");
         } else if next.is_some() && !alone {
@@ -502,30 +518,33 @@ impl Raft {
         next
     }
 
-    /// Returns the joint configuration without `leaver`, if the remaining voters have a quorum and
-    /// the state. A ready learner replaces `leaver`.
-    fn without(&self, now: Time, leaver: Member, out: &mut Outbox) -> Option<Configuration> {
-        let (_, configuration) = self.configurations.latest();
-        let enter = self.replacement(now, leaver);
-        let next = self.joint_without(now, configuration, &[leaver], enter);
-        let is_responsive = |member: &&Member| {
-            (**member == self.me || self.is_heard(now, **member))
-                && self.stuck(now, **member).is_none()
+    fn own_removal(&self, now: Time, out: &mut Outbox) -> Option<Decoded> {
+        self.without(now, (self.me, self.own_reason()), false, out)
+    }
+
+    /// Returns the joint configuration without `leaver`, if the rules allow it. A ready learner
+    /// replaces `leaver`. With `may_wait`, the removal waits for that learner's links.
+    fn without(
+        &self,
+        now: Time,
+        (leaver, reason): (Member, Reason),
+        may_wait: bool,
+        out: &mut Outbox,
+    ) -> Option<Decoded> {
+        let placement = self.placement(now);
+        let verdict = match placement.replace(leaver, reason) {
+            Some(change) if self.has_links(&change) => placement.approve(change),
+            Some(_) if may_wait => return None,
+            _ => placement.remove(&[leaver], reason),
         };
-        let responsive = || next.voters.iter().filter(is_responsive);
-        if !responsive().any(|member| self.has_state(*member)) {
-            out.mark("leave.waits_for_a_state");
-            return None;
+        let ordered = (reason == Reason::Order).then_some(leaver.peer);
+        match verdict {
+            Ok(approved) => return Some(self.joint_of(&approved, ordered)),
+            Err(Refusal::State) => out.mark("leave.waits_for_a_state"),
+            Err(Refusal::Version) => out.mark("leave.waits_for_who_runs_the_version"),
+            Err(_) => out.mark("leave.waits_for_a_quorum"),
         }
-        if self.may_serve(leaver) && !responsive().any(|member| self.serves(*member)) {
-            out.mark("leave.waits_for_who_runs_the_version");
-            return None;
-        }
-        if responsive().count() <= next.voters.len() / 2 {
-            out.mark("leave.waits_for_a_quorum");
-            return None;
-        }
-        Some(next)
+        None
     }
 
     /// Returns the voters whose removal has been asked for.
@@ -542,7 +561,7 @@ impl Raft {
     ///
     /// The leader first commits an entry of its own term, because it may have been elected only to
     /// replicate the end of its log. It then announces the commit and sends `TimeoutNow` to the
-    /// most advanced voter. Both messages only save an election timeout.
+    /// most advanced voter that can lead. Both messages only save an election timeout.
     pub(in crate::raft) fn retire(&mut self, now: Time, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
         if index > self.commit.index()
@@ -554,8 +573,12 @@ impl Raft {
         let Some(leader) = self.role.leader() else {
             return;
         };
-        let matched = |voter: &Member| Some((leader.followers.get(voter)?.matched(), *voter));
-        let next = configuration.voters.iter().filter_map(matched).max();
+        let rank = |voter: &Member| {
+            let matched = leader.followers.get(voter)?.matched();
+            let may_lead = self.assess(now, *voter).can(Duty::Lead);
+            may_lead.then_some((matched, *voter))
+        };
+        let next = configuration.voters.iter().filter_map(rank).max();
         let learns = configuration.contains(self.me);
         self.tell_commit(out);
         let term = self.hard_state.term();
@@ -570,34 +593,6 @@ impl Raft {
         }
     }
 
-    /// Returns true if `member` has the state, or can build it from its log.
-    pub(super) fn has_state(&self, member: Member) -> bool {
-        if member == self.me {
-            return !self.health.lacks_state();
-        }
-        let other = self.role.progress(member);
-        other.is_some_and(|other| !other.stateless())
-    }
-
-    /// Returns true if `member` is known to have the state and to run the active version, and so
-    /// could serve clients as the leader.
-    pub(super) fn serves(&self, member: Member) -> bool {
-        let runs = if member == self.me {
-            !self.is_version_unsupported()
-        } else {
-            let progress = self.role.progress(member);
-            progress.is_some_and(|progress| self.runs_what_is_in_effect(progress))
-        };
-        runs && self.has_state(member)
-    }
-
-    /// Like [`Self::serves`], but also true of a member that has not reported its versions yet.
-    pub(super) fn may_serve(&self, member: Member) -> bool {
-        let other = self.role.progress(member);
-        let unsaid = other.is_some_and(|other| other.versions().is_none());
-        self.serves(member) || (unsaid && self.has_state(member))
-    }
-
     /// Returns true if this leader cannot serve clients, and will not recover by itself.
     pub(in crate::raft) fn cannot_serve(&self) -> bool {
         self.health.is_state_lost() || self.stays_version_unsupported()
@@ -607,13 +602,9 @@ impl Raft {
     pub(in crate::raft) fn another_serves(&self, now: Time) -> bool {
         let voters = self.configurations.latest().1.all_voters();
         let mut others = voters.into_iter().filter(|voter| *voter != self.me);
-        others.any(|voter| self.is_heard(now, voter) && self.serves(voter))
-    }
-
-    /// Returns true if `member` has answered within two heartbeats.
-    fn is_heard(&self, now: Time, member: Member) -> bool {
-        self.role.progress(member).is_some_and(|other| {
-            other.spoke() && now.since(other.last_contact()) <= self.profile.heartbeat * 2
+        others.any(|voter| {
+            let assessment = self.assess(now, voter);
+            assessment.contact >= Contact::Recent && assessment.serves()
         })
     }
 }

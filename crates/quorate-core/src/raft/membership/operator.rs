@@ -12,10 +12,9 @@
 //! | promote | one more, also above the target | unchanged; earlier demotions count less |
 //! | demote | one fewer | at most the new number, while the peer is a demoted member |
 //!
-//! A voter counts as reachable only if it has answered since the request arrived, so a voter that
-//! has just died cannot justify a change. Neither can a stuck voter.
-//! A refusal that time may lift is therefore sent only after
-//! an election timeout.
+//! A change of the voters passes [`super::rules`] as an order. A voter counts there only if it has
+//! also answered since the request arrived, so a voter that has just died cannot justify a change.
+//! A refusal that time may lift is therefore sent only after an election timeout.
 //!
 //! A leader that is removed or demoted transfers leadership first. The next leader may have been
 //! asked to go too, and the two would pass leadership back and forth. A leader therefore handles
@@ -24,20 +23,20 @@
 
 use std::collections::VecDeque;
 
-use super::change::joint;
+use super::{
+    placement::{Placement, Reason, VoterChange},
+    rules::{Approved, Refusal},
+};
 use crate::{
     canary::PartBug,
-    configuration::{
-        Configuration,
-        holds::{Decoded, Holds},
-    },
+    configuration::holds::Decoded,
     cursor::Index,
     id::{Member, PeerId},
     invariant::{Checked, ensure},
     limits,
     membership::{Hold, LearnerReason, MemberChange, MemberError},
     outbox::Outbox,
-    raft::Raft,
+    raft::{Raft, assessment::Contact},
     time::Time,
     wire::MemberMessage,
 };
@@ -242,60 +241,31 @@ impl Raft {
 
     /// Returns the members and holds after `request`, or the reason to refuse it.
     fn plan_change(&self, now: Time, request: Request) -> Result<Decoded, MemberError> {
-        let Request { peer, arrived, .. } = request;
-        let current = self.configurations.latest().1;
-        let mut holds = self.configurations.holds().clone();
-        let removed_before =
-            request.change == MemberChange::Remove && holds.get(peer) == Some(Hold::Removed);
-        if current.life_of(peer).is_none() && !removed_before {
+        let Request { peer, change, .. } = request;
+        let (current, holds) = (self.configurations.latest().1, self.configurations.holds());
+        let is_recorded =
+            holds.get(peer) == Some(Hold::Removed) || holds.dropped().any(|other| other == peer);
+        if current.life_of(peer).is_none() && !(change == MemberChange::Remove && is_recorded) {
             return Err(MemberError::NotMember);
         }
-        let next = match request.change {
-            MemberChange::Remove => self.plan_removal(now, request, &mut holds)?,
-            MemberChange::Promote => self.plan_promotion(now, request, &mut holds)?,
-            MemberChange::Demote => self.plan_demotion(now, peer, &mut holds)?,
+        let mut next = match change {
+            MemberChange::Remove => self.plan_removal(now, request)?,
+            MemberChange::Promote => self.plan_promotion(now, request)?,
+            MemberChange::Demote => self.plan_demotion(now, request)?,
         };
-        if request.change == MemberChange::Promote && self.supports_placement() {
-            holds.pin(peer);
-        }
-        let reached = |voter: Member| {
-            self.has_answered_since(now, voter, arrived) && self.stuck(now, voter).is_none()
-        };
-        let living = || next.voters.iter().copied().filter(|voter| reached(*voter));
-        if next.is_joint() && !next.quorum(reached) {
-            return Err(MemberError::WouldLoseQuorum {
-                reachable: living().count(),
-                voters: next.voters.len(),
-            });
-        }
-        for leaver in next
-            .outgoing
-            .iter()
-            .filter(|voter| !next.voters.contains(voter))
-        {
-            let last_to_serve =
-                self.may_serve(*leaver) && !living().any(|voter| self.serves(voter));
-            if last_to_serve || !living().any(|voter| self.has_state(voter)) {
-                return Err(MemberError::LastWithState);
-            }
+        if change == MemberChange::Promote && self.supports_placement() {
+            next.holds.pin(peer);
         }
         // A demoted voter becomes a learner only in the final configuration.
-        let demoted = usize::from(request.change == MemberChange::Demote && next.is_joint());
-        if !holds.make_room(current, next.learners.len() + demoted) {
+        let demoted = usize::from(change == MemberChange::Demote && next.members.is_joint());
+        if !(next.holds).make_room(current, next.members.learners.len() + demoted) {
             return Err(MemberError::TooManyLearners);
         }
-        Ok(Decoded {
-            members: next,
-            holds,
-        })
+        Ok(next)
     }
 
-    fn plan_removal(
-        &self,
-        now: Time,
-        Request { peer, arrived, .. }: Request,
-        holds: &mut Holds,
-    ) -> Result<Configuration, MemberError> {
+    fn plan_removal(&self, now: Time, request: Request) -> Result<Decoded, MemberError> {
+        let Request { peer, arrived, .. } = request;
         // Members that are down must not block each other's removal.
         let mut present = self
             .peers
@@ -303,75 +273,108 @@ impl Raft {
             .iter()
             .chain(self.peers.tunnels().keys());
         let is_down = present.all(|member| member.peer != peer) && peer != self.me.peer;
-        if holds.get(peer) != Some(Hold::Removed) {
+        if self.hold(peer) != Some(Hold::Removed) {
             self.check_releases(is_down)?;
         }
-        holds.remove(peer);
-        let mut current = self.configurations.latest().1.clone();
-        current.learners.retain(|learner| learner.peer != peer);
-        let leave = self.voters_of(peer)?;
-        if leave.is_empty() {
-            return Ok(current);
+        let current = self.configurations.latest().1;
+        let mut next = self.with_members(current.clone());
+        if let old @ [voter, ..] = &self.voters_of(peer)?[..] {
+            let placement = self.placement_since(now, arrived);
+            let best = placement.replace(*voter, Reason::Order);
+            let best = best.filter(|_| current.voters.len() <= self.voter_limit());
+            let is_ready = |change: &VoterChange| {
+                let has_answered = |new: &Member| self.has_answered_since(*new, arrived);
+                self.has_links(change) && change.new.iter().all(has_answered)
+            };
+            let approved = match best {
+                Some(change) if is_ready(&change) => placement.approve(change),
+                Some(_) if self.may_await_replacement(now, arrived) => {
+                    let reason = LearnerReason::NotSteady;
+                    return Err(MemberError::NotReady { reason });
+                }
+                _ => placement.remove(old, Reason::Order),
+            };
+            next = self.ordered(approved, peer)?;
         }
-        let best = leave
-            .first()
-            .and_then(|voter| self.best_replacement(now, *voter));
-        let best = best.filter(|_| current.voters.len() <= self.voter_limit());
-        let enter = best
-            .filter(|(new, has_links)| *has_links && self.has_answered_since(now, *new, arrived));
-        if enter != best && self.may_await_replacement(now, arrived) {
-            let reason = LearnerReason::NotSteady;
-            return Err(MemberError::NotReady { reason });
-        }
-        Ok(self.joint_without(now, &current, &leave, enter.map(|(new, _)| new)))
+        next.members.learners.retain(|learner| learner.peer != peer);
+        next.holds.remove(peer);
+        Ok(next)
     }
 
-    fn plan_demotion(
-        &self,
-        now: Time,
-        peer: PeerId,
-        holds: &mut Holds,
-    ) -> Result<Configuration, MemberError> {
+    fn plan_demotion(&self, now: Time, request: Request) -> Result<Decoded, MemberError> {
+        let Request { peer, arrived, .. } = request;
         let current = self.configurations.latest().1;
-        let leave = self.voters_of(peer)?;
-        if leave.is_empty() && holds.get(peer) == Some(Hold::Demoted) {
-            return Ok(current.clone());
+        let old = self.voters_of(peer)?;
+        let mut next = self.with_members(current.clone());
+        if old.is_empty() && self.hold(peer) == Some(Hold::Demoted) {
+            return Ok(next);
         }
         self.check_releases(false)?;
-        if leave.is_empty() {
-            holds.demote(peer, limits::VOTERS);
-            return Ok(current.clone());
+        if old.is_empty() {
+            next.holds.demote(peer, limits::VOTERS);
+        } else {
+            let placement = self.placement_since(now, arrived);
+            next = self.ordered(placement.remove(&old, Reason::Order), peer)?;
+            next.holds.demote(peer, current.voters.len() - old.len());
         }
-        holds.demote(peer, current.voters.len() - leave.len());
-        Ok(self.joint_without(now, current, &leave, None))
+        Ok(next)
     }
 
-    fn plan_promotion(
-        &self,
-        now: Time,
-        Request { peer, arrived, .. }: Request,
-        holds: &mut Holds,
-    ) -> Result<Configuration, MemberError> {
+    fn plan_promotion(&self, now: Time, request: Request) -> Result<Decoded, MemberError> {
+        let Request { peer, arrived, .. } = request;
         let current = self.configurations.latest().1;
         let Some(&learner) = current.learners.iter().find(|member| member.peer == peer) else {
-            return Ok(current.clone());
+            return Ok(self.with_members(current.clone()));
         };
         let mut old_incarnations = current.voters.clone();
         old_incarnations.retain(|voter| voter.peer == peer);
-        let next = joint(current, &old_incarnations, &[learner]);
-        holds.promote(peer, next.voters.len());
-        if next.voters.len() > limits::VOTERS {
+        let voters = current.voters.len() - old_incarnations.len() + 1;
+        if voters > limits::VOTERS {
             return Err(MemberError::TooManyVoters);
         }
+        let mut holds = self.configurations.holds().clone();
+        holds.promote(peer, voters);
         if self.peers.directory().is_too_old(peer) && !holds.is_empty() {
             return Err(MemberError::TooOld { peer });
         }
-        let obstacle = if self.has_answered_since(now, learner, arrived) {
-            self.promotion_obstacle(now, learner)
-        } else {
-            Some(LearnerReason::NotSteady)
-        };
-        obstacle.map_or(Ok(next), |reason| Err(MemberError::NotReady { reason }))
+        let is_unheard = !self.has_answered_since(learner, arrived);
+        let obstacle = is_unheard.then_some(LearnerReason::NotSteady);
+        if let Some(reason) = obstacle.or_else(|| self.promotion_obstacle(now, learner)) {
+            return Err(MemberError::NotReady { reason });
+        }
+        let mut placement = self.placement_since(now, arrived);
+        placement.ready = vec![self.candidate(now, learner)];
+        let change = VoterChange::new(Reason::Order, &old_incarnations, &[learner]);
+        let members = self.ordered(placement.approve(change), peer)?.members;
+        Ok(Decoded { members, holds })
+    }
+
+    /// Returns the placement in which only the voters that have answered after `since` count.
+    fn placement_since(&self, now: Time, since: Time) -> Placement<'_> {
+        let mut placement = self.placement(now);
+        for voter in &mut placement.voters {
+            if !self.has_answered_since(voter.member, since) {
+                voter.assessment.contact = voter.assessment.contact.min(Contact::Answering);
+            }
+        }
+        placement
+    }
+
+    /// Returns the joint configuration of an order about `peer`, or the answer to its refusal.
+    fn ordered(
+        &self,
+        verdict: Result<Approved, Refusal>,
+        peer: PeerId,
+    ) -> Result<Decoded, MemberError> {
+        match verdict {
+            Ok(approved) => Ok(self.joint_of(&approved, Some(peer))),
+            Err(Refusal::Quorum { able, voters }) => Err(MemberError::WouldLoseQuorum {
+                reachable: able,
+                voters,
+            }),
+            // The other rules do not apply to an order.
+            Err(_) => Err(MemberError::LastWithState),
+        }
     }
 
     /// Returns the voters with the key `peer`, unless there are no others.
@@ -408,10 +411,9 @@ impl Raft {
         Ok(())
     }
 
-    /// Returns true if `member` is this leader, or is reachable and has answered after `since`.
-    fn has_answered_since(&self, now: Time, member: Member, since: Time) -> bool {
-        let contact = self.last_contact(member);
-        member == self.me || (self.reaches(now, member) && contact.is_some_and(|at| at > since))
+    /// Returns true if `member` is this leader, or has answered after `since`.
+    fn has_answered_since(&self, member: Member, since: Time) -> bool {
+        member == self.me || self.last_contact(member).is_some_and(|at| at > since)
     }
 }
 

@@ -1,14 +1,12 @@
 //! The choice of voters, as a pure function of what the leader knows.
 //!
-//! The rule: after peers have joined and gone again, one at a time, the group is as available and
-//! as durable as if they had never come. It has these consequences:
+//! This module lists the changes that would improve the group, and [`super::rules`] says which of
+//! them are allowed. Beside those rules:
 //!
-//! - Voters with a data directory keep their majority, unless a member has asked for more voters.
 //! - A learner that cannot hold the state is not chosen.
-//! - Absent voters lose their votes, down to [`LEAST_VOTERS`], if that lowers the majority or
+//! - Absent voters lose their votes, down to [`LEAST_VOTERS`], only if that lowers the majority or
 //!   frees the group of their low limit.
-//!
-//! A group of peers in memory is not moved to a durable visitor, whose departure would end it.
+//! - A group of peers in memory is not moved to a durable visitor, whose departure would end it.
 //!
 //! Sets of voters are compared by these criteria, in this order:
 //!
@@ -27,10 +25,12 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use super::rules::{Approved, Refusal, durable};
 use crate::{
     canary::{Bug, Planted},
     id::{Member, PeerId},
     membership::Unfit,
+    raft::assessment::{Assessment, Duty, Obstacle},
 };
 
 /// With fewer voters, a write may rest on one disk, so only a user shrinks a group further.
@@ -45,85 +45,154 @@ pub(super) fn pair(one: PeerId, other: PeerId) -> Pair {
 
 /// A voter or a learner, with the properties that decide whether it should vote.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Candidate<'a> {
-    pub(super) member: Member,
-    /// False for a voter that has been away since all others restarted. The other fields then have
-    /// their defaults, on which no guarantee may rest.
-    pub(super) is_known: bool,
-    pub(super) is_durable: bool,
+#[non_exhaustive]
+pub struct Candidate<'a> {
+    /// The member.
+    pub member: Member,
+    /// What the leader knows of the member's health.
+    pub assessment: Assessment,
+    /// How long a voter has been silent.
+    pub absence: Absence,
+    /// False for a voter whose profile has not reached this process, or its latest link. The other
+    /// fields then have their defaults, on which no guarantee may rest.
+    pub is_known: bool,
+    /// Whether the member has a data directory.
+    pub is_durable: bool,
     /// The size of the state that the member has memory for.
-    pub(super) capacity: u64,
+    pub capacity: u64,
     /// Whether an operator has promoted the member.
-    pub(super) is_pinned: bool,
-    pub(super) zone: Option<&'a str>,
-    pub(super) priority: u32,
+    pub is_pinned: bool,
+    /// The member's zone.
+    pub zone: Option<&'a str>,
+    /// The voter priority.
+    pub priority: u32,
     /// The leader priority, and whether the member leads. Of equal voters, the lowest is swapped.
-    pub(super) leadership: (u32, bool),
+    pub leadership: (u32, bool),
+}
+
+/// The length of a voter's silence.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[non_exhaustive]
+pub enum Absence {
+    /// The voter answers, or has done so recently.
+    None,
+    /// A voter in memory may lose its vote without a successor.
+    Short,
+    /// Any voter may lose its vote without a successor.
+    Long,
 }
 
 /// The inputs of the choice.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Placement<'a> {
-    pub(super) voters: Vec<Candidate<'a>>,
+#[non_exhaustive]
+pub struct Placement<'a> {
+    /// The voters.
+    pub voters: Vec<Candidate<'a>>,
     /// The learners that are caught up and responsive, longest present first.
-    pub(super) ready: Vec<Candidate<'a>>,
+    pub ready: Vec<Candidate<'a>>,
     /// The voters that have been silent or stuck for longer than the profile allows.
-    pub(super) gone: Vec<Member>,
-    /// The voters that have been silent for long enough to lose their votes without a successor.
-    pub(super) absent: Vec<Member>,
-    pub(super) state_bytes: u64,
+    pub gone: Vec<Member>,
+    /// The size of the state.
+    pub state_bytes: u64,
     /// The largest number of voters that a member has asked for.
-    pub(super) asked: usize,
+    pub asked: usize,
+    /// The number of peers that the leader was told to expect for the bootstrap.
+    pub expected: usize,
     /// The pairs of members that the leader reaches, and that cannot reach each other.
-    pub(super) unreachable: BTreeSet<Pair>,
+    pub unreachable: BTreeSet<Pair>,
     /// The number of voters at which growth stops.
-    pub(super) target: usize,
+    pub target: usize,
     /// Whether a healthy voter may lose its vote to a better learner.
-    pub(super) may_swap: bool,
-    pub(super) planted: Planted,
+    pub may_swap: bool,
+    /// The leader's planted bug.
+    pub planted: Planted,
 }
 
 /// One joint change of the voters.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum VoterChange {
+#[non_exhaustive]
+pub struct VoterChange {
+    /// The cause of the change.
+    pub reason: Reason,
+    /// The voters that lose their votes.
+    pub old: Vec<Member>,
+    /// The learners that get votes.
+    pub new: Vec<Member>,
+}
+
+/// The cause of a change, which decides the rules that apply to it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Reason {
     /// A voter's new incarnation replaces its old one.
-    Restart { old: Member, new: Member },
-    /// A learner replaces a voter that is gone or leaving.
-    Replace { old: Member, new: Member },
+    Restart,
+    /// A learner replaces a voter that is gone, or that cannot serve.
+    Replace,
     /// Learners are added, up to the next odd number of voters.
-    Grow(Vec<Member>),
+    Grow,
     /// A learner replaces a healthy voter.
-    Swap { old: Member, new: Member },
-    /// Voters are removed, down to the next odd number.
-    Shrink(Vec<Member>),
+    Swap,
+    /// Voters are removed without a successor.
+    Shrink,
+    /// Voters give up their votes because they stop.
+    Stop,
+    /// An operator has named the member, or the member has asked to leave for good.
+    Order,
+}
+
+/// The leader's answer to a voter that stops.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "unstable")]
+pub enum AtStop {
+    /// The voter leaves in this change.
+    Leaves(Approved),
+    /// The voter could leave once other voters have caught up.
+    Waits,
+    /// The voter keeps its vote.
+    Stays,
 }
 
 /// The quality of a set of voters; see the module header. Higher is better.
 type Score = (usize, usize, Reverse<usize>, Reverse<Vec<usize>>, u64);
 
+impl Candidate<'_> {
+    /// Returns a present, durable member without settings.
+    pub fn new(member: Member, assessment: Assessment) -> Self {
+        Self {
+            member,
+            assessment,
+            absence: Absence::None,
+            is_known: true,
+            is_durable: true,
+            capacity: u64::MAX,
+            is_pinned: false,
+            zone: None,
+            priority: 0,
+            leadership: (0, false),
+        }
+    }
+}
+
 impl VoterChange {
-    /// Returns the voters that leave, and the learners that enter.
-    pub(super) fn parts(&self) -> (&[Member], &[Member]) {
-        match self {
-            Self::Restart { old, new } | Self::Replace { old, new } | Self::Swap { old, new } => {
-                (std::slice::from_ref(old), std::slice::from_ref(new))
-            }
-            Self::Grow(new) => (&[], new),
-            Self::Shrink(old) => (old, &[]),
+    /// Returns the change in which `old` lose their votes, and `new` get votes.
+    pub fn new(reason: Reason, old: &[Member], new: &[Member]) -> Self {
+        Self {
+            reason,
+            old: old.to_vec(),
+            new: new.to_vec(),
         }
     }
 }
 
 impl<'a> Placement<'a> {
-    /// Returns the next change of the voters, if one is due.
-    pub(super) fn next_change(&self) -> Option<VoterChange> {
-        let restart = self.ready.iter().find_map(|new| {
-            let old = self.voter_of(new.member.peer)?;
-            let new = new.member;
-            Some(VoterChange::Restart { old, new })
-        });
-        restart
-            .or_else(|| self.gone.iter().find_map(|old| self.replace(*old)))
+    /// Returns the next change that the group makes by itself, if one is due.
+    pub fn next_change(&self) -> Option<VoterChange> {
+        let replace = |old: &Member| self.replace(*old, Reason::Replace);
+        let mut stopped = self.stopping().into_iter();
+        self.restart()
+            .or_else(|| self.gone.iter().find_map(replace))
+            .or_else(|| stopped.find_map(|old| self.replace(old, Reason::Stop)))
+            .or_else(|| self.spread())
             .or_else(|| self.grow())
             .or_else(|| self.drop_absent())
             .or_else(|| self.drop_small())
@@ -132,71 +201,165 @@ impl<'a> Placement<'a> {
     }
 
     /// Returns the change that gives the vote of `old` to the best learner.
-    pub(super) fn replace(&self, old: Member) -> Option<VoterChange> {
-        let new = self.ranked(&self.staying(Some(old))).first()?.1;
-        // Only its own request removes the last voter.
-        let is_allowed = self.voters.len() == 1 || self.keeps_disks(&[old], &[new]);
-        let new = new.member;
-        is_allowed.then_some(VoterChange::Replace { old, new })
+    pub fn replace(&self, old: Member, reason: Reason) -> Option<VoterChange> {
+        let ranked = self.ranked(&self.staying(Some(old)), self.voters.len(), reason);
+        let new = ranked.first()?.1.member;
+        self.allowed(VoterChange::new(reason, &[old], &[new]))
     }
 
-    /// Returns `old`, which go without a successor, and any voter in memory that must go too.
-    /// In a later change, the crash of that voter would end the group.
-    pub(super) fn departing_with(mut self, old: &[Member]) -> Vec<Member> {
-        self.voters = self.after(old, &[]);
-        let tied = self.break_tie();
-        [old, tied.as_ref().map_or(&[][..], |tied| tied.parts().0)].concat()
+    /// Returns the change in which `old` lose their votes without a successor. As few stopping
+    /// voters as the rules need go with them.
+    ///
+    /// # Errors
+    /// Returns the rule that forbids the removal of `old` alone.
+    pub fn remove(&self, old: &[Member], reason: Reason) -> Result<Approved, Refusal> {
+        let alone = self.approve(self.removal(old, reason));
+        alone.or_else(|refusal| {
+            let mut wider = self.wider_removals(old);
+            wider
+                .find_map(|change| self.approve(change).ok())
+                .ok_or(refusal)
+        })
+    }
+
+    /// Decides whether the stopping voter `old`, which no learner replaces, gives up its vote.
+    pub fn at_stop(&self, old: Member) -> AtStop {
+        if let Ok(change) = self.remove(&[old], Reason::Stop) {
+            return AtStop::Leaves(change);
+        }
+        let may_recover = |voter: &&Candidate<'_>| {
+            !voter.assessment.is_stopping
+                && voter.assessment.obstacle(Duty::Stay) != Some(Obstacle::Unreachable)
+        };
+        let may_pass = |change: VoterChange| {
+            let after = self.after(&change);
+            self.check_safety(&change).is_ok()
+                && 2 * after.iter().filter(may_recover).count() > after.len()
+        };
+        if may_pass(self.removal(&[old], Reason::Stop)) || self.wider_removals(&[old]).any(may_pass)
+        {
+            AtStop::Waits
+        } else {
+            AtStop::Stays
+        }
     }
 
     /// Returns the reason why `learner` takes neither the vote of an unreachable voter nor a new
     /// one.
     pub(super) fn unfit(&self, learner: &Candidate<'a>, missing: &[Member]) -> Option<Unfit> {
-        if self.voter_of(learner.member.peer).is_some() {
+        if self.voter_of(learner.member.peer).is_some() && learner.is_durable {
             return None;
         }
         if !self.holds_state(learner) {
             return Some(Unfit::TooSmall);
         }
         let step = growth(self.voters.len());
-        let may_vote = if missing.is_empty() {
-            self.voters.len() + step > self.target || self.keeps_disks(&[], &vec![*learner; step])
-        } else {
-            (missing.iter()).any(|old| self.keeps_disks(&[*old], &[*learner]))
-        };
-        (!may_vote).then_some(Unfit::InMemory)
+        let voters = self.voters.len() + if missing.is_empty() { step } else { 0 };
+        let is_needed = !missing.is_empty() || voters <= self.target;
+        (is_needed && !self.may_vote(learner, voters, Reason::Grow)).then_some(Unfit::InMemory)
+    }
+
+    /// Returns true if enough learners are ready, and their votes would make the group weaker.
+    pub(super) fn is_growth_refused(&self) -> bool {
+        (self.growth()).is_some_and(|change| self.check_safety(&change).is_err())
     }
 
     /// Returns the learners that take the votes of all voters that are gone.
     pub(super) fn successors(&self) -> Vec<Member> {
         let mut voters = self.staying(None);
-        let staying = voters.len();
+        let (staying, count) = (voters.len(), self.voters.len());
         for old in &self.gone {
-            let restarted = self.ready.iter().find(|new| new.member.peer == old.peer);
-            let best = || {
-                let (_, new) = *self.ranked(&voters).first()?;
-                self.keeps_disks(&[*old], &[new]).then_some(new)
-            };
+            let restarted = self.ready.iter().find(|new| {
+                new.member.peer == old.peer && self.may_vote(new, count, Reason::Restart)
+            });
+            let best = || Some(self.ranked(&voters, count, Reason::Replace).first()?.1);
             let successor = restarted.copied().or_else(best);
             voters.extend(successor);
         }
         voters[staying..].iter().map(|new| new.member).collect()
     }
 
+    /// Returns the voters after `change`.
+    pub(super) fn after(&self, change: &VoterChange) -> Vec<Candidate<'a>> {
+        let staying = (self.voters.iter()).filter(|voter| !change.old.contains(&voter.member));
+        let entering = (self.ready.iter()).filter(|new| change.new.contains(&new.member));
+        staying.chain(entering).copied().collect()
+    }
+
+    /// Returns the voters that lose their votes in `change`.
+    pub(super) fn leavers(&self, change: &VoterChange) -> impl Iterator<Item = &Candidate<'a>> {
+        (self.voters.iter()).filter(|voter| change.old.contains(&voter.member))
+    }
+
+    fn allowed(&self, change: VoterChange) -> Option<VoterChange> {
+        self.check_safety(&change).is_ok().then_some(change)
+    }
+
+    fn restart(&self) -> Option<VoterChange> {
+        self.ready.iter().find_map(|new| {
+            let old = self.voter_of(new.member.peer)?;
+            self.allowed(VoterChange::new(Reason::Restart, &[old], &[new.member]))
+        })
+    }
+
+    /// Returns the voters that stop or have stopped, and want to give up their votes. Those that
+    /// have stopped come first.
+    fn stopping(&self) -> Vec<Member> {
+        let mut voters = Vec::from_iter(self.voters.iter().filter(|it| it.assessment.is_stopping));
+        voters.sort_by_key(|voter| voter.assessment.contact);
+        voters.iter().map(|voter| voter.member).collect()
+    }
+
+    /// Returns the removal of `old`, and of any voter in memory that must go too. In a later
+    /// change, the crash of that voter would end the group.
+    fn removal(&self, old: &[Member], reason: Reason) -> VoterChange {
+        let mut change = VoterChange::new(reason, old, &[]);
+        let after = self.after(&change);
+        // A stop must not shrink three voters at all, unless it ends their quorum.
+        if reason != Reason::Stop || after.len() > 2 {
+            change.old.extend(self.tied_voter(&after));
+        }
+        change
+    }
+
+    /// Returns the removals of `old` with one stopping voter, with two, and so on.
+    fn wider_removals(&self, old: &[Member]) -> impl Iterator<Item = VoterChange> {
+        let mut others = self.stopping();
+        others.retain(|voter| !old.contains(voter));
+        (1..=others.len())
+            .map(move |count| self.removal(&[old, &others[..count]].concat(), Reason::Stop))
+    }
+
     fn grow(&self) -> Option<VoterChange> {
+        self.allowed(self.growth()?)
+    }
+
+    /// Returns the promotion of the best learners, whatever the rules say of it.
+    fn growth(&self) -> Option<VoterChange> {
         let step = growth(self.voters.len());
-        if self.voters.len() + step > self.target {
+        let count = self.voters.len() + step;
+        if count > self.target {
             return None;
         }
         let staying = self.staying(None);
-        self.ranked(&staying).into_iter().find_map(|(_, first)| {
-            let mut new = vec![first];
+        let ranked = self.ranked(&staying, count, Reason::Grow);
+        ranked.into_iter().find_map(|(_, first)| {
+            let mut new = vec![first.member];
             if step == 2 {
-                let others = self.ranked(&[&staying[..], &[first]].concat());
-                new.push(others.first()?.1);
+                let others = self.ranked(&[&staying[..], &[first]].concat(), count, Reason::Grow);
+                new.push(others.first()?.1.member);
             }
-            let members = new.iter().map(|learner| learner.member).collect();
-            (self.keeps_disks(&[], &new)).then_some(VoterChange::Grow(members))
+            Some(VoterChange::new(Reason::Grow, &[], &new))
         })
+    }
+
+    /// Returns a swap after which the group survives the loss of any zone, if growth would not do
+    /// that. A larger group may have too few members in the other zones to get there.
+    fn spread(&self) -> Option<VoterChange> {
+        let spreads = |change: &VoterChange| self.survive_any_zone(&self.after(change));
+        let growth = self.grow()?;
+        self.swap()
+            .filter(|swap| spreads(swap) && !spreads(&growth))
     }
 
     /// Returns the removal of as many absent voters as lower the majority by one.
@@ -211,101 +374,77 @@ impl<'a> Placement<'a> {
                 choices.extend(absent[..at].iter().map(|other| vec![*other, *one]));
             }
         }
-        let old = choices.into_iter().find(|old| self.can_spare(old))?;
-        Some(VoterChange::Shrink(old))
+        choices.iter().find_map(|old| self.shrink(old))
     }
 
     /// Returns the removal of an absent voter whose limit is far below the others', or below the
     /// state. That limit would stop the writes, at the latest when the voter returns.
     fn drop_small(&self) -> Option<VoterChange> {
         let old = self.removable().min_by_key(|voter| voter.capacity)?;
-        let staying = self.after(&[old.member], &[]);
+        let change = self.shrink(&[old.member])?;
+        let staying = self.after(&change);
         let quota = staying.iter().map(|voter| voter.capacity).min()?;
         let is_small =
             old.capacity < quota / 2 || (old.capacity..quota).contains(&self.state_bytes);
-        (is_small && self.can_spare(&[old.member])).then(|| VoterChange::Shrink(vec![old.member]))
+        is_small.then_some(change)
     }
 
     /// Returns the absent voters that no learner can replace, and no operator has promoted.
     fn removable(&self) -> impl Iterator<Item = &Candidate<'a>> {
         self.voters.iter().filter(|voter| {
-            self.absent.contains(&voter.member)
+            voter.absence != Absence::None
                 && !voter.is_pinned
-                && self.replace(voter.member).is_none()
+                && self.replace(voter.member, Reason::Replace).is_none()
                 && !self.planted.has_bug(Bug::AbsentVotersKept)
         })
     }
 
-    /// Returns true if the group keeps its guarantees without the voters `old`.
-    fn can_spare(&self, old: &[Member]) -> bool {
-        let next = self.after(old, &[]);
-        // The zone of a peer in memory protects no write that the durable voters have stored.
-        let are_all_in_memory = self.rests_on_disks() && durable(&next) == durable(&self.voters);
-        let known = Vec::from_iter(self.voters.iter().copied().filter(|voter| voter.is_known));
-        let had_zones = 2 * self.zone_sizes(&known)[0] < self.voters.len() && !are_all_in_memory;
-        next.len() >= LEAST_VOTERS.max(self.asked)
-            && (has_durable_majority(&next) || !self.rests_on_disks())
-            && (self.survives_any_zone(&next) || !had_zones)
+    fn shrink(&self, old: &[Member]) -> Option<VoterChange> {
+        let least = LEAST_VOTERS.max(self.wanted_voters());
+        let change = VoterChange::new(Reason::Shrink, old, &[]);
+        self.allowed(change)
+            .filter(|_| self.voters.len() - old.len() >= least)
     }
 
-    /// Returns the removal of a voter in memory, if a departure has left such peers half the votes.
     fn break_tie(&self) -> Option<VoterChange> {
-        let is_tied = self.rests_on_disks() && 2 * durable(&self.voters) == self.voters.len();
-        if !is_tied || self.voters.len() <= self.asked {
+        let old = self.tied_voter(&self.voters)?;
+        self.allowed(VoterChange::new(Reason::Shrink, &[old], &[]))
+    }
+
+    /// Returns the voter in memory that must go, if such peers have half the votes of `voters`.
+    fn tied_voter(&self, voters: &[Candidate<'_>]) -> Option<Member> {
+        let is_tied = 2 * durable(voters) == voters.len() && voters.len() > self.wanted_voters();
+        if !is_tied || self.planted.has_bug(Bug::MemoryMajority) {
             return None;
         }
-        let in_memory = (self.voters.iter()).filter(|voter| !voter.is_durable && !voter.is_pinned);
-        let old =
-            in_memory.min_by_key(|voter| (!self.gone.contains(&voter.member), voter.leadership))?;
-        Some(VoterChange::Shrink(vec![old.member]))
-    }
-
-    /// Returns false if the change takes the majority from the durable voters, and nobody has asked
-    /// for that.
-    fn keeps_disks(&self, old: &[Member], new: &[Candidate<'a>]) -> bool {
-        let next = self.after(old, new);
-        // A lone voter would go on depending on the second disk after the peer in memory has gone.
-        (has_durable_majority(&next) && self.voters.len() > 1)
-            || !self.rests_on_disks()
-            // The number of voters grows only to odd numbers.
-            || next.len() <= (self.asked | 1)
-            || new.iter().all(|learner| learner.is_durable || learner.is_pinned)
-    }
-
-    /// Returns true if every quorum has a voter with a data directory.
-    fn rests_on_disks(&self) -> bool {
-        2 * durable(&self.voters) >= self.voters.len() && !self.planted.has_bug(Bug::MemoryMajority)
+        let in_memory = (voters.iter()).filter(|voter| !voter.is_durable && !voter.is_pinned);
+        let old = in_memory.min_by_key(|it| (it.assessment.can(Duty::Count), it.leadership))?;
+        Some(old.member)
     }
 
     /// Returns false if `learner` would lower the quota to what the group stores, or below.
-    fn holds_state(&self, learner: &Candidate<'a>) -> bool {
+    pub(super) fn holds_state(&self, learner: &Candidate<'a>) -> bool {
         learner.capacity > self.state_bytes
             || (self.voters.iter()).any(|voter| voter.capacity <= learner.capacity)
             || learner.is_pinned
             || self.planted.has_bug(Bug::SmallPeerPromoted)
     }
 
-    fn survives_any_zone(&self, voters: &[Candidate<'_>]) -> bool {
-        2 * self.zone_sizes(voters)[0] < voters.len()
-    }
-
-    /// Returns the voters after a change.
-    fn after(&self, old: &[Member], new: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
-        let staying = (self.voters.iter()).filter(|voter| !old.contains(&voter.member));
-        staying.chain(new).copied().collect()
-    }
-
     fn swap(&self) -> Option<VoterChange> {
         let present = self.may_swap.then(|| self.score(&self.voters))?;
         let swaps = self.voters.iter().filter_map(|old| {
-            let ranked = self.ranked(&self.staying(Some(old.member)));
+            let staying = self.staying(Some(old.member));
+            let ranked = self.ranked(&staying, self.voters.len(), Reason::Swap);
             let (score, new) = ranked.into_iter().next()?;
             let is_equal = score == present && self.planted.has_bug(Bug::SwapWithoutGain);
-            let is_better = !old.is_pinned && (score > present || is_equal);
-            is_better.then_some((score, Reverse(old.leadership), old.member, new.member))
+            if old.is_pinned || !(score > present || is_equal) {
+                return None;
+            }
+            self.allowed(VoterChange::new(Reason::Swap, &[old.member], &[new.member]))?;
+            Some((score, Reverse(old.leadership), old.member, new.member))
         });
         let (.., old, new) = swaps.max()?;
-        Some(VoterChange::Swap { old, new })
+        Some(VoterChange::new(Reason::Swap, &[old], &[new]))
     }
 
     fn voter_of(&self, peer: PeerId) -> Option<Member> {
@@ -321,12 +460,19 @@ impl<'a> Placement<'a> {
         self.voters.iter().filter(stays).copied().collect()
     }
 
-    /// Returns the learners that may join `staying`, best first, each with the resulting score.
-    fn ranked(&self, staying: &[Candidate<'a>]) -> Vec<(Score, Candidate<'a>)> {
+    /// Returns the learners that may join `staying` in a change to `voters` voters, best first,
+    /// each with the resulting score.
+    fn ranked(
+        &self,
+        staying: &[Candidate<'a>],
+        voters: usize,
+        reason: Reason,
+    ) -> Vec<(Score, Candidate<'a>)> {
         let may_join = |new: &&Candidate<'a>| {
             let fits = |voter: &Candidate<'a>| voter.member != new.member && self.reach(voter, new);
             self.voter_of(new.member.peer).is_none()
                 && self.holds_state(new)
+                && self.may_vote(new, voters, reason)
                 && staying.iter().all(fits)
         };
         let scored = |new: &Candidate<'a>| (self.score(&[staying, &[*new]].concat()), *new);
@@ -336,13 +482,13 @@ impl<'a> Placement<'a> {
         ranked
     }
 
-    fn reach(&self, one: &Candidate<'_>, other: &Candidate<'_>) -> bool {
+    pub(super) fn reach(&self, one: &Candidate<'_>, other: &Candidate<'_>) -> bool {
         let pair = pair(one.member.peer, other.member.peer);
         !self.unreachable.contains(&pair)
     }
 
     /// Returns the number of voters in each zone, largest first. The list is never empty.
-    fn zone_sizes(&self, voters: &[Candidate<'_>]) -> Vec<usize> {
+    pub(super) fn zone_sizes(&self, voters: &[Candidate<'_>]) -> Vec<usize> {
         let mut zones = Vec::from_iter(voters.iter().filter_map(|voter| voter.zone));
         if self.planted.has_bug(Bug::ZonesIgnored) {
             zones.clear();
@@ -370,17 +516,6 @@ impl<'a> Placement<'a> {
             voters.iter().map(|voter| u64::from(voter.priority)).sum(),
         )
     }
-}
-
-fn durable(voters: &[Candidate<'_>]) -> usize {
-    voters.iter().filter(|voter| voter.is_durable).count()
-}
-
-fn has_durable_majority(voters: &[Candidate<'_>]) -> bool {
-    let certain = voters
-        .iter()
-        .filter(|voter| voter.is_durable && voter.is_known);
-    2 * certain.count() > voters.len()
 }
 
 /// Returns the distance from `voters` to the next odd number.

@@ -14,16 +14,16 @@
 
 use std::time::Duration;
 
-use super::{
-    change::joint,
-    placement::{Candidate, Placement, VoterChange},
-};
+use super::placement::{Absence, Candidate, Placement, Reason};
+use super::rules::Approved;
 use crate::{
-    configuration::Configuration,
     id::Member,
     membership::{Hold, MemberProfile},
     outbox::Outbox,
-    raft::{Raft, replication::progress::Progress},
+    raft::{
+        Raft,
+        assessment::{Contact, Duty},
+    },
     time::Time,
     wire::{BlockedSwap, Capabilities, Row},
 };
@@ -40,7 +40,7 @@ impl Raft {
         let candidates = |members: &[Member]| {
             members
                 .iter()
-                .map(|member| self.candidate(*member))
+                .map(|member| self.candidate(now, *member))
                 .collect()
         };
         let voters = &self.configurations.latest().1.voters;
@@ -48,9 +48,9 @@ impl Raft {
             voters: candidates(voters),
             ready: candidates(&self.ready_learners(now)),
             gone: self.gone_voters(now),
-            absent: self.absent_voters(now),
             state_bytes: self.health.state_bytes().unwrap_or(0),
             asked: self.asked_voters(now),
+            expected: self.peers.directory().expected,
             unreachable: self.unreachable_pairs(now),
             target: self.voter_limit(),
             may_swap: self.uses_placement() && self.swap_blocker(now).is_none(),
@@ -58,49 +58,46 @@ impl Raft {
         }
     }
 
-    /// Returns the joint configuration of the next automatic change of voters, if it is ready.
-    pub(super) fn next_voter_change(&self, now: Time, out: &mut Outbox) -> Option<Configuration> {
+    /// Returns the next automatic change of the voters, if it is ready.
+    pub(super) fn next_voter_change(&self, now: Time, out: &mut Outbox) -> Option<Approved> {
         let leader = self.role.leader()?;
         let (change, since) = leader.membership.connectivity.change.as_ref()?;
         // A member may have failed since the last heartbeat.
-        if self.placement(now).next_change().as_ref() != Some(change) || !self.has_links(change) {
+        let placement = self.placement(now);
+        if placement.next_change().as_ref() != Some(change) || !self.has_links(change) {
             return None;
         }
-        if matches!(change, VoterChange::Swap { .. }) {
+        let approved = placement.approve(change.clone()).ok()?;
+        if change.reason == Reason::Swap {
             let wait = self.profile.election_max.saturating_mul(SWAP_TIMEOUTS);
-            let voters = self.configurations.latest().1.voters.iter();
-            let have_answered = voters.chain(change.parts().1).all(|member| {
-                let progress = leader.followers.get(member);
-                progress.is_none_or(|progress| self.is_steady(now, *member, progress))
-            });
-            if now.since(*since) < wait || !have_answered {
+            let mut members = self
+                .configurations
+                .latest()
+                .1
+                .voters
+                .iter()
+                .chain(&change.new);
+            let are_fit = members.all(|member| self.assess(now, *member).can(Duty::Vote));
+            if now.since(*since) < wait || !are_fit {
                 return None;
             }
             out.mark("placement.swap");
-        }
-        let (old, new) = change.parts();
-        let next = joint(self.configurations.latest().1, old, new);
-        if matches!(change, VoterChange::Shrink(_)) {
-            let is_fit = |voter| {
-                let progress = leader.followers.get(&voter);
-                self.is_healthy_voter(now, voter)
-                    && self.serves(voter)
-                    && progress.is_none_or(|progress| self.is_steady(now, voter, progress))
-            };
-            if !next.quorum(is_fit) {
-                return None;
-            }
+        } else if change.reason == Reason::Shrink {
             out.mark("placement.shrink");
         }
-        Some(next)
+        Some(approved)
     }
 
     /// Returns the largest number of voters that a trusted member has asked for. The request of an
     /// absent voter does not count, or it would keep that voter for ever.
     fn asked_voters(&self, now: Time) -> usize {
-        let absent = self.absent_voters(now);
-        let mut members = self.configurations.latest().1.members();
-        members.retain(|member| self.peers.is_trusted(member.peer) && !absent.contains(member));
+        let configuration = self.configurations.latest().1;
+        let mut members = configuration.members();
+        members.retain(|member| {
+            self.peers.is_trusted(member.peer)
+                && (configuration.is_learner(*member)
+                    || self.absence(now, *member) == Absence::None)
+        });
         let profiles = members.iter().filter_map(|member| self.profile_of(*member));
         let asked = profiles.map(|profile| profile.reports.asked_voters);
         asked.max().unwrap_or(0)
@@ -109,17 +106,16 @@ impl Raft {
     /// Returns the voters that this leader does not reach.
     pub(super) fn missing_voters(&self, now: Time) -> Vec<Member> {
         let mut missing = self.configurations.latest().1.voters.clone();
-        missing.retain(|voter| *voter != self.me && !self.reaches(now, *voter));
+        missing.retain(|voter| self.assess(now, *voter).contact < Contact::Answering);
         missing
     }
 
-    /// Returns true if `learner` is to get a vote by a swap, and is still reachable.
-    pub(super) fn keeps_planned_swap(&self, now: Time, learner: Member) -> bool {
+    /// Returns true if `learner` is to get a vote by a swap, and still has its link.
+    pub(super) fn keeps_planned_swap(&self, learner: Member) -> bool {
         let leader = self.role.leader();
         let planned = leader.and_then(|leader| leader.membership.connectivity.change.as_ref());
-        matches!(planned, Some((VoterChange::Swap { new, .. }, _)) if *new == learner)
+        planned.is_some_and(|(change, _)| change.reason == Reason::Swap && change.new == [learner])
             && self.peers.is_linked(learner)
-            && self.reaches(now, learner)
     }
 
     /// Returns the learners that will take the votes of the unreachable voters, unless those
@@ -132,32 +128,6 @@ impl Raft {
         let mut placement = self.placement(now);
         placement.gone = missing;
         placement.successors()
-    }
-
-    /// Returns the best learner for the vote of `old`, and whether it has the links that it needs.
-    pub(super) fn best_replacement(&self, now: Time, old: Member) -> Option<(Member, bool)> {
-        let change = self.placement(now).replace(old)?;
-        Some((*change.parts().1.first()?, self.has_links(&change)))
-    }
-
-    /// Returns the learner that may take the vote of `old` now.
-    pub(super) fn replacement(&self, now: Time, old: Member) -> Option<Member> {
-        let (new, has_links) = self.best_replacement(now, old)?;
-        has_links.then_some(new)
-    }
-
-    /// Returns the joint configuration in which `old` lose their votes, to `new` if there is one.
-    pub(super) fn joint_without(
-        &self,
-        now: Time,
-        current: &Configuration,
-        old: &[Member],
-        new: Option<Member>,
-    ) -> Configuration {
-        match new {
-            Some(new) => joint(current, old, &[new]),
-            None => joint(current, &self.placement(now).departing_with(old), &[]),
-        }
     }
 
     /// Returns true if a removal that was requested at `since` may still wait for a replacement.
@@ -184,11 +154,11 @@ impl Raft {
         let blocker = self.swap_blocker(now)?;
         let mut placement = self.placement(now);
         placement.may_swap = self.uses_placement();
-        let VoterChange::Swap { new, .. } = placement.next_change()? else {
-            return None;
-        };
+        let swap = placement
+            .next_change()
+            .filter(|change| change.reason == Reason::Swap)?;
         Some(BlockedSwap {
-            learner: Row::key_of(new),
+            learner: Row::key_of(*swap.new.first()?),
             blocker: Row::key_of(blocker),
         })
     }
@@ -202,7 +172,7 @@ impl Raft {
         configuration.members().into_iter().find(|member| {
             let is_supported = self.knows_placement(*member) || is_exempt(*member);
             let votes = configuration.voters.contains(member);
-            !is_supported || (votes && !self.is_healthy_voter(now, *member))
+            !is_supported || (votes && !self.assess(now, *member).can(Duty::Feed))
         })
     }
 
@@ -224,11 +194,16 @@ impl Raft {
         }
     }
 
-    pub(super) fn candidate(&self, member: Member) -> Candidate<'_> {
+    pub(super) fn candidate(&self, now: Time, member: Member) -> Candidate<'_> {
         let profile = self.profile_of(member);
+        // A new link resets the profile to the default, until an announcement precedes an ack.
+        let has_acked = (self.role.progress(member))
+            .is_none_or(|progress| progress.versions().is_some() && self.peers.has_path(member));
         Candidate {
             member,
-            is_known: profile.is_some(),
+            assessment: self.assess(now, member),
+            absence: self.absence(now, member),
+            is_known: profile.is_some_and(|it| has_acked || *it != MemberProfile::default()),
             is_durable: profile.is_none_or(|profile| !profile.is_in_memory),
             capacity: profile
                 .and_then(|profile| profile.max_state_bytes)
@@ -248,15 +223,5 @@ impl Raft {
                 member == self.me,
             ),
         }
-    }
-
-    fn is_healthy_voter(&self, now: Time, voter: Member) -> bool {
-        let Some(leader) = self.role.leader() else {
-            return false;
-        };
-        let is_well = |progress: &Progress| {
-            self.peers.is_linked(voter) && self.reaches(now, voter) && progress.judgement.is_clear()
-        };
-        self.has_state(voter) && leader.followers.get(&voter).is_none_or(is_well)
     }
 }

@@ -3,38 +3,17 @@
 //! Only the leader knows the replication progress. Another peer asks for it when an application
 //! does, so an idle group sends nothing.
 
-use std::time::Duration;
-
 use super::learners::Waiting;
 use crate::{
     cursor::Index,
     id::Member,
     membership::{LearnerReason, MemberStatus, Membership},
-    raft::Raft,
+    raft::{Raft, assessment::Contact},
     time::Time,
     wire::{Report, Row},
 };
 
 impl Raft {
-    /// Returns true if this leader has a link or a tunnel to `member`, and heard it recently.
-    pub(in crate::raft) fn reaches(&self, now: Time, member: Member) -> bool {
-        self.has_answered(now, member, self.profile.election_min)
-    }
-
-    /// As [`Self::reaches`], for an answer within the last `period`.
-    pub(in crate::raft) fn has_answered(
-        &self,
-        now: Time,
-        member: Member,
-        period: Duration,
-    ) -> bool {
-        let progress = self.role.progress(member);
-        self.peers.has_path(member)
-            && progress.is_some_and(|progress| {
-                progress.spoke() && now.since(progress.last_contact()) < period
-            })
-    }
-
     /// Returns the leader's report, or `None` on another peer.
     pub(super) fn member_report(&self, now: Time) -> Option<Report> {
         let leader = self.role.leader()?;
@@ -61,11 +40,11 @@ impl Raft {
             let lag = matched.map(|matched| self.commit.index().since(matched).min(known) as u32);
             let learner = leader.membership.learners.get(&member).copied();
             let learner = learner.filter(|_| configuration.is_learner(member));
-            let reachable = member == self.me || self.reaches(now, member);
+            let assessment = self.assess(now, member);
             Row {
                 key: Row::key_of(member),
-                reachable,
-                stuck: self.reported_stuck(now, member),
+                reachable: assessment.contact >= Contact::Answering,
+                stuck: assessment.reported_stuck(),
                 outdated: supported(member).is_some_and(is_outdated),
                 lacks_links: learner == Some(Waiting::LacksLinks),
                 learner: learner.and_then(Waiting::reason),

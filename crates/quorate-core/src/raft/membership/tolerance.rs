@@ -1,28 +1,31 @@
 //! Fault tolerance: how many further failures a group survives, and the loss of which zones.
 //!
-//! Only [healthy](crate::raft::judgement) voters count. A group survives a loss if its leader
+//! Only voters that can take [`Duty::Count`] count. A group survives a loss if its leader
 //! remains with links to a majority, or if the remaining voters elect a leader whatever their logs
 //! are. The leader computes this at each heartbeat and announces every change, so any member's
-//! status has it without a request. No decision depends on it.
+//! status has it without a request. [`super::rules`] compares sets of voters with the same function.
 
 use crate::{
     canary::Bug,
     id::{Member, PeerId},
     membership::StuckReason,
     outbox::Outbox,
-    raft::Raft,
+    raft::{
+        Raft,
+        assessment::{Contact, Duty},
+    },
     time::Time,
     wire::{PlacementMessage, Tolerance},
 };
 
 /// One voter. A set of voters is a bitmap of their positions.
 #[derive(Clone, Copy, Debug)]
-struct Voter<'a> {
-    is_healthy: bool,
-    is_leader: bool,
-    zone: Option<&'a str>,
+pub(super) struct Voter<'a> {
+    pub(super) is_healthy: bool,
+    pub(super) is_leader: bool,
+    pub(super) zone: Option<&'a str>,
     /// This voter, and the voters that it has links to.
-    links: u32,
+    pub(super) links: u32,
 }
 
 impl Raft {
@@ -34,13 +37,13 @@ impl Raft {
 
     /// On the leader: updates the tolerance, and sends it to the followers that lack it.
     pub(in crate::raft) fn announce_tolerance(&mut self, now: Time, out: &mut Outbox) {
-        let configuration = self.configurations.latest().1;
-        let members = &configuration.voters;
-        let keeps_up = |voter| self.is_healthy(now, voter) && !self.is_overdue(now, voter);
+        let members = &self.configurations.latest().1.voters;
         let voters = Vec::from_iter(members.iter().map(|one| {
+            let assessment = self.assess(now, *one);
             Voter {
-                is_healthy: (keeps_up(*one) && self.disk_fault(*one).is_none())
-                    || (self.planted.has_bug(Bug::StuckVoterCounted) && self.reaches(now, *one)),
+                is_healthy: assessment.can(Duty::Count)
+                    || (self.planted.has_bug(Bug::StuckVoterCounted)
+                        && assessment.contact >= Contact::Answering),
                 is_leader: *one == self.me,
                 zone: self
                     .profile_of(*one)
@@ -54,7 +57,7 @@ impl Raft {
         let stuck = self.stuck_voters(now);
         let tolerance = Tolerance {
             is_blocked: !stuck.is_empty()
-                && !configuration.quorum(keeps_up)
+                && !self.has_quorum_for(now, Duty::Commit)
                 && !self.planted.has_bug(Bug::BlockedWritesHidden),
             stuck,
             unlinked: missing_link(&voters).map(|ends| ends.map(|at| members[at].peer)),
@@ -80,13 +83,13 @@ impl Raft {
 
     /// Returns the voters that this leader reaches and that are stuck.
     fn stuck_voters(&self, now: Time) -> Vec<(PeerId, StuckReason)> {
-        let stuck = |voter: Member| Some((voter.peer, self.reported_stuck(now, voter)?));
+        let stuck = |voter: Member| Some((voter.peer, self.assess(now, voter).reported_stuck()?));
         let voters = self.configurations.latest().1.all_voters();
         voters.into_iter().filter_map(stuck).collect()
     }
 }
 
-fn bitmap<T>(items: &[T], holds: impl Fn(&T) -> bool) -> u32 {
+pub(super) fn bitmap<T>(items: &[T], holds: impl Fn(&T) -> bool) -> u32 {
     let bits = items
         .iter()
         .zip(0..u32::BITS)
@@ -124,7 +127,7 @@ fn elects_leader(voters: &[Voter<'_>], mut alive: u32, majority: usize) -> bool 
     }
 }
 
-fn tolerance(voters: &[Voter<'_>]) -> Tolerance {
+pub(super) fn tolerance(voters: &[Voter<'_>]) -> Tolerance {
     let healthy = bitmap(voters, |voter| voter.is_healthy);
     let leader = bitmap(voters, |voter| voter.is_leader);
     let majority = voters.len() / 2 + 1;

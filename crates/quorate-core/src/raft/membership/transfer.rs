@@ -15,8 +15,8 @@
 //! The target campaigns at once and skips the pre-vote, which peers that hear the leader would
 //! refuse. After an election timeout the leader cancels the transfer and resumes. It starts no
 //! other transfer for as long again, so a dead target causes only a pause. A target must be a voter
-//! of the new configuration that is replicating, was heard recently, has a state and is not stuck.
-//! Without such a voter the leader continues to lead.
+//! of the new configuration that is replicating and can take [`Duty::Lead`], and its election must
+//! need no voter that the status would not count. Otherwise the leader continues to lead.
 //!
 //! **Reads.** There are no leases. Voters confirm a read by answering in the leader's term after
 //! the read arrived. If another leader had been elected by then, every quorum would contain a voter
@@ -34,7 +34,10 @@ use crate::{
     id::{Member, PeerId},
     limits,
     outbox::Outbox,
-    raft::Raft,
+    raft::{
+        Raft,
+        assessment::{Duty, Obstacle},
+    },
     time::Time,
     wire::Message,
 };
@@ -236,15 +239,21 @@ impl Raft {
         if !established || transfers.current.is_some() || now < transfers.next_at {
             return Ok(());
         }
+        let must_go = self.health.lacks_state() || self.cannot_serve();
+        // A stopping voter waits for the leader's answer, and votes meanwhile.
+        let elects = |voter: Member| {
+            let obstacle = self.assess(now, voter).obstacle(Duty::Count);
+            voter == self.me || matches!(obstacle, None | Some(Obstacle::Stopping))
+        };
+        if !must_go && !self.configurations.latest().1.quorum(elects) {
+            return Ok(());
+        }
         let fit = |voter: &Member| {
-            let progress = leader.followers.get(voter)?;
+            let (progress, assessment) = (leader.followers.get(voter)?, self.assess(now, *voter));
             // A leaving voter is a target only if it was named, or if this leader cannot serve.
-            let needed = to.is_some() || self.health.lacks_state() || self.cannot_serve();
-            let stays = needed || !self.has_asked_to_leave(voter.peer);
-            let is_recent = now.since(progress.last_contact()) < self.profile.election_min;
-            let runs = to.is_some() || self.runs_what_is_in_effect(progress);
-            let able = runs && !progress.stateless() && progress.judgement.stuck().is_none();
-            let fit = stays && is_recent && able && progress.is_replicating();
+            let stays = to.is_some() || must_go || !self.has_asked_to_leave(voter.peer);
+            let runs = to.is_some() || assessment.serves();
+            let fit = stays && runs && assessment.can(Duty::Lead) && progress.is_replicating();
             // Another voter is preferred to one that has failed in any way.
             let fresh = transfers.failed_target != Some(*voter) && !self.is_poor_leader(*voter);
             fit.then_some((fresh, progress.matched(), std::cmp::Reverse(*voter)))

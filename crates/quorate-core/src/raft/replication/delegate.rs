@@ -44,7 +44,7 @@ use crate::{
     id::{Digest, Member},
     limits,
     outbox::Outbox,
-    raft::Raft,
+    raft::{Raft, assessment::Duty},
     time::Time,
     wire::{
         DelegatedAppend, Message, Replayed, Replication, SyncMessage, encode_entry, put_varint,
@@ -98,22 +98,20 @@ impl Raft {
 
     /// On the leader: sends the delegated appends that the windows have room for.
     pub(in crate::raft) fn delegate_all(&mut self, now: Time, out: &mut Outbox) {
-        let Some(leader) = self.role.leader_mut() else {
+        let Some(leader) = self.role.leader().filter(|leader| leader.delegates) else {
             return;
         };
-        if !leader.delegates {
-            return;
-        }
         let (mut late, mut providers) = (Vec::new(), Vec::new());
         for (member, progress) in leader.followers.iter() {
-            let is_responsive = now.since(progress.last_contact()) < self.profile.election_min;
             if progress.is_delegating() {
                 late.push(*member);
-            } else if progress.is_replicating() && is_responsive && progress.judgement.is_clear() {
+            } else if progress.is_replicating() && self.assess(now, *member).can(Duty::Feed) {
                 providers.push((*member, progress.matched().min(progress.told_commit())));
             }
         }
-        leader.delegates = !late.is_empty();
+        if let Some(leader) = self.role.leader_mut() {
+            leader.delegates = !late.is_empty();
+        }
         for member in late {
             while let Some(delegated) = self.next_delegation(now, member, &providers) {
                 out.mark("referral.sent");

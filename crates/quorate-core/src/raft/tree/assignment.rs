@@ -20,6 +20,7 @@ use crate::{
     limits,
     membership::{MemberProfile, StuckReason},
     outbox::Outbox,
+    raft::assessment::Duty,
     time::Time,
     wire::{Assignment, Capabilities, TreeMessage, TreeStatus},
 };
@@ -313,7 +314,8 @@ impl Raft {
             || self.peers.is_trusted(member.peer)
             || self.planted.has_bug(Bug::UntrustedParent);
         let is_judged = !self.planted.has_bug(Bug::StuckParentKept);
-        let stuck = progress.judgement.stuck().filter(|_| is_judged);
+        let assessment = self.assess(now, member);
+        let stuck = assessment.stuck.filter(|_| is_judged);
         // A lagging member keeps its children here, because its own parent may be the cause.
         let serves = follows
             && stuck.is_none_or(|reason| reason == StuckReason::Lagging)
@@ -349,7 +351,7 @@ impl Raft {
             keeps_children: serves || is_expected,
             takes_children: serves
                 && is_settled
-                && progress.judgement.is_clear()
+                && assessment.can(Duty::Feed)
                 && now >= branch.serve_at,
             is_late: self.is_late(member, progress),
             is_stuck: stuck.is_some(),

@@ -81,6 +81,7 @@ fn learner_reason(member: &MemberStatus) -> Option<String> {
         None if member.lacks_links => Some("cannot reach all who would vote with it"),
         None if member.unfit == Some(Unfit::InMemory) => Some("has no data directory"),
         None if member.unfit == Some(Unfit::TooSmall) => Some("is too small for the state"),
+        None if member.unfit == Some(Unfit::Zone) => Some("would unbalance the zones"),
         None => member.learner.map(status_text::learner_reason),
     };
     reason.map(str::to_owned)

@@ -13,6 +13,7 @@ use axum::{
 };
 use quorate::{
     Group, MemberError, MemberName, MemberRequest, Membership, PeerId, access::unstable::peer_name,
+    unstable::problems::removed_voters,
 };
 use quorate_api::{
     limits::SMALL_BODY,
@@ -89,16 +90,22 @@ async fn change(
     note_name(&caller, &input.member);
     app.joined()?;
     let members = members(app).await.map_err(|error| refusal(app, error))?;
-    let member = members.get(select(&members, &[], &input.member)?);
-    let member = member.ok_or_else(|| refusal(app, MemberError::NotMember))?;
-    note_peer(&caller, member.member.peer);
+    // An operator's removal ends the problem that names a voter which the group has removed.
+    let removed = removed_voters(&app.group.status());
+    let peer = select(&members, &removed, &input.member)?;
+    note_peer(&caller, peer);
     let timeout = barrier::confirm(app, &caller, timeout).await?;
-    let changed = start(&app.group, member.member.peer).timeout(timeout).await;
+    let changed = start(&app.group, peer).timeout(timeout).await;
     changed.map_err(|error| refusal(app, error))?;
+    let member = members.get(peer);
+    let name = match member {
+        Some(member) => member.name.clone(),
+        None => (removed.into_iter()).find_map(|(other, name)| name.filter(|_| other == peer)),
+    };
     let body = ChangedBody {
-        peer: member.member.peer.to_string(),
-        name: member.name.as_ref().map(ToString::to_string),
-        reachable: member.reachable == Some(true),
+        peer: peer.to_string(),
+        name: name.as_ref().map(ToString::to_string),
+        reachable: member.is_some_and(|member| member.reachable == Some(true)),
         voters: app.group.status().configuration.voters.len(),
     };
     Ok(error::json(StatusCode::OK, &body))

@@ -50,6 +50,11 @@ impl World {
             return self.missing("convergence before the visits", PATIENCE * 10);
         }
         let residents = Vec::from_iter(self.healed.iter().copied());
+        // The checks after a departure do not wait for an hour.
+        let shrink_after = Some(self.scenario.profile.replace_after);
+        for peer in &residents {
+            self.change_profile(*peer, |profile| profile.shrink_after = shrink_after);
+        }
         let spare = self.voting_peers().len().saturating_sub(1) / 2;
         let size = STATE_BYTES as u32;
         self.ask_through(&residents, &Action::Insert { key: 0, size }, PATIENCE);
@@ -77,7 +82,9 @@ impl World {
     fn arrive(&mut self, peer: usize, visitor: Visitor) {
         self.start(peer);
         self.run_until(PATIENCE, |world| world.view(peer).is_some());
+        let shrink_after = Some(self.scenario.profile.replace_after);
         self.change_profile(peer, |profile: &mut MemberProfile| {
+            profile.shrink_after = shrink_after;
             profile.is_in_memory = visitor == Visitor::InMemory;
             profile.is_default_limit = true;
             profile.max_state_bytes = match visitor {

@@ -59,7 +59,7 @@ fn the_families_reach_their_situations_without_a_violation() {
 }
 
 #[test]
-fn stopped_voters_keep_their_votes_for_a_restart_and_regain_them_after_an_absence() {
+fn stopped_voters_keep_their_votes_for_an_hour_and_regain_them_after_a_longer_absence() {
     let mut world = voters(5, 1, 120);
     let changes = world.configurations().len();
     (0..2).for_each(|peer| world.stop(peer));
@@ -69,6 +69,8 @@ fn stopped_voters_keep_their_votes_for_a_restart_and_regain_them_after_an_absenc
     assert_eq!(world.configurations().len(), changes);
 
     (0..2).for_each(|peer| world.stop(peer));
+    world.run_for(Duration::from_secs(3_590));
+    assert_eq!(world.configurations().len(), changes);
     wait(&mut world, 13, "three voters", |world| {
         voter_count(world) == 3
     });

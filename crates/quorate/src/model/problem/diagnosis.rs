@@ -35,7 +35,9 @@ pub(crate) fn of_group(status: &GroupStatus, discovery: Option<&DiscoveryStatus>
         status.outrun.map(|rates| outrun(rates, "this peer")),
         stuck_members(status),
         missing_voters(status),
+        removed_voters(status),
         fragile_quorum(status),
+        dominant_zone(status),
         too_small(status),
         slow_leader(status),
         upgrade_hold(status),
@@ -191,9 +193,33 @@ fn missing_voters(status: &GroupStatus) -> Option<Problem> {
             "this peer does not reach {noun} {}",
             status.names.list(&peers)
         ),
-        "start each missing voter, or restore the network to it",
+        "start each missing voter, or restore the network to it. It counts against the quorum \
+         meanwhile, so if it is gone for good, run `quorate member remove ID`",
     );
     Some(found.about(&peers, status))
+}
+
+fn removed_voters(status: &GroupStatus) -> Option<Problem> {
+    let peers = &status.voting.dropped;
+    if peers.is_empty() {
+        return None;
+    }
+    let names = status.names.list(peers);
+    let found = problem(
+        Kind::RemovedVoter,
+        format!("the group has fewer voters than before, because no peer has replaced {names}"),
+        "start each of them again. If one is gone for good, run `quorate member remove ID`",
+    );
+    Some(found.about(peers, status))
+}
+
+fn dominant_zone(status: &GroupStatus) -> Option<Problem> {
+    let zone = status.voting.dominant_zone.as_ref()?;
+    Some(problem(
+        Kind::DominantZone,
+        format!("the group stops if zone {zone} fails, because that has half of the votes or more"),
+        "add peers in other zones, or take votes from that zone with `quorate member demote`",
+    ))
 }
 
 fn fragile_quorum(status: &GroupStatus) -> Option<Problem> {

@@ -66,6 +66,10 @@ pub enum ProblemKind {
     StarvingProcedure,
     /// Several processes have ended during the runs of one job, schedule or queued call.
     CrashingClosure,
+    /// The group has removed voters without a successor, and they are not back.
+    RemovedVoter,
+    /// One zone has half of the votes or more, although the voters are in three zones.
+    DominantZone,
 }
 
 /// The urgency of a [`Problem`](super::Problem).
@@ -369,6 +373,24 @@ pub const KINDS: &[Description] = &[
         severity: Severity::Warning,
         delay: Duration::ZERO,
         ended: "no closure is suspected any more",
+    },
+    Description {
+        kind: ProblemKind::RemovedVoter,
+        name: "removed_voter",
+        label: "WEAKENED",
+        title: "The group has lost voters",
+        severity: Severity::Warning,
+        delay: Duration::from_secs(3),
+        ended: "no removed voter is missing any more",
+    },
+    Description {
+        kind: ProblemKind::DominantZone,
+        name: "dominant_zone",
+        label: "FRAGILE",
+        title: "The quorum depends on one zone",
+        severity: Severity::Warning,
+        delay: Duration::from_secs(10),
+        ended: "no zone has half of the votes any more",
     },
 ];
 

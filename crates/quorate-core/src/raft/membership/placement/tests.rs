@@ -3,23 +3,18 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::id::Incarnation;
+use crate::{id::Incarnation, raft::assessment::Contact};
 
 const ZONES: [Option<&str>; 4] = [Some("a"), Some("b"), Some("c"), None];
 
 fn candidate(number: u8, zone: Option<&str>) -> Candidate<'_> {
+    let member = Member {
+        peer: PeerId([number; 32]),
+        incarnation: Incarnation(1),
+    };
     Candidate {
-        member: Member {
-            peer: PeerId([number; 32]),
-            incarnation: Incarnation(1),
-        },
-        is_known: true,
-        is_durable: true,
-        capacity: u64::MAX,
-        is_pinned: false,
         zone,
-        priority: 0,
-        leadership: (0, false),
+        ..Candidate::new(member, Assessment::healthy(Planted::default()))
     }
 }
 
@@ -43,7 +38,7 @@ fn settle(group: &mut Placement<'_>) -> Vec<u8> {
             voters.sort_unstable();
             return voters;
         };
-        let (old, new) = change.parts();
+        let VoterChange { old, new, .. } = change;
         let leaving = Vec::from_iter(
             group
                 .voters
@@ -147,23 +142,117 @@ fn mixed(kinds: &str) -> Vec<Candidate<'static>> {
 /// Returns the voters that remain if all `members` vote, and the `absent` ones stay away.
 fn without(members: &[Candidate<'_>], absent: &[usize], asked: usize) -> Vec<u8> {
     let mut group = group(members, members.len(), members.len());
-    group.absent = absent.iter().map(|at| members[*at].member).collect();
-    group.gone = group.absent.clone();
+    for at in absent {
+        keep_away(&mut group, *at, Absence::Long);
+    }
     group.asked = asked;
     settle(&mut group)
 }
 
+fn keep_away(group: &mut Placement<'_>, voter: usize, absence: Absence) {
+    let voter = &mut group.voters[voter];
+    voter.absence = absence;
+    voter.assessment.contact = Contact::Silent;
+    group.gone.push(voter.member);
+}
+
+/// Returns one durable member for each letter, which names its zone.
+fn zoned(zones: &str) -> Vec<Candidate<'_>> {
+    let of = |at: usize| candidate(at as u8, Some(&zones[at..=at]));
+    (0..zones.len()).map(of).collect()
+}
+
+/// Lets the voters at `order` stop one after the other. Returns the number of voters after each.
+fn stop_in_turn(members: &[Candidate<'_>], order: &[usize]) -> Vec<usize> {
+    let mut group = group(members, members.len(), 5);
+    let stop = |at: &usize| {
+        let old = members[*at].member;
+        let voter = |group: &Placement<'_>| group.voters.iter().position(|it| it.member == old);
+        let position = voter(&group).unwrap();
+        group.voters[position].assessment.is_stopping = true;
+        match group.at_stop(old) {
+            AtStop::Leaves(approved) => group.voters = group.after(approved.change()),
+            AtStop::Stays => group.voters[position].assessment.contact = Contact::Silent,
+            AtStop::Waits => panic!("no voter is behind"),
+        }
+        group.voters.len()
+    };
+    order.iter().map(stop).collect()
+}
+
 #[test]
-fn peers_in_memory_get_a_durable_groups_majority_only_on_request() {
+fn a_stop_leaves_no_pair_and_no_quorum_without_a_disk() {
+    assert_eq!(stop_in_turn(&mixed("ddddd"), &[0, 1, 2, 3]), [4, 3, 3, 1]);
+    assert_eq!(stop_in_turn(&mixed("ddm"), &[0, 1]), [3, 3]);
+    assert_eq!(stop_in_turn(&mixed("dddmm"), &[0]), [3]);
+
+    let members = mixed("dmd");
+    let mut group = group(&members[..2], 1, 5);
+    assert_eq!(group.replace(members[0].member, Reason::Stop), None);
+    group.ready.push(members[2]);
+    let change = group.replace(members[0].member, Reason::Stop).unwrap();
+    assert_eq!(change.new, [members[2].member]);
+}
+
+#[test]
+fn voters_that_all_stop_together_keep_their_votes() {
+    let mut members = mixed("ddd");
+    for member in &mut members {
+        member.assessment.is_stopping = true;
+    }
+    assert_eq!(
+        group(&members, 3, 5).at_stop(members[0].member),
+        AtStop::Stays
+    );
+}
+
+#[test]
+fn only_voters_in_memory_are_removed_after_a_short_absence() {
+    for (kinds, expected) in [("ddddd", 5), ("dddmm", 3), ("mmmmm", 3)] {
+        let mut group = group(&mixed(kinds), 5, 5);
+        keep_away(&mut group, 3, Absence::Short);
+        keep_away(&mut group, 4, Absence::Short);
+        assert_eq!(settle(&mut group).len(), expected, "{kinds}");
+    }
+}
+
+#[test]
+fn the_expected_number_counts_only_without_a_durable_majority() {
+    for (kinds, voters, expected) in [("dmm", 1, 1), ("ddm", 2, 2), ("dmm", 2, 3)] {
+        let mut group = group(&mixed(kinds), voters, 5);
+        group.expected = 3;
+        assert_eq!(settle(&mut group).len(), expected, "{kinds}");
+    }
+}
+
+#[test]
+fn growth_keeps_the_zones_that_the_group_survives_unless_it_was_asked_for() {
+    for (zones, asked, expected) in [
+        ("abcaa", 0, 3),
+        ("abcaa", 5, 5),
+        ("abcab", 0, 5),
+        ("aabbb", 0, 5),
+        // A swap spreads these three voters, and five would not survive the loss of zone a.
+        ("aabac", 0, 3),
+    ] {
+        let mut group = group(&zoned(zones), 3, 5);
+        group.asked = asked;
+        assert_eq!(settle(&mut group).len(), expected, "{zones}");
+    }
+}
+
+#[test]
+fn peers_in_memory_get_votes_in_a_durable_group_only_on_request() {
     for (kinds, voters, asked, expected) in [
         ("dmmmm", 1, 0, 1),
         ("dmm", 1, 2, 3),
         ("ddmmm", 1, 3, 3),
         ("dmmmm", 1, 5, 5),
         ("ddmmm", 1, 0, 1),
-        ("ddmmm", 2, 0, 3),
-        ("dddmm", 1, 0, 5),
-        ("dddmm", 3, 0, 5),
+        ("ddmmm", 2, 0, 2),
+        ("dddmm", 1, 0, 3),
+        ("dddmm", 3, 0, 3),
+        ("dddmm", 3, 5, 5),
         ("mmmmm", 1, 0, 5),
         ("dmm", 2, 0, 1),
         ("dm", 2, 2, 2),
@@ -228,17 +317,17 @@ fn one_absent_voter_loses_its_vote_if_its_limit_is_in_the_way() {
         members[0].capacity = capacity;
         let mut group = group(&members, voters, voters);
         group.state_bytes = state_bytes;
-        group.absent = vec![members[0].member];
-        group.gone = group.absent.clone();
+        keep_away(&mut group, 0, Absence::Long);
         assert_eq!(settle(&mut group).len(), expected, "{capacity}");
     }
 }
 
 #[test]
 fn no_guarantee_rests_on_a_voter_whose_profile_is_unknown() {
-    let mut members = mixed("dddmm");
+    let mut members = mixed("dddmd");
     members[2].is_known = false;
-    assert_eq!(group(&members, 3, 5).next_change(), None);
+    members[2].is_pinned = true;
+    assert_eq!(without(&members, &[1, 2, 4], 0).len(), 5);
 
     let mut members = mixed("ddddd");
     members[3].is_known = false;
@@ -254,8 +343,8 @@ fn no_guarantee_rests_on_a_voter_whose_profile_is_unknown() {
 fn a_departure_never_leaves_half_of_the_votes_in_memory() {
     for (kinds, expected) in [("ddm", 2), ("dddmm", 2), ("mdd", 1), ("ddd", 1), ("mmm", 1)] {
         let members = mixed(kinds);
-        let departing = group(&members, members.len(), 5).departing_with(&[members[0].member]);
-        assert_eq!(departing.len(), expected, "{kinds}");
+        let removal = group(&members, members.len(), 5).remove(&[members[0].member], Reason::Order);
+        assert_eq!(removal.unwrap().change().old.len(), expected, "{kinds}");
     }
 }
 
@@ -288,6 +377,7 @@ proptest! {
         let members = Vec::from_iter((0..).zip(traits).map(of));
         let mut group = group(&members, voters, target);
         cut(&mut group, &pairs);
+        let has_durable_majority = |voters: &[Candidate<'_>]| 2 * durable(voters) > voters.len();
         let was_durable = has_durable_majority(&group.voters);
         let least = (voters - 1) | 1;
         prop_assert!((least..=target.max(voters)).contains(&settle(&mut group).len()));
