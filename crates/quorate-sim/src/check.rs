@@ -31,6 +31,7 @@ pub(crate) mod synced;
 mod table;
 pub(crate) mod tasks;
 mod upgrades;
+pub(crate) mod voter_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -32,7 +32,7 @@
 //! faults and must reach the exploration's goal.
 //!
 //! The explorer runs the real code, because a model in another language would be a second protocol
-//! to keep in step with it.
+//! to keep in step with it. [`voters`] searches the choice of voters for larger groups.
 
 mod action;
 mod bugs;
@@ -47,6 +47,7 @@ mod search;
 mod split_bootstrap;
 mod stable;
 mod visited;
+pub(crate) mod voters;
 
 pub use action::Bounds;
 pub use bugs::Planting;

@@ -12,6 +12,7 @@ pub(crate) mod file;
 pub(crate) mod generate;
 pub(crate) mod lasting_fault;
 pub(crate) mod loaded_join;
+pub(crate) mod machine_plan;
 pub(crate) mod member_op;
 pub(crate) mod network_plan;
 pub(crate) mod operation;

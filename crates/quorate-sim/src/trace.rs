@@ -41,6 +41,8 @@ pub enum Keep {
 pub(crate) struct Trace {
     hash: Rolling,
     events: u64,
+    /// One bit for each kind of input that a peer has been given.
+    pub(crate) input_kinds: u64,
     hashes: Option<Vec<u64>>,
     pub(crate) narration: Option<Narration>,
     pub(crate) timeline: Option<Box<Timeline>>,
@@ -55,6 +57,7 @@ impl Trace {
         Self {
             hash: Rolling::new(0),
             events: 0,
+            input_kinds: 0,
             hashes: (keep == Keep::Hashes).then(Vec::new),
             narration: match keep {
                 Keep::LastEvents(events) => Some(Narration::new(peers, events)),
@@ -100,6 +103,7 @@ impl Trace {
 
     /// Records an input of a peer.
     pub(crate) fn input(&mut self, at: u64, peer: usize, input: &PeerInput) {
+        self.input_kinds |= 1 << quorate_core::unstable::input_kind(input);
         if let Some(narration) = &mut self.narration {
             narration.input(at, peer, input);
         }

@@ -1,9 +1,17 @@
 //! Items that only Quorate's other crates use. This module has no stable API.
 
+pub use crate::explorer::voters::{VoterBounds, VoterSearch, search_voters};
 pub use crate::runner::page::page_of;
-use crate::util::rng::Rng;
+use crate::{util::rng::Rng, world::World};
 
 /// Creates the generator for user `number` of `purpose`.
 pub fn rng(seed: u64, purpose: &str, number: u64) -> Rng {
     Rng::new(seed, purpose, number)
+}
+
+/// Returns the names of the kinds of input that no peer of `world` has been given.
+pub fn unused_inputs(world: &World) -> impl Iterator<Item = &'static str> {
+    let kinds = quorate_core::unstable::INPUT_KINDS.iter().enumerate();
+    let unused = kinds.filter(|(at, _)| world.trace.input_kinds >> at & 1 == 0);
+    unused.map(|(_, name)| *name)
 }

@@ -122,6 +122,8 @@ pub struct World {
     pub(crate) lasting_fault: Option<LastingFault>,
     /// The peers that join and go again before anything is healed.
     pub(crate) visits: BTreeMap<usize, Visit>,
+    /// The machines that start and stop at random before anything is healed.
+    pub(crate) machines: liveness::machines::Machines,
     /// The copied data directories.
     pub(crate) images: BTreeMap<u64, Image>,
     /// The running copy of a data directory, until it has been disowned.
@@ -279,6 +281,7 @@ impl World {
             loaded_join: None,
             lasting_fault: None,
             visits: BTreeMap::new(),
+            machines: Default::default(),
             images: BTreeMap::new(),
             live_clone: None,
             killed_at: 0,

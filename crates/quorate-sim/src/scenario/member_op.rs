@@ -13,7 +13,7 @@ use quorate_core::MemberChange;
 
 use super::{
     access_op::AccessRequest, lasting_fault::LastingFault, loaded_join::LoadedJoin,
-    operation::Action, visit::Visit,
+    machine_plan::MachinePlan, operation::Action, visit::Visit,
 };
 
 /// The start of the `text` of an operator's request.
@@ -59,6 +59,8 @@ pub(crate) enum OperatorRequest {
     Lasting(LastingFault),
     /// Keeps the peer down until it visits the group after the safety phase.
     Visit(Visit),
+    /// Gives the peer options, and lets it start and stop at random after the safety phase.
+    Machine(MachinePlan),
 }
 
 impl OperatorRequest {
@@ -89,6 +91,7 @@ impl OperatorRequest {
             ("join", plan) => Self::Join(LoadedJoin::decode(plan)?),
             ("lasting", plan) => Self::Lasting(LastingFault::decode(plan)?),
             ("visit", plan) => Self::Visit(Visit::decode(plan)?),
+            ("machine", plan) => Self::Machine(MachinePlan::decode(plan)?),
             ("access", request) => Self::Access(AccessRequest::decode(request)?),
             (verb, machine) => {
                 let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
@@ -120,6 +123,7 @@ impl fmt::Display for OperatorRequest {
             Self::Access(request) => write!(f, "access {request}"),
             Self::Join(plan) => write!(f, "join {plan}"),
             Self::Visit(plan) => write!(f, "visit {plan}"),
+            Self::Machine(plan) => write!(f, "machine {plan}"),
             Self::Lasting(plan) => write!(f, "lasting {plan}"),
         }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 /// A violation without its peer and time.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
-    invariant: &'static str,
-    detail: String,
+    pub(crate) invariant: &'static str,
+    pub(crate) detail: String,
 }
 
 impl Found {

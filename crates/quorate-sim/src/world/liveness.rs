@@ -21,6 +21,7 @@
 pub(crate) mod heal;
 mod lasting_fault;
 mod loaded_join;
+pub(crate) mod machines;
 mod visits;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -51,6 +52,7 @@ impl World {
     pub fn come_back(&mut self) {
         self.join_under_load();
         self.receive_visits();
+        self.run_machines();
         self.bear_lasting_fault();
         if self.heal_quorum() {
             self.mark("liveness: a quorum alone");
@@ -412,6 +414,8 @@ impl World {
     fn lacks_voters(&self, view: &GroupView<'_>, side: &[usize], readers: usize) -> Option<String> {
         let peers = side.len();
         let is_alive = |voter: &Member| match self.numbers.get(&voter.peer) {
+            // A peer in memory may not take the vote of its earlier incarnation.
+            Some(number) if self.machines.in_memory() > 0 => self.member(*number).is_some(),
             Some(number) if self.healed.contains(number) => self.member(*number) == Some(*voter),
             _ => true,
         };
@@ -438,8 +442,10 @@ impl World {
             0 => (0, self.scenario.profile.voters),
             held => (held, view.membership().target_voters),
         };
-        let wanted = survivable::voters((peers - readers).saturating_sub(held), target);
-        (voters.len() < wanted).then(|| format!("{} voters of {wanted}", voters.len()))
+        let ineligible = readers + held + self.machines.in_memory();
+        let wanted = survivable::voters(peers.saturating_sub(ineligible), target);
+        let is_short = voters.len() < wanted && !self.could_lose_zones(voters);
+        is_short.then(|| format!("{} voters of {wanted}", voters.len()))
     }
 
     /// Returns the unanswered requests at healed peers, each with its peer.

@@ -49,7 +49,7 @@ impl Placement {
             .extend((change == MemberChange::Promote).then_some(peer));
     }
 
-    fn zone(&self, peer: usize) -> Option<&str> {
+    pub(super) fn zone(&self, peer: usize) -> Option<&str> {
         self.settings.get(&peer)?.0.as_deref()
     }
 }
@@ -132,6 +132,22 @@ impl World {
         self.placement.checked.push(joint);
     }
 
+    /// Returns true if two more voters could make the group survive fewer zones than `voters` do.
+    pub(super) fn could_lose_zones(&self, voters: &[Member]) -> bool {
+        let zone_of = |voter: &Member| self.placement.zone(*self.numbers.get(&voter.peer)?);
+        let zones = Vec::from_iter(voters.iter().map(zone_of));
+        let lost_with = |zone: &str| {
+            let is_lost = |other: &&Option<&str>| other.is_none_or(|other| other == zone);
+            zones.iter().filter(is_lost).count()
+        };
+        let mut survived = (zones.iter().flatten()).map(|zone| 2 * lost_with(zone) < voters.len());
+        if (0..self.peers()).all(|peer| self.placement.zone(peer).is_some()) {
+            survived.all(|is_survived| is_survived)
+        } else {
+            survived.any(|is_survived| is_survived)
+        }
+    }
+
     /// Waits until the members of a healed group are steady, and checks its voters.
     pub(super) fn await_steady_voters(&mut self) {
         if self.placement.settings.is_empty() || !self.all_are_healed() {
@@ -156,6 +172,11 @@ impl World {
             return;
         };
         let (voters, mut zones) = (&view.configuration.voters, BTreeMap::new());
+        let runs = |voter: &Member| (0..self.peers()).any(|peer| self.member(peer) == Some(*voter));
+        if self.machines.in_memory() > 0 && !voters.iter().all(runs) {
+            // A voter in memory has ended, and only a peer in memory could replace it.
+            return;
+        }
         let spare = (voters.len() - 1) / 2;
         for peer in 0..self.peers() {
             let votes = self.member(peer).is_some_and(|it| voters.contains(&it));
@@ -166,6 +187,7 @@ impl World {
         }
         let could_spread = !zones.contains_key(&None)
             && self.placement.promoted.is_empty()
+            && self.machines.in_memory() == 0
             && zones.values().map(|it| it.1.min(spare)).sum::<usize>() >= voters.len();
         let with_voters = zones.iter().filter(|(_, it)| it.0 > 0);
         let unplaced = zones.get(&None).map_or(0, |it| it.0);

@@ -55,6 +55,7 @@ impl World {
         let mut output = std::mem::take(&mut self.output);
         self.pass_admission(number, process, &mut output);
         self.pass_placement(number, process, &mut output);
+        self.pass_options(number, process, &mut output);
         self.pass_log_limit(number, process, &mut output);
         self.report_links(number, process, &mut output);
         self.tell_free_space(number, process, &mut output);
@@ -70,9 +71,11 @@ impl World {
         }
         self.read_evicted(number, process, &mut output);
         idle &= self.let_settle(number, process, &mut output) == 0;
+        output.clock_readings.clear();
         self.output = output;
         self.take_member_replies(number);
         self.judge_promotions(number);
+        self.judge_voter_change(number);
         self.judge_relayed_logs(number);
         self.end_host_turns(number, process);
         self.poll_expiry(number, process);

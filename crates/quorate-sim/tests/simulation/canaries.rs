@@ -73,6 +73,12 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
         (Bug::SmallPeerPromoted, "quota-covers-the-state"),
         (Bug::AbsentVotersKept, "visit-does-no-harm"),
         (Bug::SlowLeaderKept, "slow-leader-replaced"),
+        (Bug::LastVoteToMemory, "disks-decide"),
+        (Bug::ExpectIsConsent, "writes-stay-safe"),
+        (Bug::ShrinkWithoutWait, "writes-stay-safe"),
+        (Bug::StopLeavesTwoVoters, "stop-leaves-no-pair"),
+        (Bug::ReturnedVoterCounted, "claim-counts-able-voters"),
+        (Bug::GrowthIgnoresZones, "writes-stay-safe"),
     ] {
         // The order of the seeds only saves time, so an outdated table fails nothing.
         let first = known_seed(bug).min(72);

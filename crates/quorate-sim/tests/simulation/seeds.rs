@@ -6,7 +6,11 @@ use std::{
     process::Command,
 };
 
-use quorate_sim::{Keep, Report, first_difference, run_batch, run_once, run_seed};
+use quorate_core::unstable::INPUT_KINDS;
+use quorate_sim::{
+    AnyFamily, Family, Keep, Report, SHORT, World, first_difference, run_batch, run_once,
+    run_scenario, run_seed, run_world, unstable::unused_inputs,
+};
 
 use crate::scaled;
 
@@ -61,6 +65,48 @@ fn the_first_batch_of_seeds_has_no_violation() {
 #[test]
 fn the_second_batch_of_seeds_has_no_violation() {
     assert_no_violations(scaled(160..200, 120..240));
+}
+
+#[test]
+fn machines_with_any_options_keep_the_rules_for_the_voters() {
+    let mut reports = Vec::new();
+    for seed in 0..scaled(20, 120) {
+        let scenario = AnyFamily::MixedMachines.draw(seed, SHORT.0, SHORT.1);
+        let report = run_scenario(scenario, SHORT.1, Keep::Nothing);
+        assert!(report.violations.is_empty(), "{report}");
+        reports.push(report);
+    }
+    for mark in [
+        "stop.vote_kept",
+        "stop.voters_removed",
+        "machines: a log is lost",
+        "machines: a removed voter is reported",
+    ] {
+        let is_reached = reports.iter().any(|report| report.marks.contains_key(mark));
+        assert!(is_reached, "no seed reaches {mark}");
+    }
+}
+
+/// A new variant of `PeerInput` fails here until a family generates it.
+#[test]
+fn every_kind_of_input_is_generated() {
+    let families = [
+        AnyFamily::MixedMachines,
+        AnyFamily::ChangeVoters,
+        AnyFamily::Access,
+        AnyFamily::ThinJoiner,
+        AnyFamily::Family(Family::General),
+    ];
+    let mut unused = INPUT_KINDS.to_vec();
+    let mut runs = (0..20).flat_map(|seed| families.map(|family| (family, seed)));
+    while !unused.is_empty() {
+        let Some((family, seed)) = runs.next() else {
+            panic!("no seed generates {unused:?}");
+        };
+        let mut world = World::new(family.draw(seed, SHORT.0, SHORT.1), Keep::Nothing);
+        run_world(&mut world);
+        unused.retain(|kind| unused_inputs(&world).any(|other| other == *kind));
+    }
 }
 
 /// Regression: a late append made a follower abandon a restore that its leader still waited for.

@@ -157,6 +157,9 @@ pub enum AnyFamily {
     Visitors,
     /// The leader has a thin link or a starved CPU under writes, or all members are equally slow.
     SlowLeaders,
+    /// Up to six machines, durable or in memory and with any options, start, stop, crash, sleep and
+    /// lose their disks under writes.
+    MixedMachines,
 }
 
 impl AnyFamily {
@@ -181,6 +184,7 @@ impl AnyFamily {
             Self::LastingFaults,
             Self::Visitors,
             Self::SlowLeaders,
+            Self::MixedMachines,
         ])
     }
 
@@ -205,6 +209,7 @@ impl AnyFamily {
             Self::LastingFaults => "lasting-faults",
             Self::Visitors => "visitors",
             Self::SlowLeaders => "slow-leaders",
+            Self::MixedMachines => "mixed-machines",
         }
     }
 
@@ -244,6 +249,7 @@ impl AnyFamily {
             Self::LastingFaults => finish(placement::lasting_faults(seed, seconds, rng)),
             Self::Visitors => finish(placement::visitors(seed, seconds, rng)),
             Self::SlowLeaders => finish(placement::slow_leaders(seed, seconds, rng)),
+            Self::MixedMachines => finish(placement::mixed_machines(seed, seconds, rng)),
             Self::LoadedJoiner => finish(bandwidth::loaded_joiner(seed, seconds, rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }

@@ -1,7 +1,6 @@
 //! The generator of scenarios in which operators remove, promote and demote members under faults.
 //!
-//! The operators also list members, set priorities, compare digests, hold logs and limit volumes,
-//! so these scenarios contain every kind of [`quorate_core::PeerInput`] but those of admission.
+//! The operators also list members, set priorities, compare digests, hold logs and limit volumes.
 //!
 //! The peers have disks and no fault destroys data. An operator may shrink the group to one voter,
 //! and no group survives the loss of that voter's log.

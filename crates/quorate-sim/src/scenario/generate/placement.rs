@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, GroupProfile};
+use quorate_core::{Bootstrap, CheckpointPolicy, GroupProfile};
 
 use super::{
     families::{add, add_named, bootstrap_together, brisk, millis},
@@ -16,6 +16,7 @@ use crate::{
         Scenario, Storage,
         fault::{Fault, FaultKind},
         lasting_fault::{KINDS, LastingFault, LastingKind, Victim},
+        machine_plan::{MachineKind, MachinePlan},
         member_op::OperatorRequest,
         operation::{Operation, OperationPlan},
         visit::{EXITS, Exit, VISITORS, Visit, Visitor},
@@ -214,6 +215,42 @@ pub(super) fn visitors(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario {
         scenario.peers[peer].reader = rng.below(8) == 0;
         let visit = OperatorRequest::Visit(Visit { visitor, exit });
         request(&mut scenario, Duration::ZERO, peer, visit);
+    }
+    scenario
+}
+
+/// Draws three to six machines with any mix of options. The first one or three bootstrap the group.
+pub(super) fn mixed_machines(seed: u64, seconds: u64, rng: &mut Rng) -> Scenario {
+    let initial = [1, 3][rng.index(2)];
+    let machines = [3, 4, 5, 5, 6, 6][rng.index(6)];
+    let mut scenario = steady(seed, seconds, initial, machines - initial, rng);
+    let asked_voters = [0, 0, 0, 0, 3, 5][rng.index(6)];
+    scenario.profile.voters = if asked_voters == 3 { 3 } else { 5 };
+    if rng.coin() {
+        scenario.profile.reserve_entries = rng.scaled(8, 200);
+        scenario.profile.checkpoints = Some(CheckpointPolicy {
+            entries: Some(rng.scaled(50, 500)),
+            ..CheckpointPolicy::default()
+        });
+    }
+    let first_guest = [0, 1, 3, machines][rng.index(4)];
+    let leaving = rng.below(3);
+    let has_zones = rng.coin();
+    for peer in 0..machines {
+        let kind = if peer >= first_guest && rng.below(3) > 0 {
+            MachineKind::InMemory
+        } else if rng.below(2) < leaving {
+            MachineKind::LeavesOnStop
+        } else {
+            MachineKind::Durable
+        };
+        let asked_voters = if rng.coin() { asked_voters } else { 0 };
+        let plan = OperatorRequest::Machine(MachinePlan { kind, asked_voters });
+        request(&mut scenario, Duration::ZERO, peer, plan);
+        if has_zones {
+            let zone = if peer < 3 { peer + 1 } else { rng.index(3) };
+            place(&mut scenario, peer, zone as u32, 0);
+        }
     }
     scenario
 }

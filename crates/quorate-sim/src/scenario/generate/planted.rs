@@ -32,6 +32,12 @@ impl AnyFamily {
             | Bug::BlockedWritesHidden => Self::LastingFaults,
             Bug::MemoryMajority | Bug::SmallPeerPromoted | Bug::AbsentVotersKept => Self::Visitors,
             Bug::SlowLeaderKept => Self::SlowLeaders,
+            Bug::LastVoteToMemory
+            | Bug::ExpectIsConsent
+            | Bug::ShrinkWithoutWait
+            | Bug::StopLeavesTwoVoters
+            | Bug::ReturnedVoterCounted
+            | Bug::GrowthIgnoresZones => Self::MixedMachines,
             _ => Self::Family(Family::General),
         }
     }

@@ -73,6 +73,7 @@ impl World {
             OperatorRequest::Join(plan) => self.loaded_join = Some((peer, plan)),
             OperatorRequest::Lasting(plan) => self.lasting_fault = Some(plan),
             OperatorRequest::Visit(plan) => self.plan_visit(peer, plan),
+            OperatorRequest::Machine(plan) => self.plan_machine(peer, plan),
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }
