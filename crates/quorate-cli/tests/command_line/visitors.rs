@@ -208,6 +208,24 @@ fn guests_that_have_asked_for_votes_lose_them_when_they_stay_away() {
     await_voters(&servers[0], 3);
 }
 
+#[test]
+fn voters_in_memory_are_removed_quickly_also_after_all_servers_have_restarted() {
+    let world = World::new();
+    let names = ["one", "two", "three"];
+    let mut servers = names.map(|name| durable(&world, name, &[]));
+    let mut guests = [(); 2].map(|()| world.up(&["--voters", "5"]));
+    servers.iter().for_each(|server| await_voters(server, 5));
+    write(&servers[0], "evening", 1);
+    servers.iter_mut().chain(&mut guests).for_each(Up::kill);
+
+    let servers = names.map(|name| {
+        let dir = world.path(name).display().to_string();
+        world.up(&["--data-dir", &dir])
+    });
+    write(&servers[0], "morning", 1);
+    await_voters(&servers[0], 3);
+}
+
 fn await_voters(peer: &Up, count: usize) {
     settles("the voters", || {
         let voters = peer.status()["voters"].clone();
@@ -219,7 +237,7 @@ fn await_voters(peer: &Up, count: usize) {
 /// Waits until the problem `kind` names exactly `named` of `all`. Without any, it must be absent.
 fn await_problem(peer: &Up, kind: &str, all: &[&str], named: &[&str]) {
     settles(kind, || {
-        let problems = peer.status()["problems"].clone();
+        let problems = peer.status()["alarms"].clone();
         let mut list = problems.as_array().into_iter().flatten();
         let found = list.find(|problem| problem["kind"] == kind);
         let text = found.map(|problem| problem["message"].to_string());
@@ -272,7 +290,7 @@ fn servers_that_stop_beside_a_guest_keep_a_vote_on_a_disk() {
     let options = ["--expect", "3"];
     let mut servers = names.map(|name| laptop(&world, name, &options));
     servers.iter().for_each(await_spare);
-    let mut guest = world.up(&["--memory"]);
+    let mut guest = world.up(&[]);
     await_reason(&world, &servers[0], "has no data directory", 1);
     for server in &mut servers {
         write(server, "evening", 1);
@@ -306,7 +324,7 @@ fn more_servers_give_one_zone_the_majority_only_on_request_and_the_group_says_so
     let _more = ["a2", "a3"].map(start);
     await_reason(&world, &first[0], "would unbalance the zones", 2);
 
-    let _asking = world.up(&["--memory", "--reader", "--voters", "5"]);
+    let _asking = world.up(&["--reader", "--voters", "5"]);
     await_problem(&first[0], "dominant_zone", &["zone a"], &["zone a"]);
 }
 

@@ -8,7 +8,7 @@
 //! ff ff ff ff ff ff 01 NN   demoted; automatic promotion stops at NN voters
 //! ```
 //!
-//! [`records`] has two more kinds.
+//! [`records`] has three more kinds.
 //!
 //! A hold therefore commits, rolls back, is compacted and reaches snapshots together with its
 //! configuration, and no format changes. Raft turns each stored configuration into a [`Decoded`]
@@ -80,7 +80,7 @@ pub(crate) fn is_reserved(member: &Member) -> bool {
 fn kind(record: &Member) -> Option<Hold> {
     match record.incarnation.0 & !VALUE {
         DEMOTED => Some(Hold::Demoted),
-        records::DROPPED | records::STOPPED => None,
+        records::DROPPED | records::STOPPED | records::IN_MEMORY => None,
         _ => Some(Hold::Removed),
     }
 }

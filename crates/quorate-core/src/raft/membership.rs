@@ -12,6 +12,7 @@ pub(crate) mod operator;
 pub(crate) mod placement;
 pub(crate) mod priority;
 mod promotion;
+mod records;
 mod report;
 pub(crate) mod requests;
 pub(crate) mod rules;

@@ -32,7 +32,7 @@ pub(crate) struct RoleArgs {
     /// leader's value applies, so use the same on every peer.
     ///
     /// [default: 1h]
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = shrink_wait)]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = shrink_wait)]
     shrink_after: Option<Duration>,
     /// Replicate and serve the data, but never become a voter. A reader only joins a group.
     ///

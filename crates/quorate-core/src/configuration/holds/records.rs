@@ -1,4 +1,4 @@
-//! The replicated records of voters that have stopped, or were removed without a successor.
+//! The replicated records of what a later leader must know about voters that it cannot ask.
 //!
 //! A record is stored like a hold, under the peer's key with each byte XORed with 0x55. No peer has
 //! that key, so earlier releases ignore the record.
@@ -6,16 +6,19 @@
 //! ```text
 //! ff ff ff ff ff ff 02 NN   dropped: removed without a successor from a group of NN voters
 //! ff ff ff ff ff ff 03 00   stopped: the voter has kept a vote that it wanted to give up
+//! ff ff ff ff ff ff 04 00   in memory: the voter has no data directory, unlike another voter
 //! ```
 
 use super::{Holds, RESERVED, VALUE, encode, value};
 use crate::{
     configuration::Configuration,
     id::{Member, PeerId},
+    limits,
 };
 
 pub(super) const DROPPED: u64 = RESERVED | 0x200;
 pub(super) const STOPPED: u64 = RESERVED | 0x300;
+pub(super) const IN_MEMORY: u64 = RESERVED | 0x400;
 
 /// Returns the key under which the record of `peer` is stored, and the reverse.
 fn masked(peer: PeerId) -> PeerId {
@@ -35,7 +38,24 @@ impl Holds {
 
     /// Returns true if `peer` has kept its vote at a stop, and has not been back since.
     pub(crate) fn has_stopped(&self, peer: PeerId) -> bool {
-        (self.0.iter()).any(|record| is(record, STOPPED) && record.peer == masked(peer))
+        self.has_record(peer, STOPPED)
+    }
+
+    /// Returns true if the voter `peer` is recorded as having no data directory.
+    pub(crate) fn is_in_memory(&self, peer: PeerId) -> bool {
+        self.has_record(peer, IN_MEMORY)
+    }
+
+    fn has_record(&self, peer: PeerId, kind: u64) -> bool {
+        (self.0.iter()).any(|record| is(record, kind) && record.peer == masked(peer))
+    }
+
+    /// Records that the voter `peer` has no data directory, if that displaces nothing.
+    pub(crate) fn record_in_memory(&mut self, peer: PeerId, learners: usize) {
+        if self.len() < limits::HOLDS && self.len() + learners < limits::LEARNERS {
+            self.forget_record(peer);
+            self.0.push(encode(masked(peer), IN_MEMORY, 0));
+        }
     }
 
     /// Records that `peer`, one of `voters` voters, is removed without a successor.
@@ -62,7 +82,7 @@ impl Holds {
                 let is_back = is_listed(&members.voters) || is_listed(&members.learners);
                 !is_back && members.voters.len() < value(record)
             } else {
-                !is(record, STOPPED) || is_listed(&members.voters)
+                !(is(record, STOPPED) || is(record, IN_MEMORY)) || is_listed(&members.voters)
             }
         });
     }

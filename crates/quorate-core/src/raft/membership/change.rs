@@ -83,13 +83,13 @@ impl Raft {
             let joiners = &mut leader.membership.joiners;
             joiners.retain(|member| !admitted.contains(member));
         }
-        let Some(mut next) = next else {
+        let Some(mut next) = next.or_else(|| self.with_current_records(now)) else {
             return;
         };
         if self.planted.has(Canary::RaftSingleServer2015) {
             next.members = self.single_change(&next.members);
         }
-        next.holds.forget_outdated_records(&next.members);
+        self.update_records(now, &next.members, &mut next.holds);
         let stored = next.to_stored();
         if stored.is_valid() {
             out.mark(self.kind_of_change(&next.members));
@@ -144,7 +144,6 @@ impl Raft {
             .or(forgotten)
             .map(|members| self.with_members(members))
             .or_else(|| Some(self.joint_of(&self.next_voter_change(now, out)?, None)))
-            .or_else(|| self.without_returned_voters(now))
     }
 
     /// Returns `members` with the holds of the latest configuration.
@@ -165,12 +164,6 @@ impl Raft {
             next.holds.make_room(current, current.learners.len());
         }
         next
-    }
-
-    /// Returns false if a member would take a record for a learner, as release 0.1.0 does.
-    pub(super) fn may_write_records(&self) -> bool {
-        let members = self.configurations.latest().1.members();
-        !(members.iter()).any(|member| self.peers.directory().is_too_old(member.peer))
     }
 
     /// Returns the configuration that the latest, joint one leads to. A voter that was demoted,
@@ -275,16 +268,6 @@ impl Raft {
                 None => None,
             }
         }
-    }
-
-    /// Returns the voters that were removed without a successor and without an order, until they
-    /// are back or the group has as many voters again.
-    pub(crate) fn dropped_voters(&self) -> Vec<PeerId> {
-        let members = self.configurations.latest().1;
-        let dropped = self.configurations.holds().dropped();
-        dropped
-            .filter(|peer| members.life_of(*peer).is_none())
-            .collect()
     }
 
     /// Returns the hold on `peer` in the latest configuration.

@@ -54,7 +54,7 @@ pub struct Candidate<'a> {
     /// How long a voter has been silent.
     pub absence: Absence,
     /// False for a voter whose profile has not reached this process, or its latest link. The other
-    /// fields then have their defaults, on which no guarantee may rest.
+    /// fields then have their defaults or recorded values, on which no guarantee may rest.
     pub is_known: bool,
     /// Whether the member has a data directory.
     pub is_durable: bool,

@@ -199,12 +199,14 @@ impl Raft {
         // A new link resets the profile to the default, until an announcement precedes an ack.
         let has_acked = (self.role.progress(member))
             .is_none_or(|progress| progress.versions().is_some() && self.peers.has_path(member));
+        let known = profile.filter(|profile| has_acked || **profile != MemberProfile::default());
+        let holds = self.configurations.holds();
         Candidate {
             member,
             assessment: self.assess(now, member),
             absence: self.absence(now, member),
-            is_known: profile.is_some_and(|it| has_acked || *it != MemberProfile::default()),
-            is_durable: profile.is_none_or(|profile| !profile.is_in_memory),
+            is_known: known.is_some(),
+            is_durable: !known.map_or(holds.is_in_memory(member.peer), |it| it.is_in_memory),
             capacity: profile
                 .and_then(|profile| profile.max_state_bytes)
                 .or_else(|| {
@@ -215,7 +217,7 @@ impl Raft {
                         .expired_limit
                 })
                 .unwrap_or(u64::MAX),
-            is_pinned: self.configurations.holds().is_pinned(member.peer),
+            is_pinned: holds.is_pinned(member.peer),
             zone: profile.and_then(|profile| profile.zone.as_deref()),
             priority: profile.map_or(0, |profile| profile.voter_priority),
             leadership: (

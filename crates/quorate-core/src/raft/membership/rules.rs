@@ -8,7 +8,7 @@
 //! | Durable voters keep their majority. | `Disks` | an order; votes that were asked for |
 //! | A peer in memory gets no vote while every quorum has a disk. | `Disks` | the same |
 //! | A write stays on as many disks. | `Weaker` | the same; a stop; a long absence |
-//! | The group survives as many failures and zones. | `Weaker` | an order; a stop; votes asked for |
+//! | As many failures and zones are survived. | `Weaker` | an order; a stop; votes asked for |
 //! | A stop leaves no pair, both of which every write would need. | `TwoVoters` | |
 //! | The new voters have a quorum that the status would count. | `Quorum` | |
 //! | That quorum has the state, and can serve it. | `State`, `Version` | |

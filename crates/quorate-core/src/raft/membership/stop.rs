@@ -17,13 +17,8 @@
 
 use super::placement::{AtStop, Reason};
 use crate::{
-    client::Reply,
-    configuration::holds::Decoded,
-    id::Member,
-    outbox::Outbox,
-    raft::{Raft, assessment::Contact},
-    time::Time,
-    wire::Capabilities,
+    client::Reply, configuration::holds::Decoded, id::Member, outbox::Outbox, raft::Raft,
+    time::Time, wire::Capabilities,
 };
 
 impl Raft {
@@ -83,20 +78,6 @@ impl Raft {
                 AtStop::Stays => self.with_stop_of(*voter),
             }
         })
-    }
-
-    /// On the leader: returns the configuration without the records of voters that are back.
-    pub(super) fn without_returned_voters(&self, now: Time) -> Option<Decoded> {
-        let (current, holds) = (self.configurations.latest().1, self.configurations.holds());
-        let returned = current.voters.iter().find(|voter| {
-            holds.has_stopped(voter.peer) && {
-                let assessment = self.assess(now, **voter);
-                assessment.contact >= Contact::Answering && !assessment.is_stopping
-            }
-        })?;
-        let mut next = self.with_members(current.clone());
-        next.holds.forget_record(returned.peer);
-        Some(next)
     }
 
     fn with_stop_of(&self, voter: Member) -> Option<Decoded> {

@@ -3,7 +3,7 @@
 //! Only voters that can take [`Duty::Count`] count. A group survives a loss if its leader
 //! remains with links to a majority, or if the remaining voters elect a leader whatever their logs
 //! are. The leader computes this at each heartbeat and announces every change, so any member's
-//! status has it without a request. [`super::rules`] compares sets of voters with the same function.
+//! status has it without a request. [`super::rules`] compares sets of voters in the same way.
 
 use crate::{
     canary::Bug,

@@ -1,4 +1,4 @@
-//! Machines with any mix of options, which start, stop, crash, sleep and lose their disks at random.
+//! Machines with any options, which start, stop, crash, sleep and lose their disks at random.
 //!
 //! These are the events of [`crate::explorer::voters`], on the real core and under writes. The run
 //! also gives the peers the inputs that only a real driver has a reason for. [`truth`] has the
