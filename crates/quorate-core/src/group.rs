@@ -12,6 +12,7 @@
 //! | [`history`] | the current history, and how far the state has followed it |
 //! | [`applier`], [`state`] | applying committed entries, and state machine failures |
 //! | [`catch_up`], [`state_sync`] | snapshot transfer, which replaces the InstallSnapshot RPC |
+//! | [`replay`] | the transfer of missed entries from any member |
 //! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
 //! | [`memory`] | eviction of entries, and shortages of memory |
 //! | [`divergence`], [`digest_comparison`] | comparison of state digests |
@@ -39,6 +40,7 @@ mod memory;
 mod newest_voters;
 pub(crate) mod presence;
 pub(crate) mod quiescence;
+mod replay;
 pub(crate) mod snapshot_sharing;
 pub(crate) mod state;
 pub(crate) mod state_sync;
@@ -448,6 +450,7 @@ impl Group {
         self.pending_requests.expire(now.time, out);
         self.expire_limits(now.time);
         self.tick_sync(now, out);
+        self.follow_replays(now, out);
         self.tick_comparison(now, out);
         self.tick_checkpoints(now.time, out);
         self.tick_compaction(now.time, out);
@@ -463,6 +466,7 @@ impl Group {
     /// entries.
     pub(crate) fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.throttle_appends();
+        self.follow_replays(now, out);
         if let Some(raft) = &mut self.raft {
             let (peers, tunnels) = (self.presence.linked(), &self.tunnels);
             let is_reachable = |it| peers.contains(&it) || tunnels.via(it).is_some();
@@ -493,6 +497,7 @@ impl Group {
             .min(self.presence.deadline())
             .min(self.formation.deadline())
             .min(self.state_sync.deadline(leads))
+            .min(self.state_sync.replay_deadline())
             .min(self.state_sync.comparison.due.unwrap_or(Time::NEVER))
             .min(self.pending_requests.deadline())
             .min(self.checkpoint_deadline())

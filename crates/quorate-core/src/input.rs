@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     access::{Admission, Progress},
+    catch_up::CatchUpInput,
     client::{ClientOp, RequestId},
     cursor::Index,
     disk_op::{DiskError, DiskId},
@@ -201,6 +202,9 @@ pub enum PeerInput {
     /// Reads the voters' wall clocks, in the round with this number. The input has no stable API.
     #[doc(hidden)]
     ReadClocks(GroupId, u64),
+    /// A report that informs a catch-up. The input has no stable API.
+    #[doc(hidden)]
+    CatchUp(GroupId, Box<CatchUpInput>),
 }
 
 impl From<Input> for PeerInput {

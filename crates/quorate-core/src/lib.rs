@@ -33,6 +33,7 @@
 pub mod access;
 pub mod boot;
 pub mod canary;
+mod catch_up;
 pub mod client;
 mod compat;
 pub mod configuration;

@@ -131,6 +131,12 @@ pub const DELEGATED_APPENDS: usize = 8;
 /// rate limit.
 pub const REPLAYED_BYTES: usize = DELEGATED_APPENDS * APPEND_BYTES;
 
+/// Like [`DELEGATED_APPENDS`], for a follower that chooses its providers: enough for a full window.
+pub(crate) const REPLAY_APPENDS: usize = INFLIGHT_BYTES / APPEND_BYTES;
+
+/// Requests for entries that wait at one provider, for its disk or its rate limits.
+pub(crate) const REPLAY_REQUESTS: usize = 8 * REPLAY_APPENDS;
+
 /// Bytes of commands that are uncommitted, or not yet durable on the leader, before the leader
 /// answers `Busy`.
 pub const UNCOMMITTED_BYTES: usize = 64 << 20;

@@ -19,7 +19,7 @@ impl MemoryPolicy {
         self.limit.map_or(u64::MAX, |limit| limit / 8)
     }
 
-    /// Returns how many segments a leader keeps after it has read them for followers. A decoded
+    /// Returns how many segments a peer keeps after it has read them for others. A decoded
     /// segment takes about 8 MiB, so they get a sixteenth of the memory.
     pub(crate) fn cached_segments(self) -> usize {
         let affordable = self.limit.map_or(u64::MAX, |limit| limit / (128 << 20));
@@ -44,8 +44,6 @@ pub enum MemoryInput {
         after: Index,
         /// The entries, or `None` if the disk has not returned them.
         entries: Option<Entries>,
-        /// About how many bytes of the state have changed after `after`, if that is known.
-        changed_bytes: Option<u64>,
     },
     /// The driver's readers need the evicted entries after this index, or none.
     Reading(Option<Index>),

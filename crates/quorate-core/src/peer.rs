@@ -213,8 +213,7 @@ impl Peer {
     /// API.
     #[doc(hidden)]
     pub fn compresses(&self, link: LinkId) -> bool {
-        let link = self.links.get(link);
-        link.is_some_and(|it| it.capabilities.contains(Capabilities::ZSTD))
+        self.links.has(link, Capabilities::ZSTD)
     }
 
     /// Returns the peer's public key and incarnation.
@@ -280,6 +279,9 @@ impl Peer {
             PeerInput::Memory(id, input) => self.with_group(now, id, effects, |group, out| {
                 group.on_memory(now, *input, out);
             }),
+            PeerInput::CatchUp(id, input) => {
+                self.call_group(now, id, effects, |it, _, _| it.on_catch_up_input(*input));
+            }
             PeerInput::AskForVoters(id, voters) => self.ask_for_voters(now, id, voters, effects),
             PeerInput::LeavesOnClose(id) => self.boots.note_leaving_group(id),
             PeerInput::Stopping(id) => self.on_stopping(now, id, effects),

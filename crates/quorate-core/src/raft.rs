@@ -175,6 +175,8 @@ pub(crate) struct Raft {
     stream: FollowerStream,
     restore: PendingRestore,
     delegations: Delegations,
+    /// The way that a simulation has chosen for every catch-up.
+    forced_way: Option<crate::catch_up::Way>,
     tree: TreePosition,
     lag: Lag,
 
@@ -220,6 +222,7 @@ impl Raft {
             stream: FollowerStream::default(),
             restore: PendingRestore::default(),
             delegations: Delegations::default(),
+            forced_way: None,
             tree,
             lag: Lag::default(),
             proposals: Proposals::starting_at(first_number, start.planted),
@@ -334,6 +337,10 @@ impl Raft {
 
     pub(crate) fn hard_state(&self) -> HardState {
         self.hard_state.current()
+    }
+
+    pub(crate) fn round_trip_to(&self, member: Member) -> std::time::Duration {
+        self.timeouts.round_trip_to(member)
     }
 
     pub(crate) fn commit(&self) -> Index {

@@ -9,7 +9,8 @@
 //!
 //! There are three components: [`Requests`] on the leader, [`Provider`] on every peer and
 //! [`Session`] on the lagging peer. They know nothing of links. Each takes events and the time, and
-//! pushes its outputs to a list of [`SyncOut`].
+//! pushes its outputs to a list of [`SyncOut`]. A peer that fetches its missed entries instead has a
+//! `Replay`, which shares the session's record of the providers, its window and its rate limits.
 //!
 //! ```text
 //! session                leader                     every peer that applies the marker
@@ -95,6 +96,7 @@ mod provider;
 mod ranges;
 mod rate_limiter;
 mod repairs;
+mod replay;
 mod requests;
 mod restore;
 mod session;
@@ -120,6 +122,7 @@ pub use crate::event::DivergenceState;
 pub use offers::SnapshotMeta;
 pub use progress::{Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
+pub(crate) use replay::{Replay, provider::EntryProvider};
 pub use requests::{Requests, pass_on};
 pub(crate) use session::Arrival;
 pub use session::{Phase, Session, SessionStart};

@@ -59,7 +59,7 @@ pub use replication::{
     decode_bulk, decode_replication, encode_bulk, encode_replication,
 };
 pub(crate) use replication::{
-    Encoder, EntriesFrame, decode_entries_frame, encode_tunneled, into_bulk_frame,
+    Encoder, EntriesFrame, decode_entries_frame, encode_tunneled, into_bulk_frame, is_replayed,
 };
 pub(crate) use sync::SyncMessage;
 pub(crate) use tree::{Assignment, TreeMessage, TreeStatus};

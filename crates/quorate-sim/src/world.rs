@@ -5,6 +5,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod bandwidth;
+mod catch_up;
 pub(crate) mod checkpoints;
 pub(crate) mod clients;
 pub(crate) mod disaster;

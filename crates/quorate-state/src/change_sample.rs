@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::Index;
+use quorate_core::{Index, unstable::Difference};
 
 use crate::PackedChanges;
 
@@ -25,10 +25,19 @@ const KEY_BYTES: usize = 256;
 /// The bytes that a changed item costs beside its key and its value.
 const ITEM_OVERHEAD: u64 = 32;
 
+/// The bytes that it takes to compare one item near a change: its fingerprint, and its share of
+/// the outlines.
+const COMPARISON_BYTES: u64 = 7;
+
+/// The items that are compared for a lone change.
+const COMPARED_ITEMS: u64 = 50;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChangeSample {
     /// The latest change of each sampled key, by the key's hash.
     samples: BTreeMap<u64, Sample>,
+    /// The index before the first recorded change. A restore or a restart loses the earlier ones.
+    since: Option<Index>,
     /// The index of the latest change of any key.
     latest: Index,
 }
@@ -55,6 +64,7 @@ impl ChangeSample {
             let size = changes.size(position) as u64 + ITEM_OVERHEAD;
             let key = changes.key(position);
             let hash = hash(key);
+            self.since.get_or_insert(index.previous());
             self.latest = index;
             if hash & (threshold - 1) < size {
                 let bytes = size.max(threshold);
@@ -77,24 +87,49 @@ impl ChangeSample {
         }
     }
 
-    /// Returns about how many bytes the items that changed after `after` have. Returns `None` if
-    /// there was no change, which is always so for an opaque state. `value_bytes` returns the
-    /// present size of a value, or 0 if its key is absent.
-    pub(crate) fn bytes_after(
+    /// Estimates what a snapshot would send to a peer whose state is at `after`. Returns `None` if
+    /// there was no change, which is always so for an opaque state. `locate` finds a key in the
+    /// present state.
+    pub(crate) fn difference(
         &self,
         after: Index,
-        value_bytes: impl Fn(&[u8]) -> usize,
-    ) -> Option<u64> {
-        // A later removal, of the key or of its range, is too small to replace the sample.
-        let remaining = |sample: &Sample| {
-            let size = sample.key.as_deref().map_or(sample.size, |key| {
-                (key.len() + value_bytes(key)) as u64 + ITEM_OVERHEAD
-            });
-            sample.bytes * size.min(sample.size) / sample.size
-        };
-        let later = self.samples.values().filter(|sample| sample.index > after);
-        (self.latest > after).then(|| later.map(remaining).sum())
+        locate: impl Fn(&[u8]) -> Location,
+    ) -> Option<Difference> {
+        let since = self.since.filter(|_| self.latest > after)?;
+        let (mut bytes, mut compared) = (0, Vec::new());
+        for sample in self.samples.values().filter(|sample| sample.index > after) {
+            let items = sample.bytes / sample.size * COMPARED_ITEMS;
+            let Some(key) = &sample.key else {
+                bytes += sample.bytes + items * COMPARISON_BYTES;
+                continue;
+            };
+            // A later removal, of the key or of its range, is too small to replace the sample.
+            let Location { ranks, value_bytes } = locate(key);
+            let size = (key.len() + value_bytes) as u64 + ITEM_OVERHEAD;
+            bytes += sample.bytes * size.min(sample.size) / sample.size;
+            compared.push((ranks.start, ranks.end.min(ranks.start + items)));
+        }
+        // Changes that are close to each other share their comparisons.
+        compared.sort_unstable();
+        let mut covered = 0;
+        for (start, end) in compared {
+            bytes += end.saturating_sub(start.max(covered)) * COMPARISON_BYTES;
+            covered = covered.max(end);
+        }
+        Some(Difference {
+            after: after.max(since),
+            upto: self.latest,
+            bytes,
+        })
     }
+}
+
+/// The place of a key in a state.
+pub(crate) struct Location {
+    /// The ranks from the key to the end of the state.
+    pub(crate) ranks: std::ops::Range<u64>,
+    /// The size of the value, or 0 if the key is absent.
+    pub(crate) value_bytes: usize,
 }
 
 /// A multiplicative hash. Every write pays for it, and a collision only blurs an estimate.
@@ -132,15 +167,51 @@ mod tests {
                 sample.record(&vec![change].into(), 0);
             }
             let exact = keys.min(6_000) * (8 + size as u64 + ITEM_OVERHEAD);
-            let estimate = sample.bytes_after(Index(14_000), |_| size).unwrap();
+            let bytes_after = |index, value_bytes| {
+                let ranks = || 0..0;
+                let locate = |_: &[u8]| Location {
+                    ranks: ranks(),
+                    value_bytes,
+                };
+                sample.difference(Index(index), locate).map(|it| it.bytes)
+            };
+            let estimate = bytes_after(14_000, size).unwrap();
             assert!(
                 estimate.abs_diff(exact) < exact / 4,
                 "{estimate} for {exact}"
             );
             assert!(sample.samples.len() <= SAMPLES);
-            assert_eq!(sample.bytes_after(Index(20_000), |_| size), None);
-            let after_removal = sample.bytes_after(Index(14_000), |_| 0).unwrap();
+            assert_eq!(bytes_after(20_000, size), None);
+            let after_removal = bytes_after(14_000, 0).unwrap();
             assert!(after_removal < exact / 8, "{after_removal} for {exact}");
         }
+    }
+
+    #[test]
+    fn scattered_changes_cost_a_search_and_unrecorded_ones_are_left_to_the_caller() {
+        const ITEMS: u64 = 2_000_000;
+        let estimate = |step: u64| {
+            let mut sample = ChangeSample::default();
+            for number in 0..50_000 {
+                let change = Change {
+                    cursor: Cursor::new(Term(1), Index(100 + number)),
+                    key: (number * step).to_be_bytes().to_vec().into(),
+                    value: Some(vec![0; 60].into()),
+                };
+                sample.record(&vec![change].into(), 0);
+            }
+            let locate = |key: &[u8]| Location {
+                ranks: u64::from_be_bytes(key.try_into().unwrap())..ITEMS,
+                value_bytes: 60,
+            };
+            sample.difference(Index(7), locate).unwrap()
+        };
+        let (adjacent, scattered) = (estimate(1), estimate(40));
+        assert_eq!(adjacent.after, Index(99));
+        assert!(
+            (4_000_000..7_000_000).contains(&adjacent.bytes),
+            "{adjacent:?}"
+        );
+        assert!(scattered.bytes > 2 * adjacent.bytes, "{scattered:?}");
     }
 }

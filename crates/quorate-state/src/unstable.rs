@@ -52,12 +52,16 @@ pub fn exceeds_lease_reserve(replica: &Replica, command: &[u8], excess: u64) -> 
     replica.exceeds_lease_reserve(command, excess)
 }
 
-/// Returns about how many bytes of items have changed after `after`, according to the changes that
-/// were taken from the replica. Returns `None` if there were none.
-pub fn changed_bytes(replica: &Replica, after: Index) -> Option<u64> {
+/// Estimates what a snapshot would send to a peer whose state is at `after`, according to the
+/// changes that were taken from the replica. Returns `None` if there were none.
+pub fn difference(replica: &Replica, after: Index) -> Option<quorate_core::unstable::Difference> {
     let state = replica.view();
-    let value_bytes = |key: &[u8]| state.get(key).map_or(0, |value| value.len() as usize);
-    replica.change_sample.bytes_after(after, value_bytes)
+    replica
+        .change_sample
+        .difference(after, |key| crate::change_sample::Location {
+            ranks: state.ranks(&[], key, None),
+            value_bytes: state.get(key).map_or(0, |value| value.len() as usize),
+        })
 }
 
 /// Iterates over the live leases that were granted to a token that is now revoked; O(log n) for

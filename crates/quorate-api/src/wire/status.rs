@@ -254,7 +254,8 @@ pub struct WaitingBody {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct SessionBody {
-    /// The phase: asking, restoring or replaying.
+    /// The phase: `asking`, `restoring` or `replaying` for a snapshot, and `fetching_log` for a
+    /// replay of the missed entries.
     pub phase: String,
     /// Where the snapshot was cut, once one is chosen.
     pub anchor: Option<CursorBody>,
@@ -262,9 +263,15 @@ pub struct SessionBody {
     pub items: u64,
     /// The items in the snapshot.
     pub items_total: u64,
+    /// The log entries received so far in `fetching_log`. Absent before release 0.1.6.
+    #[serde(default)]
+    pub entries: u64,
+    /// The log entries that were missed in `fetching_log`. Absent before release 0.1.6.
+    #[serde(default)]
+    pub entries_total: u64,
     /// Bytes that were fetched.
     pub bytes: u64,
-    /// The bytes in the snapshot.
+    /// The bytes in the snapshot, or an estimate of those of the missed entries.
     pub bytes_total: u64,
     /// Bytes per second.
     pub rate: u64,

@@ -198,8 +198,9 @@ impl Group {
         if let Some(CatchUp { session, .. }) = &mut self.state_sync.session {
             session.on_arrival(now, from, arrival);
         }
-        if let Some(raft) = self.raft.as_ref().filter(|_| arrival == Arrival::Entries) {
-            raft.on_entries_arriving(from, out);
+        if let Some((replay, raft)) = self.state_sync.replay.as_mut().zip(self.raft.as_ref()) {
+            replay.on_arrival(now, from);
+            raft.report_replay(out);
         }
     }
 
@@ -328,7 +329,15 @@ impl Group {
         // A second restore would displace the replay. A leader that wants one repeats `Behind`.
         let is_just_installed = now.time < self.state_sync.install_acked_by;
         let next = raft.log().last().index.next();
-        let behind = raft.take_behind();
+        // The restore fetches what the state lacks, so the state first gets all that the log has.
+        if raft.is_behind() {
+            let applied = self.state_sync.was_applied.take().into_iter().flatten();
+            applied.for_each(|cursor| raft.commit_applied(cursor));
+        }
+        let can_apply = !(begins_late || diverged || self.applier.is_stuck());
+        let is_applying = can_apply && self.applier.handed().index < raft.commit();
+        let waits = self.state_sync.session.is_none() && (awaits_checkpoint || is_applying);
+        let behind = if waits { None } else { raft.take_behind() };
         if let Some(behind) = behind.filter(|behind| !is_just_installed || behind.first > next) {
             self.on_behind(now, behind.first, out);
         } else if begins_late && !awaits_checkpoint && !leads {
@@ -391,6 +400,7 @@ impl Group {
         let effects = &mut self.state_sync.effects;
         let mut session = Session::new(now.time, start, raft.profile(), effects);
         session.plant(self.planted);
+        self.state_sync.replay = None;
         self.state_sync.session = Some(CatchUp {
             session,
             matched: raft.matched(),

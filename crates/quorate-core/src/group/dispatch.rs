@@ -98,6 +98,12 @@ impl Group {
             | Message::Digests { .. }
             | Message::Holds { .. }
             | Message::Fetch { .. } => self.on_sync_message(now, from, message, out),
+            Message::FetchEntries { previous, last } => {
+                if let Some(raft) = &self.raft {
+                    let provider = &mut self.state_sync.entry_provider;
+                    provider.on_fetch(now.time, from, (previous, last), raft, out);
+                }
+            }
             Message::SnapshotRefused { .. }
             | Message::Offer { .. }
             | Message::Authorized { .. }
@@ -140,7 +146,9 @@ impl Group {
             out.mark("group.other_history");
             return;
         }
-        if let Some(raft) = &mut self.raft {
+        if let Replication::Replayed(replayed) = message {
+            self.on_replayed(now.time, from, replayed, out);
+        } else if let Some(raft) = &mut self.raft {
             raft.on_replication(now.time, from, message, out);
         }
         self.follow_up(now, out);

@@ -2,8 +2,8 @@
 //!
 //! A state that has lost its progress, as after a panic of the machine, starts again at a
 //! checkpoint. The entries after that may be evicted. The driver then reads them back for the
-//! applier, one slice at a time, and they never return to the log. A leader reads for its followers
-//! in the same way.
+//! applier, one slice at a time, and they never return to the log. A peer reads for the replays of
+//! others in the same way.
 //!
 //! If the disk fails such a read, the group does without its evicted entries. A state that needs
 //! them restores a snapshot, and a full compaction removes the damage before a restart meets it.
@@ -59,9 +59,10 @@ impl Group {
             && !self.is_poisoned()
     }
 
-    /// Returns the index after which the applier or a follower waits for evicted entries.
+    /// Returns the index after which the applier or another member waits for evicted entries.
     pub(super) fn wanted_entries(&self) -> Option<Index> {
         self.wanted_by_applier()
+            .or_else(|| self.state_sync.entry_provider.wanted_entries())
             .or_else(|| self.raft.as_ref()?.wanted_by_followers())
     }
 
@@ -80,10 +81,9 @@ impl Group {
                 genesis,
                 after,
                 entries,
-                changed_bytes,
             } => {
                 if self.history.genesis() == Some(genesis) {
-                    self.on_read(after, entries, changed_bytes, out);
+                    self.on_read(after, entries, out);
                 }
             }
             MemoryInput::Reading(after) => {
@@ -97,13 +97,7 @@ impl Group {
         self.follow_up(now, out);
     }
 
-    fn on_read(
-        &mut self,
-        after: Index,
-        entries: Option<Entries>,
-        changed_bytes: Option<u64>,
-        out: &mut Outbox,
-    ) {
+    fn on_read(&mut self, after: Index, entries: Option<Entries>, out: &mut Outbox) {
         let is_wanted = self.wanted_by_applier() == Some(after);
         match (entries, &mut self.raft) {
             (Some(entries), _) if is_wanted => {
@@ -111,8 +105,11 @@ impl Group {
                 self.applier.take_evicted_entries(entries);
             }
             (Some(entries), Some(raft)) => {
-                let segment = Segment::new(after, entries, changed_bytes);
-                raft.on_segment_read(segment, self.memory.cached_segments(), out);
+                out.mark("log.evicted_entries_replayed");
+                let (segment, most) = (Segment::new(after, entries), self.memory.cached_segments());
+                if !raft.on_segment_read(&segment, most) {
+                    (self.state_sync.entry_provider).on_segment_read(&segment, most);
+                }
             }
             // A read of earlier entries has only come too late for their files.
             (None, Some(raft)) if after >= raft.readable_base().index => {

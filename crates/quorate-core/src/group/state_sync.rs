@@ -18,8 +18,8 @@ use crate::{
     selection::Selection,
     state_op::{StateDone, StateOp},
     sync::{
-        FetchRequest, Leading, MarkerApplied, Phase, Provider, Requests, Session, SyncOut,
-        authorize, pass_on, refuse_request,
+        EntryProvider, FetchRequest, Leading, MarkerApplied, Phase, Provider, Replay, Requests,
+        Session, SyncOut, authorize, pass_on, refuse_request,
     },
     time::{Now, Time},
     wire::{Address, Capabilities, Message, SyncMessage},
@@ -31,6 +31,10 @@ pub(crate) struct StateSync {
     pub(super) requests: Requests,
     pub(super) provider: Provider,
     pub(super) session: Option<CatchUp>,
+    pub(super) replay: Option<Replay>,
+    pub(super) entry_provider: EntryProvider,
+    /// Entries that an earlier process has applied.
+    pub(super) was_applied: Option<[Cursor; 2]>,
     pub(super) divergence: Divergence,
     pub(super) comparison: DigestComparison,
     /// The commit index at which this peer started. No requester waits for an older marker any
@@ -51,6 +55,9 @@ impl StateSync {
             requests: Requests::new(profile),
             provider: Provider::new(profile),
             session: None,
+            replay: None,
+            entry_provider: EntryProvider::new(profile),
+            was_applied: None,
             divergence: Divergence::default(),
             comparison: DigestComparison::default(),
             started_commit: Index(0),
@@ -88,6 +95,12 @@ impl StateSync {
         .flatten()
         .min()
         .unwrap_or(Time::NEVER)
+    }
+
+    /// Returns the earliest deadline of the own replay, and of those that this peer serves.
+    pub(crate) fn replay_deadline(&self) -> Time {
+        let own = self.replay.as_ref().map_or(Time::NEVER, Replay::deadline);
+        own.min(self.entry_provider.deadline())
     }
 
     /// Returns true while the state installs a restored snapshot.

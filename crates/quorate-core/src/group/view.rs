@@ -349,6 +349,16 @@ pub fn wanted_entries(view: &GroupView<'_>) -> Option<Index> {
     view.group.wanted_entries()
 }
 
+/// Returns the index of a follower's state, if the leader wants to know its difference to the own.
+pub fn wanted_difference(view: &GroupView<'_>) -> Option<Index> {
+    view.raft()?.wanted_difference()
+}
+
+/// Returns the progress of this peer's replay, if one is running.
+pub fn replay(view: &GroupView<'_>) -> Option<crate::catch_up::ReplayView> {
+    view.group.replay_view()
+}
+
 /// Returns true if a parent has sent this peer entries that no leader has confirmed.
 pub fn has_unchecked_entries(view: &GroupView<'_>) -> bool {
     view.raft().is_some_and(Raft::has_unchecked_entries)

@@ -13,7 +13,7 @@ use crate::{
     state_op::Part,
     wire::{
         Address, BulkChunk, Capabilities, Control, Encoder, Envelope, Extension, Message,
-        encode_control_in, into_bulk_frame,
+        Replication, encode_control_in, into_bulk_frame,
     },
 };
 
@@ -84,10 +84,7 @@ impl Peer {
     /// Sends padding whole, because a receiver would be spared the fragments that it knows.
     fn send_padding(&mut self, group: GroupId, genesis: Option<GenesisId>, effects: &mut Effects) {
         for (to, padding) in self.out.padding.drain(..) {
-            let understands = |link: &_| {
-                let link = self.links.get(*link);
-                link.is_some_and(|link| link.capabilities.contains(Capabilities::TAKEOVER))
-            };
+            let understands = |link: &_| self.links.has(*link, Capabilities::TAKEOVER);
             let link = self.links.to(to, group).filter(understands);
             if let Some((link, genesis)) = link.zip(genesis) {
                 let to = to.incarnation;
@@ -129,10 +126,7 @@ impl Peer {
         let syncs = out.sync_messages.drain(..);
         let syncs = syncs.map(|(to, it)| (to, Extension::Sync(address(to, genesis), it)));
         for (to, message) in members.chain(syncs) {
-            let understands = |link: &_| {
-                let link = self.links.get(*link);
-                link.is_some_and(|link| link.capabilities.contains(message.requires()))
-            };
+            let understands = |link: &_| self.links.has(*link, message.requires());
             if let Some(link) = self.links.to(to, group).filter(understands) {
                 self.extensions.push((link, message.encode()));
             }
@@ -143,6 +137,9 @@ impl Peer {
             for (to, message) in out.frames.drain(..) {
                 if let Some(link) = self.links.to(to, group) {
                     let address = address(to, genesis);
+                    let is_bulk = matches!(message, Replication::Replayed(_))
+                        && self.links.has(link, Capabilities::REPLAY);
+                    let lane = if is_bulk { Lane::Bulk } else { lane };
                     let frame = encoder.encode(&address, message);
                     self.fragments.send(link, lane, address, frame, effects);
                 }

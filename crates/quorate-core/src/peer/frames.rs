@@ -15,7 +15,7 @@ use crate::{
     time::Now,
     wire::{
         Address, Control, EntriesFrame, Envelope, Extension, MemberMessage, PlacementMessage,
-        decode_bulk, decode_control_into, decode_entries_frame,
+        decode_bulk, decode_control_into, decode_entries_frame, is_replayed,
     },
 };
 
@@ -62,6 +62,12 @@ impl Peer {
                 }
                 Ok(())
             }),
+            Lane::Bulk if is_replayed(&bytes) => {
+                decode_entries_frame(bytes).map(|(address, frame)| {
+                    self.on_entries_frame(now, link, address, frame, effects);
+                    Ok(())
+                })
+            }
             Lane::Bulk => decode_bulk(bytes).map(|chunk| {
                 if let Some(from) = self.sender(link, chunk.address) {
                     let id = chunk.address.group;

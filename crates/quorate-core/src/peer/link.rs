@@ -626,6 +626,11 @@ impl Links {
         }
     }
 
+    /// Returns true if both ends of a link have `capability`.
+    pub(super) fn has(&self, link: LinkId, capability: Capabilities) -> bool {
+        (self.get(link)).is_some_and(|link| link.capabilities.contains(capability))
+    }
+
     /// Returns the link with this number.
     pub(crate) fn get(&self, id: LinkId) -> Option<&Link> {
         self.links.get(&id)

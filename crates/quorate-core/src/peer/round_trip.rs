@@ -168,8 +168,7 @@ impl Peer {
 
     /// Sends an extension message if the other side has announced that it understands it.
     fn send_extension(&self, link: LinkId, message: Extension, effects: &mut Effects) {
-        let state = self.links.get(link);
-        if state.is_some_and(|state| state.capabilities.contains(message.requires())) {
+        if self.links.has(link, message.requires()) {
             effects.push(Effect::Send {
                 link,
                 lane: Lane::Control,

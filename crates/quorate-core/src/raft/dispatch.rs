@@ -109,9 +109,6 @@ impl Raft {
                 self.on_staged(now, from, Stream::new(term, run), upto, out)
             }
             Message::Refer(delegated) => self.on_delegated_append(now, from, *delegated, out),
-            Message::FetchEntries { previous, last } => {
-                self.on_fetch_entries(now, from, previous, last, out);
-            }
             other => self.on_membership_message(now, from, other, out),
         }
     }
@@ -172,7 +169,8 @@ impl Raft {
         }
         match message {
             Replication::Append(append) => self.on_append_entries(now, from, append, out),
-            Replication::Replayed(replayed) => self.on_replayed(from, replayed, out),
+            // The group passes these to its replay.
+            Replication::Replayed(_) => {}
             Replication::Forward(forward) => self.on_forward(from, forward, out),
             Replication::Outcomes(outcomes) => self.on_outcomes(from, outcomes, out),
         }

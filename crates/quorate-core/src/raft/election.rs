@@ -98,10 +98,6 @@ impl Election {
         }
     }
 
-    pub(super) fn leader(&self) -> Option<Member> {
-        self.leader
-    }
-
     pub(super) fn leader_contact(&self) -> Time {
         self.leader_contact
     }

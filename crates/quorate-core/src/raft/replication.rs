@@ -2,6 +2,7 @@
 
 pub(crate) mod append_entries;
 pub(crate) mod backlog;
+mod choice;
 pub(crate) mod commit;
 pub(crate) mod delegate;
 pub(crate) mod disk_replay;

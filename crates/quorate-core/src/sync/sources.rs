@@ -24,6 +24,9 @@ const SILENT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 /// The initial and the maximum backoff after a `Busy` refusal.
 const BUSY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
+/// The factor by which the leader counts as slower than it is.
+pub(super) const LEADER_WEIGHT: u64 = 2;
+
 /// The smallest number of items asked for at once: a few leaves.
 const LEAST_ITEMS: u64 = 64;
 
@@ -158,6 +161,10 @@ impl Sources {
         self.known.iter().map(|(member, source)| (*member, source))
     }
 
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Member, &mut Source)> {
+        self.known.iter_mut().map(|(member, it)| (*member, it))
+    }
+
     /// Records a fetch whose answer should have `expected` bytes.
     pub(super) fn on_request(&mut self, now: Time, to: Member, expected: u64) {
         self.limiter.spend(now, expected);
@@ -250,13 +257,18 @@ impl Source {
         window::target(self.round_trip)
     }
 
+    /// Returns the smoothed response time, or the target before the first answer.
+    pub(super) fn response_time(&self) -> Duration {
+        match self.typical {
+            0 => self.target(),
+            typical => Duration::from_nanos(typical),
+        }
+    }
+
     /// Returns the estimated nanoseconds until the provider would answer a fetch after `fetches`
     /// others, times `weight`. A provider that was never asked costs nothing.
     pub(super) fn cost(&self, now: Time, fetches: u64, weight: u64) -> u64 {
-        let typical = match self.typical {
-            0 => self.target().as_nanos() as u64,
-            typical => typical,
-        };
+        let typical = self.response_time().as_nanos() as u64;
         let idle = self.asked.map_or(u64::MAX, |at| now.0.saturating_sub(at.0));
         let forgotten = if fetches == 0 { idle } else { 0 } / FORGOTTEN_AFTER;
         let cost = typical.saturating_mul((fetches + 1) * weight);

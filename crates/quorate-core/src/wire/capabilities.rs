@@ -60,6 +60,8 @@ impl Capabilities {
     pub const MONITOR: Self = Self(1 << 16);
     /// The peer, as the leader, decides whether a stopping voter gives up its vote.
     pub(crate) const STOPS: Self = Self(1 << 18);
+    /// The peer serves evicted entries, takes entries on the bulk lane, and chooses their provider.
+    pub(crate) const REPLAY: Self = Self(1 << 19);
     /// All capabilities of this build that do not depend on its transport.
     pub const SUPPORTED: Self = Self(
         Self::ROUND_TRIP.0
@@ -75,6 +77,7 @@ impl Capabilities {
             | Self::FRAGMENTS.0
             | Self::TAKEOVER.0
             | Self::STOPS.0
+            | Self::REPLAY.0
             | Self::PLACEMENT.0
             | Self::REPLICATION_TREE.0,
     );

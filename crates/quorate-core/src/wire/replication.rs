@@ -334,6 +334,13 @@ pub(crate) fn decode_entries_frame(frame: Bytes) -> Result<(Address, EntriesFram
     Ok((address, message))
 }
 
+/// Returns true if a frame holds a [`Replayed`]. The bulk lane carries those too, so that they are
+/// compressed and never delay the entries that a quorum waits for.
+pub(crate) fn is_replayed(frame: &Bytes) -> bool {
+    let mut reader = Reader::new(frame.clone());
+    take_address(&mut reader).is_ok() && reader.u8() == Ok(REPLAYED)
+}
+
 /// Encodes a chunk.
 pub fn encode_bulk(message: &BulkChunk) -> Bytes {
     Bytes::from([&bulk_header(message), &message.chunk[..]].concat())

@@ -124,7 +124,8 @@ pub(crate) fn frame(lane: Lane, frame: &Bytes) -> String {
             }),
         },
         Lane::Bulk => wire::decode_bulk(frame.clone())
-            .map(|it| format!("snapshot chunk at {}, {} bytes", it.anchor, it.chunk.len())),
+            .map(|it| format!("snapshot chunk at {}, {} bytes", it.anchor, it.chunk.len()))
+            .or_else(|_| wire::decode_replication(frame.clone()).map(|(_, it)| it.text())),
     };
     decoded.unwrap_or_else(|error| format!("malformed frame of {} bytes: {error}", frame.len()))
 }

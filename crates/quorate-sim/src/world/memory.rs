@@ -4,7 +4,6 @@ use quorate_core::{
     PeerInput, PeerOutput,
     unstable::{MemoryInput, MemoryPolicy, wanted_entries},
 };
-use quorate_state::unstable::changed_bytes;
 
 use super::World;
 
@@ -54,7 +53,6 @@ impl World {
                 genesis,
                 after,
                 entries,
-                changed_bytes: changed_bytes(process.hosted[place].replica(), after),
             }),
         ))
     }

@@ -35,6 +35,8 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) kept: Kept,
     pub(crate) admission: StoredAdmission,
+    /// How far the previous process had applied the log, until the next one is told.
+    pub(crate) applied: Option<quorate_core::unstable::CatchUpInput>,
     /// The number of times that the peer has been started.
     pub(crate) starts: u64,
     /// The running process, if any.
@@ -171,6 +173,7 @@ impl Node {
             disk,
             kept: Kept::default(),
             admission: StoredAdmission::default(),
+            applied: None,
             starts: 0,
             process: None,
             paused: 0,

@@ -108,7 +108,7 @@ impl World {
         let (limits, bug) = (self.scenario.client_limits, self.planted);
         let (tested, built_in) = (self.tested.as_ref(), self.checkers.built_in);
         let mut first = machine::replica_of_peer(tested, built_in, limits, bug, failures);
-        first.watch(self.has_checkpoints() && tested.is_none());
+        first.watch(tested.is_none());
         let first = StateHost::new(first).with_max_version(versions.last());
         let others = self.beside.iter();
         let others = others.map(|_| StateHost::new(machine::replica(None, limits, bug)));

@@ -70,6 +70,7 @@ impl World {
             idle &= self.step(number, process, input, &mut output) == 0;
         }
         self.read_evicted(number, process, &mut output);
+        self.inform_catch_ups(number, process, &mut output);
         idle &= self.let_settle(number, process, &mut output) == 0;
         output.clock_readings.clear();
         self.output = output;

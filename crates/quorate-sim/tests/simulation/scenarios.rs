@@ -4,6 +4,7 @@ mod admission;
 mod auto_bootstrap;
 mod bandwidth;
 mod catch_up;
+mod cheapest_way;
 mod checkpoints;
 mod clients;
 mod copied;

@@ -9,8 +9,9 @@
 //!
 //! The copies are overwritten in turn, so an interrupted write leaves the other one. A write in
 //! place needs no new block and no change of the directory, which would compete with the log's
-//! fsyncs. A copy that is damaged or has a newer version counts as missing. Consensus never reads
-//! the files, and a release without them leaves a record that is old but true.
+//! fsyncs. A copy that is damaged or has a newer version counts as missing. A record is always
+//! true, even the old one that a release without the files leaves. So a peer that must restore a
+//! snapshot first applies its own log that far.
 
 use std::{
     collections::BTreeMap,

@@ -740,6 +740,12 @@ impl Driver {
         host.publish_access(self.peer.admission(group));
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));
+        let record = self.applied.latest.borrow().get(&group).copied();
+        if let Some(record) = record {
+            let cursors = [record.applied, record.durable];
+            let input = quorate_core::unstable::CatchUpInput::WasApplied(record.genesis, cursors);
+            self.step(now, PeerInput::CatchUp(group, Box::new(input)));
+        }
         let view = self.peer.view(group);
         let guard = self.discovery.on_opened(group, view.as_ref());
         self.log.write_guard(guard);

@@ -242,7 +242,9 @@ impl Meter {
         gauges.bytes.set(number(bytes));
         gauges.uncommitted.set(number(view.uncommitted_bytes));
         gauges.waiting.set(number(view.waiting));
-        gauges.session.set(i64::from(view.session().is_some()));
+        let replay = quorate_core::unstable::replay(view);
+        let is_catching_up = view.session().is_some() || replay.is_some();
+        gauges.session.set(i64::from(is_catching_up));
         gauges.snapshots.set(number(view.snapshots().len()));
         gauges.pinned.set(number(view.pinned_bytes()));
         for ((role, _), gauge) in ROLES.iter().zip(&self.roles) {

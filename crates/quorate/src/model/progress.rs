@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
-use quorate_core::{Cursor, GroupEvent, PeerId, SessionId, Time};
+use quorate_core::{Cursor, GroupEvent, PeerId, SessionId, Time, unstable::ReplayView};
 
 use crate::limits::PROGRESS_RANGES;
 
-/// The progress of a catch-up, in which a lagging peer fetches a snapshot from other peers.
+/// The progress of a catch-up, in which a lagging peer fetches a snapshot or its missed entries
+/// from other peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct SessionProgress {
@@ -23,9 +24,14 @@ pub struct SessionProgress {
     pub items: u64,
     /// Items in the snapshot.
     pub items_total: u64,
-    /// Bytes of keys and values fetched so far, without data reused from an earlier snapshot.
+    /// Log entries received so far in [`SessionPhase::FetchingLog`], and otherwise 0.
+    pub entries: u64,
+    /// Log entries that this peer has missed in [`SessionPhase::FetchingLog`], and otherwise 0.
+    pub entries_total: u64,
+    /// Bytes of keys and values fetched so far, without data reused from an earlier snapshot. In
+    /// [`SessionPhase::FetchingLog`], the bytes are those of entries.
     pub bytes: u64,
-    /// Bytes of keys and values in the snapshot.
+    /// Bytes of keys and values in the snapshot, or an estimate of those of the missed entries.
     pub bytes_total: u64,
     /// The share of each provider, sorted by peer id.
     pub sources: Vec<SourceProgress>,
@@ -98,6 +104,8 @@ pub enum SessionPhase {
     Restoring,
     /// The snapshot is installed, and the entries after it are being applied.
     Replaying,
+    /// Fetching the missed log entries. Such a catch-up has no snapshot, and no other phase.
+    FetchingLog,
 }
 
 /// The data that a catch-up has fetched from one provider.
@@ -131,6 +139,9 @@ struct Following {
     before: Option<u64>,
     /// The number of items that outlines have since shown to be here already.
     reused: u64,
+    /// In a replay: the index at which it began, and the entries that providers have sent.
+    first: quorate_core::Index,
+    fetched_entries: u64,
     /// Two earlier moments, at least [`PACE_INTERVAL`] apart. The pace counts from the first.
     marks: [Mark; 2],
 }
@@ -150,17 +161,68 @@ const PACE_INTERVAL: Duration = Duration::from_secs(5);
 /// The bytes after which a large restore has a pace. A smaller answer measures only the round trip.
 const PACE_BYTES: u64 = 4 << 10;
 
+impl Following {
+    fn new(session: SessionId, time: Time, wall: DateTime<Utc>) -> Self {
+        Self {
+            progress: SessionProgress::new(session, wall),
+            chosen: time,
+            before: None,
+            reused: 0,
+            first: quorate_core::Index(0),
+            fetched_entries: 0,
+            marks: [Mark {
+                time,
+                bytes: 0,
+                items: 0,
+            }; 2],
+        }
+    }
+
+    fn on_replay(&mut self, replay: ReplayView, time: Time, wall: DateTime<Utc>) {
+        let progress = &mut self.progress;
+        let entries = replay.reached.since(self.first);
+        let rest = replay.target.since(replay.reached);
+        progress.entries_total = entries + rest;
+        if std::mem::replace(&mut progress.entries, entries) == entries {
+            return;
+        }
+        progress.advanced = wall;
+        progress.measure_rates(time.since(self.chosen));
+        // Only the leader knows the size of the entries to come, so they count as average ones.
+        let average = progress.bytes / self.fetched_entries.max(1);
+        let missing = progress
+            .entries_total
+            .saturating_sub(self.fetched_entries.max(entries));
+        progress.bytes_total = progress
+            .bytes
+            .saturating_add(average.saturating_mul(missing));
+        let (bytes, items) = (progress.bytes, entries);
+        let start = advance(&mut self.marks, Mark { time, bytes, items });
+        progress.left = time_for(rest, entries - start.items, time.since(start.time));
+    }
+}
+
+/// Moves the marks on if `now` is late enough. Returns the mark from which the pace counts.
+fn advance(marks: &mut [Mark; 2], now: Mark) -> Mark {
+    if now.time.since(marks[1].time) >= PACE_INTERVAL {
+        *marks = [marks[1], now];
+    }
+    marks[0]
+}
+
+/// Returns the time for `rest`, if `done` has `taken` this long.
+fn time_for(rest: u64, done: u64, taken: Duration) -> Option<Duration> {
+    let nanos = (u128::from(rest) * taken.as_nanos()).checked_div(done.into())?;
+    Some(Duration::from_nanos(
+        u64::try_from(nanos).unwrap_or(u64::MAX),
+    ))
+}
+
 impl Sessions {
     /// Updates the progress from an event.
     pub(crate) fn on_event(&mut self, event: &GroupEvent, time: Time, wall: DateTime<Utc>) {
         if let GroupEvent::SessionStarted { session } = event {
-            self.now = Some(Following {
-                progress: SessionProgress::new(*session, wall),
-                chosen: time,
-                before: None,
-                reused: 0,
-                marks: Default::default(),
-            });
+            self.now = Some(Following::new(*session, time, wall));
         }
         let Some(following) = &mut self.now else {
             return;
@@ -170,7 +232,9 @@ impl Sessions {
             chosen,
             before,
             reused,
+            fetched_entries,
             marks,
+            ..
         } = following;
         match event {
             GroupEvent::RestoreStarted {
@@ -220,13 +284,41 @@ impl Sessions {
                 progress.items = progress.items_total;
                 progress.left = None;
             }
+            GroupEvent::Replayed {
+                from,
+                entries,
+                bytes,
+            } if progress.phase == SessionPhase::FetchingLog => {
+                progress.brought(*from, 0, *bytes);
+                *fetched_entries += entries;
+            }
             GroupEvent::CaughtUp { .. } => self.none_under_way(),
             _ => {}
         }
     }
 
+    /// Updates the progress while the core restores no snapshot.
+    pub(crate) fn follow_replay(
+        &mut self,
+        replay: Option<ReplayView>,
+        time: Time,
+        wall: DateTime<Utc>,
+    ) {
+        if self.progress().map(|it| it.session) != replay.map(|it| it.session) {
+            self.none_under_way();
+        }
+        let Some(replay) = replay else { return };
+        let following = self.now.get_or_insert_with(|| {
+            let mut following = Following::new(replay.session, time, wall);
+            following.progress.phase = SessionPhase::FetchingLog;
+            following.first = replay.reached;
+            following
+        });
+        following.on_replay(replay, time, wall);
+    }
+
     /// Records that the core has no catch-up in progress, however the last one ended.
-    pub(crate) fn none_under_way(&mut self) {
+    fn none_under_way(&mut self) {
         let ended = self.now.take().map(|following| following.progress);
         if let Some(progress) = ended.filter(|it| it.phase == SessionPhase::Replaying) {
             self.last = Some(Arc::new(progress));
@@ -286,6 +378,8 @@ impl SessionProgress {
             anchor: None,
             items: 0,
             items_total: 0,
+            entries: 0,
+            entries_total: 0,
             bytes: 0,
             bytes_total: 0,
             sources: Vec::new(),
@@ -332,22 +426,18 @@ impl SessionProgress {
     /// `reused` more in its own state.
     fn estimate(&mut self, time: Time, before: u64, reused: u64, marks: &mut [Mark; 2]) {
         let (bytes, items) = (self.bytes, self.items.saturating_sub(before));
-        if time.since(marks[1].time) >= PACE_INTERVAL {
-            *marks = [marks[1], Mark { time, bytes, items }];
-        }
-        let taken = time.since(marks[0].time).as_nanos();
-        let left = |rest: u64, done: u64| (u128::from(rest) * taken).checked_div(done.into());
+        let start = advance(marks, Mark { time, bytes, items });
+        let taken = time.since(start.time);
         let rest = self.items_total.saturating_sub(self.items);
-        let by_items = left(rest, items.saturating_sub(marks[0].items));
+        let by_items = time_for(rest, items.saturating_sub(start.items), taken);
         // Large values arrive in pieces after their items. The size of the items that were here is
         // unknown, so they count as average ones.
         let average = self.bytes_total / self.items_total.max(1);
         let here = average.saturating_mul(before + reused);
         let rest = self.bytes_total.saturating_sub(bytes).saturating_sub(here);
-        let by_bytes = left(rest, bytes - marks[0].bytes);
+        let by_bytes = time_for(rest, bytes - start.bytes, taken);
         let is_measured = bytes >= PACE_BYTES.min(rest / 20);
-        let nanos = by_items.max(by_bytes).filter(|_| is_measured);
-        self.left = nanos.map(|it| Duration::from_nanos(u64::try_from(it).unwrap_or(u64::MAX)));
+        self.left = by_items.max(by_bytes).filter(|_| is_measured);
     }
 }
 

@@ -84,8 +84,10 @@ const SILENT_RESTORE: TimeDelta = TimeDelta::seconds(20);
 impl Obstacle {
     fn of(status: &GroupStatus) -> Option<Self> {
         let is_silent = |progress: &SessionProgress| {
-            progress.phase != SessionPhase::Replaying
-                && clock::today() - progress.advanced > SILENT_RESTORE
+            matches!(
+                progress.phase,
+                SessionPhase::Asking | SessionPhase::Restoring
+            ) && clock::today() - progress.advanced > SILENT_RESTORE
         };
         if status.lacks_space {
             Some(Self::FullDisk)
@@ -320,7 +322,9 @@ impl StallReason {
         let is_member = status.is_voter() || status.is_learner();
         // A group without a quorum admits nobody, so its missing voters are the cause.
         let may_be_admitted = || led || quorum() || status.newest_voters().voters.is_empty();
-        match &status.progress {
+        // A peer serves its state during a replay, so only the lag itself is a problem.
+        let progress = status.progress.as_ref();
+        match progress.filter(|progress| progress.phase != SessionPhase::FetchingLog) {
             Some(progress) if led || is_joining => Some(Self::CatchingUp {
                 phase: progress.phase,
                 items: progress.items,
@@ -670,6 +674,7 @@ impl Stall {
             }
             SessionPhase::Restoring => write!(f, "{items} of {total} items restored"),
             SessionPhase::Replaying => write!(f, "applying the entries after the snapshot"),
+            SessionPhase::FetchingLog => write!(f, "fetching the missed entries"),
         }?;
         match self.earlier_bytes {
             0 => Ok(()),

@@ -252,9 +252,15 @@ fn catch_up(session: &SessionBody) -> String {
         phase,
         items,
         items_total,
+        entries,
+        entries_total,
         ..
     } = session;
-    let mut text = format!("{phase}, {items} of {items_total} items");
+    let mut text = if *entries_total > 0 {
+        format!("fetching the log, {entries} of {entries_total} entries")
+    } else {
+        format!("{phase}, {items} of {items_total} items")
+    };
     if session.rate > 0 {
         text.push_str(&format!(", {}/s", words::size(session.rate)));
     }
@@ -264,13 +270,18 @@ fn catch_up(session: &SessionBody) -> String {
     text
 }
 
-/// Returns a table of each provider's share of the snapshot.
+/// Returns a table of each provider's share of the snapshot or of the missed entries.
 fn lanes(session: &SessionBody, full: bool) -> String {
     let head = ["PROVIDER", "SHARE", "ITEMS", "BYTES", "BYTES/S"];
     let rows = session.sources.iter().map(|source| {
+        let share = if session.entries_total > 0 {
+            lane(source.bytes, session.bytes_total)
+        } else {
+            lane(source.items, session.items_total)
+        };
         vec![
             words::id(&source.peer, full).to_owned(),
-            lane(source.items, session.items_total),
+            share,
             source.items.to_string(),
             words::size(source.bytes),
             words::size(source.rate),

@@ -5,13 +5,14 @@
 //! response counts only in its own [`Stream`], and never beyond the end of the leader's log.
 //!
 //! A follower is told to restore a snapshot if the entries that it needs are compacted, or if that
-//! [costs less](super::backlog).
+//! [costs less](super::choice).
 
 use std::time::Duration;
 
 use super::{Stream, disk_replay::ReadCache, inflights::timeout_for, progress::Progress};
 use crate::{
     canary::{Canary, PartBug, Planted},
+    catch_up::Way,
     cursor::{Cursor, Index, Term},
     entries::Entries,
     id::Member,
@@ -162,20 +163,16 @@ impl Raft {
         }
         let found = probed && progress.is_replicating();
         let reached = progress.matched();
+        let replays = progress.is_replicating() || progress.is_delegating();
+        let has_gap = replays && (found || progress.backlog.is_some());
         if let Some(leader) = self.role.leader_mut() {
             leader.furthest = leader.furthest.max(reached);
         }
-        // A follower that has loaded its own checkpoint looks as if it had restored.
-        let reads_disk = restored && matched < self.log.base().index;
-        if (found || reads_disk) && self.state_is_cheaper(from, matched) {
+        self.track_backlog(now, from, found || restored);
+        if has_gap && self.cheaper_way(now, from, reached) == Way::Snapshot {
             self.leave_behind(now, from, out);
-        } else if found {
-            self.consider_delegating(from);
-        }
-        self.track_backlog(now, from);
-        if self.difference_is_faster(now, from) {
-            out.mark("raft.difference_is_faster");
-            self.leave_behind(now, from, out);
+        } else if has_gap {
+            self.consider_delegating(now, from, found);
         }
         self.advance_commit(now, out);
         self.confirm_reads(out);
@@ -242,9 +239,11 @@ impl Raft {
         if progress.is_gap(previous) {
             out.mark("raft.logs_part");
             let next = common.max(progress.matched()).next();
-            progress.probe(next);
-            // A probe would carry entries, whose arrival makes the follower end its restore.
-            if self.state_is_cheaper(from, next.previous()) {
+            progress.on_gap(next);
+            // A probe finds the exact gap, and lets the follower commit its entries before it
+            // compares states. An empty log needs neither, and a probe's entries would end a restore.
+            let skips_probe = hint.index == Index(0) || self.is_still_restoring(from);
+            if skips_probe && self.cheaper_way(now, from, next.previous()) == Way::Snapshot {
                 self.leave_behind(now, from, out);
             }
         } else {
@@ -296,7 +295,7 @@ impl AppendSender<'_> {
         } else if progress.may_be_empty() {
             Entries::default()
         } else {
-            self.read_cache.slice(before, bytes)?
+            (self.read_cache).slice(before, limits::APPEND_ENTRIES, bytes)?
         };
         if progress.may_carry(entries.bytes()) {
             Some(entries)

@@ -1,40 +1,60 @@
-//! The leader's choice between a replay and a snapshot for a follower with a large gap.
+//! The leader's record of a follower with a large gap, which feeds the [choice](super::choice)
+//! between a replay and a snapshot.
 //!
-//! A replay costs what the gap weighs. A snapshot costs only the changed items on the link, but the
-//! follower hashes and rewrites its whole state. The leader chooses the snapshot in these cases:
-//!
-//! - The gap is larger than the state.
-//! - The gap reaches back to the disk, and is larger than half of the state. Applying a byte takes
-//!   more CPU time than restoring one. A follower that has just restored is exempt, because rounds
-//!   of small values on a thin link may never get below a half.
-//! - A replay from the disk turns out to be slow, and most of its writes replace each other.
-//!
-//! Uncommitted entries never count, because no state contains them.
+//! The leader chooses when it has found where the two logs part, and again at each ack of a replay.
+//! The follower keeps the entries that have arrived. Uncommitted entries never count, because no
+//! state contains them.
 
 use std::time::Duration;
 
+use super::choice::{ALWAYS_REPLAYED, Costs, Replayed};
 use crate::{
-    cursor::Index, id::Member, outage::OutageTimer, outbox::Outbox, raft::Raft, time::Time,
+    catch_up::{Difference, Way},
+    cursor::Index,
+    id::Member,
+    outage::OutageTimer,
+    outbox::Outbox,
+    raft::Raft,
+    time::Time,
 };
 
-/// Bytes of entries that are always replayed, because a marker, offers and an install cost
-/// something too.
-const REPLAY_ALWAYS_BYTES: u64 = 1 << 20;
+/// The time for which a follower that has stayed connected must lag before its gap is delegated.
+/// Under a heavy load, every follower lags now and then.
+const BRIEF_LAG: Duration = Duration::from_millis(250);
 
-/// Bytes of state per second that a modest follower compares and writes to a checkpoint.
-const RESTORE_RATE: u64 = 50 << 20;
+/// The time that a restore is taken to cost such a follower, which acknowledges nothing meanwhile.
+const INTERRUPTION: Duration = Duration::from_millis(500);
 
-/// The time for which a replay is measured before it is judged, and that a snapshot must save.
-const MEASURED: Duration = Duration::from_secs(2);
+/// The age at which an estimate of a difference is renewed.
+const ESTIMATE_AGE: Duration = Duration::from_millis(250);
+
+/// The least time between two estimates for any followers. One takes about a millisecond.
+const ESTIMATE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The leader's record of one catch-up. It outlasts links, and ends once the follower is current.
 #[derive(Clone, Hash, Debug)]
 pub(in crate::raft) struct Backlog {
-    /// The base of the log in memory when the follower was told to restore. The follower has
-    /// restored once its log reaches this index.
-    restores_upto: Option<Index>,
+    stage: Stage,
     replay: Option<Replay>,
+    difference: Option<Difference>,
+    /// When the difference is estimated again.
+    estimate_at: Time,
     outages: OutageTimer,
+}
+
+/// How a follower has come to its present gap.
+#[derive(Clone, Copy, Hash, Debug)]
+enum Stage {
+    /// A probe has found the gap.
+    Returned,
+    /// The gap has grown while the follower was taking entries.
+    Lagging,
+    /// The follower has restored once its log reaches `upto`. Its log gets there by no entries that
+    /// were on their way, and by any snapshot that is recent enough.
+    Restoring { upto: Index, since: Time },
+    /// The gap has grown during a restore. A further one would take as long and leave such a gap
+    /// again, so the rounds end only if they must be quicker than the replay.
+    Restored { took: Duration },
 }
 
 /// The progress of a replay. The entries after `matched` stay in the log, also during outages.
@@ -46,11 +66,20 @@ struct Replay {
     bytes: u64,
 }
 
+/// The leader's request to its driver for the estimate of a difference.
+#[derive(Clone, Copy, Hash, Debug, Default)]
+pub(super) struct WantedEstimate {
+    follower: Option<Member>,
+    next_at: Time,
+}
+
 impl Backlog {
-    fn new(now: Time) -> Self {
+    fn new(now: Time, stage: Stage) -> Self {
         Self {
-            restores_upto: None,
+            stage,
             replay: None,
+            difference: None,
+            estimate_at: now,
             outages: OutageTimer::new(now),
         }
     }
@@ -65,25 +94,42 @@ impl Backlog {
     pub(super) fn expire(&mut self, now: Time, grace: Duration) -> bool {
         now >= self.outages.deadline().after(grace) && self.replay.take().is_some()
     }
+
+    /// Returns true if the gap is more than a brief lag.
+    pub(super) fn is_lasting(&self, now: Time) -> bool {
+        let has_lasted = |replay: Replay| now.since(replay.since) >= BRIEF_LAG;
+        !matches!(self.stage, Stage::Lagging) || self.replay.is_some_and(has_lasted)
+    }
 }
 
 impl Raft {
-    /// Updates the record of a follower that has just sent an ack.
-    pub(super) fn track_backlog(&mut self, now: Time, member: Member) {
+    /// Updates the record of a follower that has just answered. `was_probed` is true if the answer
+    /// has shown where its log ends.
+    pub(super) fn track_backlog(&mut self, now: Time, member: Member, was_probed: bool) {
         let base = self.log.base().index;
         let commit = self.commit.index();
         let Some(progress) = self.role.progress_mut(member) else {
             return;
         };
+        let evicted = self.compaction.evicted();
         let matched = progress.matched();
         let replays = progress.is_replicating() || progress.is_delegating();
         let is_restoring = progress.is_restoring();
         let is_sent = progress.next() > commit || progress.is_relayed();
         let is_near = matched >= base && commit.since(matched) <= self.profile.reserve_entries;
+        let is_large = || {
+            let unsent = evicted.bytes_between(&self.log, progress.next().previous(), commit);
+            matched < base || (!is_sent && unsent > self.profile.batch_bytes.min(ALWAYS_REPLAYED))
+        };
         if replays && is_sent && is_near {
             progress.backlog = None;
-        } else if is_restoring || (replays && matched < base) {
-            progress.backlog.get_or_insert_with(|| Backlog::new(now));
+        } else if progress.backlog.is_none() && (is_restoring || (replays && is_large())) {
+            let stage = if was_probed {
+                Stage::Returned
+            } else {
+                Stage::Lagging
+            };
+            progress.backlog = Some(Backlog::new(now, stage));
         }
         let Some(backlog) = &mut progress.backlog else {
             return;
@@ -94,61 +140,75 @@ impl Raft {
             let profile = &self.profile;
             (backlog.outages).on_contact(now, profile.election_max, profile.snapshot_ttl);
         }
-        if is_restoring {
-            if backlog.replay.take().is_some() || backlog.restores_upto.is_none() {
-                backlog.restores_upto = Some(base);
+        match backlog.stage {
+            Stage::Restoring { upto, since } if replays && matched >= upto => {
+                let took = now.since(since);
+                backlog.stage = Stage::Restored { took };
             }
+            Stage::Restoring { .. } => {}
+            _ if is_restoring => {
+                let upto = base.max(Index(matched.0.midpoint(commit.0)));
+                backlog.stage = Stage::Restoring { upto, since: now };
+            }
+            _ => {}
+        }
+        if is_restoring {
+            backlog.replay = None;
+            backlog.difference = None;
         } else if replays {
             let replay = backlog.replay.get_or_insert(Replay {
                 matched,
                 since: now,
                 bytes: 0,
             });
-            let evicted = self.compaction.evicted();
             replay.bytes += evicted.bytes_between(&self.log, replay.matched, matched);
             replay.matched = matched;
+            self.want_estimate(now, member);
         }
     }
 
-    /// Returns true if `member` should restore a snapshot instead of replaying the entries after
-    /// `matched`.
-    pub(super) fn state_is_cheaper(&self, member: Member, matched: Index) -> bool {
-        let Some(state_bytes) = self.snapshot_bytes() else {
-            return false;
+    /// Returns the cheaper way for `member`, whose log matches up to `matched`.
+    pub(super) fn cheaper_way(&self, now: Time, member: Member, matched: Index) -> Way {
+        let Some(state) = self.snapshot_bytes() else {
+            return Way::Replay;
         };
-        let restores_upto = self
-            .backlog(member)
-            .and_then(|backlog| backlog.restores_upto);
-        let budget = match restores_upto {
-            _ if matched >= self.log.base().index => state_bytes,
+        let gap = self.gap_bytes(matched);
+        let backlog = self.backlog(member);
+        let least_restore = match (backlog.map(|backlog| backlog.stage), self.forced_way) {
             // A new link must not start a replay beside the restore.
-            Some(upto) if matched < upto => return true,
-            Some(_) => state_bytes,
-            None => state_bytes / 2,
+            (Some(Stage::Restoring { upto, .. }), _) if matched < upto && gap > ALWAYS_REPLAYED => {
+                return Way::Snapshot;
+            }
+            (None | Some(Stage::Returned | Stage::Lagging), Some(way)) if gap > 0 => return way,
+            (None | Some(Stage::Returned), _) => None,
+            (Some(Stage::Lagging), _) => Some(INTERRUPTION),
+            (Some(Stage::Restoring { since, .. }), _) => Some(now.since(since)),
+            (Some(Stage::Restored { took }), _) => Some(took),
         };
-        self.gap_bytes(matched) > budget.max(REPLAY_ALWAYS_BYTES)
+        // Changes that the estimate has not counted are taken to replace none.
+        let difference = backlog.and_then(|backlog| backlog.difference).map(|known| {
+            let earlier = self.stored_bytes_between(matched, known.after.max(matched));
+            known.bytes + earlier + self.gap_bytes(known.upto.max(matched))
+        });
+        let replay = backlog.and_then(|backlog| backlog.replay);
+        let costs = Costs {
+            gap,
+            state,
+            difference,
+            replayed: replay.map(|replay| Replayed {
+                bytes: replay.bytes,
+                took: now.since(replay.since),
+            }),
+            round_trip: self.timeouts.round_trip_to(member),
+            least_restore,
+        };
+        costs.choose()
     }
 
-    /// Returns true if a difference of states would end sooner than the rest of a replay from the
-    /// disk, at the rate that this replay has had.
-    pub(super) fn difference_is_faster(&self, now: Time, member: Member) -> bool {
-        let Some(replay) = self.backlog(member).and_then(|backlog| backlog.replay) else {
-            return false;
-        };
-        let took = now.since(replay.since);
-        let sizes = self
-            .changed_bytes(replay.matched)
-            .zip(self.snapshot_bytes());
-        let Some((changed, state_bytes)) = sizes.filter(|_| took >= MEASURED) else {
-            return false;
-        };
-        // The changed bytes are an estimate, and finding the changes takes bytes too.
-        let difference = changed
-            .saturating_mul(2)
-            .saturating_add(REPLAY_ALWAYS_BYTES);
-        let saved = self.gap_bytes(replay.matched).saturating_sub(difference);
-        let local_work = MEASURED + Duration::from_secs(state_bytes / RESTORE_RATE);
-        u128::from(saved) * took.as_millis() > u128::from(replay.bytes) * local_work.as_millis()
+    /// Returns true if `member` was told to restore, and has not been seen to have done so.
+    pub(super) fn is_still_restoring(&self, member: Member) -> bool {
+        let stage = self.backlog(member).map(|backlog| backlog.stage);
+        matches!(stage, Some(Stage::Restoring { .. }))
     }
 
     /// Tells a follower to restore a snapshot, although the log has the entries that it needs.
@@ -160,8 +220,46 @@ impl Raft {
         out.mark("raft.restore_is_cheaper");
         progress.fall_behind(last);
         let stream_id = progress.stream_id();
-        self.track_backlog(now, member);
+        self.track_backlog(now, member, true);
         self.say_behind(member, stream_id, out);
+    }
+
+    /// Asks the driver for the difference of a replaying follower, if an estimate is due.
+    fn want_estimate(&mut self, now: Time, member: Member) {
+        let Some(leader) = self.role.leader_mut() else {
+            return;
+        };
+        let progress = leader.followers.get_mut(&member);
+        if let Some(backlog) = progress.and_then(|progress| progress.backlog.as_mut())
+            && now >= backlog.estimate_at.max(leader.estimate.next_at)
+        {
+            backlog.estimate_at = now.after(ESTIMATE_AGE);
+            leader.estimate = WantedEstimate {
+                follower: Some(member),
+                next_at: now.after(ESTIMATE_PAUSE),
+            };
+        }
+    }
+
+    /// Returns the index of a follower's state whose difference the leader wants to know.
+    pub(crate) fn wanted_difference(&self) -> Option<Index> {
+        let follower = self.role.leader()?.estimate.follower?;
+        Some(self.backlog(follower)?.replay?.matched)
+    }
+
+    /// Takes the driver's estimate. It names its own range, so a late one is still true.
+    pub(crate) fn on_difference(&mut self, difference: Option<Difference>) {
+        if let Some(leader) = self.role.leader_mut()
+            && let Some(follower) = leader.estimate.follower.take()
+            && let Some(progress) = leader.followers.get_mut(&follower)
+            && let Some(backlog) = &mut progress.backlog
+        {
+            backlog.difference = difference;
+        }
+    }
+
+    pub(crate) fn force_way(&mut self, way: Way) {
+        self.forced_way = Some(way);
     }
 
     fn backlog(&self, member: Member) -> Option<&Backlog> {

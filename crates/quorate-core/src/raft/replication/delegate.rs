@@ -1,11 +1,10 @@
-//! Delegated appends: a lagging follower fetches committed entries from other followers.
+//! Delegated appends: a lagging follower fetches committed entries from any member.
 //!
 //! A follower that was away needs megabytes that every member has, and all writes wait for the
 //! leader's link. So if more than one batch of committed entries is missing, the leader sends a
 //! [`DelegatedAppend`] in place of AppendEntries. The message holds two cursors, a hash of the
-//! first cursor and the entries, and a provider, which rotates among the members. The follower
-//! fetches the entries and appends them if the hash matches. The provider is not trusted, and its
-//! messages do not reset the election timer.
+//! first cursor and the entries, and a provider, which rotates among the members. The follower's
+//! [`Replay`](crate::sync::Replay) fetches the entries from one of the providers or from the leader.
 //!
 //! ```text
 //! leader                        follower                        provider
@@ -14,55 +13,76 @@
 //!   <---------------------- Ack --  appends them, in order
 //! ```
 //!
-//! A delegated append occupies the stream's window as its entries would, and has no timer of its
-//! own. While a provider's bytes arrive, the follower tells the leader to restart the window's
-//! timer. Normal appends resume once the gap is acknowledged.
+//! Entries from another member's memory or disk are safe to append, because the leader has hashed
+//! its own copy. A matching answer is byte for byte the AppendEntries that the leader would have
+//! sent, and takes the same checks. The provider is not trusted, and its messages do not reset the
+//! election timer.
+//!
+//! A delegated append occupies the stream's window as its entries would. While the follower fetches
+//! the next one, it tells the leader to restart the window's timer. Normal appends resume once the
+//! gap is acknowledged.
 //!
 //! | Failure | Result |
 //! |---|---|
-//! | the provider is unreachable or busy, or has compacted the entries | the follower rejects |
-//! | the provider sends wrong entries | the follower rejects and reports the provider |
-//! | the provider is silent, or a message is lost | the window times out |
+//! | a provider is unreachable, silent or slow, or lacks the entries | the follower asks another |
+//! | a provider sends wrong entries | the follower reports it, and asks another |
+//! | no provider is left | the follower rejects, and the leader sends the gap itself |
+//! | the follower cannot store entries | the window times out, and the leader probes |
 //! | the leader or the link to it changes | pending delegations are dropped |
-//! | two links in a row end before the gap is closed | the leader sends the rest itself |
 //!
-//! After a reject or a timeout the leader sends the rest of the gap itself, so a bad provider costs
-//! one timeout.
+//! A released follower asks only the named provider, and gets the rest of the gap from the leader
+//! after any failure.
 //!
-//! Rejected alternative: a hash chain through the whole log. A leader could then vouch for
-//! compacted entries, but every write would cost a hash on every peer. A snapshot restore covers
-//! compacted entries, at a cost proportional to what has changed.
+//! Rejected alternative: trusting a voter's entries. The leader would not have to read them, but
+//! one faulty disk or program could then put wrong entries into a quorum.
 
 use std::collections::BTreeMap;
 
-use super::{Stream, progress::Progress};
+use super::Stream;
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
     entries::Entries,
-    event::{GroupEvent, Refusal},
     id::{Digest, Member},
     limits,
     outbox::Outbox,
     raft::{Raft, assessment::Duty},
     time::Time,
     wire::{
-        DelegatedAppend, Message, Replayed, Replication, SyncMessage, encode_entry, put_varint,
+        Capabilities, DelegatedAppend, Message, Replayed, SyncMessage, encode_entry, put_varint,
     },
 };
 
-/// A follower's pending delegated appends, and its rate limit as a provider.
+/// A follower's pending delegated appends.
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct Delegations {
     /// The pending appends by their previous index, each with its entries once they have arrived.
     open: BTreeMap<Index, (DelegatedAppend, Option<Entries>)>,
-    /// The start of the rate limit's window.
-    served_since: Time,
-    served_bytes: usize,
+}
+
+/// The follower's verdict on a provider's answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Delivery {
+    /// The entries match the leader's hash.
+    Verified,
+    /// The provider lacks the entries.
+    Refused,
+    Wrong,
+    /// No pending append waits for these entries.
+    Late,
+}
+
+/// A member that can serve the committed entries up to `commit`.
+#[derive(Clone, Copy, Debug)]
+struct Provider {
+    member: Member,
+    commit: Index,
+    /// Whether it also serves the entries that it has evicted.
+    reads_disk: bool,
 }
 
 impl Delegations {
-    /// Drops the pending appends, because the leader has changed or sends the entries itself.
+    /// Drops the pending appends, because the stream has changed or a snapshot replaces them.
     #[inline]
     pub(in crate::raft) fn forget(&mut self) {
         if !self.open.is_empty() {
@@ -72,27 +92,38 @@ impl Delegations {
 }
 
 impl Raft {
-    /// On the leader: after a successful probe, delegates the follower's gap if it is large enough
-    /// to justify another round trip.
-    pub(in crate::raft) fn consider_delegating(&mut self, member: Member) {
+    /// On the leader, after an ack: delegates the follower's gap if it is large enough to justify
+    /// another round trip. `was_probed` is true if the ack has shown where its log ends.
+    pub(super) fn consider_delegating(&mut self, now: Time, member: Member, was_probed: bool) {
+        let Some(progress) = self.role.progress(member) else {
+            return;
+        };
+        let fetches = self.peers.has(member.peer, Capabilities::REPLAY);
+        let is_lasting = (progress.backlog.as_ref()).is_some_and(|it| it.is_lasting(now));
+        // A released follower drops its delegations at any append that is still on its way.
+        let is_lagging = fetches && is_lasting && !progress.is_relayed();
+        let replays = progress.is_replicating() || progress.is_delegating();
+        if !replays || !(was_probed || is_lagging) {
+            return;
+        }
+        let (commit, matched) = (self.commit.index(), progress.matched());
+        let is_evicted = matched < self.log.base().index;
+        let sent = if was_probed {
+            matched
+        } else {
+            progress.next().previous()
+        };
+        let is_large = self.stored_bytes_between(sent, commit) > self.profile.batch_bytes;
         let Some(leader) = self.role.leader_mut() else {
             return;
         };
         let Some(progress) = leader.followers.get_mut(&member) else {
             return;
         };
-        if progress.matched() < self.log.base().index {
-            // The other members have evicted these entries too.
-            if !progress.is_replaying() {
-                progress.start_replay();
-            }
-            return;
-        }
-        let gap = self
-            .log
-            .bytes_between(progress.matched(), self.commit.index());
-        if gap as u64 > self.profile.batch_bytes {
-            leader.delegates |= progress.delegate(self.commit.index());
+        if is_large && (fetches || !is_evicted) {
+            leader.delegates |= progress.delegate(commit, fetches);
+        } else if was_probed && is_evicted && !progress.is_replaying() {
+            progress.start_replay();
         }
     }
 
@@ -102,11 +133,15 @@ impl Raft {
             return;
         };
         let (mut late, mut providers) = (Vec::new(), Vec::new());
-        for (member, progress) in leader.followers.iter() {
+        for (&member, progress) in leader.followers.iter() {
             if progress.is_delegating() {
-                late.push(*member);
-            } else if progress.is_replicating() && self.assess(now, *member).can(Duty::Feed) {
-                providers.push((*member, progress.matched().min(progress.told_commit())));
+                late.push(member);
+            } else if progress.is_replicating() && self.assess(now, member).can(Duty::Feed) {
+                providers.push(Provider {
+                    member,
+                    commit: progress.matched().min(progress.told_commit()),
+                    reads_disk: self.peers.has(member.peer, Capabilities::REPLAY),
+                });
             }
         }
         if let Some(leader) = self.role.leader_mut() {
@@ -120,38 +155,31 @@ impl Raft {
         }
     }
 
-    /// Returns the next delegated append for `member`. `providers` has each candidate's commit
-    /// index.
+    /// Returns the next delegated append for `member`, unless it waits for room or for the disk.
     fn next_delegation(
         &mut self,
         now: Time,
         member: Member,
-        providers: &[(Member, Index)],
+        providers: &[Provider],
     ) -> Option<DelegatedAppend> {
-        // A delegated append takes two round trips.
-        let append_timeout = (self.append_timeout() + self.timeouts.round_trip_to(member)) * 2;
-        let leader = self.role.leader_mut()?;
-        let progress: &mut Progress = leader.followers.get_mut(&member)?;
+        let progress = self.role.progress(member)?;
         let (before, upto) = (progress.next().previous(), progress.to_delegate()?);
-        let is_able = |(provider, commit): &&(Member, Index)| {
-            *commit > before && progress.links.may_reach(provider.peer)
-        };
-        let able = providers.iter().filter(is_able);
-        let turn = progress.provider();
-        let next = able.clone().find(|(other, _)| Some(*other) > turn);
-        let found = next.or(able.clone().next()).zip(self.log.term_at(before));
-        let Some((&(provider, has), term)) = found else {
-            progress.stop_delegating();
+        let bytes = (self.profile.batch_bytes as usize).min(progress.backlog_append());
+        let provider = self.next_provider(member, before, providers);
+        let Some((provider, term)) = provider.zip(self.stored_term_at(before)) else {
+            self.role.progress_mut(member)?.stop_delegating();
             return None;
         };
-        let count = upto.min(has).since(before);
+        let count = upto.min(provider.commit).since(before);
         let count = count.min(limits::APPEND_ENTRIES as u64) as usize;
-        let bytes = self.profile.batch_bytes.min(progress.append() as u64) as usize;
-        let entries = self.log.slice(before.next(), count, bytes);
+        let entries = self.entries_at_hand(before, count, bytes)?;
         let previous = Cursor::new(term, before);
         let last = Index(before.0 + entries.len() as u64);
         let last = Cursor::new(entries.last()?.term, last);
-        progress.note_provider(provider);
+        // A delegated append takes two round trips.
+        let append_timeout = (self.append_timeout() + self.timeouts.round_trip_to(member)) * 2;
+        let progress = self.role.progress_mut(member)?;
+        progress.note_provider(provider.member);
         progress.sent(last.index, entries.bytes(), now, append_timeout);
         Some(DelegatedAppend {
             term: self.hard_state.term(),
@@ -159,11 +187,37 @@ impl Raft {
             previous,
             last,
             hash: hash(previous, &entries),
-            provider,
+            provider: provider.member,
         })
     }
 
-    /// Handles a delegated append by requesting its entries from the provider.
+    /// Returns the provider whose turn it is. The leader names itself only if there is no other.
+    fn next_provider(&self, to: Member, before: Index, providers: &[Provider]) -> Option<Provider> {
+        let progress = self.role.progress(to)?;
+        let mut able = providers.iter().copied().filter(|provider| {
+            provider.commit > before
+                && (provider.reads_disk || before >= self.log.base().index)
+                && progress.links.may_reach(provider.member.peer)
+        });
+        let turn = progress.provider();
+        let next = able.clone().find(|provider| Some(provider.member) > turn);
+        let serves = self.peers.has(to.peer, Capabilities::REPLAY) && self.peers.is_linked(to);
+        let own = serves.then_some(Provider {
+            member: self.me,
+            commit: self.commit.index(),
+            reads_disk: true,
+        });
+        next.or(able.next()).or(own)
+    }
+
+    /// On the leader: postpones the timeout of a follower's delegated appends.
+    pub(crate) fn on_replaying(&mut self, now: Time, from: Member) {
+        if let Some(progress) = self.role.progress_mut(from) {
+            progress.on_replaying(now);
+        }
+    }
+
+    /// Handles a delegated append, whose entries the group then fetches.
     pub(in crate::raft) fn on_delegated_append(
         &mut self,
         now: Time,
@@ -176,110 +230,82 @@ impl Raft {
         }
         let DelegatedAppend { previous, last, .. } = delegated;
         let open = &mut self.delegations.open;
-        if last.index <= self.stream.matched() || open.contains_key(&previous.index) {
+        let is_repeated = (open.get(&previous.index)).is_some_and(|(it, _)| it.last == last);
+        if last.index <= self.stream.matched() || is_repeated {
             return;
         }
         if last.term > delegated.term {
             return out.misbehaved.push(from.peer);
         }
-        if open.len() >= limits::DELEGATED_APPENDS || !self.peers.is_linked(delegated.provider) {
-            out.mark("referral.provider_out_of_reach");
+        // After a timeout, the leader may cut the same entries differently.
+        open.retain(|_, (earlier, _)| earlier.last.index <= previous.index);
+        if open.len() >= limits::REPLAY_APPENDS {
             return self.give_up_delegations(last, out);
         }
         open.insert(previous.index, (delegated, None));
-        out.send(delegated.provider, Message::FetchEntries { previous, last });
     }
 
-    /// Returns true if this follower waits for delegated entries.
+    /// Returns true if this follower has pending delegated appends.
     pub(crate) fn has_delegations(&self) -> bool {
         !self.delegations.open.is_empty()
     }
 
-    /// Tells the leader that the entries which it has delegated to `from` are arriving.
-    pub(crate) fn on_entries_arriving(&self, from: Member, out: &mut Outbox) {
-        let mut open = self.delegations.open.values();
-        if open.any(|(append, entries)| append.provider == from && entries.is_none()) {
+    /// Returns the delegated appends whose entries have not arrived, in order.
+    pub(crate) fn wanted_delegations(&self) -> impl Iterator<Item = &DelegatedAppend> + Clone {
+        let open = self.delegations.open.values();
+        open.filter_map(|(append, entries)| entries.is_none().then_some(append))
+    }
+
+    /// Tells the leader if this follower is fetching the entries that continue its log. The fetch
+    /// has timeouts of its own, and ends with entries or with a reject.
+    pub(crate) fn report_replay(&self, out: &mut Outbox) {
+        if let Some((previous, (_, None))) = self.delegations.open.first_key_value()
+            && *previous <= self.stream.matched()
+        {
             let message = self.leader().map(|leader| (leader, SyncMessage::Replaying));
             out.sync_messages.extend(message);
         }
     }
 
-    /// On the leader: postpones the timeout of a follower's delegated appends.
-    pub(crate) fn on_replaying(&mut self, now: Time, from: Member) {
-        if let Some(progress) = self.role.progress_mut(from) {
-            progress.on_replaying(now);
-        }
-    }
-
-    /// Sends committed entries to a member. The reply is empty if this peer lacks them or is over
-    /// its rate limit.
-    pub(in crate::raft) fn on_fetch_entries(
-        &mut self,
-        now: Time,
-        from: Member,
-        previous: Cursor,
-        last: Cursor,
-        out: &mut Outbox,
-    ) {
-        let delegations = &mut self.delegations;
-        if now.since(delegations.served_since) >= self.profile.heartbeat {
-            delegations.served_since = now;
-            delegations.served_bytes = 0;
-        }
-        let count = last.index.since(previous.index);
-        let held = last.index <= self.commit.index()
-            && self.log.matches(previous)
-            && self.log.matches(last);
-        let fits = (1..=limits::APPEND_ENTRIES as u64).contains(&count);
-        let mut entries = Entries::default();
-        if held && fits && delegations.served_bytes < limits::REPLAYED_BYTES {
-            let first = previous.index.next();
-            entries = self.log.slice(first, count as usize, limits::APPEND_BYTES);
-            delegations.served_bytes += entries.bytes();
-        }
-        let replayed = Replayed {
-            previous,
-            last,
-            entries,
-        };
-        out.frame(from, Replication::Replayed(replayed));
-    }
-
-    /// Handles a provider's entries, and appends the pending appends that are complete, in order.
-    pub(in crate::raft) fn on_replayed(
-        &mut self,
-        from: Member,
-        replayed: Replayed,
-        out: &mut Outbox,
-    ) {
+    /// Checks a provider's entries against the leader's hash, and appends those that are due.
+    pub(crate) fn on_replayed(&mut self, replayed: Replayed, out: &mut Outbox) -> Delivery {
         let Replayed {
             previous,
             last,
             entries,
         } = replayed;
         let open = self.delegations.open.get_mut(&previous.index);
-        let asked = (self.hard_state.term(), from, last);
-        let open = open.filter(|(append, _)| (append.term, append.provider, append.last) == asked);
-        let (Some((delegated, place @ None)), Some(leader)) = (open, self.election.leader()) else {
-            return out.mark("referral.late_answer");
+        let asked = (self.hard_state.term(), last);
+        let open = open.filter(|(append, _)| (append.term, append.last) == asked);
+        let Some((delegated, place @ None)) = open else {
+            return Delivery::Late;
         };
         if entries.is_empty() {
-            out.mark("referral.refused");
-            return self.give_up_delegations(last, out);
+            return Delivery::Refused;
         }
         if hash(previous, &entries) != delegated.hash && !self.planted.has(Canary::ReplayUnchecked)
         {
-            let (peer, reason) = (from.peer, Refusal::WrongChunk);
-            out.event(GroupEvent::ProviderSetAside { peer, reason });
-            return self.give_up_delegations(last, out);
+            return Delivery::Wrong;
         }
-        out.event(GroupEvent::Replayed {
-            from: from.peer,
-            entries: entries.len() as u64,
-            bytes: entries.bytes() as u64,
-        });
         *place = Some(entries);
-        while let Some(mut first) = self.delegations.open.first_entry()
+        self.append_delegated(out);
+        Delivery::Verified
+    }
+
+    /// Drops the delegated appends if the leader has sent their entries itself, up to `end`.
+    #[inline]
+    pub(super) fn on_direct_append(&mut self, end: Index) {
+        if (self.delegations.open.first_key_value()).is_some_and(|(first, _)| *first < end) {
+            self.delegations.forget();
+        }
+    }
+
+    /// Appends the delegated entries that continue the log, as far as the disk has room.
+    pub(super) fn append_delegated(&mut self, out: &mut Outbox) {
+        while self.has_delegations()
+            && self.takes_entries()
+            && let Some(leader) = self.leader()
+            && let Some(mut first) = self.delegations.open.first_entry()
             && *first.key() <= self.stream.matched()
             && let Some(entries) = first.get_mut().1.take()
         {
@@ -290,7 +316,7 @@ impl Raft {
     }
 
     /// Rejects the delegation up to `last`, so that the leader sends the entries itself.
-    fn give_up_delegations(&mut self, last: Cursor, out: &mut Outbox) {
+    pub(crate) fn give_up_delegations(&mut self, last: Cursor, out: &mut Outbox) {
         self.delegations.forget();
         if let Some(leader) = self.leader() {
             self.reject(leader, last, out);

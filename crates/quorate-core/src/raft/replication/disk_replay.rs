@@ -1,15 +1,13 @@
-//! The leader's reads of evicted entries for followers that have missed them.
+//! Reads of evicted entries for members that have missed them.
 //!
-//! The core names one index at a time, and the driver returns the rest of that index's segment. The
-//! entries leave as normal appends, so a follower of any release takes them. An evicted entry is
-//! committed, so a read stays valid however late it returns.
+//! The core names one index at a time, and the driver returns the rest of that index's segment. An
+//! evicted entry is committed, so a read stays valid however late it returns. The leader reads the
+//! entries to [delegate](super::delegate) them, or to send them as normal appends. A provider reads
+//! them to answer a request.
 //!
 //! All followers share a few segments, which bounds the memory. A follower causes a read only while
 //! its window has room, so each read sends something even if many followers displace each other's
-//! segments. If a read fails or hangs, the followers that wait for it restore a snapshot.
-//!
-//! Rejected alternative: delegated appends. The leader would read the entries to hash them, and the
-//! provider would read them again.
+//! segments. If the leader's read fails or hangs, the followers that wait for it restore a snapshot.
 
 use std::collections::VecDeque;
 
@@ -17,15 +15,14 @@ use super::progress::Progress;
 use crate::{
     cursor::Index,
     entries::{Entries, LogEntries},
-    limits,
     outbox::Outbox,
     raft::Raft,
     time::Time,
 };
 
-/// The evicted entries that a leader has read back.
+/// The evicted entries that a peer has read back.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct ReadCache {
+pub(crate) struct ReadCache {
     /// Oldest read first.
     segments: VecDeque<Segment>,
     /// The index of the latest read. Reads go up the log and wrap around, so no follower starves.
@@ -39,32 +36,36 @@ pub(super) struct ReadCache {
 pub(crate) struct Segment {
     after: Index,
     entries: LogEntries,
-    /// About how many bytes of the state have changed after `after`.
-    changed_bytes: Option<u64>,
 }
 
 impl Segment {
-    pub(crate) fn new(after: Index, read: Entries, changed_bytes: Option<u64>) -> Self {
+    pub(crate) fn new(after: Index, read: Entries) -> Self {
         let mut entries = LogEntries::new();
         entries.push(read);
-        Self {
-            after,
-            entries,
-            changed_bytes,
-        }
+        Self { after, entries }
     }
 
-    fn continues(&self, after: Index) -> bool {
+    /// Returns true if the segment has the entry after `after`.
+    pub(crate) fn continues(&self, after: Index) -> bool {
         after >= self.after && after.since(self.after) < self.entries.len() as u64
     }
 }
 
 impl ReadCache {
-    /// Returns the entries after `after` for one append of about `bytes`, if they were read.
-    pub(super) fn slice(&self, after: Index, bytes: usize) -> Option<Entries> {
+    /// Returns up to `count` entries after `after`, of about `bytes`, if they were read.
+    pub(crate) fn slice(&self, after: Index, count: usize, bytes: usize) -> Option<Entries> {
         let segment = self.find(after)?;
         let offset = after.since(segment.after) as usize;
-        Some(segment.entries.slice(offset, limits::APPEND_ENTRIES, bytes))
+        Some(segment.entries.slice(offset, count, bytes))
+    }
+
+    /// Adds a segment, and keeps at most `most`.
+    pub(crate) fn insert(&mut self, segment: Segment, most: usize) {
+        self.position = segment.after;
+        self.waiting_since = None;
+        self.segments.push_back(segment);
+        let excess = self.segments.len().saturating_sub(most);
+        self.segments.drain(..excess);
     }
 
     fn find(&self, after: Index) -> Option<&Segment> {
@@ -85,18 +86,35 @@ impl Raft {
         wanted.min_by_key(|after| (*after <= leader.read_cache.position, *after))
     }
 
-    /// On the leader: takes the result of a read, and keeps at most `most` of them.
-    pub(crate) fn on_segment_read(&mut self, segment: Segment, most: usize, out: &mut Outbox) {
-        let Some(leader) = self.role.leader_mut() else {
-            return;
-        };
-        out.mark("log.evicted_entries_replayed");
-        let cache = &mut leader.read_cache;
-        cache.position = segment.after;
-        cache.waiting_since = None;
-        cache.segments.push_back(segment);
-        let excess = cache.segments.len().saturating_sub(most);
-        cache.segments.drain(..excess);
+    /// Keeps the result of a read, and at most `most` in all. Returns false unless this peer leads
+    /// and a follower waits for the entries.
+    pub(crate) fn on_segment_read(&mut self, segment: &Segment, most: usize) -> bool {
+        let followers = self
+            .role
+            .leader()
+            .into_iter()
+            .flat_map(|it| it.followers.values());
+        let mut awaited = followers.filter_map(|progress| self.awaited_read(progress));
+        let is_wanted = awaited.any(|after| segment.continues(after));
+        drop(awaited);
+        if let Some(leader) = self.role.leader_mut().filter(|_| is_wanted) {
+            leader.read_cache.insert(segment.clone(), most);
+        }
+        is_wanted
+    }
+
+    /// Returns up to `count` entries after `after`, of about `bytes`, unless they need a read.
+    pub(crate) fn entries_at_hand(
+        &self,
+        after: Index,
+        count: usize,
+        bytes: usize,
+    ) -> Option<Entries> {
+        if after >= self.log.base().index {
+            Some(self.log.slice(after.next(), count, bytes))
+        } else {
+            self.role.leader()?.read_cache.slice(after, count, bytes)
+        }
     }
 
     /// On the leader, at each heartbeat: frees the segments that are no longer needed, and gives up
@@ -109,8 +127,8 @@ impl Raft {
         let cache = &mut leader.read_cache;
         cache.segments.retain(|segment| {
             leader.followers.values().any(|progress| {
-                let is_sending = segment.continues(progress.next().previous());
-                let is_used = |needed: Index| is_sending || segment.continues(needed.previous());
+                let end = Index(segment.after.0 + segment.entries.len() as u64);
+                let is_used = |needed: Index| needed <= end && segment.after < progress.next();
                 progress.needs().is_some_and(is_used)
             })
         });
@@ -129,17 +147,12 @@ impl Raft {
         }
     }
 
-    /// Returns about how many bytes of the state have changed after the evicted entry `after`.
-    pub(super) fn changed_bytes(&self, after: Index) -> Option<u64> {
-        self.role.leader()?.read_cache.find(after)?.changed_bytes
-    }
-
     fn awaited_read(&self, progress: &Progress) -> Option<Index> {
         let after = progress.next().previous();
         let waits = after < self.log.base().index
             && after >= self.readable_base().index
             && !progress.is_probing()
-            && progress.is_due(self.log.last().index)
+            && (progress.is_due(self.log.last().index) || progress.to_delegate().is_some())
             && self.role.leader()?.read_cache.find(after).is_none();
         waits.then_some(after)
     }

@@ -72,6 +72,7 @@ impl Raft {
         if stream_id != self.stream.id() {
             self.stream.start(stream_id, from);
             self.delegations.forget();
+            self.restore.withdraw_request();
             self.restage(out);
             if !self.peers.is_linked(from) {
                 // The leader has reopened a tunnel, which may have lost requests.
@@ -100,6 +101,7 @@ impl Raft {
             self.raise_commit(commit);
             self.clear_unbounded_vote_floor(commit, out);
             self.measure_lag(now, from, commit, out);
+            self.report_replay(out);
             self.proposals.measure_delay(now);
             if self.reports_full_disk() {
                 out.place(from, PlacementMessage::FullDisk);
@@ -136,6 +138,7 @@ impl Raft {
         if self.accept_leader(now, from, stream, out) {
             self.raise_commit(commit);
             self.stream.set_catch_up_target(commit);
+            self.delegations.forget();
             self.restore.request(first);
         }
     }
@@ -153,8 +156,13 @@ impl Raft {
             return;
         }
         self.stream.note_read(append.read);
-        self.delegations.forget();
         self.take_entries(from, append.previous, append.entries, append.commit, out);
+        self.on_direct_append(self.stream.matched());
+    }
+
+    /// Returns false while the disk is full, or its write queue is.
+    pub(super) fn takes_entries(&self) -> bool {
+        !self.disk.is_full() && self.append_room() > 0
     }
 
     /// Appends the leader's entries to the log, or stages them during a restore.
@@ -166,7 +174,7 @@ impl Raft {
         commit: Index,
         out: &mut Outbox,
     ) {
-        if self.disk.is_full() || self.append_room() == 0 {
+        if !self.takes_entries() {
             // The leader will resend them. The write queue must not grow meanwhile.
             out.mark("disk.no_space_for_entries");
             return;
@@ -290,22 +298,16 @@ impl Raft {
         (base, rest)
     }
 
-    /// Rejects an append. The hint is the end of this log, or the entry before the conflicting term
-    /// (the optimization at the end of section 5.3).
+    /// Rejects an append. The hint is the last entry at which the two logs can still match, because
+    /// the leader has no later term before `previous`. The leader applies the same rule to the hint,
+    /// so the search ends exactly where the logs part, and takes at most a round trip per term.
     pub(in crate::raft) fn reject(&mut self, to: Member, previous: Cursor, out: &mut Outbox) {
-        let last = self.log.last();
-        let hint = match self.log.term_at(previous.index) {
-            Some(conflict) if previous.index <= last.index => {
-                let mut index = previous.index;
-                while index > self.commit.index().max(self.log.base().index)
-                    && self.log.term_at(index) == Some(conflict)
-                {
-                    index = index.previous();
-                }
-                Cursor::new(self.log.term_at(index).unwrap_or_default(), index)
-            }
-            _ => last,
-        };
+        let committed = self.commit.index().max(self.log.base().index);
+        let mut index = previous.index.min(self.log.last().index).max(committed);
+        while index > committed && self.log.term_at(index) > Some(previous.term) {
+            index = index.previous();
+        }
+        let hint = Cursor::new(self.log.term_at(index).unwrap_or_default(), index);
         out.send(
             to,
             Message::Reject {
@@ -324,6 +326,7 @@ impl Raft {
         reachable: impl Fn(Member) -> bool,
         out: &mut Outbox,
     ) {
+        self.append_delegated(out);
         if let Some(leader) = self.leader().filter(|leader| reachable(*leader)) {
             self.report_tree_status(leader, out);
             if self.stream.is_ack_due() && self.hard_state.is_term_durable() {

@@ -125,6 +125,12 @@ impl PendingRestore {
         self.behind = Some(Behind { first });
     }
 
+    /// Drops a request that the group has not taken, because a new stream decides again.
+    pub(super) fn withdraw_request(&mut self) {
+        // The request for a restore that was lost with the state is this peer's own.
+        self.behind.take_if(|it| it.first != Index(u64::MAX));
+    }
+
     pub(in crate::raft) fn is_staging(&self) -> bool {
         self.staging.is_some()
     }
@@ -375,6 +381,19 @@ impl Raft {
         if self.restore.staging.take().is_some() {
             out.mark("staging.lost_with_the_state");
             self.restore.request(Index(u64::MAX));
+        }
+    }
+
+    /// Returns true if a request for a restore waits for [`Self::take_behind`].
+    pub(crate) fn is_behind(&self) -> bool {
+        self.restore.behind.is_some()
+    }
+
+    /// Commits the log up to an entry that this peer has applied before, if the log has it. A leader
+    /// that has compacted that entry can no longer confirm it.
+    pub(crate) fn commit_applied(&mut self, applied: Cursor) {
+        if !self.is_leader() && self.log.matches(applied) {
+            self.commit.raise(applied.index);
         }
     }
 

@@ -6,7 +6,9 @@
 
 use std::{collections::BTreeMap, ops::Deref};
 
-use super::{disk_replay::ReadCache, heartbeat::aligned, progress::Progress};
+use super::{
+    backlog::WantedEstimate, disk_replay::ReadCache, heartbeat::aligned, progress::Progress,
+};
 use crate::{
     canary::{Canary, PartBug},
     cursor::Index,
@@ -43,6 +45,7 @@ pub(crate) struct Leader {
     uncommitted: usize,
     // Each of these belongs to the module of its type.
     pub(super) read_cache: ReadCache,
+    pub(super) estimate: WantedEstimate,
     pub(in crate::raft) membership: LeaderMembership,
     pub(in crate::raft) reads: ReadRounds,
     pub(in crate::raft) idle: IdleCounter,
@@ -86,6 +89,7 @@ impl Leader {
             notice_at: Time::NEVER,
             uncommitted: 0,
             read_cache: ReadCache::default(),
+            estimate: WantedEstimate::default(),
             membership: LeaderMembership::new(is_transfer),
             reads: ReadRounds::default(),
             idle: IdleCounter::default(),
@@ -161,7 +165,7 @@ impl Raft {
     /// Starts streams with new members and ends those with former ones.
     pub(in crate::raft) fn refresh_followers(&mut self, now: Time) {
         let (index, configuration) = self.configurations.latest();
-        let next = self.log.last().index.next();
+        let last = self.log.last().index;
         let me = self.me;
         let Some(leader) = self.role.leader_mut() else {
             return;
@@ -169,7 +173,11 @@ impl Raft {
         if leader.tracked_configuration == Some(index) {
             return;
         }
-        leader.tracked_configuration = Some(index);
+        // A probe further back could match, and hide that the member has later entries too.
+        let first = match leader.tracked_configuration.replace(index) {
+            None => leader.first.min(last.next()),
+            Some(_) => last,
+        };
         let members = configuration.members();
         if !self.planted.has_part_bug(PartBug::FormerMemberFollowed) {
             let followers = &mut leader.followers.0;
@@ -178,7 +186,6 @@ impl Raft {
         for member in members {
             if member != me && !leader.followers.contains_key(&member) {
                 let stream_id = self.random.draw(Purpose::Run) | 1;
-                let first = next.min(leader.first);
                 let progress = Progress::new(stream_id, first, now);
                 leader.followers.0.insert(member, progress);
             }

@@ -4,7 +4,7 @@
 //! | Mode | Sends | Transitions |
 //! |---|---|---|
 //! | probe | one append, repeated on timeout | ack: replicate or delegate; reject: probe |
-//! | replicate | appends, while the window allows | reject or timeout: probe |
+//! | replicate | appends, while the window allows | reject or timeout: probe; long lag: delegate |
 //! | delegate | delegated appends | all acked: replicate; reject or timeout: probe |
 //! | behind | only `Behind` | `StageFrom`: stage; ack of a restore: replicate |
 //! | stage | appends after the anchor, not acked | ack: probe; long silence or reject: behind |
@@ -89,8 +89,10 @@ pub(crate) struct Progress {
 /// The follower's recent large gaps, which decide whether the next one is delegated.
 #[derive(Clone, Hash, Debug, Default)]
 struct Replays {
-    /// The end of the last gap that was delegated.
-    delegated_upto: Index,
+    /// The end of the gap that is not delegated again.
+    direct_upto: Index,
+    /// Whether the follower chooses its providers, and tries others after a failure.
+    fetches: bool,
     /// Whether the follower has a large gap that was found on this link.
     is_running: bool,
     /// The number of links in a row that have ended with such a gap.
@@ -102,8 +104,8 @@ struct Replays {
 /// Bytes of entries sent along with a probe, which may be sent in vain.
 const PROBE_BYTES: usize = 16 << 10;
 
-/// The number of interrupted replays from which the leader sends a gap itself. Delegated appends
-/// arrive out of order, so an outage takes most of the window. The leader's arrive in order.
+/// The number of interrupted replays from which the leader sends a released follower's gap itself.
+/// That follower fetches a whole window at once, so an outage takes most of it.
 const INTERRUPTED_REPLAYS: u8 = 2;
 
 /// How entries are sent to a follower.
@@ -305,7 +307,7 @@ impl Progress {
         }
     }
 
-    /// As [`Self::append`], for committed entries that the leader sends itself.
+    /// As [`Self::append`], for committed entries.
     pub(super) fn backlog_append(&self) -> usize {
         match self.mode {
             Mode::Probe { .. } => PROBE_BYTES,
@@ -349,7 +351,7 @@ impl Progress {
         self.links = FollowerLinks::default();
         self.branch.relink();
         // A delegation that ends with its link has not failed.
-        self.replays.delegated_upto = Index(0);
+        self.replays.direct_upto = Index(0);
         self.announced = Announced::default();
         self.inflights.relink(now);
         if matches!(self.mode, Mode::Stage(_)) {
@@ -501,18 +503,31 @@ impl Progress {
         }
     }
 
-    /// Delegates the entries up to `upto`. Returns false if that was already tried for this gap,
-    /// or if the follower's link keeps failing.
-    pub(super) fn delegate(&mut self, upto: Index) -> bool {
+    /// Delegates the entries up to `upto`. Returns false if that has failed for this gap. `fetches`
+    /// is false for a released follower, which gets one attempt per gap.
+    pub(super) fn delegate(&mut self, upto: Index, fetches: bool) -> bool {
         self.replays.is_running = true;
-        let untried = self.matched >= self.replays.delegated_upto;
-        let delegates = untried && self.replays.interrupted < INTERRUPTED_REPLAYS;
-        if delegates {
-            self.mode = Mode::Delegate(upto);
-            self.replays.delegated_upto = upto;
+        self.replays.fetches = fetches;
+        let is_steady = fetches || self.replays.interrupted < INTERRUPTED_REPLAYS;
+        if self.matched < self.replays.direct_upto || !is_steady {
+            return false;
+        }
+        if !fetches {
+            self.replays.direct_upto = upto;
+        }
+        if !self.is_delegating() {
             self.start_replay();
         }
-        delegates
+        self.mode = Mode::Delegate(upto);
+        true
+    }
+
+    /// Handles a reject that shows a gap by probing before `next`.
+    pub(super) fn on_gap(&mut self, next: Index) {
+        if let Mode::Delegate(upto) = self.mode {
+            self.replays.direct_upto = self.replays.direct_upto.max(upto);
+        }
+        self.probe(next);
     }
 
     /// Prepares the window for a large gap.
@@ -534,7 +549,12 @@ impl Progress {
     /// Returns the end of the delegated gap, if another delegated append may be sent now.
     pub(crate) fn to_delegate(&self) -> Option<Index> {
         // Large entries from several providers would share the link, and be lost together.
-        let room = !self.inflights.is_full() && self.in_flight().0 < limits::DELEGATED_APPENDS;
+        let most = if self.replays.fetches {
+            limits::REPLAY_APPENDS
+        } else {
+            limits::DELEGATED_APPENDS
+        };
+        let room = !self.inflights.is_full() && self.in_flight().0 < most;
         match self.mode {
             Mode::Delegate(upto) if room && self.next <= upto => Some(upto),
             _ => None,
@@ -550,6 +570,9 @@ impl Progress {
 
     /// Returns to normal appends once the delegated ones are acknowledged.
     pub(super) fn stop_delegating(&mut self) {
+        if let Mode::Delegate(upto) = self.mode {
+            self.replays.direct_upto = self.replays.direct_upto.max(upto);
+        }
         self.mode = if self.is_idle() {
             Mode::Replicate
         } else {
@@ -604,7 +627,8 @@ impl Progress {
     /// Stops sending entries, because the follower must restore a snapshot.
     pub(super) fn fall_behind(&mut self, last: Index) {
         // The ack of an append that is still in flight must not count as the end of a restore.
-        let in_flight = (self.mode == Mode::Replicate).then(|| self.next.previous());
+        let is_sending = self.is_replicating() || self.is_delegating();
+        let in_flight = is_sending.then(|| self.next.previous());
         let reachable = self.matched.max(in_flight.unwrap_or_default());
         self.requested = last;
         self.inflights.stop_waiting();

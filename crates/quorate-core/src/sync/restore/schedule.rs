@@ -3,7 +3,7 @@
 //! The session's [`Window`](crate::sync::window::Window) limits the bytes in flight. Each request
 //! goes to the provider that should answer it soonest, judging by its response time and its load.
 //! The leader counts as slower than it is, because it must order writes. So does any full provider
-//! for ranks that the swarm can supply.
+//! for ranks that the swarm can supply. The leader has only one fetch in flight while others work.
 //!
 //! | A provider that | is | and |
 //! |---|---|---|
@@ -27,16 +27,12 @@ use crate::{
         SyncOut,
         missing::OutlineRequest,
         ranges::Ranges,
-        sources::{Route, Source, Sources},
+        sources::{LEADER_WEIGHT, Route, Source, Sources},
         swarm::SwarmView,
     },
     time::Time,
     wire::{Message, SyncMessage},
 };
-
-/// The factor by which the leader counts as slower. It also has only one fetch in flight while
-/// other providers work.
-const LEADER_WEIGHT: u64 = 2;
 
 /// The most bytes in flight to one provider: half of a connection's send window.
 const PROVIDER_BYTES: u64 = 4 * limits::FETCH_BYTES;

@@ -25,7 +25,7 @@ use crate::{
 /// The response.
 #[derive(Debug, Serialize, ToSchema)]
 struct LatestBody {
-    /// Null if this peer has not needed a snapshot since it started.
+    /// Null if no catch-up is running, and this peer has not needed a snapshot since it started.
     catch_up: Option<CatchUpBody>,
 }
 

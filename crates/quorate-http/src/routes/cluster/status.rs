@@ -49,6 +49,7 @@ pub(crate) fn session_body(progress: &SessionProgress) -> SessionBody {
     let phase = match progress.phase {
         SessionPhase::Asking => "asking",
         SessionPhase::Restoring => "restoring",
+        SessionPhase::FetchingLog => "fetching_log",
         _ => "replaying",
     };
     let left = progress.left.map(|left| left.as_millis());
@@ -57,6 +58,8 @@ pub(crate) fn session_body(progress: &SessionProgress) -> SessionBody {
         anchor: progress.anchor.map(cursor_body),
         items: progress.items,
         items_total: progress.items_total,
+        entries: progress.entries,
+        entries_total: progress.entries_total,
         bytes: progress.bytes,
         bytes_total: progress.bytes_total,
         rate: progress.rate,

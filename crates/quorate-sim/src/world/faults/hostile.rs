@@ -58,13 +58,13 @@ impl Hostile {
 
     /// Corrupts an outgoing frame at the configured rates.
     fn alter(self, lane: Lane, frame: Bytes, rng: &mut Rng) -> Altered {
-        if lane == Lane::Bulk && rng.chance(self.lies) {
-            return Altered::Goes(lie(&frame, rng).unwrap_or(frame));
-        }
-        if matches!(lane, Lane::Entries(_))
+        if lane != Lane::Control
             && let Some(lie) = other_entries(&frame, self.lies, rng)
         {
             return Altered::Goes(lie);
+        }
+        if lane == Lane::Bulk && rng.chance(self.lies) {
+            return Altered::Goes(lie(&frame, rng).unwrap_or(frame));
         }
         if !rng.chance(self.garbles) {
             return Altered::Goes(frame);

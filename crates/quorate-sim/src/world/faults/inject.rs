@@ -430,6 +430,7 @@ impl World {
     pub(crate) fn end(&mut self, number: usize, how: &'static str, code: Option<CloseCode>) {
         let at = self.at;
         self.copies = None;
+        self.record_applied(number);
         let view = self.view(number);
         let leads = view.as_ref().is_some_and(|view| view.role == Role::Leader);
         let log = view.map(|view| LastLog::of(&view));

@@ -1,4 +1,4 @@
-//! A returning follower gets evicted entries from the leader's disk, unless a snapshot costs less.
+//! A returning follower gets evicted entries from the members' disks, unless a snapshot costs less.
 
 use std::time::Duration;
 
@@ -130,9 +130,9 @@ fn a_failed_read_falls_back_to_a_snapshot() {
 }
 
 #[test]
-fn a_gap_of_more_than_half_the_state_is_not_read() {
+fn a_gap_of_most_of_the_state_is_not_read() {
     let mut outage = Outage::begin();
-    outage.end_after(600, 1);
+    outage.end_after(900, 1);
     assert_eq!(outage.restores_until_settled(), 1);
     assert!(outage.has_mark("raft.restore_is_cheaper"));
     assert!(!outage.has_mark("log.evicted_entries_replayed"));
@@ -141,16 +141,16 @@ fn a_gap_of_more_than_half_the_state_is_not_read() {
 #[test]
 fn only_hot_keys_on_a_thin_link_end_a_replay_for_a_snapshot() {
     let thin = Some(200_000);
-    for (keys, downlink, restores) in [(5, thin, 1), (5, None, 0), (400, thin, 0)] {
+    for (keys, downlink, restores) in [(5, thin, 1), (5, None, 0), (250, thin, 0)] {
         let mut outage = Outage::begin();
         outage.world.set_bandwidth(outage.late, None, downlink);
-        outage.end_after(keys, 400 / keys);
+        outage.end_after(keys, 250 / keys);
         assert_eq!(
             outage.restores_until_settled(),
             restores,
             "{keys} keys, {downlink:?}"
         );
-        assert_eq!(outage.has_mark("raft.difference_is_faster"), restores == 1);
+        assert_eq!(outage.has_mark("raft.restore_is_cheaper"), restores == 1);
     }
 }
 
@@ -189,7 +189,7 @@ fn items_that_have_come_and_gone_are_not_replayed_over_a_thin_link() {
     }
     outage.end_after(1, 1);
     assert_eq!(outage.restores_until_settled(), 1);
-    assert!(outage.has_mark("raft.difference_is_faster"));
+    assert!(outage.has_mark("raft.restore_is_cheaper"));
 }
 
 #[test]

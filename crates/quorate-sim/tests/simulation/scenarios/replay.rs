@@ -97,14 +97,14 @@ fn a_provider_of_wrong_entries_is_reported_and_the_replay_completes() {
 fn a_silent_provider_costs_one_timeout() {
     for seed in 0..scaled(1, 4) {
         let (mut world, late, [silent, ..]) = gap(seed, 600);
+        world.cut(&[(silent, late)]);
         wait(&mut world, 10, "referral", |world| {
             world.marks().contains_key("referral.sent")
         });
-        world.cut(&[(silent, late)]);
         let began = world.now();
         wait_for_replay(&mut world, late);
         let took = world.now() - began;
-        assert!((400..800).contains(&took.as_millis()), "{took:?}");
+        assert!((300..800).contains(&took.as_millis()), "{took:?}");
     }
 }
 

@@ -610,7 +610,8 @@ impl Host {
             replays.retry(&mut self.change_log, view, recovery);
         }
         if view.session().is_none() {
-            self.sessions.none_under_way();
+            let replay = quorate_core::unstable::replay(view);
+            self.sessions.follow_replay(replay, time, now);
         }
         let shown = Shown {
             items: self.items,

@@ -122,18 +122,21 @@ fn a_replay_that_outages_interrupt_gets_small_appends_and_then_comes_from_the_le
         one.relink(one.stream_id + 1, Index(5), Time(2));
         one.restart(Mode::Replicate, Index(5));
     };
-    assert!(one.delegate(Index(900)));
+    assert!(one.delegate(Index(900), false));
     reconnect(&mut one);
     assert!(one.append() < usual);
-    assert!(one.delegate(Index(900)), "one outage may be the only one");
+    assert!(
+        one.delegate(Index(900), false),
+        "one outage may be the only one"
+    );
     reconnect(&mut one);
-    assert!(!one.delegate(Index(900)));
+    assert!(!one.delegate(Index(900), false));
 
     one.sent(Index(900), 10, Time(2), MAX_TIMEOUT);
     one.acked(Index(900), Index(0), Time(3), MAX_TIMEOUT);
     reconnect(&mut one);
     assert_eq!(one.append(), usual);
-    assert!(one.delegate(Index(2_000)));
+    assert!(one.delegate(Index(2_000), false));
 }
 
 #[test]
@@ -155,7 +158,7 @@ fn a_timeout_keeps_the_entries_of_a_follower_that_answers_heartbeats_for_a_while
 #[test]
 fn a_delegated_entry_that_fills_the_window_has_the_link_to_itself() {
     let mut progress = Progress::new(1, Index(1), Time(1));
-    assert!(progress.delegate(Index(3)));
+    assert!(progress.delegate(Index(3), false));
     progress.sent(Index(1), limits::COMMAND, Time(1), Duration::from_secs(1));
     assert_eq!(progress.to_delegate(), None);
     progress.acked(Index(1), Index(0), Time(2), Duration::from_secs(1));
@@ -173,7 +176,7 @@ fn staging_resumes_on_a_new_link_with_the_smallest_window() {
 #[test]
 fn a_delegated_replay_starts_with_the_smallest_window() {
     let mut progress = streaming();
-    assert!(progress.delegate(Index(900)));
+    assert!(progress.delegate(Index(900), false));
     assert_eq!(progress.append(), limits::WINDOW_LEAST / 4);
 }
 
@@ -182,7 +185,7 @@ fn the_window_of_a_delegated_replay_grows_after_a_probe_at_the_end_of_the_log() 
     let mut progress = Progress::new(7, Index(900), Time(1));
     progress.sent(Index(900), 10, Time(1), MAX_TIMEOUT);
     progress.restart(Mode::Replicate, Index(1));
-    assert!(progress.delegate(Index(900)));
+    assert!(progress.delegate(Index(900), false));
     progress.sent(Index(10), limits::WINDOW_LEAST, Time(2), MAX_TIMEOUT);
     progress.acked(Index(10), Index(0), Time(3), MAX_TIMEOUT);
     assert_eq!(progress.append(), limits::WINDOW_LEAST / 2);

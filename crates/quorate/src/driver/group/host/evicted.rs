@@ -4,7 +4,6 @@ use quorate_core::{
     GroupView, Index,
     unstable::{MemoryInput, readable_base, wanted_entries},
 };
-use quorate_state::unstable::changed_bytes;
 
 use super::Host;
 use crate::{
@@ -41,13 +40,11 @@ impl Host {
         if let Some(after) = wanted_entries(view).filter(|_| !self.evicted.is_reading) {
             self.evicted.is_reading = true;
             let entries = self.evicted.log.read_segment(after);
-            let changed_bytes = changed_bytes(self.state.replica(), after);
             self.jobs.report(async move {
                 Outcome::Read(Box::new(MemoryInput::Read {
                     genesis,
                     after,
                     entries: entries.await,
-                    changed_bytes,
                 }))
             });
         }
@@ -60,7 +57,6 @@ impl Host {
                 genesis,
                 after,
                 entries: None,
-                changed_bytes: None,
             });
         }
         let needed_after = self.evicted.log.needed_after();

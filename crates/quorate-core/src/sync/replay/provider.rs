@@ -1,0 +1,213 @@
+//! Any member's side of a replay: it serves committed entries from its memory and its disk.
+//!
+//! A request waits for the rate limits and for the disk. It is refused, with an empty answer, if
+//! this peer lacks the entries or has too many requests.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use crate::{
+    cursor::{Cursor, Index},
+    entries::Entries,
+    id::{Member, PeerId},
+    limits,
+    outbox::Outbox,
+    profile::GroupProfile,
+    raft::{
+        Raft,
+        replication::disk_replay::{ReadCache, Segment},
+    },
+    sync::rate_limiter::RateLimiters,
+    time::Time,
+    wire::{Replayed, Replication},
+};
+
+/// The time after its last request at which a replay counts as ended, and its segments are freed.
+const IDLE: Duration = Duration::from_secs(5);
+
+/// One peer's queue of requests for entries.
+#[derive(Clone, Hash, Debug)]
+pub(crate) struct EntryProvider {
+    waiting: Vec<Request>,
+    replays: BTreeMap<PeerId, ServedReplay>,
+    limiters: RateLimiters,
+    cache: ReadCache,
+    /// The bytes that were sent since the start of a heartbeat interval, which bound the queues.
+    served_bytes: usize,
+    served_since: Time,
+    wake_at: Time,
+}
+
+#[derive(Clone, Copy, Hash, Debug)]
+struct ServedReplay {
+    /// The last index that the rate limit covers.
+    limited_upto: Index,
+    ends_at: Time,
+}
+
+#[derive(Clone, Hash, Debug)]
+struct Request {
+    from: Member,
+    previous: Cursor,
+    last: Cursor,
+    arrived: Time,
+    /// The entries so far. The requested ones may lie in several segments, and in memory.
+    found: Entries,
+    awaits_disk: bool,
+}
+
+impl Request {
+    fn reached(&self) -> Index {
+        Index(self.previous.index.0 + self.found.len() as u64)
+    }
+
+    /// Adds the entries that are at hand. Returns false if the request cannot be answered.
+    fn collect(&mut self, raft: &Raft, cache: &ReadCache) -> bool {
+        let count = self.last.index.since(self.previous.index);
+        let is_held = self.last.index <= raft.commit()
+            && raft.stores(self.previous)
+            && raft.stores(self.last);
+        if !is_held || !(1..=limits::APPEND_ENTRIES as u64).contains(&count) {
+            return false;
+        }
+        self.awaits_disk = false;
+        while self.reached() < self.last.index {
+            let Some(room) = limits::APPEND_BYTES.checked_sub(self.found.bytes()) else {
+                return false;
+            };
+            let (after, count) = (self.reached(), count as usize - self.found.len());
+            let entries = raft.entries_at_hand(after, count, room);
+            let Some(entries) = entries.or_else(|| cache.slice(after, count, room)) else {
+                self.awaits_disk = true;
+                break;
+            };
+            self.found = if self.found.is_empty() {
+                entries
+            } else {
+                self.found.iter().chain(&entries).cloned().collect()
+            };
+        }
+        true
+    }
+
+    fn answer(&self, entries: Entries, out: &mut Outbox) {
+        let replayed = Replayed {
+            previous: self.previous,
+            last: self.last,
+            entries,
+        };
+        out.frame(self.from, Replication::Replayed(replayed));
+    }
+}
+
+impl EntryProvider {
+    pub(crate) fn new(profile: &GroupProfile) -> Self {
+        Self {
+            waiting: Vec::new(),
+            replays: BTreeMap::new(),
+            limiters: RateLimiters::new(profile.serve_rate),
+            cache: ReadCache::default(),
+            served_bytes: 0,
+            served_since: Time(0),
+            wake_at: Time::NEVER,
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.replays.is_empty()
+    }
+
+    /// Returns when [`Self::serve`] is due.
+    pub(crate) fn deadline(&self) -> Time {
+        self.wake_at
+    }
+
+    /// Queues a request for the entries after `previous` up to `last`.
+    pub(crate) fn on_fetch(
+        &mut self,
+        now: Time,
+        from: Member,
+        (previous, last): (Cursor, Cursor),
+        raft: &Raft,
+        out: &mut Outbox,
+    ) {
+        let request = Request {
+            from,
+            previous,
+            last,
+            arrived: now,
+            found: Entries::default(),
+            awaits_disk: false,
+        };
+        let own = self.waiting.iter().filter(|it| it.from.peer == from.peer);
+        if own.count() >= limits::REPLAY_APPENDS || self.waiting.len() >= limits::REPLAY_REQUESTS {
+            return request.answer(Entries::default(), out);
+        }
+        let replay = self.replays.entry(from.peer).or_insert(ServedReplay {
+            limited_upto: raft.commit(),
+            ends_at: now,
+        });
+        replay.ends_at = now.after(IDLE);
+        self.waiting.push(request);
+    }
+
+    /// Returns the index after which the oldest request waits for evicted entries.
+    pub(crate) fn wanted_entries(&self) -> Option<Index> {
+        let waiting = self.waiting.iter().find(|request| request.awaits_disk);
+        waiting.map(Request::reached)
+    }
+
+    /// Takes the result of a read if a request waits for it, and keeps at most `most` of them.
+    pub(crate) fn on_segment_read(&mut self, segment: &Segment, most: usize) {
+        let wants = |request: &Request| request.awaits_disk && segment.continues(request.reached());
+        if self.waiting.iter().any(wants) {
+            self.cache.insert(segment.clone(), most);
+        }
+    }
+
+    /// Answers the requests that need not wait any longer.
+    pub(crate) fn serve(&mut self, now: Time, raft: &Raft, out: &mut Outbox) {
+        let profile = raft.profile();
+        if now.since(self.served_since) >= profile.heartbeat {
+            self.served_since = now;
+            self.served_bytes = 0;
+        }
+        self.wake_at = Time::NEVER;
+        for mut request in std::mem::take(&mut self.waiting) {
+            let peer = request.from.peer;
+            let expires = request.arrived.after(profile.request_timeout);
+            let opens = self.opens(&request, profile).min(expires);
+            if now >= expires || (now >= opens && !request.collect(raft, &self.cache)) {
+                request.answer(Entries::default(), out);
+            } else if now < opens || request.awaits_disk {
+                request.awaits_disk &= now >= opens;
+                self.wake_at = self.wake_at.min(if now < opens { opens } else { expires });
+                self.waiting.push(request);
+            } else {
+                self.served_bytes += request.found.bytes();
+                self.limiters.spend(now, peer, request.found.bytes() as u64);
+                request.answer(request.found.clone(), out);
+            }
+            if let Some(replay) = self.replays.get_mut(&peer) {
+                replay.ends_at = now.after(IDLE);
+            }
+        }
+        let is_waiting = |peer: &PeerId| self.waiting.iter().any(|it| it.from.peer == *peer);
+        (self.replays).retain(|peer, replay| replay.ends_at > now || is_waiting(peer));
+        let ends = self.replays.values().map(|replay| replay.ends_at);
+        self.wake_at = ends.fold(self.wake_at, Time::min);
+        if self.replays.is_empty() {
+            self.cache = ReadCache::default();
+        }
+    }
+
+    /// Returns when the rate limits allow an answer to `request`.
+    fn opens(&self, request: &Request, profile: &GroupProfile) -> Time {
+        let peer = request.from.peer;
+        let is_limited = |replay: &ServedReplay| request.previous.index < replay.limited_upto;
+        let own = self.replays.get(&peer).filter(|replay| is_limited(replay));
+        let own = own.and_then(|_| self.limiters.opens(peer));
+        let is_spent = self.served_bytes >= limits::REPLAYED_BYTES;
+        let shared = is_spent.then(|| self.served_since.after(profile.heartbeat));
+        own.max(shared).unwrap_or_default()
+    }
+}

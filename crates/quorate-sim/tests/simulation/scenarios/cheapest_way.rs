@@ -1,0 +1,300 @@
+//! A return costs at most 1.5 times the cheaper of a replay and a snapshot, in time and in bytes on
+//! the slowest link, plus 1 MiB and a dozen round trips.
+//!
+//! Each draw runs three times: as the leader chooses, and with each way forced. A fault that makes
+//! both ways dear would pass that comparison, so the bytes are also compared with what the draw has
+//! written. `QUORATE_DRAWS=FIRST..END` selects other draws, and `--nocapture` shows the ratios.
+
+use std::{ops::Range, time::Duration};
+
+use quorate_core::{
+    Bootstrap, CheckpointPolicy, GroupProfile, PeerId, Purpose, Random, unstable::Way,
+};
+use quorate_sim::{Action, DurationRange, Storage, World};
+use quorate_state::limits::CHECKPOINT_RETRY;
+
+use crate::{
+    cluster::{assert_no_violation, settle, wait, world, write},
+    scaled, thorough,
+};
+
+const SLACK_BYTES: f64 = (1 << 20) as f64;
+const SLACK_ROUND_TRIPS: u32 = 12;
+const FACTOR: f64 = 1.5;
+
+/// The bytes per second of a link that is not the slowest. Only a limited link counts its traffic.
+const FAST: u64 = 1 << 30;
+
+/// The bytes that a write adds to its value, with its share of the packet headers.
+const OVERHEAD: f64 = 1.1;
+
+/// The bytes that are written at once. A burst takes as long as that many round trips.
+const BATCH_BYTES: u32 = 1 << 20;
+
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// How the peer comes to be behind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Cause {
+    Crash,
+    /// The peer leaves at its stop, so the group admits it again.
+    Leave,
+    /// The peer leads, and crashes with entries that no other has.
+    LostLeadership,
+    /// The peer stays connected, and the writes outrun its link.
+    Burst,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum SlowLink {
+    OwnDownlink,
+    LeadersUplink,
+    /// The uplink of the only other follower.
+    ProvidersUplink,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Draw {
+    seed: u64,
+    keys: u32,
+    value: u32,
+    /// The missed writes, which go round `written_keys` keys.
+    writes: u32,
+    written_keys: u32,
+    cause: Cause,
+    slow_link: SlowLink,
+    /// Bytes per second.
+    rate: u64,
+    round_trip: Duration,
+    /// The bytes of the log that a peer keeps in memory.
+    tail: u64,
+    /// The bytes of the log after which a checkpoint is due, and older entries are compacted.
+    checkpoint_bytes: u64,
+}
+
+/// What a return has cost.
+#[derive(Clone, Copy, Debug)]
+struct Cost {
+    seconds: f64,
+    bytes: f64,
+}
+
+struct Rng(Random);
+
+impl Rng {
+    fn between(&mut self, low: u64, high: u64) -> u64 {
+        self.0.between(Purpose::Run, low, high)
+    }
+
+    fn index(&mut self, len: usize) -> usize {
+        self.0.draw(Purpose::Run) as usize % len
+    }
+
+    /// Draws a number whose order of magnitude is uniform.
+    fn scaled(&mut self, low: u64, high: u64) -> u64 {
+        let top = high >> self.index((high / low).ilog2() as usize + 1);
+        self.between(low.max(top / 2), top)
+    }
+}
+
+impl Draw {
+    fn new(seed: u64) -> Self {
+        use {Cause::*, SlowLink::*};
+        let mut rng = Rng(Random::new(seed, PeerId([0; 32])));
+        let value = rng.scaled(2_000, 40_000);
+        let keys = rng.between(1_000_000, 10_000_000) / value;
+        let gap = match rng.index(4) {
+            0 => rng.scaled(40_000, 1_000_000),
+            _ => rng.between(1_000_000, 10_000_000),
+        };
+        let writes = gap / value;
+        let cause = [Crash, Leave, LostLeadership, Burst][rng.index(4)];
+        let links = [OwnDownlink, OwnDownlink, LeadersUplink, ProvidersUplink];
+        let slow_link = links[rng.index(links.len())];
+        Self {
+            seed,
+            keys: keys as u32,
+            value: value as u32,
+            writes: writes as u32,
+            written_keys: [rng.scaled(1, writes), rng.between(1, writes), writes][rng.index(3)]
+                as u32,
+            cause,
+            slow_link: if cause == Burst {
+                OwnDownlink
+            } else {
+                slow_link
+            },
+            rate: rng.scaled(125_000, if cause == Burst { 1_000_000 } else { 6_000_000 }),
+            round_trip: Duration::from_micros(rng.scaled(500, 40_000)),
+            tail: [256 << 10, 8 << 20][rng.index(2)],
+            checkpoint_bytes: rng.between(3 << 20, 24 << 20),
+        }
+    }
+
+    fn group(&self) -> World {
+        let delay = self.round_trip.as_micros() as u64 / 2;
+        let mut world = world(self.seed, &[Bootstrap::Expect(3); 3], |scenario| {
+            scenario.storage = Storage::Disk;
+            scenario.network.delay = DurationRange::micros(delay, delay);
+            scenario.profile = GroupProfile {
+                keep_log: true,
+                reserve_bytes: self.tail,
+                checkpoints: Some(CheckpointPolicy {
+                    bytes: Some(self.checkpoint_bytes),
+                    ..CheckpointPolicy::default()
+                }),
+                ..GroupProfile::lan()
+            };
+        });
+        settle(&mut world);
+        self.write(&mut world, 0..self.keys, self.keys);
+        settle(&mut world);
+        world
+    }
+
+    /// Makes the numbered `writes` through the leader, which go round `keys` keys.
+    fn write(&self, world: &mut World, writes: Range<u32>, keys: u32) {
+        let mut next = writes.start;
+        while next < writes.end {
+            let first = next % keys;
+            let count = (BATCH_BYTES / self.value).min(writes.end - next);
+            let leader = world.leader().expect("a leader");
+            // Writes to a few keys are sent together too, so that they are a burst.
+            for number in next..next + count - 1 {
+                let (key, size) = (number % keys, self.value);
+                world.ask(leader, Action::Insert { key, size }, PATIENCE);
+            }
+            let last = (first + count - 1) % keys;
+            write(world, leader, last..last + 1, self.value);
+            next += count;
+        }
+    }
+
+    /// Takes one peer out of the group, and returns it.
+    fn depart(&self, world: &mut World) -> usize {
+        let leader = world.leader().expect("a leader");
+        let follower = (leader + 1) % 3;
+        match self.cause {
+            Cause::Burst => {
+                world.set_bandwidth(follower, None, Some(self.rate));
+                // Entries in flight cannot be recalled, so the window must have seen this link.
+                world.run_for(Duration::from_secs(11));
+                write(world, leader, 0..1, self.value);
+                settle(world);
+            }
+            Cause::Crash => assert!(world.kill(follower)),
+            Cause::Leave => {
+                let request = world
+                    .leave(follower, false, PATIENCE)
+                    .expect("the peer runs");
+                wait(world, 10, "leave", |world| world.granted(request).is_some());
+                world.stop(follower);
+            }
+            Cause::LostLeadership => {
+                let ways = world.ways_of(leader);
+                world.cut(&ways);
+                for key in 0..20 {
+                    world.ask(leader, Action::Insert { key, size: 8 }, PATIENCE);
+                }
+                world.run_for(Duration::from_millis(50));
+                assert!(world.kill(leader));
+                wait(world, 10, "new leader", |world| world.leader().is_some());
+                world.mend(&ways);
+                return leader;
+            }
+        }
+        follower
+    }
+
+    fn run(&self, forced: Option<Way>) -> Cost {
+        let mut world = self.group();
+        let late = self.depart(&mut world);
+        forced.into_iter().for_each(|way| world.force_way(way));
+        let (mut began, mut before) = (world.now(), world.traffic(late).1);
+        self.write(&mut world, 0..self.writes, self.written_keys);
+        let leader = world.leader().expect("a leader");
+        let (slow, uplink, downlink) = match self.slow_link {
+            SlowLink::OwnDownlink => (late, FAST, self.rate),
+            SlowLink::LeadersUplink => (leader, self.rate, FAST),
+            SlowLink::ProvidersUplink => (3 - leader - late, self.rate, FAST),
+        };
+        let carried = |world: &World| match self.slow_link {
+            SlowLink::OwnDownlink => world.traffic(slow).1,
+            _ => world.traffic(slow).0,
+        };
+        if self.cause != Cause::Burst {
+            world.run_for(Duration::from_secs(3));
+            world.set_bandwidth(slow, Some(uplink), Some(downlink));
+            (began, before) = (world.now(), carried(&world));
+            world.start(late);
+        }
+        let wanted = world.view(leader).expect("the leader runs").commit;
+        wait(&mut world, 300, "return", |world| {
+            world
+                .view(late)
+                .is_some_and(|view| view.applied.index >= wanted)
+        });
+        assert_no_violation(&world);
+        if std::env::var_os("DBG").is_some() { println!("--- {forced:?} began {began:?} late {late} leader {leader}"); for e in world.observed_events().iter().filter(|e| format!("{e:?}").len() > 0).rev().take(400).collect::<Vec<_>>().into_iter().rev() { println!("{e:?}"); } } // DBG
+        // The simulated disk fails some writes at random, which is no cost of the way.
+        let retries = world.marks().get("checkpoint: write of a snapshot retried");
+        let waited = CHECKPOINT_RETRY * retries.map_or(0, |count| *count as u32);
+        Cost {
+            seconds: (world.now() - began).saturating_sub(waited).as_secs_f64(),
+            bytes: (carried(&world) - before) as f64,
+        }
+    }
+
+    /// Returns the cost of the leader's choice as a multiple of the cheaper way's, without the slack.
+    fn ratios(&self) -> Cost {
+        let runs = [None, Some(Way::Replay), Some(Way::Snapshot)].map(|way| self.run(way));
+        let [chosen, replay, snapshot] = runs;
+        // A slow uplink is needed for no byte, so only the round trips are left of the slack.
+        let (needed, slack_rate) = match self.slow_link {
+            SlowLink::OwnDownlink => (self.written_keys.min(self.writes), self.rate),
+            _ => (self.writes, self.rate),
+        };
+        let needed = f64::from(needed) * f64::from(self.value) * OVERHEAD;
+        let bytes = replay.bytes.min(snapshot.bytes).min(needed);
+        let round_trips = (self.round_trip * SLACK_ROUND_TRIPS).as_secs_f64();
+        let slack_seconds = SLACK_BYTES / slack_rate as f64 + round_trips;
+        let seconds = replay.seconds.min(snapshot.seconds);
+        let ratios = Cost {
+            seconds: (chosen.seconds - slack_seconds).max(0.0) / seconds,
+            bytes: (chosen.bytes - SLACK_BYTES).max(0.0) / bytes,
+        };
+        if ratios.seconds.max(ratios.bytes) > FACTOR {
+            println!("{self:?}\n  chosen, replay, snapshot: {runs:.2?}");
+        }
+        ratios
+    }
+}
+
+fn draws() -> Range<u64> {
+    let Ok(text) = std::env::var("QUORATE_DRAWS") else {
+        return 0..scaled(thorough(8, 24), 100);
+    };
+    let (first, end) = text.split_once("..").expect("QUORATE_DRAWS is FIRST..END");
+    first.parse().expect("a first draw")..end.parse().expect("an end")
+}
+
+#[test]
+fn a_return_costs_at_most_half_more_than_the_cheaper_way() {
+    let ratios = Vec::from_iter(draws().map(|seed| Draw::new(seed).ratios()));
+    let measures: [(_, fn(&Cost) -> f64); 2] = [
+        ("time", |ratio| ratio.seconds),
+        ("bytes", |ratio| ratio.bytes),
+    ];
+    let mut worst = 0.0_f64;
+    for (name, measure) in measures {
+        let mut sorted = Vec::from_iter(ratios.iter().map(measure));
+        sorted.sort_by(f64::total_cmp);
+        let (median, most) = (sorted[sorted.len() / 2], sorted[sorted.len() - 1]);
+        println!("{name}: median {median:.2}, worst {most:.2}");
+        worst = worst.max(most);
+    }
+    assert!(
+        worst <= FACTOR,
+        "a return has cost {worst:.2} times the cheaper way"
+    );
+}
