@@ -1,6 +1,7 @@
 //! Restarts. A peer without a data directory returns as a new incarnation with the same key. The
 //! submodules cover missed entries, reads and watches on a peer with a data directory.
 
+mod markers;
 mod missed_entries;
 mod reads;
 mod shared_replays;

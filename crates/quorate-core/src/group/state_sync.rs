@@ -503,7 +503,12 @@ impl Group {
         if marker.requesters.is_empty() {
             return self.on_comparison_marker(anchor, out);
         }
-        let mut appended_at = self.history.marker_time(anchor.index).unwrap_or(now.time);
+        // A marker from the disk may have any age, and the commit index at a start does not cover
+        // it. A requester that still waits asks again.
+        self.history.note_markers(now.time, out.markers.drain(..));
+        let Some(mut appended_at) = self.history.marker_time(anchor.index) else {
+            return out.mark("provider.marker_from_before");
+        };
         if self.planted.has(Canary::TtlByWallClock) {
             let millis = now.wall.0.abs_diff(marker.requested_at.0);
             appended_at = Time(now.time.0.saturating_sub(millis.saturating_mul(1_000_000)));
