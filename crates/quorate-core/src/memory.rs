@@ -26,6 +26,14 @@ impl MemoryPolicy {
         affordable.clamp(1, limits::CACHED_SEGMENTS) as usize
     }
 
+    /// Returns the size of the largest snapshot that a group restores. The program and the tree's
+    /// nodes need at least the rest.
+    ///
+    /// The quota is much lower, but a peer above its quota can still serve and complete a quorum.
+    pub(crate) fn snapshot_bytes(self) -> u64 {
+        self.limit.map_or(u64::MAX, |limit| limit / 4 * 3)
+    }
+
     /// Returns the bytes of a group's pending commands, and also those of its staged entries.
     pub(crate) fn queued_bytes(self) -> u64 {
         self.limit.map_or(u64::MAX, |limit| (limit / 16).max(1))

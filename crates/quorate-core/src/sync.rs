@@ -65,6 +65,8 @@
 //!   providers, and requests a new snapshot if none is left. Everything received so far counts as
 //!   local data then, and the ranges that were never fetched come first. The providers keep the
 //!   next snapshot through outages of that length.
+//! - **The snapshot cannot fit into the memory.** The session fetches nothing, and repeats its
+//!   request until the state has shrunk.
 //! - **The local state has most of the snapshot.** Outlines find the leaves that differ, and only
 //!   their changed items are fetched.
 //! - **A provider is slow, silent or gone.** Others take over its ranges, and it goes into backoff.

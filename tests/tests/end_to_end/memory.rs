@@ -1,6 +1,6 @@
 //! Groups on the in-process network, which has no sockets or addresses.
 
-use crate::common::{assert_equal, poll_until, preload, short_log, soon, wait_restored};
+use crate::common::{assert_equal, poll_until, preload, served, short_log, soon, wait_restored};
 use futures::future::{join_all, select_all};
 use quorate::{
     Bootstrap, BuildError, Group, GroupKey, GroupStatus, MemoryNetwork, Network, NetworkBuilder,
@@ -138,4 +138,39 @@ async fn metrics_report_in_process_links() {
     poll_until(linked).await;
     let text = metrics.openmetrics();
     assert!(!text.contains("socket_"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_restores_no_snapshot_until_one_fits_into_its_memory() {
+    let memory_network = MemoryNetwork::new();
+    let open = async |net: &Network, bootstrap| {
+        let group = net.group(GroupKey::named("orders")).profile(short_log());
+        soon(group.bootstrap(bootstrap).open()).await.unwrap()
+    };
+    let large = soon(peer(&memory_network).build()).await.unwrap();
+    let leader = open(&large, Bootstrap::Alone).await;
+    let texts = leader.map::<u64, String>("texts");
+    for key in 0..200 {
+        soon(texts.insert(key, "x".repeat(10_000))).await.unwrap();
+    }
+    let small = peer(&memory_network).max_memory(2_000_000);
+    let small = soon(small.build()).await.unwrap();
+    let joiner = open(&small, Bootstrap::Join).await;
+    let too_small = || {
+        let mut problems = joiner.problems().into_iter();
+        problems.find(|problem| problem.kind.name() == "too_small")
+    };
+    poll_until(|| too_small().is_some()).await;
+    let problem = too_small().unwrap().to_string();
+    assert!(problem.contains("at most 1.5 MB"), "{problem}");
+    let stall = joiner.status().stall().unwrap().to_string();
+    assert!(stall.contains("--max-memory"), "{stall}");
+    assert_eq!(served(&large), 0);
+
+    for key in 10..200 {
+        soon(texts.remove(key)).await.unwrap();
+    }
+    soon(joiner.when().caught_up()).await.unwrap();
+    assert!(served(&large) > 0);
+    assert_eq!(too_small(), None);
 }

@@ -401,6 +401,7 @@ impl Group {
         let mut session = Session::new(now.time, start, raft.profile(), effects);
         session.plant(self.planted);
         self.state_sync.replay = None;
+        session.limit_size(self.memory.snapshot_bytes());
         self.state_sync.session = Some(CatchUp {
             session,
             matched: raft.matched(),

@@ -523,6 +523,25 @@ pub fn own_state_limit(view: &GroupView<'_>) -> Option<u64> {
     view.group.directory.own.max_state_bytes
 }
 
+/// A snapshot that a peer does not restore, because it cannot fit into the peer's memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Oversized {
+    /// The size of the snapshot.
+    pub bytes: u64,
+    /// The size of the largest snapshot that the peer restores.
+    pub limit: u64,
+}
+
+/// Returns the snapshot that keeps this peer from catching up, if there is one.
+pub fn oversized_snapshot(view: &GroupView<'_>) -> Option<Oversized> {
+    let catch_up = view.group.state_sync.session.as_ref()?;
+    Some(Oversized {
+        bytes: catch_up.session.oversized()?,
+        limit: view.group.memory.snapshot_bytes(),
+    })
+}
+
 /// Returns the voters without a disk, if the quorum needs one although another voter has a disk.
 pub fn needed_memory_voters(view: &GroupView<'_>) -> Vec<PeerId> {
     let voters = &view.configuration.voters;

@@ -13,6 +13,8 @@
 //!
 //! Learners may serve a snapshot, but their digests do not count, because no commit depended on
 //! them.
+//!
+//! A snapshot that cannot fit into this peer's memory is trusted, but never chosen.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -60,6 +62,8 @@ pub(super) struct Offers {
     timeout: Duration,
     /// Whether equal states have equal digests.
     canonical: bool,
+    /// The size of the largest snapshot that may be chosen.
+    pub(super) most_bytes: u64,
     pub(super) planted: Planted,
     anchors: BTreeMap<Cursor, Anchor>,
     /// The start of the current rate-limit window, and the `Authorize` requests sent in it.
@@ -89,6 +93,7 @@ impl Offers {
             have,
             timeout,
             canonical,
+            most_bytes: u64::MAX,
             planted: Planted::default(),
             anchors: BTreeMap::new(),
             window: (Time(0), 0),
@@ -241,8 +246,15 @@ impl Offers {
             .keys()
             .filter(|anchor| Some(**anchor) != but)
             .filter_map(|anchor| self.judge(now, leader, *anchor, &usable))
-            .filter(|choice| choice.providers > 0)
+            .filter(|choice| choice.providers > 0 && choice.meta.bytes <= self.most_bytes)
             .max_by_key(|choice| (choice.confirmed, choice.providers, choice.anchor))
+    }
+
+    /// Returns the size of the newest trusted snapshot, if that is too large to be chosen.
+    pub(super) fn oversized(&self, now: Time, leader: Option<Member>) -> Option<u64> {
+        let mut anchors = self.anchors.keys().rev();
+        let newest = anchors.find_map(|anchor| self.judge(now, leader, *anchor, |_| true))?;
+        Some(newest.meta.bytes).filter(|bytes| *bytes > self.most_bytes)
     }
 
     /// Returns the trusted snapshot at `anchor`, if there is one.

@@ -205,6 +205,17 @@ impl Session {
         self.own != LocalData::Empty
     }
 
+    /// Rules out the snapshots above `bytes`. The session keeps asking until a smaller one comes.
+    pub(crate) fn limit_size(&mut self, bytes: u64) {
+        self.offers.most_bytes = bytes;
+    }
+
+    /// Returns the size of the offered snapshot, if the session waits for a smaller one.
+    pub(crate) fn oversized(&self) -> Option<u64> {
+        let bytes = self.offers.oversized(self.now, self.leader);
+        bytes.filter(|_| !self.can_progress())
+    }
+
     /// Plants a bug, for simulations.
     pub(crate) fn plant(&mut self, planted: Planted) {
         self.offers.planted = planted;

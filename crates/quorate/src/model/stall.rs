@@ -68,6 +68,8 @@ pub struct Stall {
 /// The reason why a peer does not catch up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Obstacle {
+    /// The offered snapshot cannot fit into the peer's memory.
+    Memory,
     FullDisk,
     /// The group writes faster than the peer receives.
     Outrun,
@@ -91,6 +93,8 @@ impl Obstacle {
         };
         if status.lacks_space {
             Some(Self::FullDisk)
+        } else if status.voting.oversized.is_some() {
+            Some(Self::Memory)
         } else if status.leader.is_none() {
             Some(Self::NoLeader)
         } else if status.is_outrun {
@@ -110,6 +114,7 @@ impl Obstacle {
 
     fn help(self) -> &'static str {
         match self {
+            Self::Memory => ADD_MEMORY,
             Self::FullDisk => "free space on this peer's disk",
             Self::Outrun => {
                 "the group writes faster than this peer receives: write less, or give the peer a \
@@ -254,6 +259,10 @@ const AWAIT_LEADER: &str =
 /// The next step for a catch-up without a known obstacle. An outage or a full disk takes seconds to
 /// notice, so the text promises nothing.
 const WAIT: &str = "wait, and check this peer's links and disk if it stops advancing";
+
+/// The next step for a peer whose memory cannot hold the state.
+pub(super) const ADD_MEMORY: &str = "restart this peer with more memory or a higher --max-memory, \
+                                     or delete keys through another member until the state fits";
 
 /// The next step for [`StallReason::StuckVoters`].
 const RESTORE_QUORUM: &str =

@@ -4,8 +4,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{
     Configuration, GroupView, Member, MemberName, PeerId,
     unstable::{
-        dominant_zone, dropped_voters, needed_memory_voters, newer_voters, own_state_limit, quota,
-        slow_leader,
+        Oversized, dominant_zone, dropped_voters, needed_memory_voters, newer_voters,
+        oversized_snapshot, own_state_limit, quota, slow_leader,
     },
 };
 
@@ -24,6 +24,8 @@ pub(super) struct Voting {
     pub(super) quota_voter: Option<PeerId>,
     /// This peer's limit on the state's size.
     pub(super) own_limit: Option<u64>,
+    /// The snapshot that this peer needs and has no memory for.
+    pub(super) oversized: Option<Oversized>,
     /// The voters in memory, if a group with a durable voter depends on them.
     pub(super) in_memory: Vec<PeerId>,
     /// The voters that the group has removed without a successor.
@@ -43,6 +45,7 @@ impl Voting {
         Self {
             quota_voter: quota(view).map(|quota| quota.voter),
             own_limit: own_state_limit(view),
+            oversized: oversized_snapshot(view),
             in_memory: needed_memory_voters(view),
             dropped: dropped_voters(view),
             dominant_zone: dominant_zone(view).map(str::to_owned),

@@ -235,7 +235,21 @@ impl Draw {
                 .is_some_and(|view| view.applied.index >= wanted)
         });
         assert_no_violation(&world);
-        if std::env::var_os("DBG").is_some() { println!("--- {forced:?} began {began:?} late {late} leader {leader}"); for e in world.observed_events().iter().filter(|e| format!("{e:?}").len() > 0).rev().take(400).collect::<Vec<_>>().into_iter().rev() { println!("{e:?}"); } } // DBG
+        if std::env::var_os("DBG").is_some() {
+            println!("--- {forced:?} began {began:?} late {late} leader {leader}");
+            for e in world
+                .observed_events()
+                .iter()
+                .filter(|e| format!("{e:?}").len() > 0)
+                .rev()
+                .take(400)
+                .collect::<Vec<_>>()
+                .into_iter()
+                .rev()
+            {
+                println!("{e:?}");
+            }
+        } // DBG
         // The simulated disk fails some writes at random, which is no cost of the way.
         let retries = world.marks().get("checkpoint: write of a snapshot retried");
         let waited = CHECKPOINT_RETRY * retries.map_or(0, |count| *count as u32);

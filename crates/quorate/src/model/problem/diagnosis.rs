@@ -11,7 +11,7 @@ use crate::{
     model::{
         checkpoints::{Activity, Checkpoints},
         discovery::{self, DiscoveryStatus},
-        stall::StallReason,
+        stall::{ADD_MEMORY, StallReason},
         status::GroupStatus,
     },
 };
@@ -38,7 +38,7 @@ pub(crate) fn of_group(status: &GroupStatus, discovery: Option<&DiscoveryStatus>
         removed_voters(status),
         fragile_quorum(status),
         dominant_zone(status),
-        too_small(status),
+        oversized_snapshot(status).or_else(|| too_small(status)),
         slow_leader(status),
         upgrade_hold(status),
     ];
@@ -234,6 +234,19 @@ fn fragile_quorum(status: &GroupStatus) -> Option<Problem> {
         "give them data directories, or take their votes with `quorate member demote`",
     );
     Some(found.about(peers, status))
+}
+
+fn oversized_snapshot(status: &GroupStatus) -> Option<Problem> {
+    let snapshot = status.voting.oversized?;
+    let (bytes, limit) = (size(snapshot.bytes), size(snapshot.limit));
+    let message = format!(
+        "the state has {bytes} and this peer has memory for at most {limit}, so it does not \
+         catch up"
+    );
+    Some(Problem {
+        cause: "memory".to_owned(),
+        ..problem(Kind::TooSmall, message, ADD_MEMORY)
+    })
 }
 
 fn too_small(status: &GroupStatus) -> Option<Problem> {

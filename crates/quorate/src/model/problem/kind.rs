@@ -35,6 +35,7 @@ pub enum ProblemKind {
     /// The quorum depends on voters without a data directory, although another voter has one.
     FragileQuorum,
     /// This peer's limit on the state's size is below what the group stores, so it gets no vote.
+    /// Or the state cannot fit into this peer's memory, so it does not catch up.
     TooSmall,
     /// A member has lost the leadership in the last ten minutes, because it was too slow.
     SlowLeader,
