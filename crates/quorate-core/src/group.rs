@@ -384,7 +384,13 @@ impl Group {
     }
 
     /// Handles a client request.
-    pub(crate) fn on_client(&mut self, request: RequestId, op: ClientOp, out: &mut Outbox) {
+    pub(crate) fn on_client(
+        &mut self,
+        now: Time,
+        request: RequestId,
+        op: ClientOp,
+        out: &mut Outbox,
+    ) {
         // Until the current history has begun, the state may still belong to the previous one.
         let applied = self.history.has_begun().then_some(self.applier.applied);
         match (&mut self.raft, op) {
@@ -426,7 +432,7 @@ impl Group {
                 out.event(GroupEvent::Left);
             }
             (Some(_), ClientOp::Checkpoint { deadline }) => {
-                self.ask_for_checkpoint(request, deadline, out);
+                self.ask_for_checkpoint(now, request, deadline, out);
             }
             (None, op) => self.pending_requests.push(request, op, out),
         }
@@ -509,7 +515,7 @@ impl Group {
     pub(crate) fn follow_up(&mut self, now: Now, out: &mut Outbox) {
         if self.raft.is_some() && !self.pending_requests.is_empty() {
             for (request, op) in self.pending_requests.take() {
-                self.on_client(request, op, out);
+                self.on_client(now.time, request, op, out);
             }
         }
         if !out.markers.is_empty() {

@@ -289,7 +289,9 @@ impl Peer {
             PeerInput::ReadClocks(id, round) => self.read_clocks(now, id, round, effects),
             PeerInput::FilesLost => self.on_disk_lost(now, FILES_LOST, effects),
             PeerInput::Scrub(id, scrub) => {
-                self.with_group(now, id, effects, |group, out| group.on_scrub(scrub, out));
+                self.with_group(now, id, effects, |group, out| {
+                    group.on_scrub(now.time, scrub, out)
+                });
             }
             PeerInput::CheckpointCost { group, bytes } => {
                 self.with_group(now, group, effects, |group, _| {
@@ -574,7 +576,7 @@ impl Peer {
     ) {
         if self.groups.contains_key(&group) {
             self.with_group(now, group, effects, |group, out| {
-                group.on_client(request, op, out);
+                group.on_client(now.time, request, op, out);
             });
         } else {
             effects.push(Effect::Reply {

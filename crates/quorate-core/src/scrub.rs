@@ -8,6 +8,8 @@ pub enum Scrub {
     Started,
     /// The stored checkpoints may not give the state, and neither may one that is being written.
     FoundDamage,
+    /// A checkpoint has been read or written further, so the requests' timeouts start again.
+    Advanced,
     /// All damage has been reported.
     Finished,
 }

@@ -8,10 +8,10 @@ pub use crate::group::clocks::ClockReading;
 pub use crate::group::state::{FILES_LOST, STALE_COPY};
 pub use crate::group::view::{
     Oversized, Quota, are_writes_blocked, dominant_zone, dropped_voters, has_slow_writes,
-    has_unchecked_entries, is_lagging, is_linked, leader_commit, member_names,
-    needed_memory_voters, newer_voters, outrun_member, oversized_snapshot, own_state_limit, parent,
-    quota, readable_base, replay, slow_leader, stuck_members, tunnel, unlinked_voters,
-    wanted_difference, wanted_entries,
+    has_unchecked_entries, is_checkpoint_awaited, is_lagging, is_linked, leader_commit,
+    member_names, needed_memory_voters, newer_voters, outrun_member, oversized_snapshot,
+    own_state_limit, parent, quota, readable_base, replay, slow_leader, stuck_members, tunnel,
+    unlinked_voters, wanted_difference, wanted_entries,
 };
 use crate::id::Member;
 use crate::input::PeerInput;

@@ -18,7 +18,7 @@ use std::{
     fmt,
     fs::{self, File},
     io::Write as _,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use bytes::Bytes;
@@ -27,7 +27,9 @@ use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use quorate_env::unstable as env;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{error::Unusable, fallback, hash::Digest, limits, local::LocalDir, platform};
+use crate::{
+    error::Unusable, fallback, hash::Digest, limits, local::LocalDir, platform, unstable::Observer,
+};
 
 /// The directories of a vault.
 pub(crate) const CATALOG: &str = "catalog";
@@ -85,6 +87,25 @@ pub(crate) struct Objects {
     /// The set holds bad chunks, and the manifests of checkpoints that failed to load. A reader
     /// stops at the first bad chunk, so that checkpoint's later chunks may be bad too.
     suspects: Arc<Mutex<BTreeSet<Digest>>>,
+    pub(crate) observer: SharedObserver,
+}
+
+/// The observer of all handles to one vault, once it is set.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SharedObserver(Arc<OnceLock<Arc<dyn Observer>>>);
+
+impl SharedObserver {
+    pub(crate) fn set(&self, observer: Arc<dyn Observer>) {
+        self.0.get_or_init(|| observer);
+    }
+
+    /// Reports `result` if it is a success. A retry that fails for ever is no progress.
+    fn note<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
+        if let (Ok(_), Some(observer)) = (&result, self.0.get()) {
+            observer.advanced();
+        }
+        result
+    }
 }
 
 impl Objects {
@@ -94,6 +115,7 @@ impl Objects {
             place: Arc::from(place),
             directory: None,
             suspects: Arc::default(),
+            observer: SharedObserver::default(),
         }
     }
 
@@ -163,7 +185,7 @@ impl Objects {
         if found.meta.size > limit {
             return Err(self.damaged(name, "it is too long"));
         }
-        found.bytes().await.map_err(failed)
+        self.observer.note(found.bytes().await).map_err(failed)
     }
 
     /// Reads a content-addressed object, and verifies its hash.
@@ -230,7 +252,7 @@ impl Objects {
         // A catalog is the commit point, so the names of other objects must be durable before it,
         // and no sooner.
         let syncs = !platform::BACKEND_SYNCS_DIRECTORIES && matches!(name, Name::Catalog(_));
-        Box::pin(async move {
+        let put = async move {
             env::check_disk().map_err(|error| Error::Generic {
                 store: "simulated disk",
                 source: error.into(),
@@ -278,14 +300,17 @@ impl Objects {
                     .await?;
             }
             Ok(())
-        })
+        };
+        let observer = self.observer.clone();
+        Box::pin(async move { observer.note(put.await) })
     }
 
     /// Deletes an object. A missing object counts as deleted. The future does not borrow `self`.
     pub(crate) fn delete(&self, name: Name) -> BoxFuture<'static, object_store::Result<()>> {
         let store = Arc::clone(&self.store);
+        let observer = self.observer.clone();
         Box::pin(async move {
-            match store.delete(&name.path()).await {
+            match observer.note(store.delete(&name.path()).await) {
                 Err(Error::NotFound { .. }) => Ok(()),
                 deleted => deleted,
             }

@@ -4,9 +4,11 @@
 //! Such a reader leaves an empty file in the directory, which needs no address and no credentials.
 
 use std::{
+    fmt::Debug,
     fs::{self, File},
     path::Path,
     pin::Pin,
+    sync::Arc,
     time::SystemTime,
 };
 
@@ -33,6 +35,17 @@ impl Modified {
         let time = |below| path.join(below).metadata().ok()?.modified().ok();
         Self(["", CATALOG, MANIFEST, CHUNK].map(time))
     }
+}
+
+/// Watches the progress of all work on a vault.
+pub trait Observer: Debug + Send + Sync {
+    /// Called after an object was read, written or deleted. Must not block.
+    fn advanced(&self);
+}
+
+/// Sets the observer of `vault` and of its clones, unless they have one.
+pub fn observe(vault: &Vault, observer: Arc<dyn Observer>) {
+    vault.objects.observer.set(observer);
 }
 
 /// Asks the writer of a local vault for a deep scrub, if there is a writer.

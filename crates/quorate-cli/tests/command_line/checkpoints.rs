@@ -6,6 +6,8 @@
 use std::{
     collections::BTreeSet,
     fs,
+    io::{BufRead as _, BufReader, Write as _},
+    net::{TcpListener, TcpStream},
     ops::ControlFlow,
     path::{Path, PathBuf},
 };
@@ -609,4 +611,40 @@ fn a_requested_compaction_leaves_two_checkpoints_that_share_no_file() {
         let read = Request::get("/v1/kv/stays").send(up.http).unwrap();
         assert_eq!(read.body, b"here");
     }
+}
+
+fn respond(mut stream: &TcpStream, body: &str) {
+    let head = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length";
+    write!(stream, "{head}: {}\r\n\r\n{body}", body.len()).unwrap();
+}
+
+/// Runs the command against a peer that answers `probes` probes, and then calls `end` with the
+/// connection that waits for the checkpoint.
+fn create_on_a_slow_peer(probes: usize, end: fn(&TcpStream)) -> Ran {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let http = listener.local_addr().unwrap().to_string();
+    // The join handle keeps the sockets open until the command has ended.
+    let _peer = std::thread::spawn(move || {
+        let accept = || {
+            let (stream, _) = listener.accept().unwrap();
+            let mut head = BufReader::new(&stream).lines();
+            head.find(|line| line.as_ref().unwrap().is_empty());
+            stream
+        };
+        let waiting = accept();
+        for _ in 0..probes {
+            respond(&accept(), "{}");
+        }
+        end(&waiting);
+        (listener, waiting)
+    });
+    World::new().run(&["checkpoint", "create", "--timeout-ms=500", "--http", &http])
+}
+
+#[test]
+fn the_command_waits_for_a_checkpoint_as_long_as_the_peer_answers() {
+    let created = |stream: &TcpStream| respond(stream, r#"{"cursor":{"term":1,"index":2}}"#);
+    create_on_a_slow_peer(5, created).code(0);
+    let frozen = create_on_a_slow_peer(0, |_| ());
+    assert!(frozen.success().is_err());
 }

@@ -11,6 +11,7 @@
 //! - The limit in bytes grows with the cost of the latest checkpoint. Scattered writes make each
 //!   checkpoint rewrite the whole state, so with a fixed limit the disk traffic per write would
 //!   grow with the state. Appends keep the short limit, and with it a short log.
+//! - A request times out on the driver's silence, because its duration grows with the state.
 //! - A checkpoint counts only once it is reported durable.
 //! - An install cancels the checkpoint in progress. The installed state is itself checkpointed
 //!   before the install is answered, because the log now starts after it.
@@ -93,6 +94,8 @@ enum Repair {
 struct Asked {
     request: RequestId,
     deadline: Time,
+    /// How long the request waits after each sign of progress.
+    timeout: Duration,
     /// The applied index at the time of the request.
     applied: Index,
 }
@@ -112,6 +115,11 @@ impl Checkpoints {
     /// Returns true while a checkpoint is being written.
     pub(super) fn is_writing(&self) -> bool {
         self.writing.is_some()
+    }
+
+    /// Returns true while a client waits for a checkpoint.
+    pub(super) fn is_awaited(&self) -> bool {
+        !self.asked.is_empty()
     }
 
     /// Returns true during the backoff after a failed checkpoint.
@@ -160,6 +168,23 @@ impl Checkpoints {
             || policy.interval.is_some_and(late)
     }
 
+    fn restart_timeouts(&mut self, now: Time) {
+        for asked in &mut self.asked {
+            asked.deadline = now.after(asked.timeout);
+        }
+    }
+
+    /// Fails the requests that have seen no progress for their timeouts.
+    fn expire(&mut self, now: Time, out: &mut Outbox) {
+        self.asked.retain(|asked| {
+            let waits = asked.deadline > now;
+            if !waits {
+                out.reply(asked.request, Reply::Unavailable);
+            }
+            waits
+        });
+    }
+
     fn are_trusted(&self) -> bool {
         !self.is_scrubbing && self.repair.is_none()
     }
@@ -197,6 +222,7 @@ impl Group {
     /// Handles a client's request for a checkpoint.
     pub(super) fn ask_for_checkpoint(
         &mut self,
+        now: Time,
         request: RequestId,
         deadline: Time,
         out: &mut Outbox,
@@ -221,12 +247,13 @@ impl Group {
             self.checkpoints.asked.push(Asked {
                 request,
                 deadline,
+                timeout: deadline.since(now),
                 applied,
             });
         }
     }
 
-    pub(crate) fn on_scrub(&mut self, scrub: Scrub, out: &mut Outbox) {
+    pub(crate) fn on_scrub(&mut self, now: Time, scrub: Scrub, out: &mut Outbox) {
         let checkpoints = &mut self.checkpoints;
         match scrub {
             Scrub::Started => checkpoints.is_scrubbing = true,
@@ -234,6 +261,7 @@ impl Group {
                 checkpoints.kept = [Cursor::ZERO; 2];
                 checkpoints.repair = Some(Repair::Due);
             }
+            Scrub::Advanced => checkpoints.restart_timeouts(now),
             Scrub::Finished => {
                 checkpoints.is_scrubbing = false;
                 checkpoints.answer(true, checkpoints.kept[1], out);
@@ -345,13 +373,7 @@ impl Group {
     pub(super) fn tick_checkpoints(&mut self, now: Time, out: &mut Outbox) {
         let checkpoints = &mut self.checkpoints;
         checkpoints.retry_at = checkpoints.retry_at.filter(|at| *at > now);
-        checkpoints.asked.retain(|asked| {
-            let waits = asked.deadline > now;
-            if !waits {
-                out.reply(asked.request, Reply::Unavailable);
-            }
-            waits
-        });
+        checkpoints.expire(now, out);
     }
 
     /// Handles a completed or failed checkpoint.
@@ -472,5 +494,29 @@ impl Group {
         let oldest_anchor = oldest_anchor.filter(|_| pins);
         raft.compact_log(applied, oldest_anchor, most, out);
         self.history.forget_markers(raft.log().base().index);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_times_out_on_silence_only() {
+        let at = |seconds| Time(0).after(Duration::from_secs(seconds));
+        let (mut checkpoints, mut out) = (Checkpoints::default(), Outbox::default());
+        checkpoints.asked.push(Asked {
+            request: RequestId(1),
+            deadline: at(5),
+            timeout: Duration::from_secs(5),
+            applied: Index(1),
+        });
+        for second in [4, 8, 12] {
+            checkpoints.expire(at(second), &mut out);
+            assert!(checkpoints.is_awaited());
+            checkpoints.restart_timeouts(at(second));
+        }
+        checkpoints.expire(at(17), &mut out);
+        assert!(!checkpoints.is_awaited());
     }
 }

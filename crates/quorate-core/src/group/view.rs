@@ -523,6 +523,11 @@ pub fn own_state_limit(view: &GroupView<'_>) -> Option<u64> {
     view.group.directory.own.max_state_bytes
 }
 
+/// Returns true while a client waits for a checkpoint.
+pub fn is_checkpoint_awaited(view: &GroupView<'_>) -> bool {
+    view.group.checkpoints.is_awaited()
+}
+
 /// A snapshot that a peer does not restore, because it cannot fit into the peer's memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]

@@ -294,7 +294,8 @@ impl<M> Group<M> {
     /// future does not cancel the checkpoint.
     ///
     /// The peer first reads all its stored checkpoints, and writes damaged parts again. The call
-    /// therefore costs O(state size) even if nothing has changed.
+    /// therefore costs O(state size) even if nothing has changed. For that reason the timeout
+    /// limits only the time without progress, and starts again with each part of the state.
     ///
     /// # Errors
     /// See [`CheckpointError`]. The state is unchanged.

@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
     GroupId, Input, Now, OpenGroup, PeerInput, Reply, RequestId, Role, StateOp, Time,
-    unstable::{Scrub, readable_base},
+    unstable::{Scrub, is_checkpoint_awaited, readable_base},
 };
 use quorate_net::AnyBatch;
 use quorate_state::Machine;
@@ -113,7 +113,14 @@ impl Driver {
             return self.step(now, PeerInput::CheckpointCost { group, bytes });
         }
         if let Outcome::Scrub(scrub) = outcome {
-            return self.step(self.shared.clock.now(), PeerInput::Scrub(group, scrub));
+            self.step(self.shared.clock.now(), PeerInput::Scrub(group, scrub));
+            let view = self.peer.view(group);
+            if view.is_some_and(|view| is_checkpoint_awaited(&view))
+                && let Some(host) = self.hosts.get(&group)
+            {
+                host.report_checkpoint_headway();
+            }
+            return;
         }
         if let Outcome::Served(served) = outcome {
             return self.finish_serving(*served);
@@ -450,8 +457,11 @@ impl Driver {
 
     /// Verifies a group's checkpoints, which a requested one may reuse in part or as a whole.
     fn start_scrub(&mut self, now: Now, group: GroupId) {
-        let shared = self.hosts.get(&group).map(Host::group_shared);
-        if let Some(checkpoints) = shared.as_ref().and_then(|group| group.checkpoints.as_ref()) {
+        let Some(host) = self.hosts.get(&group) else {
+            return;
+        };
+        host.report_checkpoint_headway();
+        if let Some(checkpoints) = &host.group_shared().checkpoints {
             // A full queue already holds a request.
             checkpoints.scrubs.try_send(()).unwrap_or_default();
             self.step(now, PeerInput::Scrub(group, Scrub::Started));

@@ -72,13 +72,13 @@ pub enum Activity {
         /// The cause.
         reason: String,
     },
-    /// A checkpoint is being written.
+    /// A checkpoint is being written, or the stored ones are being verified for a request.
     InProgress {
-        /// When the write began.
+        /// When the write or the verification began.
         since: DateTime<Utc>,
         /// Parts of the state that are finished.
         done: u64,
-        /// The total number of parts, or 0 while they are being counted.
+        /// The total number of parts, or 0 during the verification and while they are counted.
         of: u64,
     },
 }

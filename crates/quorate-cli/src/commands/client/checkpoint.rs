@@ -1,11 +1,17 @@
 //! `checkpoint create`: asks a running peer to write a checkpoint.
 
+use std::time::Duration;
+
 use clap::Args;
 use hyper::Method;
 use percent_encoding::utf8_percent_encode;
 use quorate::checkpoints::{IdentifierError, check_identifier};
-use quorate_api::wire::CreatedBody;
-use quorate_client::unstable::call::{ApiRequest, PLAIN};
+use quorate_api::{failure::Failure, wire::CreatedBody};
+use quorate_client::unstable::{
+    ANSWER_TIME,
+    call::{ApiRequest, PLAIN, Peer},
+    endpoint::CallError,
+};
 
 use crate::base::{
     outcome::Outcome,
@@ -15,6 +21,12 @@ use crate::base::{
 };
 
 use super::Target;
+
+/// The time between two checks that the peer still answers.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The wait for the response, which is longer than any checkpoint. The peer applies the timeout.
+const LONGEST_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Options of `quorate checkpoint create`.
 #[derive(Debug, Args)]
@@ -41,6 +53,18 @@ fn identifier(text: &str) -> Result<String, IdentifierError> {
     check_identifier(text).map(|()| text.to_owned())
 }
 
+/// Waits until the peer stops answering. A frozen peer cannot report its own timeout.
+async fn until_silent(peer: &Peer, timeout: Duration) -> Failure {
+    let probe = ApiRequest::get("/healthz", timeout.saturating_add(ANSWER_TIME));
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        match peer.exchange(probe.clone()).await {
+            Ok(_) | Err(CallError::Status(_)) => {}
+            Err(error) => return error.failure(),
+        }
+    }
+}
+
 /// Asks a peer for a checkpoint, and waits until it is durable.
 pub(crate) fn create_checkpoint(args: CreateCheckpointArgs) -> Outcome {
     run(async {
@@ -50,12 +74,15 @@ pub(crate) fn create_checkpoint(args: CreateCheckpointArgs) -> Outcome {
         if let Some(identifier) = &args.identifier {
             path += &format!("&identifier={}", utf8_percent_encode(identifier, PLAIN));
         }
-        let answer = peer
-            .ask(ApiRequest {
-                method: Method::POST,
-                ..ApiRequest::get(path, args.target.timeout_ms)
-            })
-            .await?;
+        let request = ApiRequest {
+            method: Method::POST,
+            ..ApiRequest::get(path, LONGEST_WAIT)
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = peer.ask(request) => answer?,
+            failure = until_silent(&peer, args.target.timeout_ms) => return Err(failure),
+        };
         let created: CreatedBody = answer.json()?;
         let place = match &created.directory {
             Some(directory) => format!("in {directory}"),

@@ -8,9 +8,9 @@
 //! ```
 //!
 //! The state is forked at once and written in the background, so writes continue. The response is
-//! sent once the checkpoint is durable.
+//! sent once the checkpoint is durable. The timeout limits only the time without progress.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use axum::{
     extract::{Request, State},
@@ -28,7 +28,6 @@ use quorate::{
 };
 use quorate_api::wire::{CreatedBody, CursorBody};
 use serde::Serialize;
-use tokio::time::Instant;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
@@ -200,7 +199,6 @@ pub(crate) async fn create(
         )
     })?;
     app.joined()?;
-    let began = Instant::now();
     let kept = app.group.checkpoint().timeout(timeout).await;
     let cursor = kept.map_err(|error| match error {
         CheckpointError::Busy => ApiError::busy(&error),
@@ -217,13 +215,7 @@ pub(crate) async fn create(
         .map(|one| (one.id, one.about.identifier.clone()))
         .unzip();
     if let Some(identifier) = &identifier {
-        name(
-            &app,
-            id,
-            identifier,
-            timeout.saturating_sub(began.elapsed()),
-        )
-        .await?;
+        name(&app, id, identifier, timeout).await?;
     }
     let answer = CreatedBody {
         id: id.map(|id| id.0),
@@ -268,7 +260,19 @@ async fn name(
         let why = "newer checkpoints have replaced it".to_owned();
         return Err(not_named(StatusCode::CONFLICT, "not_named", why, again));
     };
-    match timeout(within, app.group.name_checkpoint(id, identifier)).await {
+    let mut naming = pin!(app.group.name_checkpoint(id, identifier));
+    // The naming waits for any later checkpoint, which may take as long as this one.
+    let named = loop {
+        let before = app.group.checkpoints();
+        let named = timeout(within, &mut naming).await;
+        let has_advanced = |now: Checkpoints| {
+            matches!(now.activity, Activity::InProgress { done: 1.., .. }) && Some(now) != before
+        };
+        if named.is_ok() || !app.group.checkpoints().is_some_and(has_advanced) {
+            break named;
+        }
+    };
+    match named {
         Ok(Ok(())) => Ok(()),
         Ok(Err(NamingError::Closed)) => Err(ApiError::stopping()),
         Ok(Err(error @ NamingError::Refused(ChangeError::Named { .. }))) => {
@@ -308,7 +312,7 @@ fn not_written(before: &Checkpoints, now: Option<Checkpoints>) -> ApiError {
         None => ApiError::new(
             StatusCode::GATEWAY_TIMEOUT,
             "not_kept_yet",
-            "timed out waiting for the checkpoint; it may still complete",
+            "timed out waiting for the checkpoint to advance; it may still complete",
             "check GET /v1/checkpoint_status, or raise timeout_ms",
         ),
     }

@@ -41,6 +41,7 @@ use quorate_state::{
 use quorate_vault::{
     About, ChangeError, Checkpointer, CreateError, ListedCheckpoint, Parts, Progress, Unusable,
     VaultError, Wanted, is_out_of_space,
+    unstable::{Observer as _, observe},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -49,6 +50,7 @@ use tokio::{
 };
 
 mod error;
+mod headway;
 mod parts;
 mod prepare;
 mod scrub;
@@ -57,6 +59,7 @@ mod spawn;
 
 use self::{
     error::{CheckpointTaskError, GONE, NoneUsable, is_foreign, is_transient, text},
+    headway::Headway,
     parts::ForkParts,
     prepare::{Prefix, Preparation},
     scrub::Scrubbing,
@@ -94,6 +97,7 @@ pub(in crate::driver) struct CheckpointTask {
     /// Incremented to cancel all earlier jobs.
     generation: Arc<AtomicU64>,
     pace: Arc<Pace>,
+    headway: Arc<Headway>,
     task: JoinHandle<()>,
 }
 
@@ -176,6 +180,7 @@ impl CheckpointTask {
         let (shown, status) = watch::channel(Checkpoints::of(options.policy));
         let generation = Arc::new(AtomicU64::new(0));
         let pace = Arc::new(Pace::new(Arc::clone(&options.memory)));
+        let headway = Arc::new(Headway::new(group, told.clone()));
         let work = CheckpointWorker {
             group,
             directory: directory.to_owned(),
@@ -187,6 +192,7 @@ impl CheckpointTask {
             },
             options,
             pace: Arc::clone(&pace),
+            headway: Arc::clone(&headway),
             vault: None,
             history: None,
             duplicated: None,
@@ -203,6 +209,7 @@ impl CheckpointTask {
             restores: AtomicU64::new(0),
             generation,
             pace,
+            headway,
             task,
         };
         let checkpoint_handle = CheckpointHandle {
@@ -233,6 +240,11 @@ impl CheckpointTask {
         self.pace.note_writes();
     }
 
+    /// Asks for one [`Scrub::Advanced`], at the task's next progress.
+    pub(in crate::driver) fn report_headway(&self) {
+        self.headway.want();
+    }
+
     /// Cancels the running job and all queued ones.
     pub(in crate::driver) fn cancel(&self) {
         self.generation.fetch_add(1, Ordering::AcqRel);
@@ -255,6 +267,7 @@ struct CheckpointWorker {
     generation: Generation,
     options: CheckpointOptions,
     pace: Arc<Pace>,
+    headway: Arc<Headway>,
     /// The vault of the history, once there is one.
     vault: Option<Checkpointer>,
     history: Option<GenesisId>,
@@ -483,6 +496,7 @@ impl CheckpointWorker {
                 why = opened.unswept, "deleted unreferenced checkpoint files"
             );
             vault.set_loadable(stored_tree::fingerprints(&self.machine).into());
+            observe(vault.vault(), Arc::<Headway>::clone(&self.headway));
             self.vault = Some(vault);
             self.scrubbing.changed = self.options.watch.watch_vault(path);
             self.show_list();
@@ -592,10 +606,13 @@ impl CheckpointWorker {
         let of = parts.total();
         let (path, generation) = (self.path(genesis), self.generation.clone());
         let shown = self.shown.clone();
+        let headway = Arc::clone(&self.headway);
         let vault = self.open(&path).await?;
         let mut written = 0;
         let report = |progress: Progress| {
             written = progress.bytes_written;
+            // A reused part touches no file.
+            headway.advanced();
             shown.send_modify(|shown| shown.activity.advance(progress.parts_done, of));
             match generation.is_cancelled() {
                 true => ControlFlow::Break(()),

@@ -226,6 +226,13 @@ impl Host {
         Some((self.enforced_limit?, self.data_bytes))
     }
 
+    /// Asks the checkpoint task to report its next progress.
+    pub(in crate::driver) fn report_checkpoint_headway(&self) {
+        if let Some(task) = &self.checkpoint_task {
+            task.report_headway();
+        }
+    }
+
     /// Describes the voter whose limit is the quota.
     pub(in crate::driver) fn quota_voter(&self) -> String {
         self.status.borrow().describe_quota_voter()

@@ -18,7 +18,11 @@ use quorate_vault::{
 use tokio::sync::Notify;
 
 use super::{CheckpointWorker, Outcome, text};
-use crate::driver::checkpoint::background::{self, Pace};
+use crate::{
+    base::clock,
+    driver::checkpoint::background::{self, Pace},
+    model::checkpoints::Activity,
+};
 
 /// The scrubbing state of one vault.
 #[derive(Clone, Default)]
@@ -32,10 +36,22 @@ pub(super) struct Scrubbing {
 
 impl CheckpointWorker {
     pub(super) async fn scrub_on_request(&mut self) {
+        // A delay stays visible until a checkpoint has been written.
+        let was_idle = self.shown.borrow().activity == Activity::Idle;
+        if was_idle {
+            self.show(Activity::InProgress {
+                since: clock::today(),
+                done: 0,
+                of: 0,
+            });
+        }
         if !self.scrub_if_reported().await {
             let pace = Arc::clone(&self.pace);
             self.scrub(Depth::Deep, |work| in_background(work, pace))
                 .await;
+        }
+        if was_idle {
+            self.show(Activity::Idle);
         }
         self.tell_scrub(Scrub::Finished).await;
     }

@@ -69,6 +69,7 @@ impl CheckpointWorker {
             generation: self.generation.clone(),
             options: self.options.clone(),
             pace: Arc::clone(&self.pace),
+            headway: Arc::clone(&self.headway),
             vault: None,
             history: self.history,
             duplicated: self.duplicated,

@@ -127,3 +127,32 @@ async fn prepared_sections_are_deleted_with_their_restore_and_reused_by_its_chec
     assert!(stored.len() == sections && prepared.iter().all(|it| stored.contains(it)));
     task.close().await.unwrap();
 }
+
+#[test]
+fn the_verification_for_a_request_shows_as_activity_and_reports_its_progress() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().max_blocking_threads(1).build();
+    runtime.unwrap().block_on(verify_on_a_held_disk());
+}
+
+async fn verify_on_a_held_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let (task, handle, mut outcomes) = start(directory.path(), false).await;
+    let mut next = async || timeout(PATIENCE, outcomes.recv()).await.unwrap().unwrap().1;
+    assert!(task.write(state(10, 1_000), false));
+    assert!(matches!(next().await, Outcome::Written { kept: true, .. }));
+
+    // The task's accesses to the disk wait for the only blocking thread.
+    let (release, held) = std::sync::mpsc::sync_channel::<()>(0);
+    tokio::task::spawn_blocking(move || held.recv());
+    let mut status = handle.shown.clone();
+    task.report_headway();
+    handle.scrubs.try_send(()).unwrap();
+    let is_busy = status.wait_for(|shown| shown.activity != Activity::Idle);
+    timeout(PATIENCE, is_busy).await.unwrap().unwrap();
+    drop(release);
+    assert!(matches!(next().await, Outcome::Scrub(Scrub::Advanced)));
+    assert!(matches!(next().await, Outcome::Scrub(Scrub::Finished)));
+    assert_eq!(status.borrow().activity, Activity::Idle);
+    task.close().await.unwrap();
+}
