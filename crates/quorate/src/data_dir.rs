@@ -17,9 +17,9 @@
 //! ```
 //!
 //! A directory belongs to one peer of one network, which opens it under an exclusive lock. Only a
-//! missing or empty directory starts a new peer. A directory is refused, and nothing in it is
-//! deleted, if it belongs to another network, has a newer format, holds only unrelated files, or
-//! has lost both identity files.
+//! missing or empty directory starts a new peer, where the leftovers of a deleted one do not count.
+//! A directory is refused, and nothing in it is deleted, if it belongs to another network, has a
+//! newer format, holds only unrelated files, or has lost both identity files.
 //!
 //! A crash can interrupt initialization between any two files, so the second identity file is
 //! written last, after the log. A directory with both identity files, or with checkpoints, counts
@@ -47,6 +47,7 @@ mod io;
 mod new_history;
 mod offline_log;
 mod options;
+mod own_files;
 pub(crate) mod recovery;
 mod retired;
 mod roster;
@@ -55,6 +56,7 @@ pub(crate) mod stray;
 pub(crate) mod volume;
 
 use std::{
+    ffi::OsString,
     fs::{self, File, TryLockError},
     io::ErrorKind,
     path::{Path, PathBuf},
@@ -215,7 +217,12 @@ fn foreign_file(path: &Path) -> String {
         .flatten()
         .flatten()
         .map(|entry| entry.file_name());
-    names.min().map_or_else(String::new, |name| {
+    // Other commands also call a directory foreign that holds only a peer's leftovers.
+    let is_unrelated = |name: &OsString| {
+        !stray::is_stray(name) && !own_files::is_own(path, &name.to_string_lossy())
+    };
+    let first = names.min_by_key(|name| (!is_unrelated(name), name.clone()));
+    first.map_or_else(String::new, |name| {
         let name = name.to_string_lossy();
         format!(": it holds {name:?}, so a new peer needs a subdirectory of its own")
     })
@@ -503,14 +510,12 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         if stray::is_stray(&name) {
             continue;
         }
-        let drafted = |name: &str| name.strip_suffix(io::DRAFT).unwrap_or(name).to_owned();
-        let name = name.to_str().map(drafted).unwrap_or_default();
-        let identifies = identity::NAMES.contains(&&*name);
-        known |= identifies;
-        let own = [LOCK, LOG, CHECKPOINTS, STAGING, UNFINISHED, volume::BALLAST];
-        foreign |= !identifies && !own.contains(&&*name) && !name.starts_with(RESCUED);
+        let name = name.to_str().unwrap_or_default();
+        let drafted = name.strip_suffix(io::DRAFT).unwrap_or(name);
+        known |= identity::NAMES.contains(&drafted) || name.starts_with(RESCUED);
+        foreign |= !own_files::is_own(path, name);
     }
-    // Users may add their own files to a directory that has an identity or a log.
+    // Users may add their own files to a directory that has an identity, a log or a saved state.
     let begun = || path.join(LOG).join(superblock::NAMES[0]).exists();
     if foreign && !known && !begun() {
         let path = path.to_owned();

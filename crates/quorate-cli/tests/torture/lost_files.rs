@@ -297,3 +297,35 @@ fn the_async_thread_touches_no_file_during_a_restore_and_checkpoints() {
     );
     assert!(calls.is_empty(), "{calls:#?}");
 }
+
+#[test]
+fn no_file_that_a_server_leaves_makes_its_directory_foreign() {
+    let world = World::new();
+    let [data, backup] = ["data", "backup"].map(|name| world.path(name).display().to_string());
+    let options = ["--zone=home", "--hold-upgrade=0.1.5", "--backup", &backup];
+    let mut peer = world.up(&[&["--data-dir", &data, "--bootstrap=alone"], &options[..]].concat());
+    peer.wait_ready();
+    assert_eq!(put(peer.http, "key", "v"), 200);
+    settles("admission closes", || {
+        world.run(&["access", "close"]).success()
+    });
+    assert_eq!(checkpoint(&peer), 200);
+    assert!(peer.stop("TERM").0.success());
+    shell(
+        &world,
+        "cd data; ls role access; rm -r identity-* log checkpoints",
+    );
+    assert!(start(&world, "data", "--bootstrap=join").status()["genesis"].is_null());
+}
+
+#[test]
+fn a_restart_names_the_saved_state_whatever_lies_beside_it() {
+    let world = World::new();
+    let mut peer = alone(&world, "data");
+    assert_eq!(put(peer.http, "key", "v"), 200);
+    stop_after(&world, &peer, "rm -r data/*; touch data/notes");
+    let directory = rescued(&peer);
+    assert!(peer.wait_end().success());
+    let restarted = start(&world, "data", "--bootstrap=alone");
+    restarted.wait_line(|line| line.contains("waiting to join") && line.contains(&directory));
+}

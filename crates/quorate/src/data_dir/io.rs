@@ -2,6 +2,7 @@
 
 use std::{fs::OpenOptions, io, path::Path};
 
+use super::own_files::is_own_name;
 use crate::platform::{private, private_directory, sync_directory, unstable::replace_file};
 
 /// The suffix of a file that is still being written.
@@ -31,6 +32,10 @@ pub(super) fn make_directory(path: &Path) -> io::Result<()> {
 
 /// Writes a file atomically and durably.
 pub(super) fn write_whole(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    debug_assert!(
+        is_own_name(name),
+        "{name} is missing in the list of own files"
+    );
     let draft = directory.join(format!("{name}{DRAFT}"));
     let mut options = OpenOptions::new();
     replace_file(&directory.join(name), &draft, private(&mut options), bytes)

@@ -14,14 +14,12 @@ use quorate_core::GenesisId;
 use super::{
     CHECKPOINTS, DataDirError, LOCK, LOG, access, identity,
     io::{DRAFT, make_directory},
+    own_files::KEY,
     vaults,
 };
 use crate::platform::{sync_all, sync_directory};
 
 const RETIRED: &str = "retired";
-
-/// The file in which `quorate up` stores the network's secret.
-const KEY: &str = "key";
 
 /// Durably copies a locked data directory to `retired/GENESIS`, and returns that path. The name
 /// gets a number if it is taken.
