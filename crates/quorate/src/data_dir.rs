@@ -292,11 +292,18 @@ impl DataDir {
             return Err(DataDirError::Unfinished { path });
         }
         let secret = secret();
-        wait_for_lock(|| {
+        let mut directory = wait_for_lock(|| {
             let (path, network) = (path.to_owned(), network.to_owned());
             unblock(move || Self::try_open(&path, &network, secret))
         })
-        .await
+        .await?;
+        // The peer finds its files by name. The directories and links through which the given path
+        // leads may be removed while the data stays. Some file systems cannot resolve a path.
+        let given = path.to_owned();
+        if let Ok(resolved) = unblock(move || platform::resolve(&given)).await {
+            directory.path = resolved;
+        }
+        Ok(directory)
     }
 
     /// Locks the directory of a stopped peer, whatever its network. Creates nothing.

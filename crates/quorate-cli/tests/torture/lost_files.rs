@@ -329,3 +329,21 @@ fn a_restart_names_the_saved_state_whatever_lies_beside_it() {
     let restarted = start(&world, "data", "--bootstrap=alone");
     restarted.wait_line(|line| line.contains("waiting to join") && line.contains(&directory));
 }
+
+#[test]
+fn a_peer_outlives_the_directories_and_links_that_led_to_its_data() {
+    for path in ["release/../data", "release/link"] {
+        let world = World::new();
+        shell(&world, "mkdir data release; ln -s ../data release/link");
+        let mut peer = alone(&world, path);
+        assert_eq!(put(peer.http, "key", "v"), 200);
+        shell(&world, "rm -r release");
+        assert_eq!(checkpoint(&peer), 200);
+        // A stop checks all files.
+        assert!(peer.stop("TERM").0.success());
+        let lines = peer.lines();
+        assert!(!lines.concat().contains("lost its files"), "{lines:?}");
+        shell(&world, "test ! -e release");
+        assert_eq!(get(&alone(&world, "data"), "key"), b"v");
+    }
+}

@@ -4,7 +4,7 @@ use std::{
     fs::File,
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use rustix::{fs::StatVfs, io::Errno};
@@ -70,6 +70,11 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
         Errno::from_io_error(error),
         Some(Errno::NFILE | Errno::MFILE)
     )
+}
+
+/// Returns a name of the existing `path` that has no links and no `..`.
+pub(crate) fn resolve(path: &Path) -> io::Result<PathBuf> {
+    path.canonicalize()
 }
 
 /// Returns the owner of a file, if this process is root's and the file is another user's. That user

@@ -7,7 +7,7 @@ use std::{
     fs::{File, Metadata},
     io::{self, ErrorKind, Seek as _, Write as _},
     os::windows::fs::FileExt as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use super::Space;
@@ -82,4 +82,16 @@ pub(crate) fn lock_staging(staging: &Path) -> Result<File, std::fs::TryLockError
 /// Rust does not tell a file's id here, but a copy usually has another creation time.
 pub(crate) fn is_same_file(open: &Metadata, named: &Metadata) -> bool {
     open.created().ok() == named.created().ok()
+}
+
+/// Returns a name of the existing `path` that has no links and no `..`.
+///
+/// Users see this name, so a drive's path loses the verbatim prefix.
+pub(crate) fn resolve(path: &Path) -> io::Result<PathBuf> {
+    let resolved = path.canonicalize()?;
+    let plain = resolved
+        .to_str()
+        .and_then(|text| text.strip_prefix(r"\\?\"));
+    let plain = plain.map(PathBuf::from).filter(|plain| plain.is_absolute());
+    Ok(plain.unwrap_or(resolved))
 }

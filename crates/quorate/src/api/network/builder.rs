@@ -111,6 +111,8 @@ impl NetworkBuilder {
     /// The directory is created if it is missing. It belongs to one peer of one network, and holds
     /// all groups of that peer. Never run a peer on a copy of another peer's directory.
     ///
+    /// The peer resolves the path's links and `..` once, when it starts.
+    ///
     /// ```no_run
     /// # async fn up() -> Result<(), Box<dyn std::error::Error>> {
     /// use quorate::prelude::*;
@@ -483,7 +485,10 @@ impl NetworkBuilder {
 
     /// Opens the data directory, if one is configured. If `key` is given, the directory must belong
     /// to that key's peer.
-    async fn open_data_dir(&self, key: Option<[u8; 32]>) -> Result<Option<DataDir>, DataDirError> {
+    async fn open_data_dir(
+        &mut self,
+        key: Option<[u8; 32]>,
+    ) -> Result<Option<DataDir>, DataDirError> {
         let Some(path) = &self.data_dir else {
             return Ok(None);
         };
@@ -493,6 +498,7 @@ impl NetworkBuilder {
             let wanted = PeerId(*SecretKey::from_bytes(&key).public().as_bytes());
             directory.check_peer(wanted)?;
         }
+        self.data_dir = Some(directory.path().to_owned());
         Ok(Some(directory))
     }
 

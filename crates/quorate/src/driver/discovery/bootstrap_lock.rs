@@ -32,6 +32,7 @@ use crate::{
     limits::LAN_SEARCH,
     mailbox::{group_shared::GroupShared, request::Request, shared::Shared},
     model::{peers::PeerStatus, status::GroupStatus},
+    platform,
 };
 
 /// The polling interval for the lock, which equals that of peer discovery.
@@ -126,7 +127,14 @@ fn elsewhere(
         Vec::new()
     });
     // Skip only this peer's own directory. The same key may also have had another directory.
-    let others = found.into_iter().filter(|it| Some(it) != own);
+    // Release 0.1.5 and earlier ones leave the links and the `..` in a guard's path.
+    let is_own = |guard: &BootstrapGuard| {
+        let resolved = || platform::resolve(&guard.directory).ok();
+        own.is_some_and(|own| {
+            guard == own || (guard.peer == own.peer && resolved().as_ref() == Some(&own.directory))
+        })
+    };
+    let others = found.into_iter().filter(|guard| !is_own(guard));
     let mut others = others.filter(|it| {
         let is_there = data_dir::is_home_of(&it.directory, it.peer);
         if !is_there {
