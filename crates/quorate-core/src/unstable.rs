@@ -11,7 +11,7 @@ pub use crate::group::view::{
     has_unchecked_entries, is_checkpoint_awaited, is_lagging, is_linked, leader_commit,
     member_names, needed_memory_voters, newer_voters, outrun_member, oversized_snapshot,
     own_state_limit, parent, quota, readable_base, replay, slow_leader, stuck_members, tunnel,
-    unlinked_voters, wanted_difference, wanted_entries,
+    unlinked_voters, unused_memory_learners, wanted_difference, wanted_entries,
 };
 use crate::id::Member;
 use crate::input::PeerInput;

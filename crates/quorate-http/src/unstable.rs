@@ -3,6 +3,7 @@
 //! **Nothing here is stable.** Any release may change or remove these items, and those crates
 //! require exactly their own version of this crate.
 
+pub use crate::routes::site::SiteGuard;
 pub use crate::{
     auth::{audit::Audit, authenticate::Guard, proxy::TrustedProxy},
     base::{
@@ -22,7 +23,9 @@ pub use crate::{
     },
     routes::session::SignIn,
     serve::{
-        builder::{Prepared, private_files, site_directory, wanted_files, with_sign_in},
+        builder::{
+            Prepared, private_files, site_directory, wanted_files, with_sign_in, with_site_guard,
+        },
         notice::{Notice, Notify, trace},
         rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, LOCAL_TOKEN_NOTE},
         service::{Service, service},

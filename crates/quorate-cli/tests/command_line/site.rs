@@ -236,6 +236,27 @@ fn a_site_that_contains_a_path_of_the_peer_fails_the_start() {
     assert_eq!(get(&peer, "/.quorate.toml", &[]).status, 404);
 }
 
+#[cfg(unix)]
+#[test]
+fn a_link_that_is_pointed_at_the_data_later_leaves_the_old_site_in_place() {
+    let world = World::new();
+    let (site, link) = (build(&world), world.path("current"));
+    fs::create_dir(world.path("app")).unwrap();
+    fs::write(world.path("app/index.html"), "two").unwrap();
+    std::os::unix::fs::symlink(site, &link).unwrap();
+    let data = world.path("app/data").display().to_string();
+    let peer = world.up(&["--http-site", link.to_str().unwrap(), "--data-dir", &data]);
+
+    fs::remove_file(&link).unwrap();
+    std::os::unix::fs::symlink(world.path("app"), &link).unwrap();
+    eventually("the refusal", || {
+        assert_eq!(get(&peer, "/", &[]).body, PAGE.as_bytes());
+        let is_refusal = |line: &String| line.contains("--data-dir is inside the site");
+        peer.lines().iter().any(is_refusal).then_some(())
+    });
+    assert_eq!(get(&peer, "/data/identity", &[]).body, PAGE.as_bytes());
+}
+
 #[test]
 fn an_unusable_site_or_name_fails_the_start_with_its_cause() {
     let world = World::new();

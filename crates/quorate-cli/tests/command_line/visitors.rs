@@ -266,12 +266,41 @@ fn removed_servers_are_named_across_restarts_until_they_are_back_or_an_operator_
     };
     let servers = Vec::from_iter(names[..3].iter().map(|name| restart(name)));
     await_problem(&servers[1], "removed_voter", &names, &names[3..]);
+    let mut visit = durable(&world, names[3], &["--leave-on-stop"]);
+    await_problem(&servers[1], "removed_voter", &names, &names[4..]);
+    visit.stop("INT");
+    await_problem(&servers[1], "removed_voter", &names, &names[3..]);
     let _back = restart(names[3]);
     await_problem(&servers[1], "removed_voter", &names, &names[4..]);
     let http = servers[1].http.to_string();
     let removal = world.run(&["member", "remove", "db-5", "--http", &http]);
     assert!(removal.code(0).out.contains("db-5"));
     await_problem(&servers[1], "removed_voter", &names, &[]);
+}
+
+#[test]
+fn a_group_that_began_with_a_voter_in_memory_says_why_its_successor_does_not_vote() {
+    for is_orderly in [true, false] {
+        let world = World::new();
+        let start = |name: &str| {
+            let dir = world.path(name).display().to_string();
+            world.up(&["--expect", "3", "--data-dir", &dir])
+        };
+        let servers = ["one", "two"].map(start);
+        let mut guest = world.up(&["--expect", "3"]);
+        await_spare(&servers[0]);
+        if is_orderly {
+            guest.stop("INT");
+        } else {
+            guest.kill();
+        }
+        let _guest = world.up(&["--expect", "3", "--name", "successor"]);
+        await_problem(&servers[0], "removed_voter", &["successor"], &["successor"]);
+
+        let _asking = world.up(&["--reader", "--voters", "3"]);
+        await_spare(&servers[0]);
+        await_problem(&servers[0], "removed_voter", &["successor"], &[]);
+    }
 }
 
 #[test]

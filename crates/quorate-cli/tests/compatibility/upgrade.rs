@@ -278,3 +278,23 @@ fn assert_value(peer: &Up, key: &str) {
     });
     assert_eq!(String::from_utf8_lossy(&response.body), key);
 }
+
+#[test]
+fn the_last_laptop_writes_whatever_its_release_when_the_leader_stops_second() {
+    let world = World::new();
+    let (old, new) = (Program::upgraded_from(), Program::this_build());
+    let leaves = ["--leave-on-stop"];
+    let mut leader = start_with(&world, &new, 0, &leaves);
+    let mut follower = start_with(&world, &new, 1, &leaves);
+    let last = start(&world, &old, 2);
+    [&leader, &follower, &last]
+        .into_iter()
+        .for_each(Up::wait_ready);
+    make_leader(&leader);
+    eventually("a spare voter", || {
+        (leader.status()["tolerated_failures"] == 1).then_some(())
+    });
+    assert!(follower.stop("TERM").0.success());
+    assert!(leader.stop("TERM").0.success());
+    succeed(&last, &Request::put("/v1/kv/alone", "v"));
+}

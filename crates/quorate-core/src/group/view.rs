@@ -559,6 +559,23 @@ pub fn needed_memory_voters(view: &GroupView<'_>) -> Vec<PeerId> {
     in_memory().map(|(peer, _)| peer).collect()
 }
 
+/// Returns the learners in memory, if a group with a durable voter has fewer than `wanted` voters
+/// that can return. A voter in memory that is gone never does.
+pub fn unused_memory_learners(view: &GroupView<'_>, wanted: usize) -> Vec<PeerId> {
+    let Configuration {
+        voters, learners, ..
+    } = view.configuration;
+    let known = || view.group.profiles(voters.iter());
+    let is_present = |peer: PeerId| peer == view.me.peer || view.group.is_linked(peer);
+    let lost = known().filter(|(peer, profile)| profile.is_in_memory && !is_present(*peer));
+    if voters.len() - lost.count() >= wanted || known().all(|(_, it)| it.is_in_memory) {
+        return Vec::new();
+    }
+    let in_memory = view.group.profiles(learners.iter());
+    let in_memory = in_memory.filter(|(peer, profile)| profile.is_in_memory && is_present(*peer));
+    in_memory.map(|(peer, _)| peer).collect()
+}
+
 /// Returns the voters that the group has removed by itself without a successor, until they are
 /// back, an operator has removed them, or the group has as many voters again.
 pub fn dropped_voters(view: &GroupView<'_>) -> Vec<PeerId> {

@@ -8,7 +8,9 @@ pub(crate) mod files;
 
 use std::{
     collections::VecDeque,
-    path::PathBuf,
+    fmt::Debug,
+    panic::RefUnwindSafe,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -49,8 +51,16 @@ const OWN_HEADERS: [HeaderName; 7] = [
 pub(crate) struct SiteOptions {
     /// Replaces `files`.
     pub(crate) directory: Option<PathBuf>,
+    pub(crate) guard: Option<Arc<dyn SiteGuard>>,
     pub(crate) files: Vec<(String, Bytes)>,
     pub(crate) headers: Vec<(String, String)>,
+}
+
+/// Decides whether a directory may be served. Each scan asks, because a link may have changed.
+pub trait SiteGuard: Debug + Send + Sync + RefUnwindSafe {
+    /// Returns the cause and the next step, or `None` if the canonical `root` may be served.
+    /// Blocks.
+    fn objection(&self, root: &Path) -> Option<String>;
 }
 
 pub(crate) struct Site {
@@ -62,6 +72,7 @@ pub(crate) struct Site {
 
 struct Scanner {
     directory: PathBuf,
+    guard: Option<Arc<dyn SiteGuard>>,
     scanned: Instant,
     /// The reason of the last failure, which is logged once.
     failure: Option<String>,
@@ -87,13 +98,14 @@ impl SiteOptions {
             let (name, value) = header?;
             all.insert(name, value);
         }
-        let directory = self.directory.clone();
+        let (directory, guard) = (self.directory.clone(), self.guard.clone());
         let files = unblock(move || match directory {
-            Some(directory) => Files::scan(&directory, &Files::default()),
+            Some(directory) => Files::scan(&directory, guard.as_deref(), &Files::default()),
             None => Files::of(self.files),
         });
         let scanner = self.directory.map(|directory| Scanner {
             directory,
+            guard: self.guard,
             scanned: Instant::now(),
             failure: None,
             replaced: VecDeque::new(),
@@ -193,7 +205,7 @@ impl Scanner {
     fn scan(&mut self, files: &Mutex<Arc<Files>>) {
         let locked = || files.lock().unwrap_or_else(PoisonError::into_inner);
         let old = Arc::clone(&locked());
-        match Files::scan(&self.directory, &old) {
+        match Files::scan(&self.directory, self.guard.as_deref(), &old) {
             Ok(new) => {
                 self.replaced.extend(old.replaced_by(&new));
                 *locked() = Arc::new(new);

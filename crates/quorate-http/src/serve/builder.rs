@@ -220,6 +220,15 @@ pub fn site_directory(builder: &Builder) -> Option<&Path> {
     builder.site.directory.as_deref()
 }
 
+/// Makes each scan of the site's directory ask `guard` first.
+pub fn with_site_guard(
+    mut builder: Builder,
+    guard: impl crate::routes::site::SiteGuard + 'static,
+) -> Builder {
+    builder.site.guard = Some(Arc::new(guard));
+    builder
+}
+
 /// Returns the other files that the server of `builder` would read or write, each with its purpose.
 pub fn private_files(builder: &Builder) -> impl Iterator<Item = (&'static str, &Path)> {
     let pem_files = builder.tls.iter().flat_map(|(cert, key)| [cert, key]);

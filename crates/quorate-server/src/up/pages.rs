@@ -63,8 +63,7 @@ pub(super) fn apply(args: &UpArgs, mut http: Builder) -> Result<Builder, Failure
     if let Some(url) = &options.http_advertise {
         http = http.advertise(url);
     }
-    private_paths::check(args, &http)?;
-    Ok(http)
+    private_paths::guard(args, http)
 }
 
 fn check_lan_name(http: SocketAddr) -> Result<(), Failure> {

@@ -18,7 +18,7 @@ use quorate::{backup::store::StoreConfig, platform::rendezvous_root};
 use quorate_env::unstable::is_simulated;
 use quorate_http::{
     Builder,
-    unstable::{private_files, site_directory},
+    unstable::{SiteGuard, private_files, site_directory, with_site_guard},
 };
 
 use super::{UpArgs, context::own_option_id, default_dir};
@@ -40,8 +40,10 @@ const CLOUD_DIRECTORIES: [&str; 2] = [".aws", ".config/gcloud"];
 /// The dangling links that one path may pass, which ends a cycle. Linux has the same limit.
 const LINKS: u32 = 40;
 
+const HINT: &str = "move it out of the site, or serve only the page's build, such as dist";
+
 /// A file or a directory that the site must not contain.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PrivatePath {
     /// The flag or the variable that names the path, or what the path is for.
     label: String,
@@ -74,28 +76,42 @@ impl OptionPaths {
     }
 }
 
-/// Refuses a site that contains one of the peer's own paths.
-pub(super) fn check(args: &UpArgs, http: &Builder) -> Result<(), Failure> {
+/// The paths that no version of the site may contain.
+#[derive(Debug)]
+struct Guard(Vec<PrivatePath>);
+
+impl Guard {
+    fn exposure(&self, site: &Path) -> Option<String> {
+        self.0.iter().find_map(|private| private.exposure(site))
+    }
+}
+
+impl SiteGuard for Guard {
+    fn objection(&self, root: &Path) -> Option<String> {
+        Some(format!("{}: {HINT}", self.exposure(root)?))
+    }
+}
+
+/// Refuses a site that contains one of the peer's own paths, now and whenever it changes.
+pub(super) fn guard(args: &UpArgs, http: Builder) -> Result<Builder, Failure> {
+    let Some(site) = site_directory(&http) else {
+        return Ok(http);
+    };
+    let mut paths = args.paths.of_server.clone();
+    paths.extend(defaults(args)?);
+    paths.extend(private_files(&http).map(|(label, path)| PrivatePath::new(label, path)));
+    let guard = Guard(paths);
     // The listener reports a missing directory.
-    let Some(site) = site_directory(http).and_then(|site| site.canonicalize().ok()) else {
-        return Ok(());
-    };
-    let exposure = |private: &PrivatePath| {
-        let (label, shown) = (&private.label, site.display());
-        let text = format!("{label} is inside the site {shown}, which anybody can read");
-        private.is_inside(&site).then_some(text)
-    };
-    let mut implied = defaults(args)?;
-    implied.extend(private_files(http).map(|(label, path)| PrivatePath::new(label, path)));
-    let mut paths = args.paths.of_server.iter().chain(&implied);
-    if let Some(problem) = paths.find_map(exposure) {
-        let hint = "move it out of the site, or serve only the page's build, such as dist";
-        return Err(Failure::usage(problem, hint));
+    if let Ok(site) = site.canonicalize() {
+        if let Some(problem) = guard.exposure(&site) {
+            return Err(Failure::usage(problem, HINT));
+        }
+        let of_program = args.paths.of_program.iter();
+        for warning in of_program.filter_map(|private| private.exposure(&site)) {
+            event(Level::Warn, &warning);
+        }
     }
-    for warning in args.paths.of_program.iter().filter_map(exposure) {
-        event(Level::Warn, &warning);
-    }
-    Ok(())
+    Ok(with_site_guard(http, guard))
 }
 
 /// Returns the path that `value` names, going by the option's type and its placeholder in the help.
@@ -161,6 +177,12 @@ impl PrivatePath {
             label: label.into(),
             path: path.into(),
         }
+    }
+
+    fn exposure(&self, site: &Path) -> Option<String> {
+        let (label, shown) = (&self.label, site.display());
+        let text = || format!("{label} is inside the site {shown}, which anybody can read");
+        self.is_inside(site).then(text)
     }
 
     /// Returns true if the path is in a part of the canonical `site` that is served.
@@ -300,12 +322,12 @@ mod tests {
         let args = <UpArgs as clap::FromArgMatches>::from_arg_matches(&matches).unwrap();
         let http = || quorate_http::Server::builder().site(site.path());
         let file = site.path().join("file");
-        assert!(check(&args, &http()).is_ok());
+        assert!(guard(&args, http()).is_ok());
         for (http, label) in [
             (http().audit_log(&file), "the audit log"),
             (http().tls("/cert", &file), "the key file"),
         ] {
-            let message = check(&args, &http).unwrap_err().message;
+            let message = guard(&args, http).unwrap_err().message;
             assert!(message.starts_with(label), "{message}");
         }
     }

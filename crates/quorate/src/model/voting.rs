@@ -5,7 +5,7 @@ use quorate_core::{
     Configuration, GroupView, Member, MemberName, PeerId,
     unstable::{
         Oversized, dominant_zone, dropped_voters, needed_memory_voters, newer_voters,
-        oversized_snapshot, own_state_limit, quota, slow_leader,
+        oversized_snapshot, own_state_limit, quota, slow_leader, unused_memory_learners,
     },
 };
 
@@ -16,6 +16,9 @@ use super::{
 
 /// The time without a leader after which a stopping peer assumes that no election is in progress.
 const LONGEST_ELECTION: TimeDelta = TimeDelta::seconds(5);
+
+/// The fewest voters that survive a failure.
+pub(super) const SPARE_VOTERS: usize = 3;
 
 /// The facts behind the problems that concern votes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,6 +33,8 @@ pub(super) struct Voting {
     pub(super) in_memory: Vec<PeerId>,
     /// The voters that the group has removed without a successor.
     pub(super) dropped: Vec<PeerId>,
+    /// The learners in memory, if only their votes could make the group survive a failure.
+    pub(super) unused: Vec<PeerId>,
     /// The zone that has half of the votes or more, although the voters are in three zones.
     pub(super) dominant_zone: Option<String>,
     /// The member that has recently been too slow as the leader.
@@ -48,6 +53,7 @@ impl Voting {
             oversized: oversized_snapshot(view),
             in_memory: needed_memory_voters(view),
             dropped: dropped_voters(view),
+            unused: unused_memory_learners(view, SPARE_VOTERS),
             dominant_zone: dominant_zone(view).map(str::to_owned),
             slow_leader: slow_leader(view),
             newer: newer_voters(view).cloned(),

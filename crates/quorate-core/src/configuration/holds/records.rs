@@ -79,8 +79,8 @@ impl Holds {
         self.0.retain(|record| {
             let is_listed = |list: &[Member]| list.iter().any(|it| it.peer == masked(record.peer));
             if is(record, DROPPED) {
-                let is_back = is_listed(&members.voters) || is_listed(&members.learners);
-                !is_back && members.voters.len() < value(record)
+                // A learner may be gone again before it has made the group any stronger.
+                !is_listed(&members.voters) && members.voters.len() < value(record)
             } else {
                 !(is(record, STOPPED) || is(record, IN_MEMORY)) || is_listed(&members.voters)
             }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_voter_is_recorded_until_it_is_back_or_removed_or_has_a_successor() {
+    fn a_dropped_voter_is_recorded_until_it_votes_or_is_removed_or_has_a_successor() {
         let mut dropped = Holds::default();
         dropped.record_drop(member(8).peer, 5);
         let remains = |members: &Configuration| {
@@ -135,7 +135,10 @@ mod tests {
         };
         let mut with_learner = voters(3);
         with_learner.learners.push(member(8));
-        assert!(remains(&voters(4)) && !remains(&voters(5)) && !remains(&with_learner));
+        assert!(remains(&voters(4)) && !remains(&voters(5)) && remains(&with_learner));
+        let mut with_voter = voters(3);
+        with_voter.voters.push(member(8));
+        assert!(!remains(&with_voter));
         dropped.remove(member(8).peer);
         assert_eq!(dropped.dropped().count(), 0);
     }

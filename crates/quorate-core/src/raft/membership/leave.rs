@@ -84,7 +84,7 @@ use crate::{
         role::Cause,
     },
     time::Time,
-    wire::Message,
+    wire::{Capabilities, Message},
 };
 
 /// This peer's own removal.
@@ -244,7 +244,7 @@ impl Raft {
         }
         if configuration.voters != [self.me] {
             let by_itself =
-                self.has_transfer_timed_out(now) && self.own_removal(now, out).is_some();
+                self.cannot_leave_by_transfer(now) && self.own_removal(now, out).is_some();
             if !by_itself {
                 self.transfer_before_leave(now, out);
             }
@@ -506,7 +506,7 @@ impl Raft {
         let replacement = self.placement(now).replace(self.me, self.own_reason());
         let has_replacement = replacement.is_some_and(|change| self.has_links(&change));
         let alone = self.configurations.latest().1.voters == [self.me] && has_replacement;
-        let tried = self.has_transfer_timed_out(now);
+        let tried = self.cannot_leave_by_transfer(now);
         let useless = has_replacement && tried && self.cannot_serve() && !self.another_serves(now);
         let own = useless || (self.is_leaving() && (alone || tried));
         let next = own.then(|| self.own_removal(now, out)).flatten();
@@ -516,6 +516,16 @@ impl Raft {
             out.mark("leave.leader_lets_itself_go");
         }
         next
+    }
+
+    /// Returns true if a successor would not remove this leader. A leader of an earlier release
+    /// does not know the voters that have kept their votes at a stop, and would wait for them.
+    fn cannot_leave_by_transfer(&self, now: Time) -> bool {
+        let voters = &self.configurations.latest().1.voters;
+        let is_earlier = |voter: &Member| self.peers.lacks(voter.peer, Capabilities::STOPS);
+        let has_stopped = |voter: &Member| self.configurations.holds().has_stopped(voter.peer);
+        self.has_transfer_timed_out(now)
+            || (voters.iter().any(is_earlier) && voters.iter().any(has_stopped))
     }
 
     fn own_removal(&self, now: Time, out: &mut Outbox) -> Option<Decoded> {

@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl Raft {
-    /// Returns the voters that were removed without a successor and without an order, until they
-    /// are back or the group has as many voters again.
+    /// Returns the voters that were removed without a successor and without an order, while they
+    /// are no members, and until the group has as many voters again.
     pub(crate) fn dropped_voters(&self) -> Vec<PeerId> {
         let members = self.configurations.latest().1;
         let dropped = self.configurations.holds().dropped();

@@ -14,6 +14,7 @@ use std::{
 use bytes::Bytes;
 use flate2::{Compression, bufread::GzEncoder};
 
+use super::SiteGuard;
 use crate::base::{
     limits::{SITE_BYTES, SITE_ENTRIES},
     platform,
@@ -88,10 +89,17 @@ impl Files {
     }
 
     /// Reads a directory, apart from the files that `old` has unchanged. Blocks.
-    pub(super) fn scan(directory: &Path, old: &Self) -> Result<Self, String> {
+    pub(super) fn scan(
+        directory: &Path,
+        guard: Option<&dyn SiteGuard>,
+        old: &Self,
+    ) -> Result<Self, String> {
         let place = format!("the site's directory {}", directory.display());
         let root = fs::canonicalize(directory);
         let root = root.map_err(|error| format!("cannot open {place}: {error}; build it first"))?;
+        if let Some(objection) = guard.and_then(|guard| guard.objection(&root)) {
+            return Err(objection);
+        }
         let mut scan = Scan {
             root,
             old,

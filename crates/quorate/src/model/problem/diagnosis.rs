@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 
 use chrono::TimeDelta;
-use quorate_core::{PeerId, membership::Outrun};
+use quorate_core::{Bootstrap, PeerId, membership::Outrun};
 
 use super::{Problem, kind::ProblemKind as Kind, problem};
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
         discovery::{self, DiscoveryStatus},
         stall::{ADD_MEMORY, StallReason},
         status::GroupStatus,
+        voting::SPARE_VOTERS,
     },
 };
 
@@ -35,7 +36,7 @@ pub(crate) fn of_group(status: &GroupStatus, discovery: Option<&DiscoveryStatus>
         status.outrun.map(|rates| outrun(rates, "this peer")),
         stuck_members(status),
         missing_voters(status),
-        removed_voters(status),
+        removed_voters(status).or_else(|| unused_learners(status)),
         fragile_quorum(status),
         dominant_zone(status),
         oversized_snapshot(status).or_else(|| too_small(status)),
@@ -209,6 +210,26 @@ fn removed_voters(status: &GroupStatus) -> Option<Problem> {
         Kind::RemovedVoter,
         format!("the group has fewer voters than before, because no peer has replaced {names}"),
         "start each of them again. If one is gone for good, run `quorate member remove ID`",
+    );
+    Some(found.about(peers, status))
+}
+
+/// Reports a group that began with voters in memory, whose successors get no vote.
+fn unused_learners(status: &GroupStatus) -> Option<Problem> {
+    let peers = &status.voting.unused;
+    let had_spare = matches!(status.form, Bootstrap::Expect(voters) if voters >= SPARE_VOTERS);
+    if peers.is_empty() || !had_spare {
+        return None;
+    }
+    let names = status.names.list(peers);
+    let found = problem(
+        Kind::RemovedVoter,
+        format!(
+            "the group has fewer voters than it began with, because a peer without a data \
+             directory gets no vote: {names}"
+        ),
+        "give it a data directory. Or start a member with `--voters 3`, if a write may be \
+         acknowledged while it is on one disk",
     );
     Some(found.about(peers, status))
 }
