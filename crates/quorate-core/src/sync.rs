@@ -9,8 +9,8 @@
 //!
 //! There are three components: [`Requests`] on the leader, [`Provider`] on every peer and
 //! [`Session`] on the lagging peer. They know nothing of links. Each takes events and the time, and
-//! pushes its outputs to a list of [`SyncOut`]. A peer that fetches its missed entries instead has a
-//! `Replay`, which shares the session's record of the providers, its window and its rate limits.
+//! pushes its outputs to a list of [`SyncOut`]. A peer that fetches its missed entries instead has
+//! a `Replay`, which shares the session's record of the providers, its window and its rate limits.
 //!
 //! ```text
 //! session                leader                     every peer that applies the marker

@@ -15,6 +15,7 @@
 
 mod access;
 mod applied;
+mod catch_up;
 pub(crate) mod checkpoint;
 mod discovery;
 mod disk_test;

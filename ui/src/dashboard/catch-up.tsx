@@ -1,9 +1,10 @@
-// A catch-up: the snapshot as a bar of ranges, each in the colour of its provider.
+// A catch-up: the snapshot or the missed entries as a bar of ranges, each in the colour of its
+// provider.
 
 import type { JSX } from "preact";
 import { count, duration, shortId, size } from "../common/format";
 import { Card } from "../common/layout";
-import { type Cluster, providerClass } from "./cluster";
+import { type Cluster, isReplay, providerClass } from "./cluster";
 import type { CatchUpBody } from "./types";
 
 /** `percent` is the coloured part of the bar, which counts items. Bytes advance at another pace. */
@@ -15,7 +16,10 @@ function describe(progress: CatchUpBody, percent: number): string {
   }
   if (phase === "asking") return "Requesting a snapshot";
   if (phase === "replaying") return "Installed; applying the entries after the snapshot";
-  const fetched = `${percent} % of ${count(items_total)} items fetched`;
+  const all = isReplay(progress)
+    ? `${count(progress.entries_total ?? 0)} missed entries`
+    : `${count(items_total)} items`;
+  const fetched = `${percent} % of ${all} fetched`;
   return `${fetched} at ${size(rate)}/s, ${duration(left_ms)} left`;
 }
 
@@ -29,17 +33,27 @@ function disjoint(ranges: CatchUpBody["ranges"]): CatchUpBody["ranges"] {
   });
 }
 
+/** Puts the bytes of each provider side by side, because a replay reports no ranges. */
+function shares(sources: CatchUpBody["sources"]): CatchUpBody["ranges"] {
+  let end = 0;
+  return sources.map(({ peer, bytes }) => {
+    end += bytes;
+    return { peer, start: end - bytes, end };
+  });
+}
+
 export function CatchUpCard({ cluster }: { cluster: Cluster }): JSX.Element | null {
   const { peers, catchUp } = cluster;
   if (!catchUp) return null;
-  const { sources, items, items_total } = catchUp.progress;
-  const ranges = disjoint(catchUp.progress.ranges);
+  const { sources, items, items_total, bytes_total } = catchUp.progress;
+  const replay = isReplay(catchUp.progress);
+  const ranges = disjoint(replay ? shares(sources) : catchUp.progress.ranges);
   const name = (id: string) => peers.find((peer) => peer.id === id)?.name ?? shortId(id);
   const order = (id: string) => peers.findIndex((peer) => peer.id === id);
   const providers = [...sources].sort((one, other) => order(one.peer) - order(other.peer));
   // The number identifies a provider for readers who cannot tell the colours apart.
   const number = (id: string) => (order(id) < 0 ? "?" : order(id) + 1);
-  const share = (part: number) => (100 * part) / Math.max(items_total, 1);
+  const share = (part: number) => (100 * part) / Math.max(replay ? bytes_total : items_total, 1);
   const reused = items - sources.reduce((sum, source) => sum + source.items, 0);
   const percent = Math.floor(share(ranges.reduce((sum, { start, end }) => sum + end - start, 0)));
   return (
@@ -47,7 +61,7 @@ export function CatchUpCard({ cluster }: { cluster: Cluster }): JSX.Element | nu
       <div
         class="ranges"
         role="progressbar"
-        aria-label="Fetched items of the snapshot"
+        aria-label={replay ? "Fetched entries" : "Fetched items of the snapshot"}
         aria-valuenow={percent}
       >
         {ranges.map(({ peer, start, end }) => (
@@ -55,7 +69,7 @@ export function CatchUpCard({ cluster }: { cluster: Cluster }): JSX.Element | nu
             key={start}
             class={providerClass(peers, peer)}
             style={{ left: `${share(start)}%`, width: `${share(end - start)}%` }}
-            title={`Items ${count(start)} to ${count(end)} from ${name(peer)}`}
+            title={`${replay ? size(end - start) : `Items ${count(start)} to ${count(end)}`} from ${name(peer)}`}
           >
             <i>{number(peer)}</i>
           </span>

@@ -30,11 +30,18 @@ export function providerClass(peers: Peer[], id: string): string {
   return `provider-${(index < 0 ? Number.parseInt(id.slice(0, 2), 16) : index) % 9}`;
 }
 
+/** Returns true if the catch-up fetches the missed entries, and no snapshot. */
+export function isReplay(progress: { phase: string }): boolean {
+  return progress.phase === "fetching_log";
+}
+
 function withCatchUp(cluster: Cluster): Cluster {
   const { peers, links, catchUp } = cluster;
   if (!catchUp?.progress.active) return cluster;
-  const { items, items_total, sources } = catchUp.progress;
-  const progress = items / Math.max(items_total, 1);
+  const { items, items_total, bytes, bytes_total, sources } = catchUp.progress;
+  const progress = isReplay(catchUp.progress)
+    ? bytes / Math.max(bytes_total, 1)
+    : items / Math.max(items_total, 1);
   const isUp = (peer: string) =>
     links.some(
       ({ from, to, kind }) =>

@@ -215,6 +215,10 @@ export interface components {
             /** Format: int64 */
             bytes_total: number;
             /** Format: int64 */
+            entries?: number;
+            /** Format: int64 */
+            entries_total?: number;
+            /** Format: int64 */
             items: number;
             /** Format: int64 */
             items_total: number;

@@ -1,4 +1,4 @@
-//! Restores over a slow link: bytes sent, compression, BBR, a lost snapshot, and faster writes.
+//! Catch-ups over a slow link: bytes sent, compression, BBR, a lost snapshot, and faster writes.
 
 use quorate_tests::{Request, Up, settles};
 
@@ -45,6 +45,48 @@ fn a_joiner_receives_one_copy_which_is_compressed_unless_either_side_refuses() {
         let sent = lan.hosts[0].sent() * 100 / (KEYS * VALUE_BYTES);
         let options = (at_provider, at_joiner);
         assert!(percent.contains(&sent), "{sent} % with {options:?}");
+    }
+}
+
+#[test]
+fn a_replay_is_compressed_unless_that_is_refused_and_shows_its_progress() {
+    const MISSED: u64 = 100;
+    for (option, percent) in [("", 1..50), ("--no-compression", 100..150)] {
+        let Some(lan) = Lan::new(1_500) else { return };
+        let (host, late) = (&lan.hosts[0], &lan.hosts[1]);
+        let (provider, _) = provider(host, option);
+        let ticket = ticket(&provider);
+        let join = format!("--data-dir data --listen 0.0.0.0:7000 --reader --peer {ticket}");
+        let mut joiner = late.up(&join);
+        wait_for_state(late);
+        // The items show before the snapshot is durable, and a later write only after that.
+        host.put("installed", b"yes");
+        late.assert_value("installed", b"yes");
+        assert!(joiner.stop("TERM").0.success());
+        let record = b"{\"order\":7,\"line\":1}".iter().cycle();
+        let value = Vec::from_iter(record.take(VALUE_BYTES as usize).copied());
+        for key in 0..MISSED {
+            host.put(&format!("missed-{key}"), &value);
+        }
+        host.throttle("2mbit");
+
+        let before = host.sent();
+        let _joiner = late.up(&join);
+        if !option.is_empty() {
+            let session = settles("the replay has a pace", || {
+                let session = late.get("/v1/status")["session"].clone();
+                let has_pace = session["left_ms"].is_u64() && session["bytes"].as_u64() > Some(0);
+                has_pace.then(|| session.clone()).ok_or(session.to_string())
+            });
+            assert_eq!(session["phase"], "fetching_log");
+            assert!(session["entries"].as_u64() < session["entries_total"].as_u64());
+            assert_eq!(metric(late, "quorate_sync_session_active"), Some(1));
+        }
+        late.assert_value(&format!("missed-{}", MISSED - 1), &value);
+        let sent = (host.sent() - before) * 100 / (MISSED * VALUE_BYTES);
+        assert!(percent.contains(&sent), "{sent} % with {option:?}");
+        let latest = late.get("/v1/catch-up");
+        assert!(latest["catch_up"]["anchor"].is_null(), "{latest}");
     }
 }
 

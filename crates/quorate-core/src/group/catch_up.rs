@@ -260,7 +260,8 @@ impl Group {
             return;
         };
         raft.install_snapshot(restored.anchor, restored.configuration.clone(), out);
-        self.state_sync.install_acked_by = now.time.after(raft.profile().election_max);
+        let acked_by = now.time.after(raft.profile().election_max);
+        self.state_sync.last_install = (acked_by, raft.log().last().index);
         self.on_checkpoint_durable(now, restored.anchor, out);
         if let Some(meta) = meta {
             self.on_restored_digest(restored.anchor, meta.digest, out);
@@ -326,8 +327,11 @@ impl Group {
             StatePresence::Present
         };
         raft.note_presence(now.time, presence);
-        // A second restore would displace the replay. A leader that wants one repeats `Behind`.
-        let is_just_installed = now.time < self.state_sync.install_acked_by;
+        // A second restore would displace the replay. A leader that wants one repeats `Behind`, and
+        // a leader that has sent or delegated further entries knows of the install.
+        let (acked_by, installed) = self.state_sync.last_install;
+        let has_resumed = raft.log().last().index > installed || self.state_sync.replay.is_some();
+        let is_just_installed = now.time < acked_by && !has_resumed;
         let next = raft.log().last().index.next();
         // The restore fetches what the state lacks, so the state first gets all that the log has.
         if raft.is_behind() {

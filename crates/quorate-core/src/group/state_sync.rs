@@ -41,8 +41,8 @@ pub(crate) struct StateSync {
     /// more.
     started_commit: Index,
     pub(super) was_leader: bool,
-    /// Until when a `Behind` may predate the ack of the latest install.
-    pub(super) install_acked_by: Time,
+    /// Until when a `Behind` may predate the ack of the latest install, and the log's end then.
+    pub(super) last_install: (Time, Index),
     /// Whether this peer holds a members' secret that its admission policy does not name yet.
     has_stale_policy: bool,
     /// The components' outputs, until the group turns them into its own effects.
@@ -62,7 +62,7 @@ impl StateSync {
             comparison: DigestComparison::default(),
             started_commit: Index(0),
             was_leader: false,
-            install_acked_by: Time(0),
+            last_install: (Time(0), Index(0)),
             has_stale_policy: false,
             effects: Vec::new(),
         }

@@ -1,4 +1,5 @@
-//! The driver's part in a catch-up: the record of the applied entries, and estimates of differences.
+//! The driver's part in a catch-up: the record of the applied entries, and estimates of
+//! differences.
 
 use quorate_core::{
     PeerInput, PeerOutput,

@@ -57,6 +57,7 @@ impl Driver {
         let stop = self.take_requests(now);
         self.report_memory(now);
         self.take_events(now);
+        self.estimate_differences(now);
         self.discovery.take_updates();
         while let Ok(outcome) = self.outcomes.1.try_recv() {
             self.take_outcome(outcome);
@@ -750,12 +751,7 @@ impl Driver {
         host.publish_access(self.peer.admission(group));
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));
-        let record = self.applied.latest.borrow().get(&group).copied();
-        if let Some(record) = record {
-            let cursors = [record.applied, record.durable];
-            let input = quorate_core::unstable::CatchUpInput::WasApplied(record.genesis, cursors);
-            self.step(now, PeerInput::CatchUp(group, Box::new(input)));
-        }
+        self.report_applied(now, group);
         let view = self.peer.view(group);
         let guard = self.discovery.on_opened(group, view.as_ref());
         self.log.write_guard(guard);

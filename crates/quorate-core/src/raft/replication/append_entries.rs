@@ -241,7 +241,8 @@ impl Raft {
             let next = common.max(progress.matched()).next();
             progress.on_gap(next);
             // A probe finds the exact gap, and lets the follower commit its entries before it
-            // compares states. An empty log needs neither, and a probe's entries would end a restore.
+            // compares states. An empty log needs neither, and a probe's entries would end a
+            // restore.
             let skips_probe = hint.index == Index(0) || self.is_still_restoring(from);
             if skips_probe && self.cheaper_way(now, from, next.previous()) == Way::Snapshot {
                 self.leave_behind(now, from, out);

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::choice::{ALWAYS_REPLAYED, Costs, Replayed};
+use super::choice::{ALWAYS_REPLAYED, Costs, Replayed, SNAPSHOT_OVERHEAD};
 use crate::{
     catch_up::{Difference, Way},
     cursor::Index,
@@ -64,6 +64,10 @@ struct Replay {
     since: Time,
     /// The bytes that were acknowledged since then.
     bytes: u64,
+    /// The time and the bytes of the first ack, which may have waited for disks and for links.
+    first: Option<(Time, u64)>,
+    /// The largest gap so far, and when it was reached.
+    peak: (u64, Time),
 }
 
 /// The leader's request to its driver for the estimate of a difference.
@@ -71,6 +75,18 @@ struct Replay {
 pub(super) struct WantedEstimate {
     follower: Option<Member>,
     next_at: Time,
+}
+
+impl Replay {
+    fn measurement(&self, now: Time) -> Replayed {
+        let is_quick = |(at, _): &(Time, u64)| at.since(self.since) < BRIEF_LAG;
+        let (since, before) = self.first.filter(is_quick).unwrap_or((self.since, 0));
+        Replayed {
+            bytes: self.bytes - before,
+            took: now.since(since),
+            is_outrun: now.since(self.peak.1) < BRIEF_LAG,
+        }
+    }
 }
 
 impl Backlog {
@@ -118,8 +134,9 @@ impl Raft {
         let is_sent = progress.next() > commit || progress.is_relayed();
         let is_near = matched >= base && commit.since(matched) <= self.profile.reserve_entries;
         let is_large = || {
-            let unsent = evicted.bytes_between(&self.log, progress.next().previous(), commit);
-            matched < base || (!is_sent && unsent > self.profile.batch_bytes.min(ALWAYS_REPLAYED))
+            let least = self.profile.batch_bytes.min(SNAPSHOT_OVERHEAD);
+            matched < base
+                || (!is_sent && evicted.bytes_between(&self.log, matched, commit) > least)
         };
         if replays && is_sent && is_near {
             progress.backlog = None;
@@ -160,9 +177,18 @@ impl Raft {
                 matched,
                 since: now,
                 bytes: 0,
+                first: None,
+                peak: (0, now),
             });
             replay.bytes += evicted.bytes_between(&self.log, replay.matched, matched);
             replay.matched = matched;
+            if replay.bytes > 0 {
+                replay.first.get_or_insert((now, replay.bytes));
+            }
+            let gap = evicted.bytes_between(&self.log, matched, commit);
+            if gap > replay.peak.0 {
+                replay.peak = (gap, now);
+            }
             self.want_estimate(now, member);
         }
     }
@@ -176,10 +202,18 @@ impl Raft {
         let backlog = self.backlog(member);
         let least_restore = match (backlog.map(|backlog| backlog.stage), self.forced_way) {
             // A new link must not start a replay beside the restore.
-            (Some(Stage::Restoring { upto, .. }), _) if matched < upto && gap > ALWAYS_REPLAYED => {
+            (Some(Stage::Restoring { upto, .. }), _)
+                if matched < upto && gap > SNAPSHOT_OVERHEAD =>
+            {
                 return Way::Snapshot;
             }
             (None | Some(Stage::Returned | Stage::Lagging), Some(way)) if gap > 0 => return way,
+            // A restore checks the size of the state first, and a replay would exhaust the memory.
+            (None | Some(Stage::Returned), _)
+                if gap > ALWAYS_REPLAYED && self.is_beyond_memory(member, state) =>
+            {
+                return Way::Snapshot;
+            }
             (None | Some(Stage::Returned), _) => None,
             (Some(Stage::Lagging), _) => Some(INTERRUPTION),
             (Some(Stage::Restoring { since, .. }), _) => Some(now.since(since)),
@@ -195,10 +229,7 @@ impl Raft {
             gap,
             state,
             difference,
-            replayed: replay.map(|replay| Replayed {
-                bytes: replay.bytes,
-                took: now.since(replay.since),
-            }),
+            replayed: replay.map(|replay| replay.measurement(now)),
             round_trip: self.timeouts.round_trip_to(member),
             least_restore,
         };
@@ -260,6 +291,14 @@ impl Raft {
 
     pub(crate) fn force_way(&mut self, way: Way) {
         self.forced_way = Some(way);
+    }
+
+    /// Returns true if `state` bytes exceed the limit that follows from a member's memory.
+    fn is_beyond_memory(&self, member: Member, state: u64) -> bool {
+        let profile = self
+            .profile_of(member)
+            .filter(|profile| profile.is_default_limit);
+        (profile.and_then(|profile| profile.max_state_bytes)).is_some_and(|limit| state > limit)
     }
 
     fn backlog(&self, member: Member) -> Option<&Backlog> {

@@ -20,7 +20,10 @@ use crate::catch_up::Way;
 pub(super) const ALWAYS_REPLAYED: u64 = 896 << 10;
 
 /// The bytes that a snapshot must save, because a change of the way loses the entries in flight.
-const SNAPSHOT_OVERHEAD: u64 = 512 << 10;
+pub(super) const SNAPSHOT_OVERHEAD: u64 = 512 << 10;
+
+/// The time that a marker, its offers and an install take without any data.
+const MARKER_MICROS: u64 = 100_000;
 
 /// Bytes of state per second that a follower compares and writes to a checkpoint.
 const RESTORE_RATE: u64 = 100 << 20;
@@ -33,6 +36,9 @@ const MEASUREMENT: (Duration, Duration) = (Duration::from_millis(20), Duration::
 
 /// The round trips in which the first appends of a replay are requested and acknowledged.
 const FIRST_ROUND_TRIPS: u32 = 3;
+
+/// The most time for those. A longer round trip is usually the queue that the replay itself causes.
+const LONGEST_START: Duration = Duration::from_millis(300);
 
 /// The inputs of the choice. All sizes are bytes before compression.
 #[derive(Clone, Copy, Debug)]
@@ -56,13 +62,16 @@ pub(super) struct Costs {
 pub(super) struct Replayed {
     pub(super) bytes: u64,
     pub(super) took: Duration,
+    /// Whether the group has lately written faster than the replay runs.
+    pub(super) is_outrun: bool,
 }
 
 impl Costs {
     /// Returns the cheaper way to close the rest of the gap.
     pub(super) fn choose(&self) -> Way {
         let replayed = self.replayed.map_or(0, |replayed| replayed.bytes);
-        if self.gap + replayed <= ALWAYS_REPLAYED || self.gap <= SNAPSHOT_OVERHEAD {
+        let is_small = self.least_restore.is_none() && self.gap + replayed <= ALWAYS_REPLAYED;
+        if is_small || self.gap <= SNAPSHOT_OVERHEAD {
             return Way::Replay;
         }
         let difference = self.difference.unwrap_or(u64::MAX).min(self.state);
@@ -77,10 +86,14 @@ impl Costs {
         let is_cheaper = match self.least_restore {
             Some(least) => {
                 let snapshot = snapshot.max(least.as_micros() as u64);
-                rate.is_some() && saves_bytes && replay > clearly_more(snapshot)
+                // A snapshot from the middle of a burst would need a second one after it.
+                let is_early =
+                    (self.replayed).is_some_and(|it| it.is_outrun && it.bytes < difference / 2);
+                rate.is_some() && !is_early && saves_bytes && replay > clearly_more(snapshot)
             }
             None if saves_bytes => snapshot <= clearly_more(replay),
-            None => !wastes_bytes && replay > clearly_more(snapshot),
+            None if self.gap > self.state => replay > clearly_more(snapshot),
+            None => !wastes_bytes && replay > clearly_more(snapshot) + MARKER_MICROS,
         };
         if is_cheaper {
             Way::Snapshot
@@ -92,14 +105,15 @@ impl Costs {
     /// Returns the replay's bytes per second, once it has run for long enough. A measurement may
     /// take a quarter of the time that a wrong choice of the snapshot would cost.
     fn rate(&self) -> Option<u64> {
-        let Replayed { bytes, took } = self.replayed?;
+        let Replayed { bytes, took, .. } = self.replayed?;
         let restore = Duration::from_micros(micros(self.state, RESTORE_RATE));
         let (shortest, longest) = MEASUREMENT;
         // The first answer may wait for a disk, which says nothing about the link.
         let least = if bytes == 0 { longest } else { shortest };
         let measurement = (restore / 4).clamp(least, longest);
         let rate = u128::from(bytes) * 1_000_000 / took.as_micros().max(1);
-        let is_measured = took >= measurement + self.round_trip * FIRST_ROUND_TRIPS;
+        let start = (self.round_trip * FIRST_ROUND_TRIPS).min(LONGEST_START);
+        let is_measured = took >= measurement + start;
         is_measured.then(|| u64::try_from(rate).unwrap_or(u64::MAX))
     }
 }
@@ -130,6 +144,7 @@ mod tests {
             replayed: rate.map(|rate| Replayed {
                 bytes: 2 * rate,
                 took,
+                is_outrun: false,
             }),
             round_trip: Duration::from_millis(1),
             least_restore: None,

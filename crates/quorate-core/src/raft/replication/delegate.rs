@@ -4,7 +4,8 @@
 //! leader's link. So if more than one batch of committed entries is missing, the leader sends a
 //! [`DelegatedAppend`] in place of AppendEntries. The message holds two cursors, a hash of the
 //! first cursor and the entries, and a provider, which rotates among the members. The follower's
-//! [`Replay`](crate::sync::Replay) fetches the entries from one of the providers or from the leader.
+//! [`Replay`](crate::sync::Replay) fetches the entries from one of the providers or from the
+//! leader.
 //!
 //! ```text
 //! leader                        follower                        provider

@@ -7,7 +7,8 @@
 //!
 //! All followers share a few segments, which bounds the memory. A follower causes a read only while
 //! its window has room, so each read sends something even if many followers displace each other's
-//! segments. If the leader's read fails or hangs, the followers that wait for it restore a snapshot.
+//! segments. If the leader's read fails or hangs, the followers that wait for it restore a
+//! snapshot.
 
 use std::collections::VecDeque;
 

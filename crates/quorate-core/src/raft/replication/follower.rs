@@ -299,8 +299,9 @@ impl Raft {
     }
 
     /// Rejects an append. The hint is the last entry at which the two logs can still match, because
-    /// the leader has no later term before `previous`. The leader applies the same rule to the hint,
-    /// so the search ends exactly where the logs part, and takes at most a round trip per term.
+    /// the leader has no later term before `previous`. The leader applies the same rule to the
+    /// hint, so the search ends exactly where the logs part, and takes at most a round trip per
+    /// term.
     pub(in crate::raft) fn reject(&mut self, to: Member, previous: Cursor, out: &mut Outbox) {
         let committed = self.commit.index().max(self.log.base().index);
         let mut index = previous.index.min(self.log.last().index).max(committed);

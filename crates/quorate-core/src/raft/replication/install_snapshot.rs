@@ -389,8 +389,8 @@ impl Raft {
         self.restore.behind.is_some()
     }
 
-    /// Commits the log up to an entry that this peer has applied before, if the log has it. A leader
-    /// that has compacted that entry can no longer confirm it.
+    /// Commits the log up to an entry that this peer has applied before, if the log has it. A
+    /// leader that has compacted that entry can no longer confirm it.
     pub(crate) fn commit_applied(&mut self, applied: Cursor) {
         if !self.is_leader() && self.log.matches(applied) {
             self.commit.raise(applied.index);

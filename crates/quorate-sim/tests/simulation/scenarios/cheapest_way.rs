@@ -22,10 +22,14 @@ const SLACK_BYTES: f64 = (1 << 20) as f64;
 const SLACK_ROUND_TRIPS: u32 = 12;
 const FACTOR: f64 = 1.5;
 
+/// The longest time that the simulated disk takes for a snapshot's checkpoint. It draws that time
+/// whatever the size, so no choice can foresee it.
+const CHECKPOINT_SECONDS: f64 = 0.3;
+
 /// The bytes per second of a link that is not the slowest. Only a limited link counts its traffic.
 const FAST: u64 = 1 << 30;
 
-/// The bytes that a write adds to its value, with its share of the packet headers.
+/// The factor by which a write is larger than its value, with its share of the packet headers.
 const OVERHEAD: f64 = 1.1;
 
 /// The bytes that are written at once. A burst takes as long as that many round trips.
@@ -147,8 +151,15 @@ impl Draw {
             };
         });
         settle(&mut world);
+        if self.cause == Cause::Burst {
+            // Entries in flight cannot be recalled, so the leader's window must have seen this
+            // link.
+            let follower = (world.leader().expect("a leader") + 1) % 3;
+            world.set_bandwidth(follower, None, Some(self.rate));
+        }
         self.write(&mut world, 0..self.keys, self.keys);
-        settle(&mut world);
+        wait(&mut world, 300, "state", |world| world.divided().is_none());
+        world.run_for(Duration::from_secs(1));
         world
     }
 
@@ -175,13 +186,7 @@ impl Draw {
         let leader = world.leader().expect("a leader");
         let follower = (leader + 1) % 3;
         match self.cause {
-            Cause::Burst => {
-                world.set_bandwidth(follower, None, Some(self.rate));
-                // Entries in flight cannot be recalled, so the window must have seen this link.
-                world.run_for(Duration::from_secs(11));
-                write(world, leader, 0..1, self.value);
-                settle(world);
-            }
+            Cause::Burst => {}
             Cause::Crash => assert!(world.kill(follower)),
             Cause::Leave => {
                 let request = world
@@ -210,6 +215,7 @@ impl Draw {
         let mut world = self.group();
         let late = self.depart(&mut world);
         forced.into_iter().for_each(|way| world.force_way(way));
+        let earlier_retries = retries(&world);
         let (mut began, mut before) = (world.now(), world.traffic(late).1);
         self.write(&mut world, 0..self.writes, self.written_keys);
         let leader = world.leader().expect("a leader");
@@ -235,43 +241,27 @@ impl Draw {
                 .is_some_and(|view| view.applied.index >= wanted)
         });
         assert_no_violation(&world);
-        if std::env::var_os("DBG").is_some() {
-            println!("--- {forced:?} began {began:?} late {late} leader {leader}");
-            for e in world
-                .observed_events()
-                .iter()
-                .filter(|e| format!("{e:?}").len() > 0)
-                .rev()
-                .take(400)
-                .collect::<Vec<_>>()
-                .into_iter()
-                .rev()
-            {
-                println!("{e:?}");
-            }
-        } // DBG
-        // The simulated disk fails some writes at random, which is no cost of the way.
-        let retries = world.marks().get("checkpoint: write of a snapshot retried");
-        let waited = CHECKPOINT_RETRY * retries.map_or(0, |count| *count as u32);
+        // The simulated disk fails some checkpoints at random, which is no cost of the way.
+        let waited = CHECKPOINT_RETRY * (retries(&world) - earlier_retries);
         Cost {
             seconds: (world.now() - began).saturating_sub(waited).as_secs_f64(),
             bytes: (carried(&world) - before) as f64,
         }
     }
 
-    /// Returns the cost of the leader's choice as a multiple of the cheaper way's, without the slack.
-    fn ratios(&self) -> Cost {
+    /// Returns the cost of the leader's choice as a multiple of the cheaper way's: as it is, and
+    /// less the slack.
+    fn ratios(&self) -> [Cost; 2] {
         let runs = [None, Some(Way::Replay), Some(Way::Snapshot)].map(|way| self.run(way));
         let [chosen, replay, snapshot] = runs;
-        // A slow uplink is needed for no byte, so only the round trips are left of the slack.
-        let (needed, slack_rate) = match self.slow_link {
-            SlowLink::OwnDownlink => (self.written_keys.min(self.writes), self.rate),
-            _ => (self.writes, self.rate),
+        let needed = match self.slow_link {
+            SlowLink::OwnDownlink => self.written_keys,
+            _ => self.writes,
         };
         let needed = f64::from(needed) * f64::from(self.value) * OVERHEAD;
         let bytes = replay.bytes.min(snapshot.bytes).min(needed);
         let round_trips = (self.round_trip * SLACK_ROUND_TRIPS).as_secs_f64();
-        let slack_seconds = SLACK_BYTES / slack_rate as f64 + round_trips;
+        let slack_seconds = SLACK_BYTES / self.rate as f64 + round_trips + CHECKPOINT_SECONDS;
         let seconds = replay.seconds.min(snapshot.seconds);
         let ratios = Cost {
             seconds: (chosen.seconds - slack_seconds).max(0.0) / seconds,
@@ -280,8 +270,17 @@ impl Draw {
         if ratios.seconds.max(ratios.bytes) > FACTOR {
             println!("{self:?}\n  chosen, replay, snapshot: {runs:.2?}");
         }
-        ratios
+        let whole = Cost {
+            seconds: chosen.seconds / seconds,
+            bytes: chosen.bytes / replay.bytes.min(snapshot.bytes),
+        };
+        [whole, ratios]
     }
+}
+
+fn retries(world: &World) -> u32 {
+    let count = world.marks().get("checkpoint: write of a snapshot retried");
+    count.map_or(0, |count| *count as u32)
 }
 
 fn draws() -> Range<u64> {
@@ -301,10 +300,11 @@ fn a_return_costs_at_most_half_more_than_the_cheaper_way() {
     ];
     let mut worst = 0.0_f64;
     for (name, measure) in measures {
-        let mut sorted = Vec::from_iter(ratios.iter().map(measure));
-        sorted.sort_by(f64::total_cmp);
-        let (median, most) = (sorted[sorted.len() / 2], sorted[sorted.len() - 1]);
-        println!("{name}: median {median:.2}, worst {most:.2}");
+        let mut whole = Vec::from_iter(ratios.iter().map(|[whole, _]| measure(whole)));
+        whole.sort_by(f64::total_cmp);
+        let median = whole[whole.len() / 2];
+        let most = (ratios.iter().map(|[_, net]| measure(net))).fold(0.0, f64::max);
+        println!("{name}: median {median:.2}; worst, less the slack, {most:.2}");
         worst = worst.max(most);
     }
     assert!(

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, CheckpointPolicy, Index};
+use quorate_core::{Bootstrap, CheckpointPolicy, GroupEvent, GroupProfile, Index};
 use quorate_sim::{Action, Storage, World};
 
-use crate::cluster::{Load, restores, settle, wait, world, write};
+use crate::cluster::{Load, events, restores, settle, wait, world, write};
 
 const KEYS: u32 = 1_000;
 const VALUE: u32 = 10_000;
@@ -20,7 +20,7 @@ struct Outage {
     reached: Index,
 }
 
-fn three_voters() -> World {
+fn three_voters(change: impl FnOnce(&mut GroupProfile)) -> World {
     let mut world = world(1, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
@@ -29,6 +29,7 @@ fn three_voters() -> World {
             entries: Some(700),
             ..CheckpointPolicy::default()
         });
+        change(&mut scenario.profile);
     });
     settle(&mut world);
     write(&mut world, 0, 0..KEYS, VALUE);
@@ -38,7 +39,11 @@ fn three_voters() -> World {
 
 impl Outage {
     fn begin() -> Self {
-        let mut world = three_voters();
+        Self::with_profile(|_| {})
+    }
+
+    fn with_profile(change: impl FnOnce(&mut GroupProfile)) -> Self {
+        let mut world = three_voters(change);
         let leader = world.leader().unwrap();
         let late = (leader + 1) % 3;
         let reached = world.view(late).unwrap().last.index;
@@ -62,6 +67,16 @@ impl Outage {
             view.base.index > self.reached && view.log_bytes() < 2 * TAIL_BYTES
         });
         self.world.start(self.late);
+    }
+
+    /// Returns the bytes of entries that the late voter has fetched from `provider`.
+    fn fetched_from(&self, provider: usize) -> u64 {
+        let provider = self.world.member(provider).unwrap().peer;
+        let sizes = events(&self.world, self.late, |event| match event {
+            GroupEvent::Replayed { from, bytes, .. } if *from == provider => Some(*bytes),
+            _ => None,
+        });
+        sizes.iter().sum()
     }
 
     fn has_mark(&self, mark: &str) -> bool {
@@ -90,7 +105,7 @@ fn evicted_entries_arrive_once_and_need_no_snapshot() {
 
 #[test]
 fn a_former_leader_drops_its_uncommitted_entries_for_evicted_ones_of_several_terms() {
-    let mut world = three_voters();
+    let mut world = three_voters(|_| {});
     let former = world.leader().unwrap();
     let ways = world.ways_of(former);
     world.cut(&ways);
@@ -130,21 +145,21 @@ fn a_failed_read_falls_back_to_a_snapshot() {
 }
 
 #[test]
-fn a_gap_of_most_of_the_state_is_not_read() {
+fn a_gap_of_more_than_the_state_is_not_replayed() {
     let mut outage = Outage::begin();
-    outage.end_after(900, 1);
+    outage.end_after(700, 2);
     assert_eq!(outage.restores_until_settled(), 1);
     assert!(outage.has_mark("raft.restore_is_cheaper"));
-    assert!(!outage.has_mark("log.evicted_entries_replayed"));
+    assert!(!outage.has_mark("referral.appended"));
 }
 
 #[test]
 fn only_hot_keys_on_a_thin_link_end_a_replay_for_a_snapshot() {
     let thin = Some(200_000);
-    for (keys, downlink, restores) in [(5, thin, 1), (5, None, 0), (250, thin, 0)] {
+    for (keys, downlink, restores) in [(5, thin, 1), (5, None, 0), (150, thin, 0)] {
         let mut outage = Outage::begin();
         outage.world.set_bandwidth(outage.late, None, downlink);
-        outage.end_after(keys, 250 / keys);
+        outage.end_after(keys, 150 / keys);
         assert_eq!(
             outage.restores_until_settled(),
             restores,
@@ -216,4 +231,58 @@ fn each_short_period_of_a_thin_link_advances_a_replay_of_small_entries() {
         world.mend(&ways);
     }
     assert_eq!(outage.restores_until_settled(), 0);
+}
+
+#[test]
+fn a_follower_serves_its_disk_and_the_leader_only_what_that_cannot() {
+    for is_readable in [true, false] {
+        let mut outage = Outage::begin();
+        let other = 3 - outage.leader - outage.late;
+        outage.world.fail_reads(other, !is_readable);
+        outage.end_after(300, 1);
+        assert_eq!(outage.restores_until_settled(), 0);
+        let (most, least) = if is_readable {
+            (other, outage.leader)
+        } else {
+            (outage.leader, other)
+        };
+        let sent = (outage.fetched_from(most), outage.fetched_from(least));
+        assert!(sent.0 > 2_500_000 && sent.1 < 500_000, "{sent:?}");
+    }
+}
+
+#[test]
+fn the_rate_limits_pace_a_replay_but_not_the_later_writes() {
+    const RATE: u64 = 600_000;
+    // Two providers serve at their rate each.
+    for (catch_up_rate, serve_rate) in [(Some(RATE * 2), None), (None, Some(RATE))] {
+        let mut outage = Outage::with_profile(|profile| {
+            profile.catch_up_rate = catch_up_rate;
+            profile.serve_rate = serve_rate;
+        });
+        outage.end_after(400, 1);
+        let Outage { leader, late, .. } = outage;
+        let world = &mut outage.world;
+        let missed = world.view(leader).unwrap().commit;
+        let started = world.now();
+        let mut key = KEYS;
+        let mut caught_up = None;
+        // The writes are faster than either limit.
+        let lag = |world: &World| {
+            let reached = world.view(late).map_or(Index(0), |view| view.commit);
+            world.view(leader).unwrap().commit.since(reached)
+        };
+        while lag(world) > 10 {
+            write(world, leader, key..key + 10, VALUE);
+            key += 10;
+            world.run_for(Duration::from_millis(50));
+            if world.view(late).is_some_and(|view| view.commit >= missed) {
+                caught_up.get_or_insert(world.now() - started);
+            }
+            assert!(key < KEYS + 3_000, "the peer stays behind");
+        }
+        let took = caught_up.unwrap();
+        assert!(took > Duration::from_millis(2_500), "{took:?}");
+        assert_eq!(outage.restores_until_settled(), 0);
+    }
 }

@@ -76,7 +76,7 @@ fn a_restore_of_small_values_ends_although_no_working_period_can_carry_its_repai
 
 #[test]
 fn working_periods_that_cannot_carry_a_leaf_carry_its_items() {
-    let plan = "rate=32000 up=7000 down=6000 keys=60 value=10000 writes=1000 outage=cut";
+    let plan = "rate=32000 up=7000 down=6000 keys=120 value=10000 writes=1000 outage=cut";
     let world = join(plan, GroupProfile::lan());
     assert!(world.marks().contains_key("session.itemized"));
 }
