@@ -36,6 +36,7 @@ use self::{
 };
 use crate::{
     canary::Planted,
+    catch_up::CatchUpInput,
     client::{ClientOp, Reply, RequestId},
     disk_op::{DiskError, DiskId, Recovered, RecoveredGroup},
     effect::{CloseCode, Effect, Effects, PeerOutput},
@@ -279,20 +280,16 @@ impl Peer {
             PeerInput::Memory(id, input) => self.with_group(now, id, effects, |group, out| {
                 group.on_memory(now, *input, out);
             }),
-            PeerInput::CatchUp(id, input) => {
-                self.call_group(now, id, effects, |it, _, _| it.on_catch_up_input(*input));
-            }
+            PeerInput::CatchUp(id, input) => self.inform_catch_up(now, id, *input, effects),
             PeerInput::AskForVoters(id, voters) => self.ask_for_voters(now, id, voters, effects),
             PeerInput::LeavesOnClose(id) => self.boots.note_leaving_group(id),
             PeerInput::Stopping(id) => self.on_stopping(now, id, effects),
             PeerInput::DiskTested(id, fault) => self.on_disk_tested(now, id, fault, effects),
             PeerInput::ReadClocks(id, round) => self.read_clocks(now, id, round, effects),
             PeerInput::FilesLost => self.on_disk_lost(now, FILES_LOST, effects),
-            PeerInput::Scrub(id, scrub) => {
-                self.with_group(now, id, effects, |group, out| {
-                    group.on_scrub(now.time, scrub, out)
-                });
-            }
+            PeerInput::Scrub(id, scrub) => self.with_group(now, id, effects, |group, out| {
+                group.on_scrub(now.time, scrub, out);
+            }),
             PeerInput::CheckpointCost { group, bytes } => {
                 self.with_group(now, group, effects, |group, _| {
                     group.note_checkpoint_cost(bytes)
@@ -317,6 +314,18 @@ impl Peer {
                 group.hold_log(after, max_bytes, out);
             }),
         }
+    }
+
+    fn inform_catch_up(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        input: CatchUpInput,
+        effects: &mut Effects,
+    ) {
+        self.call_group(now, id, effects, |group, _, _| {
+            group.on_catch_up_input(input)
+        });
     }
 
     fn read_clocks(&mut self, now: Now, id: GroupId, round: u64, effects: &mut Effects) {

@@ -178,6 +178,13 @@ impl Following {
         }
     }
 
+    fn on_entries(&mut self, from: PeerId, entries: u64, bytes: u64) {
+        if self.progress.phase == SessionPhase::FetchingLog {
+            self.progress.brought(from, 0, bytes);
+            self.fetched_entries += entries;
+        }
+    }
+
     fn on_replay(&mut self, replay: ReplayView, time: Time, wall: DateTime<Utc>) {
         let progress = &mut self.progress;
         let entries = replay.reached.since(self.first);
@@ -232,7 +239,6 @@ impl Sessions {
             chosen,
             before,
             reused,
-            fetched_entries,
             marks,
             ..
         } = following;
@@ -288,10 +294,7 @@ impl Sessions {
                 from,
                 entries,
                 bytes,
-            } if progress.phase == SessionPhase::FetchingLog => {
-                progress.brought(*from, 0, *bytes);
-                *fetched_entries += entries;
-            }
+            } => following.on_entries(*from, *entries, *bytes),
             GroupEvent::CaughtUp { .. } => self.none_under_way(),
             _ => {}
         }

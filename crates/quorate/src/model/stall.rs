@@ -83,6 +83,8 @@ enum Obstacle {
 /// The time without progress after which a restore is no longer expected to end by itself.
 const SILENT_RESTORE: TimeDelta = TimeDelta::seconds(20);
 
+const NOT_ADMITTED: &str = "the group has not admitted this peer";
+
 impl Obstacle {
     fn of(status: &GroupStatus) -> Option<Self> {
         let is_silent = |progress: &SessionProgress| {
@@ -603,9 +605,7 @@ impl Stall {
                 )
             }
             StallReason::Left => write!(f, "this peer left the group {ago} ago"),
-            StallReason::NotAdmitted => {
-                write!(f, "the group has not admitted this peer for {ago}")
-            }
+            StallReason::NotAdmitted => write!(f, "{NOT_ADMITTED} for {ago}"),
             StallReason::NoQuorum { voters } => {
                 let (missing, voters) = (self.missing.len(), Count(*voters, "voter"));
                 write!(f, "no quorum for {ago}: {missing} of {voters} missing")

@@ -5,6 +5,11 @@
 //! both ways dear would pass that comparison, so the bytes are also compared with what the draw has
 //! written. `QUORATE_DRAWS=FIRST..END` selects other draws, and `--nocapture` shows the ratios.
 
+#![allow(
+    clippy::print_stdout,
+    reason = "the ratios are the result of a long run"
+)]
+
 use std::{ops::Range, time::Duration};
 
 use quorate_core::{
@@ -82,6 +87,8 @@ struct Cost {
     seconds: f64,
     bytes: f64,
 }
+
+type Measure = fn(&Cost) -> f64;
 
 struct Rng(Random);
 
@@ -284,9 +291,10 @@ fn retries(world: &World) -> u32 {
 }
 
 fn draws() -> Range<u64> {
-    let Ok(text) = std::env::var("QUORATE_DRAWS") else {
+    let Some(text) = std::env::var_os("QUORATE_DRAWS") else {
         return 0..scaled(thorough(8, 24), 100);
     };
+    let text = text.to_string_lossy();
     let (first, end) = text.split_once("..").expect("QUORATE_DRAWS is FIRST..END");
     first.parse().expect("a first draw")..end.parse().expect("an end")
 }
@@ -294,7 +302,7 @@ fn draws() -> Range<u64> {
 #[test]
 fn a_return_costs_at_most_half_more_than_the_cheaper_way() {
     let ratios = Vec::from_iter(draws().map(|seed| Draw::new(seed).ratios()));
-    let measures: [(_, fn(&Cost) -> f64); 2] = [
+    let measures: [(_, Measure); 2] = [
         ("time", |ratio| ratio.seconds),
         ("bytes", |ratio| ratio.bytes),
     ];
