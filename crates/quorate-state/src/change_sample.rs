@@ -106,7 +106,11 @@ impl ChangeSample {
             // A later removal, of the key or of its range, is too small to replace the sample.
             let Location { ranks, value_bytes } = locate(key);
             let size = (key.len() + value_bytes) as u64 + ITEM_OVERHEAD;
-            bytes += sample.bytes * size.min(sample.size) / sample.size;
+            let changed = sample.bytes * size.min(sample.size) / sample.size;
+            // Only the changed pieces of a large value are sent, and the sample cannot tell how
+            // many those are. This share prefers a snapshot only where a wrong guess costs little.
+            let has_pieces = size > quorate_core::limits::PIECE;
+            bytes += if has_pieces { changed / 3 * 2 } else { changed };
             compared.push((ranks.start, ranks.end.min(ranks.start + items)));
         }
         // Changes that are close to each other share their comparisons.

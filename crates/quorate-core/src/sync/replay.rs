@@ -150,6 +150,12 @@ impl Replay {
                     delivered_before: fetch.delivered_before,
                     was_used: fetch.was_window_used,
                 };
+                // A new link may not have been measured yet, and a window for no distance is small.
+                if let Some(source) = self.sources.get_mut(from)
+                    && raft.round_trip_to(from).is_zero()
+                {
+                    source.note_round_trip(sample.took);
+                }
                 self.sources.on_answer(from, sample);
                 self.entry_bytes = Some(bytes / entries);
                 out.event(GroupEvent::Replayed {
@@ -247,7 +253,8 @@ impl Replay {
         let mut due = silent_since.after(fetch_timeout);
         for (member, other) in self.untried(fetch.last).filter(|(_, it)| it.is_open(now)) {
             due = due.min(silent_since.after(source.target() * 4));
-            if self.load(member) == 0 {
+            // A source that has not answered yet may be no faster.
+            if self.load(member) == 0 && other.rate > 0 {
                 let patience = (source.target() * 2).max(other.response_time() * 4);
                 due = due.min(fetch.asked.after(patience));
             }

@@ -156,6 +156,12 @@ impl Inflights {
         self.bytes >= self.size
     }
 
+    /// Returns true if more entries may be delegated to a follower that fetches them within a
+    /// window of its own. The hashes run ahead, so that this window never waits for a round trip.
+    pub(crate) fn has_room_for_hashes(&self) -> bool {
+        self.bytes < (self.size * 4).min(limits::INFLIGHT_BYTES)
+    }
+
     /// Returns the number of appends in flight, and the bytes of their entries.
     pub(crate) fn in_flight(&self) -> (usize, usize) {
         (self.flights.len(), self.bytes)

@@ -549,12 +549,11 @@ impl Progress {
     /// Returns the end of the delegated gap, if another delegated append may be sent now.
     pub(crate) fn to_delegate(&self) -> Option<Index> {
         // Large entries from several providers would share the link, and be lost together.
-        let most = if self.replays.fetches {
-            limits::REPLAY_APPENDS
+        let room = if self.replays.fetches {
+            self.inflights.has_room_for_hashes() && self.in_flight().0 < limits::REPLAY_APPENDS
         } else {
-            limits::DELEGATED_APPENDS
+            !self.inflights.is_full() && self.in_flight().0 < limits::DELEGATED_APPENDS
         };
-        let room = !self.inflights.is_full() && self.in_flight().0 < most;
         match self.mode {
             Mode::Delegate(upto) if room && self.next <= upto => Some(upto),
             _ => None,
