@@ -58,7 +58,7 @@ pub(crate) struct Judgement {
     acked_at: Time,
     /// When the follower last reported a full disk.
     full_at: Option<Time>,
-    /// The commit index when the follower was last unreachable or restoring.
+    /// The commit index when the follower was admitted, or last unreachable or restoring.
     missed: Index,
 }
 
@@ -93,6 +93,14 @@ struct IndexAt {
 }
 
 impl Judgement {
+    /// Starts the judgement of a member that must reach `commit` before it counts as current.
+    pub(super) fn new(commit: Index) -> Self {
+        Self {
+            missed: commit,
+            ..Self::default()
+        }
+    }
+
     #[inline]
     pub(super) fn note_ack(&mut self, now: Time) {
         self.acked_at = now;

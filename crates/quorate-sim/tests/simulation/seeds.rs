@@ -69,8 +69,10 @@ fn the_second_batch_of_seeds_has_no_violation() {
 
 #[test]
 fn machines_with_any_options_keep_the_rules_for_the_voters() {
+    // In this seed, a member that is admitted again answers before it has caught up.
+    const READMITTED: u64 = 501_009;
     let mut reports = Vec::new();
-    for seed in 0..scaled(20, 120) {
+    for seed in (0..scaled(20, 120)).chain([READMITTED]) {
         let scenario = AnyFamily::MixedMachines.draw(seed, SHORT.0, SHORT.1);
         let report = run_scenario(scenario, SHORT.1, Keep::Nothing);
         assert!(report.violations.is_empty(), "{report}");

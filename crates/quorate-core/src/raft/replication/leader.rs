@@ -18,8 +18,14 @@ use crate::{
     invariant::{Checked, ensure},
     outbox::Outbox,
     raft::{
-        Raft, judgement::LogTimes, membership::LeaderMembership, planted::PlantedProgress,
-        quiescence::IdleCounter, read::ReadRounds, role::Cause, status::FollowerView,
+        Raft,
+        judgement::{Judgement, LogTimes},
+        membership::LeaderMembership,
+        planted::PlantedProgress,
+        quiescence::IdleCounter,
+        read::ReadRounds,
+        role::Cause,
+        status::FollowerView,
     },
     random::Purpose,
     time::{Time, Wall},
@@ -186,7 +192,8 @@ impl Raft {
         for member in members {
             if member != me && !leader.followers.contains_key(&member) {
                 let stream_id = self.random.draw(Purpose::Run) | 1;
-                let progress = Progress::new(stream_id, first, now);
+                let mut progress = Progress::new(stream_id, first, now);
+                progress.judgement = Judgement::new(self.commit.index());
                 leader.followers.0.insert(member, progress);
             }
         }
