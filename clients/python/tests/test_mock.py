@@ -129,6 +129,13 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
             wait_until("another acknowledgement", lambda: len(server.acknowledged) == 2)
         self.assertEqual(server.acknowledged, [{"last": 2, "open": [2]}, {"last": 3, "open": []}])
 
+    def test_the_first_retry_after_a_stopped_peer_has_no_pause(self):
+        for stop in (None, error(503, "stopping")):
+            client = self.client(self.serve(stop), self.serve(result(1)))
+            # With this pause, any backoff would outlast the call.
+            with mock.patch("quorate._backoff.PAUSE", 2 * PATIENCE):
+                self.assertEqual(client.counter("n").get(), 1)
+
     def test_a_call_backs_off_and_waits_for_retry_after(self):
         busy, down = (*error(429, "busy"), "1"), error(503, "no_quorum")
         for script, least in [([busy], 1), ([down] * 4, 0.1 + 0.15 + 0.225 + 0.337)]:

@@ -10,6 +10,7 @@ export class Backoff {
   #transferPause = PAUSE;
   /** When each peer that has sent `Retry-After` may be asked again. */
   #holds?: Map<string, number>;
+  #hasHurried = false;
 
   /** Returns the pause after an attempt that has failed after `tookMs`. */
   next(tookMs: number, leftMs: number): number {
@@ -24,6 +25,13 @@ export class Backoff {
     const pause = Math.min(withJitter(this.#transferPause), leftMs);
     this.#transferPause = Math.min(this.#transferPause * 2, TRANSFER_PAUSE_MOST);
     return pause;
+  }
+
+  /** Returns true once: the first retry after a peer has stopped goes to another at once. */
+  skipsPause(): boolean {
+    const isFirst = !this.#hasHurried;
+    this.#hasHurried = true;
+    return isFirst;
   }
 
   /** Takes a `Retry-After`. A date is ignored, because the clocks may differ. */

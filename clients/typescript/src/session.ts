@@ -294,11 +294,15 @@ export class Session {
           isExtended = true;
           deadline += now - began;
         }
-        const pause =
-          hasProgressed || sizeOf(call) >= LARGE_REQUEST
-            ? backoff.nextTransfer(deadline - now)
-            : backoff.next(now - began, deadline - now);
-        await sleep(pause, call.signal);
+        // An error without a code did not come from the peer.
+        const hasStopped = !hasProgressed && (!error.code || error.code === "stopping");
+        if (!(hasStopped && this.peers.length > 1 && backoff.skipsPause())) {
+          const pause =
+            hasProgressed || sizeOf(call) >= LARGE_REQUEST
+              ? backoff.nextTransfer(deadline - now)
+              : backoff.next(now - began, deadline - now);
+          await sleep(pause, call.signal);
+        }
         if (performance.now() >= deadline) throw error;
         refusal = error;
       }

@@ -34,6 +34,19 @@ void test("a busy proxy is not asked for the status during its Retry-After", asy
   assert.ok(fetch.mock.callCount() <= 3);
 });
 
+void test("the first retry after a stopped peer has no pause", async (context) => {
+  const peers = [await Peer.start(context), await Peer.start(context)];
+  const urls = peers.map((peer) => peer.url);
+  const read = new Client(urls, PATIENT).counter("n").get();
+  const first = await peers[0]!.next();
+  // With this jitter, any backoff would last half of the call's time.
+  context.mock.method(Math, "random", () => 1e6);
+  const stopped = performance.now();
+  first.response.destroy();
+  await Promise.all([read, peers[1]!.answer({ result: 1 })]);
+  assert.ok(performance.now() - stopped < PATIENT.timeoutMs / 3);
+});
+
 void test("the pauses of a call grow", async (context) => {
   const [peer, began] = [await Peer.start(context), performance.now()];
   const read = new Client(peer.url, PATIENT).counter("n").get();

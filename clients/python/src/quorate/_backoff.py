@@ -23,6 +23,7 @@ class Backoff:
         self._transfer_pause = PAUSE
         # When each peer that has sent `Retry-After` may be asked again.
         self._holds: dict[str, float] = {}
+        self._has_hurried = False
 
     def next(self, took: float, left: float) -> float:
         """Returns the pause after an attempt that has failed after `took` seconds."""
@@ -36,6 +37,11 @@ class Backoff:
         pause = min(_with_jitter(self._transfer_pause), left)
         self._transfer_pause = min(self._transfer_pause * 2, _TRANSFER_PAUSE_MOST)
         return pause
+
+    def skips_pause(self) -> bool:
+        """Returns True once: the first retry after a peer has stopped goes to another at once."""
+        has_hurried, self._has_hurried = self._has_hurried, True
+        return not has_hurried
 
     def hold(self, peer: str, header: str, most: float) -> None:
         """Takes a `Retry-After`. A date is ignored, because the clocks may differ."""

@@ -372,16 +372,23 @@ class Session:
                 if request.has_progressed and not is_extended:
                     is_extended = True
                     deadline = min(deadline + monotonic() - began, request.until)
-                now = monotonic()
-                if request.has_progressed or len(request.content) >= LARGE_REQUEST:
-                    pause = backoff.next_transfer(deadline - now)
-                else:
-                    pause = backoff.next(now - began, deadline - now)
-                await self._sleep_until(now + pause, request)
+                pause = self._pause(request, error, began, deadline)
+                await self._sleep_until(monotonic() + pause, request)
                 if monotonic() >= deadline or (request.is_abandoned and request.is_abandoned()):
                     raise
                 failure = error
         raise closed()
+
+    def _pause(self, request: Request, error: QuorateError, began: float, deadline: float) -> float:
+        """Returns the pause after an attempt that began at `began`."""
+        now, backoff = monotonic(), request.backoff
+        # An error without a code did not come from the peer.
+        has_stopped = error.code in (None, "stopping") and not request.has_progressed
+        if has_stopped and len(self.peers) > 1 and backoff.skips_pause():
+            return 0
+        if request.has_progressed or len(request.content) >= LARGE_REQUEST:
+            return backoff.next_transfer(deadline - now)
+        return backoff.next(now - began, deadline - now)
 
     async def _sleep_until(self, end: float, request: Request) -> None:
         """Ends early if the client closes, or if the caller abandons the request."""

@@ -31,6 +31,8 @@ pub(super) struct Retries {
     interval: Duration,
     /// When each peer that has sent `Retry-After` may be asked again.
     holds: BTreeMap<String, Instant>,
+    /// Whether an attempt has been repeated without a pause.
+    has_hurried: bool,
 }
 
 impl Retries {
@@ -43,6 +45,7 @@ impl Retries {
             backoff: PAUSE,
             interval: PAUSE,
             holds: BTreeMap::new(),
+            has_hurried: false,
         }
     }
 
@@ -64,6 +67,20 @@ impl Retries {
         let left = self.patience.saturating_sub(self.began.elapsed());
         sleep(wait.min(left)).await;
         wait <= left
+    }
+
+    /// Like [`Self::next`], after an attempt whose peer has stopped while another may serve. The
+    /// first such attempt is repeated at once.
+    pub(super) fn next_elsewhere(
+        &mut self,
+        sent: Instant,
+        has_progressed: bool,
+    ) -> Option<Instant> {
+        let next = self.next(sent, has_progressed)?;
+        if has_progressed || std::mem::replace(&mut self.has_hurried, true) {
+            return Some(next);
+        }
+        Some(Instant::now())
     }
 
     /// Returns when to repeat an attempt that began at `sent`, or `None` if the time is up.
@@ -111,6 +128,14 @@ mod tests {
 
     use super::*;
     use crate::{limits::HOLD_MOST, unstable::keep_alive::renew};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_retry_at_another_peer_has_no_pause() {
+        let call = ApiRequest::get("/", Duration::from_secs(1));
+        let (mut retries, now) = (Retries::new(call, Duration::MAX), Instant::now());
+        assert_eq!(retries.next_elsewhere(now, false), Some(now));
+        assert!(retries.next_elsewhere(now, false) >= Some(now + PAUSE));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_hold_is_limited_and_lets_a_renewal_through_in_time() {

@@ -121,6 +121,7 @@ impl Session {
             let before = std::mem::replace(may_be_applied, true);
             let result = attempt.peer.exchange(retries.call.clone()).await;
             *may_be_applied = before || !result.as_ref().is_err_and(changed_nothing);
+            let can_move = result.as_ref().is_err_and(has_stopped) && self.selector.has_choice();
             let failure = match result {
                 Ok(answer) => {
                     *locked(&self.problem) = None;
@@ -143,7 +144,13 @@ impl Session {
                 numbers.acknowledge();
             }
             *locked(&self.problem) = Some(failure.message.clone());
-            let Some(next) = retries.next(began, call.progress.until() != progress) else {
+            let has_progressed = call.progress.until() != progress;
+            let next = if can_move {
+                retries.next_elsewhere(began, has_progressed)
+            } else {
+                retries.next(began, has_progressed)
+            };
+            let Some(next) = next else {
                 return Err(other_history.unwrap_or(failure));
             };
             sleep_until(next).await;
@@ -287,6 +294,14 @@ pub(super) fn is_temporary(answer: &Answer) -> bool {
     (answer.status.is_server_error() && !answer.is_error("quota_exceeded"))
         || (answer.status == StatusCode::TOO_MANY_REQUESTS && !answer.is_error("too_many_attempts"))
         || answer.is_error("superseded")
+}
+
+/// Returns true if the peer has refused or closed the connection, is silent, or says that it stops.
+fn has_stopped(error: &CallError) -> bool {
+    match error {
+        CallError::NotSent(_) | CallError::NoAnswer(_) => true,
+        CallError::Status(answer) => answer.is_error("stopping"),
+    }
 }
 
 pub(super) fn changed_nothing(error: &CallError) -> bool {
