@@ -58,6 +58,25 @@ fn a_device_writes_and_watches_until_its_token_is_revoked() {
 }
 
 #[test]
+fn the_first_token_works_although_the_leader_dies_right_after_its_creation() {
+    let (home, device) = (World::new(), World::new());
+    // The long heartbeat interval keeps the followers from learning of the commit.
+    let up = |_| home.up(&["--expect=3", "--profile=wan", "--crash-port=off"]);
+    let mut peers = [0, 1, 2].map(up);
+    peers.iter().for_each(Up::wait_ready);
+    let leader = settles("a leader", || {
+        let leader = peers
+            .iter()
+            .position(|peer| peer.status()["role"] == "leader");
+        leader.ok_or("none".to_owned())
+    });
+    let http = peers[leader].http;
+    let string = create(&home, &format!("--admin --http {http}"));
+    peers[leader].kill();
+    run(&device, &format!("put key value --connect {string}")).code(0);
+}
+
+#[test]
 fn errors_do_not_repeat_the_connection_string() {
     let (home, device) = (World::new(), World::new());
     let directory = home.path("data");

@@ -32,8 +32,7 @@ use crate::{
     serve::{service::Service, tcp},
 };
 
-const NO_TOKENS: &str = "the peer knows of no stored token: the group has none, or the peer has \
-                         not caught up";
+const NO_TOKENS: &str = "the group has no stored token";
 
 /// Returns the task that serves `service` by key until `peer` stops. Returns `None` if the peer has
 /// no endpoint, or is already served.
@@ -53,10 +52,6 @@ pub(super) fn serve(
                 Some(_) = clients.join_next() => continue,
                 Some(connection) = incoming.recv() => connection,
             };
-            if !peer.access.requires_tokens() {
-                connection.close(NO_TOKENS);
-                continue;
-            }
             let client = Client {
                 connection,
                 peer: Arc::clone(&peer),
@@ -111,6 +106,15 @@ impl Client {
     }
 
     async fn run(self: Arc<Self>) {
+        // The first token may be in an entry that this peer has not applied. A peer that cannot
+        // find out serves the connection, and answers as it does for any token that it cannot check.
+        let access = &self.peer.access;
+        if !access.requires_tokens()
+            && self.service.sync_tokens(access).await
+            && !access.requires_tokens()
+        {
+            return self.connection.close(NO_TOKENS);
+        }
         let (mut stopping, mut streams) = (self.peer.stopping.clone(), JoinSet::new());
         let mut used = Instant::now();
         let mut checks = interval_at(used + TOKEN_TIME, TOKEN_TIME);

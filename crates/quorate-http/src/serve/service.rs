@@ -343,11 +343,10 @@ impl Service {
             (Err(_), _) if is_open && !is_by_key => return Ok(Identity::Guest),
             // Another peer may have created the token a moment ago.
             (Err(Unknown), Some(access)) => {
-                let barrier = self.attempts.share(async { access.sync().await.is_ok() });
-                let synced = timeout(TIMEOUT, Box::pin(barrier)).await;
-                match (identify(), synced) {
+                let is_synced = self.sync_tokens(access).await;
+                match (identify(), is_synced) {
                     (Ok(identity), _) => return Ok(identity),
-                    (Err(failure), Ok(true)) => failure,
+                    (Err(failure), true) => failure,
                     (Err(_), _) => OutOfContact,
                 }
             }
@@ -363,6 +362,12 @@ impl Service {
             ));
         }
         Err(failure.into())
+    }
+
+    /// Waits until this peer knows every token that exists. Returns false if that takes too long.
+    pub(super) async fn sync_tokens(&self, access: &quorate::access::Access) -> bool {
+        let barrier = self.attempts.share(async { access.sync().await.is_ok() });
+        timeout(TIMEOUT, Box::pin(barrier)).await == Ok(true)
     }
 
     /// Routes a request that is not part of a batch, and so may be one.
