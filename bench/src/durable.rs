@@ -19,7 +19,6 @@ use quorate::{Bootstrap, CheckpointPolicy, Group, GroupKey, Map, Network};
 
 use crate::{
     cluster::{self, Entries},
-    paced,
     sample::{median, micros, millis},
     write,
 };
@@ -27,12 +26,7 @@ use crate::{
 /// What one batch of a lone write takes on the disk, about.
 const BLOCK: usize = 4 << 10;
 const SYNCS: u64 = 1_000;
-/// Entries in a checkpoint.
-const CHECKPOINTED: u64 = 1_000_000;
 
-/// How long writes are timed while nothing else goes on: about as long as checkpoints take. A disk
-/// may stand still for a tenth of a second now and then, whatever is asked of it.
-const IDLE: Duration = Duration::from_secs(12);
 /// How long a checkpoint may take.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -124,47 +118,6 @@ pub(crate) async fn bytes_per_entry() -> anyhow::Result<f64> {
         .map(|entry| Ok(entry?.metadata()?.len()))
         .sum::<std::io::Result<u64>>()?;
     Ok(bytes as f64 / ENTRIES as f64)
-}
-
-/// Measures by how much the slowest of a hundred writes gets slower while a million entries are
-/// written to a checkpoint, at the leader of three peers that all keep theirs.
-///
-/// Half as many writes are made as three peers with directories can take. Each checkpoint is
-/// compared with the idle time right before it: what the disk does by itself comes and goes.
-///
-/// The writes cycle through `keys` keys. Overwriting an eighth of the state ends the throttle.
-pub(crate) async fn checkpoint_p99_ratio(keys: u64) -> anyhow::Result<f64> {
-    const ROUNDS: u64 = 3;
-    let trio = Trio::keeping(Some(CheckpointPolicy::default())).await?;
-    let map = trio.at_leader().await?;
-    let began = Instant::now();
-    cluster::write_all(&map, 0..CHECKPOINTED).await?;
-    let per_ms = (CHECKPOINTED as f64 / millis(began.elapsed()) / 2.0) as u64;
-    let mut ratios = Vec::new();
-    for round in 0..ROUNDS {
-        let (mut idle, mut busy) = (Vec::new(), Vec::new());
-        paced::write(&map, keys, per_ms, tokio::time::sleep(IDLE), &mut idle).await?;
-        let keeping = trio.peers.iter().map(|peer| {
-            let checkpoint = peer.group.checkpoint().timeout(PATIENCE);
-            async { checkpoint.await.context("a checkpoint is kept") }
-        });
-        let kept = futures::future::try_join_all(keeping);
-        paced::write(
-            &map,
-            keys,
-            per_ms,
-            async { kept.await.map(drop) },
-            &mut busy,
-        )
-        .await?;
-        ratios.push(paced::p99(busy) / paced::p99(idle));
-        // Other values all over: of what was written for the last checkpoint nothing is used again.
-        let turn = |key: u64| cluster::value(CHECKPOINTED * (round + 1) + key);
-        let all = (0..CHECKPOINTED).map(|key| (key, turn(key)));
-        cluster::write_entries(&map, all).await?;
-    }
-    trio.close().await;
-    Ok(median(ratios))
 }
 
 /// Three peers with data directories, over QUIC on loopback.

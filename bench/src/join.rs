@@ -27,7 +27,8 @@ pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 
 /// The load has few entries, so etcd's default count would keep its whole log for a learner to
 /// replay. etcd retains 5,000 entries before a snapshot, so the load must have more than 6,000.
-const ETCD_OPTIONS: [&str; 2] = ["--snapshot-count=1000", "--quota-backend-bytes=8589934592"];
+pub(crate) const ETCD_OPTIONS: [&str; 2] =
+    ["--snapshot-count=1000", "--quota-backend-bytes=8589934592"];
 
 /// Returns the median of Quorate's rounds, in milliseconds.
 pub(crate) async fn quorate_ms(keys: u64) -> anyhow::Result<f64> {
@@ -86,7 +87,7 @@ pub(crate) async fn etcd_ms(keys: u64) -> anyhow::Result<Option<f64>> {
 }
 
 /// Returns the learner's time in milliseconds, and its log.
-async fn etcd_round(
+pub(crate) async fn etcd_round(
     servers: &mut Servers,
     voters: &str,
     keys: u64,

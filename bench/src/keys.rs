@@ -27,6 +27,11 @@ pub(crate) fn key(number: u64) -> String {
     format!("key-{number:08}")
 }
 
+/// Returns the key of the `nth` overwrite of `keys` keys, a power of ten.
+pub(crate) fn scattered(nth: u64, keys: u64) -> u64 {
+    nth * STRIDE % keys
+}
+
 /// Encodes Quorate's read of the last of `keys` keys.
 pub(crate) fn read_last(keys: u64, consistency: &str) -> Vec<u8> {
     let path = format!("/v1/kv/{}?consistency={consistency}", key(keys - 1));
@@ -57,7 +62,7 @@ pub(crate) async fn overwrite(
     keys: u64,
     part: Range<u64>,
 ) -> anyhow::Result<()> {
-    import(servers, part.map(|nth| (nth * STRIDE % keys, keys + nth))).await?;
+    import(servers, part.map(|nth| (scattered(nth, keys), keys + nth))).await?;
     Ok(())
 }
 

@@ -12,10 +12,10 @@ mod by_key;
 mod catch_up;
 mod cluster;
 mod core_loop;
+mod cores;
 mod deadline;
 mod delta;
 mod disk;
-mod disturbance;
 mod durable;
 mod etcd;
 mod grpc;
@@ -32,7 +32,6 @@ mod mosaik;
 mod offline;
 mod openraft_nodes;
 mod order;
-mod paced;
 mod procedures;
 mod process;
 mod programs;
@@ -49,9 +48,11 @@ mod server_memory;
 mod servers;
 mod snapshot;
 mod start;
+mod steady;
 mod summing;
 mod sums;
 mod table;
+mod tail;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -93,9 +94,6 @@ struct Arguments {
     /// Is the process that restores what others have, with this ticket.
     #[arg(long = restore_memory::ARGUMENT, hide = true)]
     restore_from: Option<Ticket>,
-    /// Is the process that catches up with others that are written to, with this ticket.
-    #[arg(long = disturbance::ARGUMENT, hide = true)]
-    catch_up_from: Option<Ticket>,
     /// Is the process that backs up this many entries.
     #[arg(long = backup::ARGUMENT, hide = true)]
     back_up: Option<u64>,
@@ -108,9 +106,6 @@ struct Arguments {
     /// That peer's data directory.
     #[arg(long, hide = true)]
     data_dir: Option<PathBuf>,
-    /// How many bytes a second it takes.
-    #[arg(long, hide = true)]
-    rate: Option<u64>,
 }
 
 fn main() -> anyhow::Result<()> {
@@ -131,11 +126,6 @@ fn main() -> anyhow::Result<()> {
 async fn measure(mut arguments: Arguments) -> anyhow::Result<()> {
     if let Some(ticket) = arguments.restore_from.take() {
         println!("{}", restore_memory::restore_here(&ticket).await?);
-        return Ok(());
-    }
-    if let Some(ticket) = arguments.catch_up_from.take() {
-        let took = disturbance::catch_up_here(&ticket, arguments.rate).await?;
-        println!("{took}");
         return Ok(());
     }
     if let Some(items) = arguments.back_up {

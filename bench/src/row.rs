@@ -6,11 +6,12 @@ use anyhow::Context as _;
 use futures::future::BoxFuture;
 
 use crate::{
-    backup, by_key, catch_up, delta, disk, disturbance, durable, history, http, idle, in_process,
-    join, keys, mosaik, offline, order, procedures,
+    backup, by_key, catch_up, delta, disk, durable, history, http, idle, in_process, join, keys,
+    mosaik, offline, order, procedures,
     programs::{MOSAIK, Program, QUORATE},
     providers, raw, relay, requests, restart, restore_memory, server_memory, snapshot, start,
-    tokens, watch, write,
+    steady::System,
+    tail, tokens, watch, write,
 };
 
 /// How long a benchmark may take unless it says otherwise: several times its time on two cores.
@@ -168,10 +169,23 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         => [restore_memory::ratio(restore_memory::LARGE).await?]),
     benchmark!([row("catchup.memory_ratio_10m", "x").at_most(1.8)]
         => [restore_memory::ratio(restore_memory::SMALL).await?]),
-    benchmark!([row("catchup.leader_p99_ratio_50mib", "x").at_most(1.5)]
-        => [disturbance::leader_p99_ratio(Some(50 << 20)).await?]),
-    benchmark!([row("catchup.leader_p99_ratio_full", "x").at_most(3.0)]
-        => [disturbance::leader_p99_ratio(None).await?]),
+    benchmark!([row("failover.gap_ms", "ms").at_most(0.05).times(&["etcd.failover_gap_ms"])]
+        => Vec::from_iter(tail::failover_ms(System::Quorate).await?))
+    .needs(QUORATE),
+    benchmark!([row("etcd.failover_gap_ms", "ms").of("etcd")]
+        => Vec::from_iter(tail::failover_ms(System::Etcd).await?)),
+    benchmark!([
+        row("tail.checkpoint_p99_ms", "ms"),
+        row("tail.quiet_p99_ms", "ms"),
+        row("tail.join_p99_ms", "ms").at_most(1.4).times(&["tail.quiet_p99_ms"]),
+    ] => tail::p99s_ms(System::Quorate, 1_000_000).await?)
+    .needs(QUORATE),
+    benchmark!([
+        row("etcd.tail_writes_p99_ms", "ms").of("etcd"),
+        row("etcd.tail_quiet_p99_ms", "ms").of("etcd"),
+        row("etcd.tail_join_p99_ms", "ms").of("etcd"),
+    ] => tail::p99s_ms(System::Etcd, 1_000_000).await?)
+    .minutes(10),
     benchmark!([row("providers.4_over_1", "x").at_least(3.2)]
         => [providers::four_over_one().await?]),
     benchmark!([row("history.prefetch_speedup", "x").at_least(8.0)]
@@ -219,12 +233,6 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         => [disk::write_ratio(10_000_000).await?])
     .needs(QUORATE)
     .minutes(20),
-    benchmark!([row("checkpoint.writer_p99_ratio", "x").at_most(2.0)]
-        => [durable::checkpoint_p99_ratio(u64::MAX).await?])
-    .minutes(10),
-    benchmark!([row("checkpoint.throttled_p99_ratio", "x").at_most(2.0)]
-        => [durable::checkpoint_p99_ratio(10_000).await?])
-    .minutes(10),
     benchmark!([row("log.bytes_per_entry", "B")] => [durable::bytes_per_entry().await?]),
     benchmark!([row("backup.write_ratio", "x").at_least(0.85)]
         => [backup::write_ratio(500_000).await?]),

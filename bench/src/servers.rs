@@ -167,6 +167,29 @@ impl Servers {
         Ok(began)
     }
 
+    /// Sets the environment variables of the servers that are added from now on.
+    pub(crate) fn set_variables(&mut self, variables: Variables) {
+        self.variables = variables;
+    }
+
+    /// Ends the server at `address` with SIGKILL.
+    pub(crate) fn kill(&mut self, address: SocketAddr) -> anyhow::Result<()> {
+        Ok(self.server(address)?.process.kill()?)
+    }
+
+    /// Starts a server that [`Self::kill`] has ended.
+    pub(crate) fn start_again(&mut self, address: SocketAddr) -> anyhow::Result<()> {
+        let server = self.server(address)?;
+        server.process.wait()?;
+        server.process = server.command.spawn()?;
+        Ok(())
+    }
+
+    fn server(&mut self, address: SocketAddr) -> anyhow::Result<&mut Server> {
+        let server = self.servers.iter_mut().find(|it| it.address == address);
+        server.context("no server has this address")
+    }
+
     /// Returns each server's address for clients.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.servers.iter().map(|server| server.address).collect()
