@@ -16,5 +16,5 @@ RUN install -d -o 10001 -g 10001 -m 700 /data
 USER 10001:10001
 ENV HOME=/data
 VOLUME /data
-EXPOSE 7000/udp 8080
+EXPOSE 7000/udp 7000/tcp 8080
 ENTRYPOINT ["quorate"]

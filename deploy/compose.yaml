@@ -7,6 +7,7 @@ x-peer: &peer
   command:
     - up
     - --listen=0.0.0.0:7000
+    - --crash-port=7000
     - --peer=quorate:7000
     - --expect=3
     - --reset-discovery

@@ -50,6 +50,7 @@ spec:
             - up
             - --name=$(POD_NAME)
             - --listen=0.0.0.0:7000
+            - --crash-port=7000
             - --peer=quorate:7000
             - --expect=3
             - --reset-discovery
@@ -67,6 +68,7 @@ spec:
             - { name: QUORATE_HTTP_TOKEN_FILE, value: /tmp/token }
           ports:
             - { name: peers, containerPort: 7000, protocol: UDP }
+            - { name: crashes, containerPort: 7000 }
             - { name: http, containerPort: 8080 }
           resources:
             requests: { cpu: 500m, memory: 2Gi }

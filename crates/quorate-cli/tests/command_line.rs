@@ -12,6 +12,7 @@ mod checkpoints;
 mod client_library;
 mod collection_commands;
 mod commands;
+mod crash_detection;
 mod data_dir;
 mod demo;
 mod deployment;

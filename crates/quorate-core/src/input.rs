@@ -205,6 +205,15 @@ pub enum PeerInput {
     /// A report that informs a catch-up. The input has no stable API.
     #[doc(hidden)]
     CatchUp(GroupId, Box<CatchUpInput>),
+    /// The process at the other end of a link seems to have ended. A false hint is harmless. The
+    /// input has no stable API.
+    #[doc(hidden)]
+    CrashHint {
+        /// The link.
+        link: LinkId,
+        /// The transport's estimate of the link's round-trip time.
+        round_trip: Duration,
+    },
 }
 
 impl From<Input> for PeerInput {

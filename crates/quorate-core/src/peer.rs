@@ -10,6 +10,7 @@
 
 mod admission;
 mod boots;
+mod crash_hints;
 mod disk_space;
 mod flush;
 mod fragments;
@@ -29,6 +30,7 @@ use bytes::Bytes;
 
 use self::{
     boots::Boots,
+    crash_hints::CrashHints,
     fragments::Fragments,
     keys::{Identity, Keys},
     link::{Greeting, Link, Links, NewLink},
@@ -100,6 +102,7 @@ pub struct Peer {
     keys: Keys,
     links: Links,
     fragments: Fragments,
+    crash_hints: CrashHints,
     boots: Boots,
     /// Whether an earlier incarnation of the data directory has ended. This one then never
     /// bootstraps.
@@ -157,6 +160,7 @@ impl Peer {
             keys: Keys::default(),
             links: Links::new(identity),
             fragments: Fragments::default(),
+            crash_hints: CrashHints::default(),
             boots: Boots::new(recovered.lineage, recovered.remembered),
             succeeds: recovered.succeeds,
             restarted: recovered.restarted,
@@ -266,10 +270,10 @@ impl Peer {
                 entries,
                 bulk,
             } => self.on_arriving(now, link, (entries, bulk), effects),
-            PeerInput::FoundRunning(peer) => {
-                self.on_io(now, Input::Found(peer), effects);
-                self.links.note_running(peer);
+            PeerInput::CrashHint { link, round_trip } => {
+                self.on_crash_hint(now, link, round_trip, effects);
             }
+            PeerInput::FoundRunning(peer) => self.on_found_running(now, peer, effects),
             PeerInput::FreeSpace { bytes } => self.on_free_space(now, bytes, effects),
             PeerInput::SetMemberProfile { group, profile } => {
                 self.on_member_profile(now, group, profile, effects);
@@ -314,6 +318,11 @@ impl Peer {
                 group.hold_log(after, max_bytes, out);
             }),
         }
+    }
+
+    fn on_found_running(&mut self, now: Now, peer: PeerId, effects: &mut Effects) {
+        self.on_io(now, Input::Found(peer), effects);
+        self.links.note_running(peer);
     }
 
     fn inform_catch_up(
@@ -480,6 +489,7 @@ impl Peer {
         }
         let links = self.links.deadline().min(self.links.overdue_at());
         let at = self.due.next().min(links).min(self.quiescent.deadline());
+        let at = at.min(self.crash_hints.deadline());
         (at != Time::NEVER).then_some(at)
     }
 
@@ -487,6 +497,10 @@ impl Peer {
     /// authenticated link to it.
     pub fn capabilities(&self, peer: PeerId) -> Option<Capabilities> {
         Some(self.links.get(self.links.route_of(peer)?)?.capabilities)
+    }
+
+    pub(crate) fn route(&self, peer: PeerId) -> Option<LinkId> {
+        self.links.route_of(peer)
     }
 
     /// Like [`Self::capabilities`], but also for a member that only a leader or a tunnel reaches.
@@ -570,6 +584,7 @@ impl Peer {
             }
         }
         self.tick_quiescent(now, effects);
+        self.tick_crash_hints(now, effects);
         for (link, code) in self.links.overdue(now.time) {
             self.refuse(now, link, code, effects);
         }

@@ -31,6 +31,10 @@ use crate::wire::{
 /// [`wire::Capabilities::MEMBERSHIP`] reads or skips such a frame.
 pub const ROSTER_FRAME: [u8; 2] = [wire::EXTENSION, wire::ROSTER];
 
+/// The first bytes of a control frame in which a driver announces its crash detection. The same
+/// peers read or skip it.
+pub const CRASH_DETECTION_FRAME: [u8; 2] = [wire::EXTENSION, wire::CRASH_DETECTION];
+
 /// The pure functions that choose the voters, for a model checker.
 pub mod policy {
     pub use crate::raft::{
@@ -63,7 +67,7 @@ input_kinds! {
     Io Settle RoundTrip BulkTraffic Arriving FoundRunning RestoreBlocked Memory FreeSpace
     CheckpointCost SetMemberProfile ChangeMember QueryMembers HoldLog Admission Connect
     AdmissionSaved FilesLost Scrub AskForVoters LeavesOnClose Stopping DiskTested ReadClocks
-    CatchUp
+    CatchUp CrashHint
 }
 
 /// Checks the private state of every group of `peer`, in time proportional to that state's size.
@@ -72,6 +76,11 @@ input_kinds! {
 /// Returns the first invariant that does not hold.
 pub fn check_invariants(peer: &Peer) -> Result<(), BrokenInvariant> {
     peer.check_invariants()
+}
+
+/// Returns the link that carries the messages of `peer` for `other`.
+pub fn route(peer: &Peer, other: crate::PeerId) -> Option<crate::LinkId> {
+    peer.route(other)
 }
 
 /// Sets how the groups of a new peer use memory.

@@ -45,7 +45,7 @@ pub use control::{
 };
 pub(crate) use control_frame::encode_control_in;
 pub use control_frame::{decode_control, decode_control_into, encode_control};
-pub(crate) use extension::{Extension, ROSTER, TAG as EXTENSION};
+pub(crate) use extension::{CRASH_DETECTION, Extension, ROSTER, TAG as EXTENSION};
 pub(crate) use fragment::{Fragment, FragmentContent, FragmentHash};
 pub use log_fetch::{LogFetch, LogReply, LogRequest};
 pub(crate) use membership::{BlockedSwap, MemberMessage, Report, Row};

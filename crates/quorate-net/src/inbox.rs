@@ -20,6 +20,7 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Poll, Waker},
+    time::Duration,
     vec,
 };
 
@@ -80,6 +81,14 @@ pub enum Event {
         /// The reason, as a message for users.
         reason: String,
     },
+    /// The process at the other end of a link seems to have ended. Only a driver that has started
+    /// crash detection gets this event, which has no stable API.
+    #[doc(hidden)]
+    CrashHint { link: LinkId, round_trip: Duration },
+    /// A link has gained or lost the TCP connection that detects a crash. The event has no stable
+    /// API.
+    #[doc(hidden)]
+    CrashDetection { link: LinkId, is_connected: bool },
     /// A dial has failed.
     DialFailed {
         /// The peer that was dialed.

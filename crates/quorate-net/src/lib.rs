@@ -33,6 +33,7 @@ mod compat;
 #[cfg(feature = "compression")]
 mod compression;
 mod congestion;
+mod crash_detection;
 mod deframer;
 mod endpoint;
 mod fixed_address;

@@ -15,6 +15,14 @@ pub use crate::compat::limits::*;
 /// of heartbeats. A peer that lags further is of no use to a quorum.
 pub const CONTROL_QUEUE: usize = 1 << 20;
 
+/// TCP connections for crash detection that have not sent their proof, per listener. Each costs a
+/// file descriptor and no buffer. Apart from these, each link holds at most two.
+pub(crate) const CRASH_HANDSHAKES: usize = 32;
+
+/// The time for the handshake of such a connection: two round trips of the longest links, and a
+/// lost packet.
+pub(crate) const CRASH_HANDSHAKE_TIME: Duration = Duration::from_secs(3);
+
 /// Bytes queued for sending on one entries lane. That is several times the core's limit on
 /// unacknowledged entries per follower, so only a peer that has stopped reading reaches it.
 pub const ENTRIES_QUEUE: usize = 32 << 20;

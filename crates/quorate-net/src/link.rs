@@ -373,11 +373,11 @@ impl Link {
         })
     }
 
-    /// Returns the keying material of the link's TLS session.
-    fn exporter(&self) -> Result<[u8; 32], Fault> {
+    /// Returns keying material of the link's TLS session, for the use that `label` names.
+    pub(crate) fn exporter(&self, label: &[u8]) -> Result<[u8; 32], Fault> {
         let mut material = [0; 32];
         self.connection
-            .export_keying_material(&mut material, EXPORTER_LABEL, &[])
+            .export_keying_material(&mut material, label, &[])
             .map_err(|_| Fault::internal("the TLS session gives no keying material"))?;
         Ok(material)
     }
@@ -477,7 +477,7 @@ async fn serve(link: &Arc<Link>, startup: Startup) -> Result<(), Fault> {
         handshake_permit,
         mut gate,
     } = startup;
-    let exporter = link.exporter()?;
+    let exporter = link.exporter(EXPORTER_LABEL)?;
     let up = Event::LinkUp {
         link: link.id,
         peer: link.peer,

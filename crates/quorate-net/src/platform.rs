@@ -10,6 +10,10 @@ pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
 
+/// Whether a TCP listener sets `SO_REUSEADDR`, so that it can bind its port right after a restart.
+/// On Windows the option would let it take a port that is in use.
+pub(crate) const REUSES_ADDRESS: bool = cfg!(unix);
+
 /// Whether a socket that is bound to a multicast group can also send.
 #[cfg(feature = "mdns")]
 pub(crate) const SENDS_FROM_GROUP: bool = cfg!(target_os = "linux");

@@ -388,6 +388,12 @@ impl Transport {
         }
     }
 
+    /// Returns a link, and the queue of its events.
+    pub(crate) fn link(&self, id: LinkId) -> Option<(Arc<Link>, Inbox)> {
+        let link = self.inner.links.get(&id)?;
+        Some((Arc::clone(&link), self.inner.inbox.clone()))
+    }
+
     pub(crate) fn clients(&self) -> &clients::Slot {
         &self.inner.clients
     }

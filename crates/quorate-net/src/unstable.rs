@@ -1,6 +1,7 @@
 //! Items that only Quorate's other crates use. This module has no stable API.
 
 use crate::Transport;
+pub use crate::crash_detection::{CrashDetector, CrashPorts};
 pub use crate::fixed_address::{fixed_address, lost_address};
 #[cfg(feature = "mdns")]
 pub use crate::lan::name::{LanName, NameState};

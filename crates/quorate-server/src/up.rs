@@ -14,6 +14,7 @@ mod banner;
 mod bind_failure;
 pub(crate) mod config;
 pub(crate) mod context;
+mod crash_port;
 mod default_dir;
 mod discovery;
 mod event_log;

@@ -15,3 +15,13 @@ pub fn unused_inputs(world: &World) -> impl Iterator<Item = &'static str> {
     let unused = kinds.filter(|(at, _)| world.trace.input_kinds >> at & 1 == 0);
     unused.map(|(_, name)| *name)
 }
+
+/// Makes the end of a process give crash hints, of which `unreliable` percent are late or missing.
+pub fn give_crash_hints(world: &mut World, unreliable: u64) {
+    world.give_crash_hints(unreliable);
+}
+
+/// Tells `peer` that the process of `suspect` has ended, if [`give_crash_hints`] was called.
+pub fn hint_at_crash(world: &mut World, peer: usize, suspect: usize) {
+    world.hint_one(peer, suspect);
+}

@@ -8,6 +8,7 @@ pub(crate) mod bandwidth;
 mod catch_up;
 pub(crate) mod checkpoints;
 pub(crate) mod clients;
+mod crash_hints;
 pub(crate) mod disaster;
 pub(crate) mod events;
 pub(crate) mod expiry;
@@ -125,6 +126,7 @@ pub struct World {
     pub(crate) visits: BTreeMap<usize, Visit>,
     /// The machines that start and stop at random before anything is healed.
     pub(crate) machines: liveness::machines::Machines,
+    crash_hints: Option<crash_hints::CrashHints>,
     /// The copied data directories.
     pub(crate) images: BTreeMap<u64, Image>,
     /// The running copy of a data directory, until it has been disowned.
@@ -212,6 +214,8 @@ pub(crate) enum SimEvent {
     },
     /// A peer may take the bootstrap lock.
     Lock,
+    /// A crash hint reaches its peer.
+    CrashHint(crash_hints::Hint),
 }
 
 /// Creates one machine for each peer of a scenario.
@@ -283,6 +287,7 @@ impl World {
             lasting_fault: None,
             visits: BTreeMap::new(),
             machines: Default::default(),
+            crash_hints: None,
             images: BTreeMap::new(),
             live_clone: None,
             killed_at: 0,
@@ -556,6 +561,7 @@ impl World {
             SimEvent::Access(number) => self.poll_access(number),
             SimEvent::AdmissionSaved { peer, process } => self.finish_saving(peer, process),
             SimEvent::Lock => self.try_lock(),
+            SimEvent::CrashHint(hint) => self.deliver_hint(hint),
             SimEvent::Tasks => self.step_tasks(),
             SimEvent::Expiry { peer, process } => self.wake_expiry(peer, process),
             SimEvent::Operation(number) => {
@@ -706,6 +712,7 @@ impl SimEvent {
             | Self::Named(_)
             | Self::Tasks
             | Self::Access(_)
+            | Self::CrashHint(_)
             | Self::Lock => None,
         }
     }

@@ -17,6 +17,7 @@ mod access;
 mod applied;
 mod catch_up;
 pub(crate) mod checkpoint;
+mod crash_detection;
 mod discovery;
 mod disk_test;
 mod expiry;
@@ -54,7 +55,7 @@ use quorate_core::{
     Time,
     unstable::{MemoryPolicy, newer_voters, with_memory},
 };
-use quorate_net::AnyTransport;
+use quorate_net::{AnyTransport, unstable::CrashDetector};
 use quorate_store::DiskCompletion;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
@@ -96,6 +97,7 @@ pub(crate) struct Driver {
     transport: AnyTransport,
     events: quorate_net::Events,
     discovery: Discovery,
+    crash_detection: crash_detection::CrashDetection,
     /// The peer table as the status of every group has it.
     shown_peers: Arc<[PeerStatus]>,
     hosts: Hosts,
@@ -185,6 +187,7 @@ pub(crate) struct Parts {
     pub(crate) transport: AnyTransport,
     pub(crate) events: quorate_net::Events,
     pub(crate) discovery: DiscoveryParts,
+    pub(crate) crash_detector: Option<CrashDetector>,
 }
 
 impl Driver {
@@ -209,6 +212,7 @@ impl Driver {
             transport: parts.transport,
             events: parts.events,
             discovery,
+            crash_detection: crash_detection::CrashDetection::new(parts.crash_detector),
             shown_peers: Arc::default(),
             hosts: Hosts::default(),
             served_last: GroupId([0; 16]),
@@ -337,6 +341,7 @@ impl Driver {
         self.contended = precedence::ContendedGroups::default();
         self.discovery.stop().await;
         self.transport.shutdown().await;
+        self.crash_detection.close().await;
         self.outcomes.1.close();
         for checkpoint_task in checkpoint_tasks {
             // A task that has panicked has ended too.

@@ -106,6 +106,11 @@ pub struct StatusBody {
     /// The number of further voters that may fail. Null without a leader that reports it.
     #[serde(default)]
     pub tolerated_failures: Option<u64>,
+    /// How the voters would notice the end of the leader's process: `connection` within
+    /// milliseconds, or else `timeout`. Absent without a link to a leader, or if no quorum is left
+    /// without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash_detection: Option<String>,
     /// The ids of two voters that the leader reaches and that have no link to each other.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlinked_voters: Vec<String>,

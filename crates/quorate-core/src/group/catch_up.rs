@@ -20,6 +20,7 @@ use std::time::Duration;
 use super::{Group, applier::Applier, state_sync::StateSync, view::SessionView};
 use crate::{
     cursor::{Cursor, Index},
+    entry::{Body, Entry},
     event::GroupEvent,
     id::{Member, PeerId, SessionId},
     limits,
@@ -29,6 +30,7 @@ use crate::{
     state_op::{Restored, StateOp},
     sync::{Arrival, Phase, Route, Session, SessionStart, SnapshotMeta},
     time::{Now, Time},
+    wire::Append,
     wire::{BulkChunk, Capabilities, Message},
 };
 
@@ -176,6 +178,16 @@ impl Group {
     /// Returns true if this peer waits for chunks or for delegated entries.
     pub(crate) fn awaits_data(&self) -> bool {
         self.state_sync.session.is_some() || self.raft.as_ref().is_some_and(Raft::has_delegations)
+    }
+
+    /// Tells a running catch-up if `append` shows that the group takes writes.
+    pub(super) fn note_writes(&mut self, now: Time, append: &Append) {
+        let is_write = |entry: &Entry| matches!(entry.body, Body::Command(_) | Body::Named(_));
+        if let Some(CatchUp { session, .. }) = &mut self.state_sync.session
+            && append.entries.iter().any(is_write)
+        {
+            session.note_write(now);
+        }
     }
 
     /// Postpones the timeouts of the requests to `peer`, because its data is arriving.

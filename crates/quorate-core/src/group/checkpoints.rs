@@ -11,6 +11,8 @@
 //! - The limit in bytes grows with the cost of the latest checkpoint. Scattered writes make each
 //!   checkpoint rewrite the whole state, so with a fixed limit the disk traffic per write would
 //!   grow with the state. Appends keep the short limit, and with it a short log.
+//! - With a large state, each voter has slightly different limits. The voters then rarely write at
+//!   the same time, and the quorum hides the one that does.
 //! - A request times out on the driver's silence, because its duration grows with the state.
 //! - A checkpoint counts only once it is reported durable.
 //! - An install cancels the checkpoint in progress. The installed state is itself checkpointed
@@ -52,6 +54,13 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The most doublings of [`RETRY`], which give about a minute.
 const DOUBLINGS: u32 = 6;
+
+/// The size of a state from which the voters stagger their checkpoints. A smaller one is written
+/// within a few slices.
+const STAGGERED_STATE: u64 = 16 << 20;
+
+/// Each rank among the voters lowers the limits by one part in this many.
+const STAGGER_PARTS: u64 = 32;
 
 /// The poison reason when the log contradicts the checkpoint.
 const CHECKPOINT: &str = "this leader's log contradicts its own checkpoint";
@@ -98,6 +107,12 @@ struct Asked {
     timeout: Duration,
     /// The applied index at the time of the request.
     applied: Index,
+}
+
+/// Returns the limit of the voter with this rank. The ranks repeat, so that no voter writes much
+/// more often than the policy says.
+fn staggered(limit: u64, rank: u64) -> u64 {
+    limit - limit / STAGGER_PARTS * (rank % 5)
 }
 
 impl Checkpoints {
@@ -301,6 +316,16 @@ impl Group {
         (self.checkpoints.cost.saturating_mul(quarters) / 4).min(room / 2)
     }
 
+    /// Returns the number of [`STAGGER_PARTS`] by which this peer lowers its limits.
+    fn stagger_rank(&self) -> u64 {
+        let raft = self.raft.as_ref();
+        let Some(raft) = raft.filter(|_| self.applier.bytes >= STAGGERED_STATE) else {
+            return 0;
+        };
+        let mut voters = raft.configuration().1.voters.iter();
+        voters.position(|voter| *voter == self.me).unwrap_or(0) as u64
+    }
+
     /// Starts a checkpoint if one is due.
     pub(super) fn maybe_checkpoint(&mut self, now: Now, out: &mut Outbox) {
         let Some(mut policy) = self.profile.checkpoints else {
@@ -311,6 +336,9 @@ impl Group {
             return;
         }
         policy.bytes = policy.bytes.map(|it| it.max(self.proportional_interval()));
+        let rank = self.stagger_rank();
+        policy.bytes = policy.bytes.map(|limit| staggered(limit, rank));
+        policy.entries = policy.entries.map(|limit| staggered(limit, rank));
         let over_budget = bytes.saturating_sub(self.checkpoints.since.1) >= self.log_budget();
         let due = self
             .checkpoints

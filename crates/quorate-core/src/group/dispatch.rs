@@ -146,6 +146,9 @@ impl Group {
             out.mark("group.other_history");
             return;
         }
+        if let Replication::Append(append) = &message {
+            self.note_writes(now.time, append);
+        }
         if let Replication::Replayed(replayed) = message {
             self.on_replayed(now.time, from, replayed, out);
         } else if let Some(raft) = &mut self.raft {

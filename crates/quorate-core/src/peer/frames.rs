@@ -32,6 +32,7 @@ impl Peer {
         if self.links.get(link).is_none() {
             return;
         }
+        self.crash_hints.note_frame(now.time, link);
         let bytes = match self.reassemble(link, lane, bytes) {
             Ok(Some(frame)) => frame,
             Ok(None) => return,
@@ -90,6 +91,11 @@ impl Peer {
             Extension::RoundTrip(time) => self.on_round_trip(now, link, time, effects),
             Extension::Resume(hashes) => self.on_resume(link, hashes),
             Extension::Release => self.on_release(now, link, effects),
+            Extension::Ping if self.links.authenticated_mut(link).is_some() => {
+                self.send_extension(link, Extension::Pong, effects);
+            }
+            Extension::Ping => {}
+            Extension::Pong => self.on_pong(link, effects),
             Extension::Member(address, _) | Extension::Sync(address, _) => {
                 if let Some(from) = self.sender(link, address) {
                     self.on_group_extension(now, from, message, effects);

@@ -135,7 +135,7 @@ impl Peer {
     }
 
     /// Returns the member at the other end of `link`, if that link is the route to it.
-    fn routed_sender(&self, link: LinkId) -> Option<Member> {
+    pub(super) fn routed_sender(&self, link: LinkId) -> Option<Member> {
         let (member, _) = self.links.stated(link)?;
         let reads = !self.links.get(link)?.is_barred();
         (reads && self.links.route_of(member.peer) == Some(link)).then_some(member)

@@ -167,7 +167,7 @@ impl Peer {
     }
 
     /// Sends an extension message if the other side has announced that it understands it.
-    fn send_extension(&self, link: LinkId, message: Extension, effects: &mut Effects) {
+    pub(super) fn send_extension(&self, link: LinkId, message: Extension, effects: &mut Effects) {
         if self.links.has(link, message.requires()) {
             effects.push(Effect::Send {
                 link,

@@ -27,6 +27,7 @@
 //! Rejected alternative: every peer with a log campaigns. That is also safe, but all learners would
 //! request votes whenever a group has lost its quorum.
 
+mod early;
 mod timer;
 
 use std::{collections::BTreeSet, ops::Range};
@@ -59,6 +60,8 @@ pub(super) struct Election {
     deadline: Time,
     /// The randomized election timeout.
     timeout_nanos: u64,
+    /// Until when the rules of an [early election](early) apply.
+    early_until: Time,
     /// Whether a candidate counts this peer as a voter, and only this peer can lead; until a leader
     /// is heard from.
     is_counted: bool,
@@ -92,6 +95,7 @@ impl Election {
             leader_contact: Time(0),
             deadline: Time::NEVER,
             timeout_nanos: 0,
+            early_until: Time(0),
             is_counted: false,
             lost: 0,
             skip,
@@ -271,8 +275,10 @@ impl Raft {
         // On a full disk the real vote could not be written. The candidate would wait for it in
         // vain and keep raising its term.
         let writes = !self.disk.is_full();
+        let outranks = self.outranks(now, from, last);
         let granted = term > self.hard_state.term()
             && up_to_date
+            && !outranks
             && !leader_active
             && writes
             && self.just_deposed(now) != Some(from.peer);
@@ -296,6 +302,11 @@ impl Raft {
                 granted,
             },
         );
+        if granted {
+            self.give_up_turn(now, out);
+        } else if outranks {
+            self.ask_rival_again(from, out);
+        }
     }
 
     /// Lets a non-voter campaign after it has refused a candidate with a shorter log. The candidate

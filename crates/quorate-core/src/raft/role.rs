@@ -91,7 +91,7 @@ pub(super) enum Cause {
     LeaderHeard,
     /// A message carried a higher term.
     HigherTerm,
-    /// This peer voted for another candidate.
+    /// This peer voted for another candidate, or gave its turn in an early election to one.
     VoteGiven,
     /// This peer may no longer campaign, usually because it is not a voter any more.
     NotVoter,

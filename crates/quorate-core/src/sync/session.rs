@@ -125,6 +125,8 @@ pub struct Session {
     /// Whether the link is thin and has failed during this session, or the session resumes
     /// the work of an earlier process.
     has_fragile_link: bool,
+    /// Until when the group counts as taking writes.
+    writes_until: Time,
     /// Whether the session has lost a snapshot or resumes one. The providers then keep the current
     /// one through outages.
     is_awaited: bool,
@@ -165,6 +167,7 @@ impl Session {
             brought: false,
             is_itemized: false,
             has_fragile_link: false,
+            writes_until: Time(0),
             is_awaited: false,
             next_fetch: 0,
             ask_at: None,

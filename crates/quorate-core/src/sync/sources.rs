@@ -252,6 +252,10 @@ impl Source {
         }
     }
 
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trip
+    }
+
     /// Returns the response time that the window aims at.
     pub(super) fn target(&self) -> Duration {
         window::target(self.round_trip)

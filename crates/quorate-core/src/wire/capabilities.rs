@@ -62,6 +62,8 @@ impl Capabilities {
     pub(crate) const STOPS: Self = Self(1 << 18);
     /// The peer serves evicted entries, takes entries on the bulk lane, and chooses their provider.
     pub(crate) const REPLAY: Self = Self(1 << 19);
+    /// The peer answers the ping that checks a crash hint.
+    pub(crate) const CRASH_HINTS: Self = Self(1 << 20);
     /// All capabilities of this build that do not depend on its transport.
     pub const SUPPORTED: Self = Self(
         Self::ROUND_TRIP.0
@@ -78,6 +80,7 @@ impl Capabilities {
             | Self::TAKEOVER.0
             | Self::STOPS.0
             | Self::REPLAY.0
+            | Self::CRASH_HINTS.0
             | Self::PLACEMENT.0
             | Self::REPLICATION_TREE.0,
     );

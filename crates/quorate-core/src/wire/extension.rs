@@ -28,6 +28,13 @@ const RELEASE: u8 = 0x33;
 /// The kind of a roster, which drivers exchange. The core skips it.
 pub(crate) const ROSTER: u8 = 0x75;
 
+/// The kinds of [`Extension::Ping`] and [`Extension::Pong`], which have no payload.
+const PING: u8 = 0x76;
+const PONG: u8 = 0x77;
+
+/// The kind of a driver's announcement about crash detection. The core skips it.
+pub(crate) const CRASH_DETECTION: u8 = 0x78;
+
 /// A message that only some peers understand.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Extension {
@@ -47,6 +54,10 @@ pub(crate) enum Extension {
     Tunnel(Address, Tunneled),
     /// The sender wants large frames in fragments, and holds those with these hashes.
     Resume(Vec<FragmentHash>),
+    /// The sender suspects that the receiver has crashed.
+    Ping,
+    /// The answer to [`Self::Ping`].
+    Pong,
 }
 
 impl Extension {
@@ -63,6 +74,7 @@ impl Extension {
             Self::Access(_) => Capabilities::ACCESS,
             Self::Sync(_, message) => message.requires(),
             Self::Resume(_) => Capabilities::FRAGMENTS,
+            Self::Ping | Self::Pong => Capabilities::CRASH_HINTS,
         }
     }
 
@@ -91,6 +103,8 @@ impl Extension {
                 frame.into()
             }
             Self::Release => Bytes::from_static(&[TAG, RELEASE]),
+            Self::Ping => Bytes::from_static(&[TAG, PING]),
+            Self::Pong => Bytes::from_static(&[TAG, PONG]),
             Self::Access(message) => access::encode([TAG, access::STATE], message),
             Self::Sync(address, message) => sync::encode([TAG, sync::KIND], address, message),
             Self::Quiescence(message) => {
@@ -144,6 +158,8 @@ impl Extension {
                 Ok(Some(Self::Resume(fragment::take_hashes(reader)?)))
             }
             [TAG, RELEASE, ..] => Ok(Some(Self::Release)),
+            [TAG, PING, ..] => Ok(Some(Self::Ping)),
+            [TAG, PONG, ..] => Ok(Some(Self::Pong)),
             [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),
             _ => Err(Malformed("truncated extension message")),
         }

@@ -6,6 +6,7 @@
 mod common;
 
 mod clients;
+mod crash_detection;
 mod endpoints;
 mod hostile;
 mod lanes;

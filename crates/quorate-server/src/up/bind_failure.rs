@@ -34,6 +34,20 @@ pub(super) fn peers(args: &UpArgs, error: &(dyn Error + 'static)) -> Failure {
     )
 }
 
+/// Describes a failure to bind `--crash-port`.
+pub(super) fn crash_port(port: u16, error: &io::Error) -> Failure {
+    let code = match error.kind() {
+        ErrorKind::AddrInUse => Code::Locked,
+        _ => Code::Failed,
+    };
+    Failure::new(
+        code,
+        format!("cannot listen on TCP port {port} for crash detection: {error}"),
+        "choose a port that neither --http nor another process uses, or any free one with \
+         --crash-port auto",
+    )
+}
+
 fn failure(message: String, kind: Option<ErrorKind>, flag: &str, address: SocketAddr) -> Failure {
     let any_port = SocketAddr::new(address.ip(), 0);
     let other_port = format!("choose another port, or any free one with {flag} {any_port}");

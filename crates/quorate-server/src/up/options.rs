@@ -22,6 +22,7 @@ use crate::{
 };
 
 use super::{
+    crash_port::CrashPort,
     invitation,
     pages::PageOptions,
     policy::{Policy, policy},
@@ -92,6 +93,12 @@ pub struct UpArgs {
     /// about the values in it.
     #[arg(long)]
     pub(crate) no_compression: bool,
+    /// The TCP port on which other voters notice at once that this process has ended, or `off`.
+    ///
+    /// The peer listens on the IP address of --listen, and announces the port to its members. Fix
+    /// the port for a firewall. Without the connection, a failover waits for an election timeout.
+    #[arg(long, value_name = "PORT|off", default_value = "auto", value_parser = CrashPort::parse)]
+    pub(crate) crash_port: CrashPort,
     /// The file that holds the network's secret, such as DIR/key of another peer's data directory.
     ///
     /// A missing file is created, with the ticket's secret or else with a new secret. The

@@ -197,6 +197,7 @@ async fn build(
             .note(names::NETWORK_NOTE, name)
             .tuning(args.profile.tuning())
             .congestion_control(args.congestion_control.into());
+        builder = args.crash_port.apply(builder);
         if let Some(bytes) = args.safeguards.memory() {
             builder = builder.max_memory(bytes);
         }
@@ -234,6 +235,7 @@ async fn build(
     };
     built.map_err(|error| match error {
         BuildError::Bind(error) => bind_failure::peers(args, &error),
+        BuildError::CrashPort { port, source, .. } => bind_failure::crash_port(port, &source),
         BuildError::Rendezvous(error) => no_rendezvous(&error),
         BuildError::DataDir(error) => data_dir::failure(&error),
         in_use @ BuildError::IdentityInUse { .. } => Failure::new(

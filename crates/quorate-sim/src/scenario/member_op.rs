@@ -61,6 +61,12 @@ pub(crate) enum OperatorRequest {
     Visit(Visit),
     /// Gives the peer options, and lets it start and stop at random after the safety phase.
     Machine(MachinePlan),
+    /// Gives all peers crash hints from now on, of which this percentage is late or missing.
+    CrashHints(u64),
+    /// Gives the peer a false hint that the leader has crashed.
+    FalseHint,
+    /// Gives that hint to all peers at once, as a firewall in front of the leader does.
+    FalseHints,
 }
 
 impl OperatorRequest {
@@ -76,6 +82,9 @@ impl OperatorRequest {
         Some(match request.split_once(' ')? {
             ("list", "members") => Self::ListMembers,
             ("stay", "uninvited") => Self::Uninvited,
+            ("false", "hint") => Self::FalseHint,
+            ("false", "hints") => Self::FalseHints,
+            ("crash-hints", unreliable) => Self::CrashHints(unreliable.parse().ok()?),
             ("priority", priority) => Self::Priority(priority.parse().ok()?),
             ("compare-digests", millis) => Self::CompareDigests(millis.parse().ok()?),
             ("hold-log", bytes) => Self::HoldLog(bytes.parse().ok()?),
@@ -114,6 +123,9 @@ impl fmt::Display for OperatorRequest {
             Self::Change(change, machine) => write!(f, "{} {machine}", verb(*change)),
             Self::ListMembers => f.write_str("list members"),
             Self::Uninvited => f.write_str("stay uninvited"),
+            Self::FalseHint => f.write_str("false hint"),
+            Self::FalseHints => f.write_str("false hints"),
+            Self::CrashHints(unreliable) => write!(f, "crash-hints {unreliable}"),
             Self::Priority(priority) => write!(f, "priority {priority}"),
             Self::CompareDigests(millis) => write!(f, "compare-digests {millis}"),
             Self::HoldLog(bytes) => write!(f, "hold-log {bytes}"),

@@ -8,6 +8,7 @@ mod cheapest_way;
 mod checkpoints;
 mod clients;
 mod copied;
+mod crash_hints;
 mod disaster;
 mod disk_replay;
 mod disks;

@@ -95,6 +95,7 @@ fn every_kind_of_input_is_generated() {
     let families = [
         AnyFamily::MixedMachines,
         AnyFamily::ChangeVoters,
+        AnyFamily::CrashHints,
         AnyFamily::Access,
         AnyFamily::ThinJoiner,
         AnyFamily::Family(Family::General),

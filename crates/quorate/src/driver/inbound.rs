@@ -3,12 +3,14 @@
 //! Address announcements go to the `discovery` module instead, which also sees link changes.
 
 use quorate_core::{
-    Input, Now,
+    Input, Now, PeerInput,
     wire::{LogFetch, Redemption},
 };
 
 use crate::{
-    driver::{Driver, discovery::addresses::Addresses, other_members, roster, trace},
+    driver::{
+        Driver, crash_detection, discovery::addresses::Addresses, other_members, roster, trace,
+    },
     limits::TURN_EVENTS,
 };
 
@@ -34,6 +36,7 @@ impl Driver {
             quorate_net::Event::LinkDown { link, .. } => {
                 self.log_fetches.link_down(*link);
                 self.redemptions.link_down(*link);
+                self.crash_detection.on_link_down(*link);
                 self.discovery.on_link_down(*link);
             }
             quorate_net::Event::DialFailed { peer, error } => {
@@ -58,6 +61,18 @@ impl Driver {
             }
             quorate_net::Event::Frame { link, lane, bytes } if roster::is_frame(lane, &bytes) => {
                 self.on_roster_frame(link, &bytes);
+            }
+            quorate_net::Event::Frame { link, lane, bytes }
+                if crash_detection::is_frame(lane, &bytes) =>
+            {
+                self.on_crash_detection_frame(link, &bytes);
+            }
+            quorate_net::Event::CrashDetection { link, is_connected } => {
+                self.crash_detection.on_connection(link, is_connected);
+                self.hosts.activate_all();
+            }
+            quorate_net::Event::CrashHint { link, round_trip } => {
+                self.step(now, PeerInput::CrashHint { link, round_trip });
             }
             quorate_net::Event::LinkUp { link, peer, .. } => {
                 self.step(now, input_of(event, &self.discovery.addresses));

@@ -62,7 +62,7 @@ impl Driver {
     }
 
     /// Returns false for a peer of release 0.1.0, which would close the link.
-    fn takes_extensions(&self, peer: PeerId) -> bool {
+    pub(super) fn takes_extensions(&self, peer: PeerId) -> bool {
         let capabilities = self.peer.capabilities(peer);
         capabilities.is_some_and(|shared| shared.contains(Capabilities::MEMBERSHIP))
     }

@@ -84,6 +84,7 @@ impl Driver {
             .review_members(|| other_members(&self.peer, &self.hosts));
         self.done.extend(self.discovery.take_inputs());
         self.share_roster();
+        self.announce_crash_detection();
         self.show();
         self.answer_member_requests();
         stop
@@ -297,6 +298,9 @@ impl Driver {
                 }
                 self.transport.authenticate(link);
                 self.discovery.on_authenticated(link);
+                if let Some(peer) = self.discovery.peer_exchange.proven_peer(link) {
+                    self.crash_detection.on_authenticated(link, peer);
+                }
             }
             Effect::Close { link, code } => self.transport.close(link, code, code.reason()),
             Effect::Mark(what) => tracing::trace!(target: "quorate::mark", what),
@@ -797,6 +801,7 @@ impl Driver {
             self.discovery.note_members(&view, &members);
             let peers = self.discovery.peer_table.show();
             host.follow_eviction(&view, &self.log);
+            host.detects_leader_crash = self.crash_detection.follow(&view);
             host.show(
                 &view,
                 &members,

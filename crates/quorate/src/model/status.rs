@@ -99,6 +99,10 @@ pub struct GroupStatus {
     /// quorum. A stuck voter counts as failed. `None` without a leader, or under a leader of
     /// release 0.1.2 or earlier.
     pub tolerated_failures: Option<usize>,
+    /// Whether a quorum would learn of the end of the leader's process through
+    /// [crash detection](crate::NetworkBuilder::crash_port). Otherwise a failover waits for an
+    /// election timeout. `None` without a link to a leader, or if no quorum is left without it.
+    pub detects_leader_crash: Option<bool>,
     /// The members that answer the leader but do not keep up with the log. The leader lists all of
     /// them, and any other peer the voters. Without a leader, these are the voters that report a
     /// full disk.
@@ -188,10 +192,16 @@ pub(crate) struct Shown<'a> {
     /// The peers whose links carry nothing.
     pub(crate) silent: &'a [PeerId],
     pub(crate) roster: &'a Roster,
+    pub(crate) detects_leader_crash: Option<bool>,
     pub(crate) now: DateTime<Utc>,
 }
 
 impl Shown<'_> {
+    fn idle_members(&self, group: &GroupView<'_>) -> Vec<PeerId> {
+        let others = self.members.iter().map(|other| other.member.peer);
+        others.filter(|peer| group.is_idle_member(*peer)).collect()
+    }
+
     /// Returns the voters that take no part although a link to their peers is up.
     fn absent(&self, group: &GroupView<'_>) -> Vec<(PeerId, Absence)> {
         let others = group.reported_conflicts();
@@ -270,6 +280,7 @@ impl GroupStatus {
             peers: Arc::default(),
             idle_members: Vec::new(),
             tolerated_failures: None,
+            detects_leader_crash: None,
             stuck_members: Vec::new(),
             unlinked_voters: None,
             survivable_zones: Vec::new(),
@@ -432,8 +443,6 @@ impl GroupStatus {
 
     fn updated(&self, view: &GroupView<'_>, shown: &Shown<'_>) -> Self {
         let (conflict, quota) = (view.reported_conflicts().next(), view.max_state_bytes());
-        let others = shown.members.iter().map(|other| other.member.peer);
-        let idle = others.filter(|peer| view.is_idle_member(*peer));
         let outrun = view.outrun();
         Self {
             genesis: view.genesis,
@@ -463,8 +472,9 @@ impl GroupStatus {
             session: view.session(),
             progress: shown.progress.cloned(),
             peers: Arc::clone(shown.peers),
-            idle_members: idle.collect(),
+            idle_members: shown.idle_members(view),
             tolerated_failures: view.fault_tolerance().map(|(failures, _)| failures),
+            detects_leader_crash: shown.detects_leader_crash,
             stuck_members: quorate_core::unstable::stuck_members(view),
             unlinked_voters: quorate_core::unstable::unlinked_voters(view),
             survivable_zones: zones(view, true),

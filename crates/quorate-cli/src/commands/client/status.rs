@@ -157,6 +157,7 @@ fn table(status: &StatusBody, full: bool) -> String {
         ("voters", ids(&status.voters)),
         ("survives", survival(status)),
     ];
+    rows.extend(failover(status).map(|text| ("failover", text.to_owned())));
     if !status.learners.is_empty() {
         rows.push(("learners", ids(&status.learners)));
     }
@@ -218,6 +219,14 @@ fn survival(status: &StatusBody) -> String {
         text += &format!("; voters {one:.10} and {other:.10} cannot reach each other");
     }
     text
+}
+
+/// Says how the voters would notice the end of the leader's process.
+fn failover(status: &StatusBody) -> Option<&'static str> {
+    Some(match status.crash_detection.as_deref()? {
+        "connection" => "at once if the leader's process ends; otherwise after an election timeout",
+        _ => "after an election timeout: too few voters reach the leader's --crash-port over TCP",
+    })
 }
 
 fn state(status: &StatusBody) -> String {

@@ -32,6 +32,7 @@ impl Raft {
         self.election.leader_contact = now;
         self.election.is_counted = false;
         self.election.lost = 0;
+        self.election.early_until = Time(0);
         self.put_off_election(now);
     }
 
@@ -39,26 +40,6 @@ impl Raft {
     pub(in crate::raft) fn resume_election_timer(&mut self, leader: Member, heard: Option<Time>) {
         self.election.leader_contact = heard.unwrap_or(self.election.leader_contact);
         self.put_off_election(self.last_leader_contact().after(self.slack(leader)));
-    }
-
-    /// Handles a graceful shutdown of `member`. If it was the leader, the next campaign does not
-    /// wait for an election timeout.
-    ///
-    /// A campaign at any time is safe; a peer that still hears a leader refuses its pre-vote.
-    pub(crate) fn on_goodbye(&mut self, now: Time, member: Member, out: &mut Outbox) {
-        self.note_stop(member);
-        if self.election.leader != Some(member) || self.is_leader() {
-            return;
-        }
-        out.mark("raft.leader_said_goodbye");
-        self.set_leader(None, out);
-        // The voters campaign in a fixed order, one heartbeat apart, because random delays would
-        // sometimes split the vote. The next voter's turn comes if this log cannot win.
-        let voters = self.configurations.latest().1.all_voters();
-        let others = voters.into_iter().filter(|voter| *voter != member);
-        let before = others.take_while(|voter| *voter < self.me).count();
-        let turns = u32::try_from(before).unwrap_or(u32::MAX);
-        self.election.deadline = now.after(self.profile.heartbeat.saturating_mul(turns));
     }
 
     /// Forgets the leader, because only a learner without one opens a new tunnel. The election
@@ -95,15 +76,18 @@ impl Raft {
     /// A new draw for each message from the leader is unnecessary. One draw per campaign is enough
     /// to keep two peers from campaigning in lockstep.
     pub(in crate::raft) fn put_off_election(&mut self, now: Time) {
-        let start =
-            if self.is_too_old() || self.health.lacks_state() || self.is_poor_leader(self.me) {
-                // Let peers that can serve clients campaign first.
-                now.after(self.profile.election_max)
-            } else {
-                now
-            };
+        let start = if self.campaigns_late() {
+            now.after(self.profile.election_max)
+        } else {
+            now
+        };
         self.election.deadline =
             Time(start.0.saturating_add(self.election.timeout_nanos)).after(self.tree_slack());
+    }
+
+    /// Returns true if peers that can serve clients better should campaign before this one.
+    pub(super) fn campaigns_late(&self) -> bool {
+        self.is_too_old() || self.health.lacks_state() || self.is_poor_leader(self.me)
     }
 
     /// Makes a running timer expire within one timeout.

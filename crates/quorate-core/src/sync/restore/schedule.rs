@@ -5,6 +5,10 @@
 //! The leader counts as slower than it is, because it must order writes. So does any full provider
 //! for ranks that the swarm can supply. The leader has only one fetch in flight while others work.
 //!
+//! A voter sends chunks on the thread that also handles entries. While the group takes writes, its
+//! bytes in flight are therefore [bounded by the path](voter_bytes). That slows a join within one
+//! machine or on a LAN above 2 Gbit/s, and no other.
+//!
 //! | A provider that | is | and |
 //! |---|---|---|
 //! | owes an answer for two target delays | *late* | gets no further request |
@@ -36,6 +40,11 @@ use crate::{
 
 /// The most bytes in flight to one provider: half of a connection's send window.
 const PROVIDER_BYTES: u64 = 4 * limits::FETCH_BYTES;
+
+/// The bytes in flight to a voter for each [`VOTER_PATH`] of its round trip, during writes. The
+/// voter sends half of them in well under a millisecond.
+const VOTER_BYTES: u64 = 512 << 10;
+const VOTER_PATH: Duration = Duration::from_millis(2);
 
 /// The number of fetches that may be in flight, whatever their size, while all of them are late.
 /// One more request shows whether the providers are slow or the link is.
@@ -76,6 +85,8 @@ pub(in crate::sync) struct ScheduleContext<'a> {
     pub(in crate::sync) fetch_timeout: Duration,
     /// Whether the link is thin and has failed before, or the process has ended during a restore.
     pub(in crate::sync) has_fragile_link: bool,
+    /// The providers that vote, while the group takes writes.
+    pub(in crate::sync) busy_voters: &'a [Member],
 }
 
 /// A fetch that is about to be sent.
@@ -123,6 +134,8 @@ struct Load<'a> {
     is_full: bool,
     fetches: usize,
     bytes: u64,
+    /// The limit on `bytes`.
+    most_bytes: u64,
     /// When the oldest unanswered fetch was sent.
     oldest: Option<Time>,
 }
@@ -177,9 +190,16 @@ impl Restore {
         let load = |member: &Member| {
             let fetches = || self.under_way.values().filter(|it| it.from == *member);
             let unanswered = fetches().filter(|it| !it.is_answered());
+            let source = sources.get(*member)?;
+            let most_bytes = if around.busy_voters.contains(member) {
+                voter_bytes(source.round_trip())
+            } else {
+                PROVIDER_BYTES
+            };
             Some(Load {
                 member: *member,
-                source: sources.get(*member)?,
+                source,
+                most_bytes,
                 is_full: self.swarm.holds(*member).is_none(),
                 fetches: fetches().count(),
                 bytes: fetches().map(|it| it.expected).sum(),
@@ -255,7 +275,7 @@ impl Restore {
             };
             let Amount { items, bytes } = load.source.batch;
             let bytes = bytes.min(sources.window.fetch_bytes());
-            let bytes = sources.limiter.portion(bytes);
+            let bytes = sources.limiter.portion(bytes.min(load.most_bytes / 2));
             let items = items.min((bytes / average).max(1));
             let apart = RUN_BYTES / average;
             if let Some(part) = self.missing.take_within(&ranks, items, apart, &reserved) {
@@ -442,6 +462,12 @@ impl Restore {
     }
 }
 
+/// Returns the most bytes in flight to a voter at this distance while the group takes writes.
+fn voter_bytes(round_trip: Duration) -> u64 {
+    let paths = (round_trip.as_micros() / VOTER_PATH.as_micros()) as u64;
+    VOTER_BYTES.saturating_mul(paths.max(1)).min(PROVIDER_BYTES)
+}
+
 /// Returns the providers that can take a fetch, best first. A full provider counts as `weight`
 /// times slower than it is.
 fn free<'s>(
@@ -464,7 +490,7 @@ fn free<'s>(
             } else {
                 limits::FETCHES_IN_FLIGHT
             };
-            works(load) && load.fetches < credit && load.bytes < PROVIDER_BYTES
+            works(load) && load.fetches < credit && load.has_room()
         })
         .map(|(at, load)| {
             let weight = if load.is_full { weight } else { 1 };
@@ -480,6 +506,14 @@ fn free<'s>(
 }
 
 impl Load<'_> {
+    /// Returns true if the provider's bytes in flight allow another fetch.
+    fn has_room(&self) -> bool {
+        // Fetches are a little smaller than asked for, so two of them never quite fill a bound.
+        let is_bounded = self.most_bytes < PROVIDER_BYTES;
+        let reserve = if is_bounded { self.most_bytes / 4 } else { 0 };
+        self.bytes + reserve < self.most_bytes
+    }
+
     fn late_at(&self) -> Option<Time> {
         Some(self.oldest?.after(self.source.target() * 2))
     }

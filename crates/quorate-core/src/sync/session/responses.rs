@@ -22,6 +22,9 @@ use crate::{
     wire::SyncMessage,
 };
 
+/// How long a group counts as taking writes after one has arrived.
+const WRITES_LAST: Duration = Duration::from_millis(100);
+
 /// The kind of data that is arriving from a peer, in a frame that may be incomplete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Arrival {
@@ -39,6 +42,11 @@ impl Session {
             Arrival::Chunks => (source.heard, self.progressed_at) = (now, now),
             Arrival::Entries => source.sent_entries = now,
         }
+    }
+
+    /// Records that a client's command has arrived from the leader.
+    pub(crate) fn note_write(&mut self, now: Time) {
+        self.writes_until = now.after(WRITES_LAST);
     }
 
     /// Records the round-trip time of the link to a provider.

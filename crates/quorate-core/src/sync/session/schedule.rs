@@ -275,6 +275,10 @@ impl Session {
             .filter(|member| restore.swarm.holds(*member).is_none())
             .chain(restore.swarm.members())
             .collect();
+        let takes_writes = self.now < self.writes_until;
+        let votes = |member: &Member| self.leader == Some(*member) || self.offers.is_voter(*member);
+        let mut busy_voters = providers.clone();
+        busy_voters.retain(|member| takes_writes && votes(member));
         let around = ScheduleContext {
             session: self.start.session,
             leader: self.leader,
@@ -282,6 +286,7 @@ impl Session {
             me: self.start.me,
             fetch_timeout: self.profile.fetch_timeout,
             has_fragile_link: self.has_fragile_link,
+            busy_voters: &busy_voters,
         };
         let next = &mut self.next_fetch;
         restore.schedule(self.now, &around, &mut self.sources, next, out);

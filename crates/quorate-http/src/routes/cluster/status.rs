@@ -121,6 +121,8 @@ pub fn status_body(app: &LocalPeer, discovery: Option<&DiscoveryStatus>) -> Stat
         voters: ids(&status.configuration.voters),
         learners: ids(&status.configuration.learners),
         tolerated_failures: status.tolerated_failures.map(|it| it as u64),
+        crash_detection: (status.detects_leader_crash)
+            .map(|detects| if detects { "connection" } else { "timeout" }.to_owned()),
         unlinked_voters: texts(status.unlinked_voters.as_slice().as_flattened()),
         survivable_zones: status.survivable_zones.clone(),
         critical_zones: status.critical_zones.clone(),

@@ -24,6 +24,7 @@ use crate::{
     scenario::{
         Scenario, Storage,
         fault::{Fault, FaultKind},
+        member_op::OperatorRequest,
         operation::OperationPlan,
         packet_faults::PacketFaults,
         survivable,
@@ -160,6 +161,9 @@ pub enum AnyFamily {
     /// Up to six machines, durable or in memory and with any options, start, stop, crash, sleep and
     /// lose their disks under writes.
     MixedMachines,
+    /// All faults and frequent crashes, with hints of crashes that are true, late, missing or
+    /// false.
+    CrashHints,
 }
 
 impl AnyFamily {
@@ -185,6 +189,7 @@ impl AnyFamily {
             Self::Visitors,
             Self::SlowLeaders,
             Self::MixedMachines,
+            Self::CrashHints,
         ])
     }
 
@@ -210,6 +215,7 @@ impl AnyFamily {
             Self::Visitors => "visitors",
             Self::SlowLeaders => "slow-leaders",
             Self::MixedMachines => "mixed-machines",
+            Self::CrashHints => "crash-hints",
         }
     }
 
@@ -250,9 +256,29 @@ impl AnyFamily {
             Self::Visitors => finish(placement::visitors(seed, seconds, rng)),
             Self::SlowLeaders => finish(placement::slow_leaders(seed, seconds, rng)),
             Self::MixedMachines => finish(placement::mixed_machines(seed, seconds, rng)),
+            Self::CrashHints => {
+                let mut scenario = general();
+                crash_hints(&mut scenario, rng);
+                finish(scenario)
+            }
             Self::LoadedJoiner => finish(bandwidth::loaded_joiner(seed, seconds, rng)),
             Self::Crowd => finish(bandwidth::crowd(seed, (nodes, seconds), rng)),
         }
+    }
+}
+
+/// Adds crashes, and hints of them. Some hints are late, missing or false.
+fn crash_hints(scenario: &mut Scenario, rng: &mut Rng) {
+    let unreliable = [0, 10, 50][rng.index(3)];
+    let hints = OperatorRequest::CrashHints(unreliable);
+    placement::request(scenario, Duration::ZERO, 0, hints);
+    add_named(scenario, rng, "crash", Duration::from_secs(3));
+    let mut at = millis(rng, 10, 3_000);
+    while at < scenario.safety {
+        let hint = [OperatorRequest::FalseHint, OperatorRequest::FalseHints][rng.index(2)];
+        let peer = rng.index(scenario.peers.len());
+        placement::request(scenario, at, peer, hint);
+        at += millis(rng, 10, 3_000);
     }
 }
 

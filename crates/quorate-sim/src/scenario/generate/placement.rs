@@ -302,7 +302,12 @@ fn place(scenario: &mut Scenario, peer: usize, zone: u32, priority: u64) {
     request(scenario, Duration::ZERO, peer, place);
 }
 
-fn request(scenario: &mut Scenario, at: Duration, peer: usize, request: OperatorRequest) {
+pub(super) fn request(
+    scenario: &mut Scenario,
+    at: Duration,
+    peer: usize,
+    request: OperatorRequest,
+) {
     let operation = Operation {
         at,
         peer,

@@ -74,6 +74,17 @@ impl World {
             OperatorRequest::Lasting(plan) => self.lasting_fault = Some(plan),
             OperatorRequest::Visit(plan) => self.plan_visit(peer, plan),
             OperatorRequest::Machine(plan) => self.plan_machine(peer, plan),
+            OperatorRequest::CrashHints(unreliable) => self.give_crash_hints(unreliable),
+            OperatorRequest::FalseHint => {
+                if let Some(leader) = self.leader() {
+                    self.hint_one(peer, leader);
+                }
+            }
+            OperatorRequest::FalseHints => {
+                if let Some(leader) = self.leader() {
+                    self.hint_at_crash(leader);
+                }
+            }
             OperatorRequest::Access(request) => self.start_access(operation, request),
         }
     }

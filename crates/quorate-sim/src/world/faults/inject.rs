@@ -444,6 +444,7 @@ impl World {
         };
         self.trace.note(at, number, how);
         self.trace.record(|timeline| timeline.stopped(at, number));
+        self.hint_at_crash(number);
         self.network
             .died(at, number, process.number, code, &mut self.later);
         let node = &mut self.nodes[number];

@@ -15,6 +15,7 @@ use quorate_net::{
     iroh::{Endpoint, SecretKey, protocol::Router},
     presets::CongestionControl,
     rendezvous::{PeerRecord, Rendezvous, RendezvousError},
+    unstable::CrashDetector,
 };
 use quorate_store::{MemoryStore, Opened, StoreOptions};
 use tokio::{sync::Semaphore, time::Instant};
@@ -59,6 +60,8 @@ pub struct NetworkBuilder {
     tuning: Tuning,
     controller: CongestionControl,
     compresses: bool,
+    /// The TCP port of crash detection, or `None` if that is off.
+    crash_port: Option<u16>,
     data_dir: Option<PathBuf>,
     pub(super) observers: Vec<Observer>,
 }
@@ -89,6 +92,7 @@ impl NetworkBuilder {
             tuning: Tuning::lan(),
             controller: CongestionControl::default(),
             compresses: cfg!(feature = "compression"),
+            crash_port: Some(0),
             data_dir: None,
             observers: Vec::new(),
         }
@@ -340,6 +344,25 @@ impl NetworkBuilder {
         self
     }
 
+    /// Fixes the TCP port of crash detection, for a firewall. The default, 0, is any free port.
+    ///
+    /// Each voter holds a silent TCP connection to its leader. The kernel ends it with the leader's
+    /// process, and the voters then elect within milliseconds instead of waiting for a timeout. The
+    /// peer listens on the IP addresses of its endpoint, and announces the port to its members.
+    /// [`GroupStatus::detects_leader_crash`](crate::GroupStatus::detects_leader_crash) says whether
+    /// that works.
+    pub fn crash_port(mut self, port: u16) -> Self {
+        self.crash_port = Some(port);
+        self
+    }
+
+    /// Turns [crash detection](Self::crash_port) off, so that the peer neither accepts nor opens a
+    /// TCP connection for it.
+    pub fn without_crash_detection(mut self) -> Self {
+        self.crash_port = None;
+        self
+    }
+
     /// Starts the peer on its own endpoint and router. Must be called in a tokio runtime.
     ///
     /// Returns once the socket is open and the log is recovered. Does not wait for a relay or for
@@ -545,6 +568,17 @@ impl NetworkBuilder {
         }))
     }
 
+    fn detect_crashes(
+        &self,
+        transport: &AnyTransport,
+    ) -> Result<Option<CrashDetector>, BuildError> {
+        let Some((quic, port)) = transport.transport().zip(self.crash_port) else {
+            return Ok(None);
+        };
+        let started = CrashDetector::start(quic, port).map(Some);
+        started.map_err(|source| BuildError::CrashPort { port, source })
+    }
+
     async fn start(
         self,
         transport: AnyTransport,
@@ -552,6 +586,7 @@ impl NetworkBuilder {
         bound: Bound,
         directory: Option<DataDir>,
     ) -> Result<Network, BuildError> {
+        let crash_detector = self.detect_crashes(&transport)?;
         let draws = entropy();
         let draw = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| draws[at * 8 + byte]));
         let options = StoreOptions::new(Incarnation(draw(0)), draw(3), draw(2));
@@ -603,6 +638,7 @@ impl NetworkBuilder {
                 book: started.book,
                 data_dir: shared.data_dir().map(Into::into),
             },
+            crash_detector,
         });
         let inner = Inner {
             metrics: Metrics::new(&shared.meters, &shared, &transport),

@@ -12,6 +12,15 @@ pub enum BuildError {
     /// The endpoint could not be bound, usually because its port is in use.
     #[error(transparent)]
     Bind(#[from] BindError),
+    /// The [fixed port](crate::NetworkBuilder::crash_port) of crash detection could not be bound.
+    #[error("cannot listen on TCP port {port} for crash detection: choose another port")]
+    #[non_exhaustive]
+    CrashPort {
+        /// The port.
+        port: u16,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// LAN discovery could not be started.
     #[error(transparent)]
     Lan(#[from] LanError),

@@ -5,9 +5,9 @@
 //! on Linux.
 //!
 //! Priority is not enough when the log shares the disk: writeback made writers wait ten times as
-//! long. So while a group takes writes, its checkpoint runs for a seventh of the time, and only one
-//! peer's checkpoint runs at once. An idle group is not throttled. Throttling also ends once a
-//! checkpoint has taken 30 seconds, because the log grows until it is done.
+//! long. So while a group takes writes, its checkpoint runs in slices that are shorter than a write,
+//! and only one peer's checkpoint runs at once. An idle group is not throttled. Throttling also ends
+//! once a checkpoint has taken 30 seconds, because the log grows until it is done.
 //!
 //! A slow checkpoint costs memory, because writes copy what its fork still holds. A checkpoint that
 //! has become *urgent* for that reason goes on unthrottled, on a thread with the normal priority.
@@ -45,11 +45,11 @@ use crate::{
 };
 
 /// The length of one work slice, and of the pause after it while the group takes writes.
-const WORK: Duration = Duration::from_millis(10);
-const REST: Duration = Duration::from_millis(60);
+const WORK: Duration = Duration::from_millis(1);
+const REST: Duration = Duration::from_millis(15);
 
 /// How long a checkpoint is throttled. A checkpoint of a million entries of 100 bytes finishes
-/// within a third of this time.
+/// within this time.
 const THROTTLE_FOR: Duration = Duration::from_secs(30);
 
 /// Lets only one throttled checkpoint run at a time.

@@ -113,6 +113,8 @@ pub(in crate::driver) struct Host {
     bytes: u64,
     /// The limit on `data_bytes` as of the last turn.
     enforced_limit: Option<u64>,
+    /// Whether a quorum would notice a crash of the leader at once.
+    pub(in crate::driver) detects_leader_crash: Option<bool>,
     data_bytes: u64,
     pub(in crate::driver) writes: Writes,
     gauges: StatusGauges,
@@ -192,6 +194,7 @@ impl Host {
             items: 0,
             bytes: 0,
             enforced_limit: None,
+            detects_leader_crash: None,
             data_bytes: 0,
             writes: Writes::default(),
             gauges: StatusGauges::new(&shared.meters, label),
@@ -631,6 +634,7 @@ impl Host {
             peers,
             silent,
             roster,
+            detects_leader_crash: self.detects_leader_crash,
             now,
         };
         self.meter.show(view, members, self.items, self.bytes);

@@ -1,0 +1,190 @@
+//! The task that keeps the TCP connection of one link, and reports its end.
+
+use std::{future::pending, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use socket2::{SockRef, TcpKeepalive};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    sync::{mpsc, watch},
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::{
+    CrashPorts,
+    proof::{Proofs, Purpose},
+};
+use crate::{
+    address::Address,
+    inbox::{Event, Inbox},
+    limits::CRASH_HANDSHAKE_TIME,
+    link::Link,
+};
+
+/// The first and the longest pause between two dials.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+/// The age at which a connection has worked, so that its end restarts the backoff.
+const STABLE_AGE: Duration = Duration::from_secs(10);
+
+/// The silence after which the kernel tests the connection. Most NATs keep a mapping for longer,
+/// and the test finds a connection that one has dropped.
+const KEEP_ALIVE: Duration = Duration::from_secs(30);
+
+/// The pause before a link without a direct path is looked at again.
+const PATH_PAUSE: Duration = Duration::from_secs(1);
+
+/// The inputs of the task.
+pub(super) struct Connection {
+    pub(super) link: Arc<Link>,
+    pub(super) inbox: Inbox,
+    pub(super) proofs: Proofs,
+    /// Whether this peer has the lower id. If both peers dial, that peer's connection stays.
+    pub(super) is_lower: bool,
+    pub(super) arrivals: mpsc::Receiver<TcpStream>,
+    pub(super) wants: watch::Receiver<Option<CrashPorts>>,
+}
+
+/// The pauses between dials, which double until a connection lasts.
+struct Backoff {
+    pause: Duration,
+    next_dial: Instant,
+}
+
+impl Backoff {
+    fn new() -> Self {
+        Self {
+            pause: FIRST_PAUSE,
+            next_dial: Instant::now(),
+        }
+    }
+
+    fn on_dial(&mut self) {
+        self.next_dial = Instant::now() + self.pause;
+        self.pause = LONGEST_PAUSE.min(self.pause * 2);
+    }
+}
+
+impl Connection {
+    /// Runs until the link is removed or the driver has stopped.
+    pub(super) async fn run(mut self) {
+        let (mut dialed, mut accepted) = (None, None);
+        let mut connected_at: Option<Instant> = None;
+        let mut backoff = Backoff::new();
+        loop {
+            let dials = connected_at.is_none() && self.wants.borrow_and_update().is_some();
+            tokio::select! {
+                stream = self.arrivals.recv() => match stream {
+                    // The other peer dials only if it has lost the last connection.
+                    Some(stream) => accepted = Some(kept_alive(stream)),
+                    None => return,
+                },
+                Ok(()) = self.wants.changed() => {}
+                () = ended(&mut dialed) => dialed = None,
+                () = ended(&mut accepted) => accepted = None,
+                () = sleep_until(backoff.next_dial), if dials => {
+                    dialed = self.dial(&mut backoff).await;
+                }
+            }
+            if accepted.is_some() && !self.is_lower {
+                dialed = None;
+            }
+            let is_connected = dialed.is_some() || accepted.is_some();
+            if is_connected == connected_at.is_some() {
+                continue;
+            }
+            if let Some(since) = connected_at.take() {
+                self.probe().await;
+                if since.elapsed() >= STABLE_AGE {
+                    backoff = Backoff::new();
+                }
+            } else {
+                connected_at = Some(Instant::now());
+            }
+            let link = self.link.id;
+            self.report(Event::CrashDetection { link, is_connected })
+                .await;
+        }
+    }
+
+    async fn dial(&self, backoff: &mut Backoff) -> Option<TcpStream> {
+        let Some(address) = self.address() else {
+            backoff.next_dial = Instant::now() + PATH_PAUSE;
+            return None;
+        };
+        let connected = self.connect(address, Purpose::Hold).await;
+        backoff.on_dial();
+        let peer = self.link.peer;
+        let failed = |error: &io::Error| {
+            tracing::debug!(?peer, %address, %error, "no connection for crash detection");
+        };
+        connected.inspect_err(failed).ok().map(kept_alive)
+    }
+
+    /// Reports a hint if the other peer's machine answers, and its listener does not.
+    async fn probe(&self) {
+        use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+        let Some(address) = self.address() else {
+            return;
+        };
+        // A dying process may still accept the probe, and then closes it without an answer.
+        let failure = self.connect(address, Purpose::Probe).await.err();
+        if let Some(ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof) =
+            failure.map(|error| error.kind())
+        {
+            let link = self.link.id;
+            let round_trip = self.link.round_trip().unwrap_or_default();
+            self.report(Event::CrashHint { link, round_trip }).await;
+        }
+    }
+
+    /// Returns the other peer's listener, if this peer wants it and the link's path is direct.
+    fn address(&self) -> Option<SocketAddr> {
+        let ports = (*self.wants.borrow())?;
+        let Address::Ip(mut address) = self.link.path()?.remote else {
+            return None;
+        };
+        address.set_ip(address.ip().to_canonical());
+        address.set_port(if address.is_ipv4() {
+            ports.v4
+        } else {
+            ports.v6
+        });
+        (address.port() != 0).then_some(address)
+    }
+
+    async fn connect(&self, address: SocketAddr, purpose: Purpose) -> io::Result<TcpStream> {
+        let handshake = async {
+            let mut stream = TcpStream::connect(address).await?;
+            stream.write_all(&self.proofs.own(purpose)).await?;
+            let mut answer = [0; 32];
+            stream.read_exact(&mut answer).await?;
+            if !self.proofs.accepts(answer, Purpose::Answer) {
+                return Err(io::Error::other("another program listens there"));
+            }
+            Ok(stream)
+        };
+        timeout(CRASH_HANDSHAKE_TIME, handshake).await?
+    }
+
+    async fn report(&self, event: Event) {
+        // The send fails only if the driver has stopped.
+        self.inbox.begin(event).await.unwrap_or_default();
+    }
+}
+
+fn kept_alive(stream: TcpStream) -> TcpStream {
+    let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE);
+    // The connection also works without the option.
+    drop(SockRef::from(&stream).set_tcp_keepalive(&keep_alive));
+    stream
+}
+
+/// Waits for the end of a connection. A byte ends it too, because no peer sends one. Cancel-safe.
+async fn ended(stream: &mut Option<TcpStream>) {
+    match stream {
+        Some(stream) => drop(stream.read(&mut [0]).await),
+        None => pending().await,
+    }
+}
