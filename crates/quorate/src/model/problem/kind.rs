@@ -71,6 +71,20 @@ pub enum ProblemKind {
     RemovedVoter,
     /// One zone has half of the votes or more, although the voters are in three zones.
     DominantZone,
+    /// The server has refused the files in its site's directory, and serves older ones or none.
+    RefusedSite,
+    /// The members have run different versions of the application for an hour.
+    MixedVersions,
+    /// This peer has replaced a value that had a field which its program does not know.
+    DroppedField,
+    /// A migration waits, runs or fails.
+    PendingMigration,
+    /// A migration that this program does not know has changed the data.
+    UnknownMigration,
+    /// A queue has due timers that no member runs.
+    UnhandledJobs,
+    /// An outbox waits for a call that no member has run.
+    BlockedCall,
 }
 
 /// The urgency of a [`Problem`](super::Problem).
@@ -392,6 +406,69 @@ pub const KINDS: &[Description] = &[
         severity: Severity::Warning,
         delay: Duration::from_secs(10),
         ended: "no zone has half of the votes any more",
+    },
+    Description {
+        kind: ProblemKind::RefusedSite,
+        name: "refused_site",
+        label: "SITE",
+        title: "The site's files were refused",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "the site's files are served again",
+    },
+    Description {
+        kind: ProblemKind::MixedVersions,
+        name: "mixed_versions",
+        label: "MIXED",
+        title: "A deployment is unfinished",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "all members run one version again",
+    },
+    Description {
+        kind: ProblemKind::DroppedField,
+        name: "dropped_field",
+        label: "DROPPED",
+        title: "A stored field was dropped",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no field was dropped for a day",
+    },
+    Description {
+        kind: ProblemKind::PendingMigration,
+        name: "pending_migration",
+        label: "MIGRATION",
+        title: "A migration is unfinished",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no migration is pending any more",
+    },
+    Description {
+        kind: ProblemKind::UnknownMigration,
+        name: "unknown_migration",
+        label: "MIGRATED",
+        title: "The data is newer than this program",
+        severity: Severity::Error,
+        delay: Duration::ZERO,
+        ended: "this program knows every migration again",
+    },
+    Description {
+        kind: ProblemKind::UnhandledJobs,
+        name: "unhandled_jobs",
+        label: "JOBS",
+        title: "No member runs a queue's timers",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no timer waits for a handler any more",
+    },
+    Description {
+        kind: ProblemKind::BlockedCall,
+        name: "blocked_call",
+        label: "BLOCKED",
+        title: "A queued call blocks an outbox",
+        severity: Severity::Warning,
+        delay: Duration::ZERO,
+        ended: "no outbox is blocked any more",
     },
 ];
 
