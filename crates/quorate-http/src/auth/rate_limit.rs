@@ -57,7 +57,7 @@ impl Attempts {
 
     /// Counts a failure. Returns false if it is over the limit.
     pub(crate) fn count(&self, source: Option<IpAddr>) -> bool {
-        self.failures.count(source)
+        self.failures.count(source).is_ok()
     }
 }
 
@@ -72,8 +72,8 @@ impl AddressLimit {
         }
     }
 
-    /// Counts an event. Returns false if it is over the limit.
-    pub(crate) fn count(&self, source: Option<IpAddr>) -> bool {
+    /// Counts an event. Over the limit, fails with the time until the next one is allowed.
+    pub(crate) fn count(&self, source: Option<IpAddr>) -> Result<(), Duration> {
         // One host often has a whole /64.
         let network = source.map(|it| match it.to_canonical() {
             IpAddr::V4(address) => u128::from(address.to_bits()),
@@ -84,11 +84,12 @@ impl AddressLimit {
         let mut restored = slot.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let used = restored.saturating_duration_since(now) + self.interval;
-        let is_allowed = used <= self.interval.saturating_mul(self.burst);
-        if is_allowed {
-            *restored = now + used;
+        let wait = used.saturating_sub(self.interval.saturating_mul(self.burst));
+        if !wait.is_zero() {
+            return Err(wait);
         }
-        is_allowed
+        *restored = now + used;
+        Ok(())
     }
 }
 

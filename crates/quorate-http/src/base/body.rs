@@ -38,7 +38,8 @@ pub async fn json<T: DeserializeOwned>(
     shape: &str,
 ) -> Result<T, ApiError> {
     check_type(request.headers(), "application/json")?;
-    let body = read(request, most).await?;
+    let body = read(request, most).await;
+    let body = body.map_err(|error| error.with_size_hint("send a smaller body"))?;
     serde_json::from_slice(&body)
         .map_err(|error| ApiError::malformed(format!("invalid request body: {error}"), shape))
 }

@@ -7,6 +7,8 @@
 //! The status code says whether anything was changed. After a 504 the outcome is unknown. Every
 //! other error status means that this request changed nothing.
 
+use std::time::Duration;
+
 use axum::{
     body::Body,
     http::{HeaderValue, StatusCode, header},
@@ -23,6 +25,8 @@ pub struct ApiError {
     body: ErrorBody,
     /// The `Allow` header of a 405.
     allow: Option<String>,
+    /// The `Retry-After` header of a 429.
+    retry_seconds: u32,
 }
 
 impl ApiError {
@@ -41,6 +45,7 @@ impl ApiError {
                 hint: hint.into(),
             },
             allow: None,
+            retry_seconds: 1,
         }
     }
 
@@ -64,6 +69,14 @@ impl ApiError {
         if self.status == StatusCode::PAYLOAD_TOO_LARGE {
             hint.clone_into(&mut self.body.hint);
         }
+        self
+    }
+
+    /// Tells the client of a 429 when its rate limit admits it again, in the header and the hint.
+    pub(crate) fn retry_after(mut self, wait: Duration) -> Self {
+        let seconds = wait.as_nanos().div_ceil(1_000_000_000).max(1);
+        self.retry_seconds = seconds.try_into().unwrap_or(u32::MAX);
+        self.body.hint = format!("try again in {seconds} s");
         self
     }
 
@@ -369,7 +382,9 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let mut response = json(self.status, &self.body);
         if self.status == StatusCode::TOO_MANY_REQUESTS {
-            response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+            response
+                .headers_mut()
+                .insert(header::RETRY_AFTER, self.retry_seconds.into());
         }
         if self.status == StatusCode::UNAUTHORIZED {
             let scheme = HeaderValue::from_static("Bearer");

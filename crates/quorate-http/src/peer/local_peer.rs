@@ -62,6 +62,8 @@ pub struct LocalPeer {
     pub(crate) procedures: Option<Procedures>,
     /// The procedures that the program has described.
     pub(crate) schemas: Schemas,
+    /// Whether the program serves `/v1/session`.
+    pub(crate) has_sign_in: bool,
     /// The limit on each stored token's writes, if the program has set one.
     pub(crate) write_limit: Option<WriteLimit>,
     /// Held while a digest is computed, because each computation pins a snapshot.
@@ -98,6 +100,7 @@ impl LocalPeer {
             exposed: Exposed::new(),
             procedures: None,
             schemas: Schemas::new(),
+            has_sign_in: false,
             write_limit: None,
             digest_turn: Semaphore::new(1),
         }

@@ -53,7 +53,10 @@ impl WriteLimit {
             return Ok(());
         }
         let what = format!("writes a minute for the token {token:?}");
-        Err(ApiError::at_limit(self.per_minute as usize, &what))
+        let interval = MINUTE.checked_div(self.per_minute).unwrap_or(MINUTE);
+        let used = self.with_usage(token, |usage, now| usage.refilled - now);
+        let wait = (used + interval).saturating_sub(MINUTE);
+        Err(ApiError::at_limit(self.per_minute as usize, &what).retry_after(wait))
     }
 
     /// Counts an acknowledgement, or fails with 429. Acknowledgements have an allowance of their
@@ -80,7 +83,9 @@ impl WriteLimit {
         self.with_usage(token, |usage, now| {
             if usage.devices.len() >= NEW_DEVICES_PER_DAY && !usage.devices.contains_key(&device) {
                 let what = format!("new devices a day for the token {token:?}");
-                return Err(ApiError::at_limit(NEW_DEVICES_PER_DAY, &what));
+                let oldest = usage.devices.values().min().map_or(now, |first| *first);
+                let error = ApiError::at_limit(NEW_DEVICES_PER_DAY, &what);
+                return Err(error.retry_after(oldest + DAY - now));
             }
             usage.devices.entry(device).or_insert(now);
             Ok(())
@@ -110,6 +115,24 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_says_when_the_allowance_returns() {
+        let seconds = |refused: Result<(), ApiError>| {
+            let response = axum::response::IntoResponse::into_response(refused.unwrap_err());
+            response.headers()["retry-after"].clone()
+        };
+        let limit = WriteLimit::new(6);
+        assert_eq!(limit.take("one", 100), 6);
+        for number in 0..8 {
+            assert!(limit.admit_device("one", [number; 16]).is_ok());
+        }
+        advance(Duration::from_millis(2500)).await;
+        assert_eq!(seconds(limit.admit_request("one")), "8");
+        assert_eq!(seconds(limit.admit_device("one", [8; 16])), "86398");
+        advance(Duration::from_secs(8)).await;
+        assert!(limit.admit_request("one").is_ok());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn allowances_return_with_time_and_idle_tokens_are_forgotten() {

@@ -7,6 +7,9 @@
 #![allow(unused_qualifications)]
 
 pub(crate) mod procedures;
+mod session;
+
+use std::borrow::Cow;
 
 use quorate_api::wire::{
     ChangeEvent, CollectionExchange, CollectionItem, CollectionPage, ErrorBody, PositionEvent,
@@ -45,6 +48,13 @@ struct Api;
 pub(crate) fn document(routes: impl Iterator<Item = openapi::OpenApi>) -> String {
     let api = routes.fold(Api::openapi(), openapi::OpenApi::merge_from);
     quorate_api::text::line(&with_collections(&complete(api)))
+}
+
+/// Adds `/v1/session` to a description.
+pub(crate) fn with_session(document: &str) -> Cow<'static, str> {
+    let mut api = serde_json::from_str(document).expect("the document is JSON");
+    session::add(&mut api);
+    quorate_api::text::line(&api).into()
 }
 
 /// Adds the routes and the conditions of the table of operations.

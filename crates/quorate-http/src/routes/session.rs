@@ -21,6 +21,7 @@ use quorate_api::connection_string::MEMBERS;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::{sync::Semaphore, time::timeout};
+use utoipa::ToSchema;
 
 use crate::{
     auth::{
@@ -65,19 +66,20 @@ pub(crate) struct Sessions {
     checks: Arc<Semaphore>,
 }
 
-#[derive(Serialize)]
-struct SessionBody<'a> {
+#[derive(Serialize, ToSchema)]
+pub(super) struct SessionBody<'a> {
     user: &'a str,
     /// Only a sign-in has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<String>,
-    /// This is no date, because a browser's clock may be wrong.
+    /// The time until the next renewal. This is no date, because a browser's clock may be wrong.
+    #[schema(value_type = u64)]
     renew_after_ms: u128,
     grants_changed: bool,
 }
 
-#[derive(Serialize)]
-struct UrlsBody {
+#[derive(Serialize, ToSchema)]
+pub(super) struct UrlsBody {
     urls: Vec<String>,
     /// The number of members, by which a page tells whether the list is nearly complete.
     members: usize,
@@ -155,14 +157,14 @@ impl Sessions {
     async fn check(&self, request: Request, client: Option<IpAddr>) -> Result<String, ApiError> {
         let shape = "send the JSON of the program's credentials";
         let credentials = body::json(request, PUBLIC_BODY, shape).await?;
-        if !self.attempts.count(client) {
-            let seconds = self.program.interval.as_secs().max(1);
-            return Err(ApiError::new(
+        if let Err(wait) = self.attempts.count(client) {
+            let error = ApiError::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "too_many_attempts",
                 "this address has tried to sign in too often",
-                format!("try again in {seconds} s"),
-            ));
+                "try again later",
+            );
+            return Err(error.retry_after(wait));
         }
         let check = (self.program.check)(credentials, client)
             .map_err(|error| ApiError::malformed(format!("invalid credentials: {error}"), shape))?;

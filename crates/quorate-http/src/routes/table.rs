@@ -145,6 +145,9 @@ async fn get_openapi(
         .as_ref()
         .map(procedure::names)
         .unwrap_or_default();
-    let json = openapi::procedures::add(&JSON, &names, &peer.schemas);
+    let mut json = openapi::procedures::add(&JSON, &names, &peer.schemas);
+    if peer.has_sign_in {
+        json = openapi::with_session(&json);
+    }
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }

@@ -543,6 +543,7 @@ impl Listener {
         peer.procedures = data.as_ref().map(Group::procedures);
         peer.write_limit = self.token_writes.map(WriteLimit::new);
         peer.schemas = self.schemas;
+        peer.has_sign_in = self.sign_in.is_some();
         let peer = Arc::new(peer);
         let (mut public, connections) = (self.public, self.connections);
         if let Some(sign_in) = self.sign_in {

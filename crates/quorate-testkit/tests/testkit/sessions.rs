@@ -336,6 +336,44 @@ fn a_peer_that_has_seen_no_agreement_neither_sets_nor_judges_an_expiry() {
     });
 }
 
+#[test]
+fn the_route_is_described_and_its_refusals_lead_to_success() {
+    check(0..1, |sim| {
+        peers(sim, 1, |sign_in| sign_in.max_attempts(1, secs(30)));
+        sim.client("page", |host| async move {
+            let (_, url) = ready(&host).await;
+            let (_, api) = send(&url, "GET", "/v1/openapi.json", ADMIN).await.unwrap();
+            let methods = api["paths"]["/v1/session"].as_object().unwrap();
+            assert_eq!(
+                Vec::from_iter(methods.keys()),
+                ["delete", "get", "post", "put"]
+            );
+            let token = request_token(&url, "ann").await?;
+            for (method, schema) in [("GET", "UrlsBody"), ("PUT", "SessionBody")] {
+                let (_, body) = send(&url, method, "/v1/session", &token).await.unwrap();
+                let described = &api["components"]["schemas"][schema]["properties"];
+                let mut fields = body.as_object().unwrap().keys();
+                assert!(fields.all(|field| described[field].is_object()), "{body}");
+            }
+            let too_large = refusal(&url, "a".repeat(20_000)).await;
+            assert!(too_large.contains("send a smaller body"), "{too_large}");
+
+            sleep(secs(10)).await;
+            let mut request = ApiRequest::get("/v1/session", secs(5)).with_json(&"bob");
+            request.method = "POST".parse().unwrap();
+            let answer = Endpoint::parse(&url).unwrap().exchange(request).await;
+            let Err(CallError::Status(answer)) = answer else {
+                panic!("the attempt was not limited");
+            };
+            let wait: u64 = answer.headers["retry-after"].to_str()?.parse()?;
+            assert!((15..=20).contains(&wait), "{wait}");
+            sleep(secs(wait)).await;
+            request_token(&url, "bob").await?;
+            Ok(())
+        });
+    });
+}
+
 async fn sign_in_with_nonce(url: &str, user: &str, nonce: &str) -> String {
     let mut request = ApiRequest::get("/v1/session", secs(5)).with_json(&user);
     request.method = "POST".parse().unwrap();

@@ -10,7 +10,7 @@ use std::{
 
 use axum::{http::StatusCode, response::Response};
 use chrono::{SecondsFormat, Utc};
-use quorate_api::{entry::text_or_base64, text::line};
+use quorate_api::{entry::text_or_base64, escape, text::line};
 use quorate_env::unstable as env;
 use serde::Serialize;
 
@@ -184,7 +184,8 @@ impl Drop for Record<'_> {
         let name = name.filter(|it| has_succeeded || !self.guard.may_be_secret(it));
         let name = AuditSubject::new(None, name);
         let (subject, more) = asked.subjects.split_first().unwrap_or((&name, &[]));
-        self.audit.push(&line(&Line {
+        // The log may be a terminal, and a client chooses the keys.
+        self.audit.push(&escape::inert(&line(&Line {
             time: now(),
             principal: self.principal.as_deref(),
             address: self.source.client,
@@ -196,7 +197,7 @@ impl Drop for Record<'_> {
             omitted: Some(asked.omitted).filter(|count| *count > 0),
             result: response.map(|it| it.0),
             cursor: response.and_then(|it| it.1.as_deref()),
-        }));
+        })));
         drop(asked);
         for (write, response) in std::mem::take(&mut self.trail.lock().writes) {
             drop(Self {

@@ -52,7 +52,8 @@ pub(crate) async fn cas(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let options = WriteOptions::of(&params, &request)?;
     let reservation = Reservation::of(&request);
-    let input: CasBody = body::json(request, CAS_BODY, SHAPE).await?;
+    let input = body::json::<CasBody>(request, CAS_BODY, SHAPE).await;
+    let input = input.map_err(|error| error.with_size_hint("split the value over several keys"))?;
     let expect = value("expect", input.expect)?;
     let value = value("value", input.value)?;
     let options = [&expect, &value]
