@@ -1,4 +1,47 @@
 //! [`Procedures`], the registry of the transactions that this peer offers.
+//!
+//! Four kinds of work run a closure. All of them end in one optimistic commit, whose conditions
+//! ensure that the work applies once. Everything before that commit only orders the work, so that
+//! peers do not repeat each other's runs and a closure that crashes does not end every process.
+//!
+//! ```text
+//! call ------------------------------------------------+
+//! queued call (queued) ----------------> delivery -----+
+//! schedule (schedule) ---- when due ---> delivery -----+
+//! job (jobs) -- claim -+-- suspected --> delivery -----+
+//!   ^                  +-------------------------------+
+//!   | at its date                                      v
+//! timer (timers)             +-----------------------> run the closure on a snapshot (run)
+//!                            |                         |
+//!       queue for the key, and ask for                 v
+//!       precedence if needed (contention) <-conflict-- commit, if every read is unchanged
+//! ```
+//!
+//! A *delivery* counts the run as a crash before it starts, and keeps other peers away from its
+//! *subject*. An orderly end takes both back. TTLs use the lease clock, which stops without a
+//! quorum. Dates and periods use the group's time. All other timers use the local monotonic clock.
+//!
+//! | Timer | Module | Length |
+//! |---|---|---|
+//! | timeout of a call | `run` | the caller's; of a job or a schedule, `BACKGROUND_TIMEOUT` (80 s) |
+//! | extension after a discarded run | `run` | four times that run, in all at most the timeout |
+//! | wait for a peer that is not ready | `run` | a quarter of the timeout |
+//! | last attempt | `run` | until a quarter of the timeout is left for its commit |
+//! | wait for precedence | `run` | until one run and 1/32 of the timeout before that |
+//! | wait for a closure after its timeout | here | twice `BACKGROUND_TIMEOUT` |
+//! | wait to record a queued call | `queued` | a quarter of the timeout |
+//! | TTL of an exclusion: the pause after a crash | `delivery` | `CRASH_PAUSE` (8 s) |
+//! | renewal of that TTL | `delivery` | each second, for four times `BACKGROUND_TIMEOUT` |
+//! | TTL of a queued call's record | `delivery` | a day |
+//! | TTL of a job's claim | `jobs` | `JOB_TTL` (5 s) |
+//! | wait of a newly suspected job | `jobs` | half of `CRASH_PAUSE` |
+//! | backoff of a failed job | `jobs` | 1 s, doubling to 1,024 s; in an outage, to `JOB_TTL` |
+//! | backoff of a failed schedule | `schedule` | the same, but at most its period |
+//! | pause of a schedule after three crashes | `schedule` | `SCHEDULE_SUSPENSION` (an hour) |
+//! | longest sleep of a schedule | `schedule` | `SCHEDULE_CHECK` (5 s) |
+//! | delay of a follower's schedule | `schedule` | a quarter of the period, at most 1 s |
+//! | delay of a follower's timers | `timers` | 250 ms |
+//! | update of problems and gauges | `problems` | 2 s |
 
 pub(crate) mod closure;
 mod contention;
@@ -11,6 +54,7 @@ mod problems;
 mod queued;
 mod run;
 mod schedule;
+mod subject;
 pub(crate) mod target;
 pub(crate) mod timers;
 pub mod unstable;

@@ -18,7 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{LOG, Procedures, run::unreadable};
+use super::{LOG, Procedures, run::unreadable, subject::Subject};
 use crate::{
     api::{
         collection::{Named, handle::Handle},
@@ -32,9 +32,6 @@ use crate::{
     mailbox::request::WriteClass,
     model::snapshot::Snapshot,
 };
-
-/// A kind (`job`, `schedule` or `call`), a name, and the id of a job or a queued call.
-pub(super) type Subject = (String, String, u64);
 
 /// The subjects that are running, or whose last run has failed.
 pub(super) const RECORDS: Named<Map<Subject, Record>> = Named::new("quorate.deliveries");
@@ -94,10 +91,6 @@ struct Keeper {
     group: Group,
     plan: Plan,
     record: Record,
-}
-
-pub(super) fn subject(kind: &str, name: &str, id: u64) -> Subject {
-    (kind.to_owned(), name.to_owned(), id)
 }
 
 /// Returns the record of `subject`. One that does not decode counts as none.
@@ -239,7 +232,7 @@ impl Keeper {
         }
         // The first crash may be the fault of anything that ran in that process.
         if self.plan.crashes > 2 {
-            let (kind, name, id) = subject;
+            let (kind, name, id) = subject.fields();
             let crashes = self.plan.crashes - 1;
             tracing::warn!(target: LOG, kind, name, id, crashes, "starting a suspected closure");
         }
@@ -287,7 +280,7 @@ impl Keeper {
     fn store(&self, record: Option<&Record>) -> Write<(), Option<Record>> {
         let (records, key) = (self.group.collection(RECORDS), self.plan.subject.clone());
         match record.cloned() {
-            Some(record) if key.0 == "call" => records
+            Some(record) if matches!(key, Subject::QueuedCall { .. }) => records
                 .insert_with_ttl(key, record, CALL_RECORD_TTL)
                 .without_input(),
             Some(record) => records.insert(key, record).without_input(),

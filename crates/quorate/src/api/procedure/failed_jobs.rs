@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use quorate_state::collections::{Kind, QueueView};
 
-use super::delivery::{RECORDS, record_of, subject};
+use super::{
+    delivery::{RECORDS, record_of},
+    subject::Subject,
+};
 use crate::{
     api::{collection::handle::Handle, group::Group, write::Write},
     limits::{MOVED_JOB_BYTES, MOVED_JOBS},
@@ -42,7 +45,7 @@ pub fn failed_jobs(
         if page.len() >= limit.min(MOVED_JOBS) || (bytes > MOVED_JOB_BYTES && !page.is_empty()) {
             return (page, Some(job.id));
         }
-        let record = record_of(state, &subject("job", &name, job.id));
+        let record = record_of(state, &Subject::job(&name, job.id));
         page.push(FailedJob {
             id: job.id,
             value,
@@ -69,7 +72,7 @@ pub fn resolve_jobs(
             group.queue::<()>(&name).remove(job.id),
             group
                 .collection(RECORDS)
-                .remove_many([subject("job", &name, job.id)]),
+                .remove_many([Subject::job(&name, job.id)]),
             retries.then(|| group.queue::<()>(queue).push_encoded(&job.value)),
         ));
     }

@@ -21,10 +21,11 @@ use tokio::{
 use super::{
     Call, LOG, Procedures,
     closure::{Closure, Invocation},
-    delivery::{End, Plan, RECORDS, Record, Subject, record_of, subject},
+    delivery::{End, Plan, RECORDS, Record, record_of},
     error::{CallError, Failed},
     failed_jobs::FAILED,
     run::unreadable,
+    subject::Subject,
 };
 use crate::{
     api::{
@@ -96,14 +97,14 @@ impl Procedures {
             }
             let job = Job {
                 procedures: self.clone(),
-                subject: subject(closure.kind, closure.name, claim.id()),
+                subject: Subject::job(closure.name, claim.id()),
                 closure: Arc::clone(&closure),
                 body: Arc::clone(&body),
                 claim,
             };
             held.spawn(async move {
                 if let Err(error) = job.handle(slot).await {
-                    let (_, queue, job) = &job.subject;
+                    let (_, queue, job) = job.subject.fields();
                     tracing::warn!(target: LOG, queue, job, %error, "gave up the claim of a job");
                 }
             });
@@ -166,7 +167,7 @@ impl Job {
     }
 
     async fn run_as_suspect(&self) -> Result<(), WriteError<()>> {
-        let exclusion = subject("job", "", 0);
+        let exclusion = Subject::AllSuspectedJobs;
         let _first = self.procedures.0.next_suspected_job.lock().await;
         while !self.claim.is_lost() {
             let mut plan = Plan::new(
@@ -204,7 +205,7 @@ impl Job {
         let Err(error) = run.await else {
             return Ok(());
         };
-        let (_, queue, job) = &self.subject;
+        let (_, queue, job) = self.subject.fields();
         let delivery = self.claim.deliveries();
         // An outage or a full quota is not the job's fault.
         let is_outage = matches!(error, CallError::Write(_));
@@ -264,7 +265,7 @@ impl Job {
     /// Moves the job to `NAME.failed`, with its error.
     async fn set_aside(&self, record: Record, error: String) -> Result<(), WriteError<()>> {
         let group = &self.procedures.0.group;
-        let (kind, queue, job) = &self.subject;
+        let (_, queue, job) = self.subject.fields();
         let name = format!("{queue}{FAILED}");
         let moved = group.transact(|tx| {
             let id = tx.write(group.queue::<()>(&name).push_encoded(self.claim.value()))?;
@@ -273,7 +274,7 @@ impl Job {
                 error: error.clone(),
                 ..Record::default()
             };
-            tx.defer(records.insert(subject(kind, &name, id), failed));
+            tx.defer(records.insert(Subject::job(&name, id), failed));
             tx.defer((records.remove(self.subject.clone()), self.claim.ack_write()));
             Ok(())
         });

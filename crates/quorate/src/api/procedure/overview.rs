@@ -16,7 +16,8 @@ use super::{
     failed_jobs::FAILED,
     locked,
     problems::starving,
-    schedule::{LAST_RUNS, last_run, subject_of},
+    schedule::{LAST_RUNS, last_run},
+    subject::Subject,
     timers,
 };
 use crate::{
@@ -186,7 +187,7 @@ impl Monitor {
             let tolerance = due.period.clamp(LATE, BACKGROUND_TIMEOUT);
             due.last_run == last_run && due.at.is_some_and(|at| at.elapsed() > tolerance)
         });
-        let record = record_of(state, &subject_of(name)).unwrap_or_default();
+        let record = record_of(state, &Subject::schedule(name)).unwrap_or_default();
         let error = if record.crashes >= CRASHES {
             Some("several processes ended while they ran it".to_owned())
         } else {

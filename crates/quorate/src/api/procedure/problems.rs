@@ -9,9 +9,10 @@ use tokio::time::sleep;
 use super::{
     Inner, Procedures,
     closure::Closure,
-    delivery::{RECORDS, Record, Subject, record_of},
+    delivery::{RECORDS, Record, record_of},
     locked,
     overview::{QueueRow, ScheduleRow, queue_row},
+    subject::Subject,
 };
 use crate::{
     api::read::Read,
@@ -116,9 +117,9 @@ impl RecordScan {
             .flatten();
         let mut orphans = Vec::new();
         for (subject, record) in records.by_ref().take(MOVED_JOBS) {
-            let (kind, name, id) = &subject;
-            let job = QueueView::new(state.state(), name).and_then(|queue| queue.get(*id));
-            if kind == "job" && job.is_none() {
+            if let Subject::Job { queue, id } = &subject
+                && QueueView::new(state.state(), queue).is_none_or(|jobs| jobs.get(*id).is_none())
+            {
                 orphans.push(subject);
             } else if record.crashes >= CRASHES && self.suspects.len() < SUSPECTS {
                 self.suspects.insert(subject);
@@ -204,14 +205,19 @@ fn late(schedule: &ScheduleRow) -> Problem {
     )
 }
 
-fn suspect((kind, name, id): &Subject) -> Problem {
-    let (what, then) = match kind.as_str() {
-        "job" => (format!("job {id} of the queue {name:?}"), String::new()),
-        "schedule" => (
+fn suspect(subject: &Subject) -> Problem {
+    let (_, name, id) = subject.fields();
+    let (what, then) = match subject {
+        Subject::Job { .. } | Subject::AllSuspectedJobs => {
+            (format!("job {id} of the queue {name:?}"), String::new())
+        }
+        Subject::Schedule { .. } => (
             format!("the schedule {name:?}"),
             format!(", then run `quorate job resume {}`", name.escape_debug()),
         ),
-        _ => (format!("a queued call of {name:?}"), String::new()),
+        Subject::QueuedCall { .. } | Subject::AllSuspectedCalls => {
+            (format!("a queued call of {name:?}"), String::new())
+        }
     };
     named(
         ProblemKind::CrashingClosure,

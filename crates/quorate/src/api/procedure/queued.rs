@@ -12,10 +12,11 @@ use tokio::time::timeout;
 use super::{
     LOG, Procedures,
     closure::Invocation,
-    delivery::{Delivery, End, Plan, Subject, subject},
+    delivery::{Delivery, End, Plan},
     error::Failed,
     locked,
     run::unreadable,
+    subject::Subject,
     target::Target,
 };
 use crate::{
@@ -36,7 +37,10 @@ impl Procedures {
         within: Duration,
     ) -> Result<Committed<Bytes>, WriteError<()>> {
         let name = invocation.closure.name;
-        let subject = subject("call", name, u128::from_le_bytes(chain) as u64);
+        let subject = Subject::QueuedCall {
+            name: name.to_owned(),
+            id: u128::from_le_bytes(chain) as u64,
+        };
         let recorded = timeout(within / 4, self.deliver_queued(subject)).await;
         let (delivery, crashes) = recorded.unwrap_or(Err(WriteError::Unknown))?;
 
@@ -64,7 +68,7 @@ impl Procedures {
     async fn deliver_queued(&self, subject: Subject) -> Result<(Delivery, u32), WriteError<()>> {
         let local = self.0.group.snapshot(Read::Local).await;
         let mut plan = Plan::new(&local.map_err(unreadable)?, subject.clone());
-        let suspects = self::subject("call", "", 0);
+        let suspects = Subject::AllSuspectedCalls;
         loop {
             if plan.crashes > 1 {
                 // Suspects run one at a time, so that a further crash counts against only one.

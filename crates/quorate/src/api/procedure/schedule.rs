@@ -12,10 +12,11 @@ use tokio::time::{Instant, sleep};
 use super::{
     Call, LOG, Procedures, check_name,
     closure::{Closure, Invocation},
-    delivery::{End, Plan, RECORDS, RUNNING, Record, Subject, is_running, subject},
+    delivery::{End, Plan, RECORDS, RUNNING, Record, is_running},
     error::CallError,
     jobs::backoff,
     run::unreadable,
+    subject::Subject,
 };
 use crate::{
     api::group_time::{SPREAD, to_millis},
@@ -162,10 +163,10 @@ impl Schedule {
         if !wait.is_zero() {
             return Ok(wait);
         }
-        if is_running(&state, &subject_of(name)) {
+        if is_running(&state, &Subject::schedule(name)) {
             return Ok(stagger);
         }
-        let plan = Plan::new(&state, subject_of(name));
+        let plan = Plan::new(&state, Subject::schedule(name));
         drop(state);
         self.run(plan, self.invocation(last_run, now)).await?;
         Ok(Duration::ZERO)
@@ -260,18 +261,18 @@ impl Schedule {
     }
 }
 
-pub(super) fn subject_of(name: &str) -> Subject {
-    subject("schedule", name, 0)
-}
-
 pub(super) fn last_run(state: &Snapshot, name: &str) -> Option<u64> {
     state.get::<String, u64>(LAST_RUNS.name(), name).ok()?
 }
 
 /// Ends the backoff of a schedule. The outcome is false if its last run has not failed.
 pub fn resume_schedule(group: &Group, name: &str) -> Write<(), bool> {
-    let record = group.collection(RECORDS).remove_many([subject_of(name)]);
-    let pause = group.collection(RUNNING).remove_many([subject_of(name)]);
+    let record = group
+        .collection(RECORDS)
+        .remove_many([Subject::schedule(name)]);
+    let pause = group
+        .collection(RUNNING)
+        .remove_many([Subject::schedule(name)]);
     group
         .atomically((record, pause))
         .map_outcome(|(records, _)| records > 0)
