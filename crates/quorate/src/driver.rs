@@ -31,15 +31,13 @@ mod members;
 mod memory;
 mod monitor;
 mod pause_filter;
-mod precedence;
-mod quota;
-mod read_barrier;
 mod redemption;
 mod roster;
 mod silence;
 mod trace;
 mod turn;
 mod waiters;
+mod writes;
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -106,8 +104,7 @@ pub(crate) struct Driver {
     /// The results of checkpoint tasks and blocking jobs.
     outcomes: (mpsc::Sender<GroupOutcome>, mpsc::Receiver<GroupOutcome>),
     waiters: Waiters<Waiter>,
-    barriers: read_barrier::ReadBarriers,
-    contended: precedence::ContendedGroups,
+    held: writes::HeldWrites,
     clock_rounds: members::ClockRounds,
     log_fetches: log_fetch::LogFetches,
     admissions: access::AdmissionStore,
@@ -148,13 +145,8 @@ enum Waiter {
         since: Time,
         reply: oneshot::Sender<Result<Reply, CallError>>,
     },
-    /// A write that seems to exceed the limit on the state's size.
-    OverQuota(Box<quota::Held>),
     /// A write that waits until the state is current enough to check it.
-    ReadBarrier {
-        group: GroupId,
-        number: u64,
-    },
+    HeldWrite(writes::HeldRead),
     /// A caller that gets the reply unchanged.
     Told(oneshot::Sender<Reply>),
     Member(members::MemberWaiter),
@@ -218,8 +210,7 @@ impl Driver {
             served_last: GroupId([0; 16]),
             outcomes: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
-            barriers: read_barrier::ReadBarriers::default(),
-            contended: precedence::ContendedGroups::default(),
+            held: writes::HeldWrites::default(),
             clock_rounds: members::ClockRounds::default(),
             log_fetches: log_fetch::LogFetches::default(),
             feed: Broadcast::new(Limit {
@@ -295,7 +286,7 @@ impl Driver {
         let due = self.peer.deadline().into_iter().chain(self.log.deadline());
         let due = due
             .chain(self.expiry.deadline())
-            .chain(self.contended.deadline());
+            .chain(self.held.deadline());
         timer.set(due.chain(self.link_reports.deadline()).min(), &self.shared);
         tokio::select! {
             () = poll_fn(|cx| self.shared.mailbox.poll_ready(cx)) => {}
@@ -337,8 +328,7 @@ impl Driver {
         let checkpoint_tasks: Vec<_> = hosts.filter_map(Host::close).collect();
         // A dropped sender tells its caller that no reply will come.
         self.waiters = Waiters::default();
-        self.barriers = read_barrier::ReadBarriers::default();
-        self.contended = precedence::ContendedGroups::default();
+        self.held = writes::HeldWrites::default();
         self.discovery.stop().await;
         self.transport.shutdown().await;
         self.crash_detection.close().await;

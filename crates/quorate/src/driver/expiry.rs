@@ -67,7 +67,7 @@ impl Driver {
         self.hosts.activate(&self.expiry.due(now.time));
         let mut ticks = Vec::new();
         for (group, host) in self.hosts.active() {
-            if self.contended.delays_expiry(group) {
+            if self.held.delays_expiry(group) {
                 self.expiry.pause(group);
                 continue;
             }

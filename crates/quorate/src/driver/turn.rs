@@ -25,9 +25,8 @@ use super::{
         host::{Host, last_known::LastKnownState},
         jobs::BlockingJobs,
     },
-    other_members,
-    read_barrier::Unchecked,
-    trace,
+    other_members, trace,
+    writes::Write,
 };
 use crate::{
     base::clock::Clock,
@@ -35,9 +34,7 @@ use crate::{
     mailbox::{
         group_shared::{GroupShared, Safeguards},
         members::MemberOp,
-        request::{
-            CheckpointChoices, ReadRequest, Request, SubmitRequest, WriteClass, WriteRequest,
-        },
+        request::{CheckpointChoices, ReadRequest, Request, SubmitRequest, WriteRequest},
     },
     model::event::is_streamed,
     model::{event::EventsSubscriber, meter::CheckpointMeter},
@@ -148,7 +145,7 @@ impl Driver {
     pub(super) fn is_idle(&self) -> bool {
         self.first.is_none()
             && self.done.is_empty()
-            && self.next_released_write().is_none()
+            && self.group_with_ready_write().is_none()
             && self.hosts.active().all(|(_, host)| host.is_idle())
     }
 
@@ -321,15 +318,12 @@ impl Driver {
             } => {
                 let host = self.hosts.get_mut(&group);
                 if let (Reply::Committed { cursor, .. }, Some(host)) = (&reply, host) {
-                    host.writes.acknowledged = cursor.index.max(host.writes.acknowledged);
+                    host.acknowledged = cursor.index.max(host.acknowledged);
                     host.committed(self.now.time.since(since));
                 }
                 waiting.send(Ok(reply)).unwrap_or_default();
             }
-            Waiter::OverQuota(held) => self.finish_over_quota(*held, &reply),
-            Waiter::ReadBarrier { group, number } => {
-                self.barriers.finish_read(group, number, reply);
-            }
+            Waiter::HeldWrite(read) => self.held.finish_read(&read, reply),
             Waiter::Told(waiting) => waiting.send(reply).unwrap_or_default(),
             Waiter::Submit {
                 taken: Some(taken), ..
@@ -407,8 +401,8 @@ impl Driver {
 
     fn take_request(&mut self, now: Now, request: Request) {
         match request {
-            Request::Write(write) => self.take_new_write(now, Unchecked::Write(write)),
-            Request::Submit(feed) => self.take_new_write(now, Unchecked::Submit(feed)),
+            Request::Write(write) => self.take_new_write(now, Write::Awaited(write)),
+            Request::Submit(feed) => self.take_new_write(now, Write::Submitted(feed)),
             Request::Read(read) => self.take_read(now, read),
             Request::Admin { group, op, reply } => {
                 if matches!(*op, ClientOp::Checkpoint { .. }) {
@@ -548,11 +542,6 @@ impl Driver {
     }
 
     pub(super) fn take_write(&mut self, now: Now, write: WriteRequest) {
-        if write.class != WriteClass::Bookkeeping
-            && let Some(limit) = self.admit_write(now, write.group, &write.command)
-        {
-            return self.refuse_over_quota(now, limit, write);
-        }
         let command = self.command_of(&write);
         let (group, deadline, reply) = (write.group, write.deadline, write.reply);
         match command {
@@ -578,10 +567,6 @@ impl Driver {
             room,
             taken,
         } = feed;
-        if let Some(limit) = self.admit_write(now, group, &command) {
-            let refusal = Err(self.quota_refusal(group, limit));
-            return taken.send(refusal).unwrap_or_default();
-        }
         let command = Command::anonymous(command);
         let op = ClientOp::Write { command, deadline };
         let waiter = Waiter::Submit {
@@ -598,14 +583,20 @@ impl Driver {
     }
 
     /// Passes a client operation to the core. `waiter` gets the reply.
-    fn admin(&mut self, now: Now, group: GroupId, op: ClientOp, waiter: Waiter) -> RequestId {
+    pub(super) fn admin(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        op: ClientOp,
+        waiter: Waiter,
+    ) -> RequestId {
         let request = self.waiters.add(waiter);
         self.step(now, Input::Client { group, request, op });
         request
     }
 
     /// Returns the command of a write, with its guard and its idempotency key. The write must have
-    /// passed the [read barrier](super::read_barrier).
+    /// passed the [read barrier](super::writes).
     pub(super) fn command_of(&self, write: &WriteRequest) -> Result<Command, Reply> {
         let (group, name) = (write.group, write.name.as_deref());
         let is_guarded = || (self.hosts.get(&group)).is_some_and(|it| has_guards(it.replica()));

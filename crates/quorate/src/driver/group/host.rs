@@ -51,7 +51,6 @@ use crate::{
             background,
             task::{CheckpointTask, Counted, Outcome},
         },
-        quota::Writes,
         trace,
     },
     limits::SUBSCRIBER_EVENTS,
@@ -116,7 +115,8 @@ pub(in crate::driver) struct Host {
     /// Whether a quorum would notice a crash of the leader at once.
     pub(in crate::driver) detects_leader_crash: Option<bool>,
     data_bytes: u64,
-    pub(in crate::driver) writes: Writes,
+    /// The highest acknowledged index. A follower may learn a write's outcome before it applies it.
+    pub(in crate::driver) acknowledged: Index,
     gauges: StatusGauges,
     /// The number of commands that led to the state. `None` after a snapshot from other peers,
     /// which does not carry the number.
@@ -196,7 +196,7 @@ impl Host {
             enforced_limit: None,
             detects_leader_crash: None,
             data_bytes: 0,
-            writes: Writes::default(),
+            acknowledged: Index::default(),
             gauges: StatusGauges::new(&shared.meters, label),
             commands: Some(0),
             pruned: false,
