@@ -5,5 +5,7 @@
 mod book;
 mod command_line;
 mod compatibility;
+#[cfg(target_os = "linux")]
+mod histories;
 mod terminals;
 mod torture;

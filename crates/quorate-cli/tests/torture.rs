@@ -158,7 +158,7 @@ fn leader(peers: &[Up]) -> usize {
 }
 
 /// Waits until these peers, and no others, are the voters.
-fn voters(peers: &[Up]) {
+pub(crate) fn voters(peers: &[Up]) {
     settles("these peers are the voters", || {
         let all = statuses(peers);
         let mut here: Vec<&Value> = all.iter().map(|status| &status["peer"]).collect();
