@@ -1,6 +1,6 @@
 //! A chat without a server.
 //!
-//! Start it in several terminals of one machine:
+//! Start it in several terminals of one machine, or with `--lan` on several machines:
 //!
 //! ```text
 //! cargo run -p chat -- --name ada
@@ -20,11 +20,11 @@
 mod room;
 mod terminal;
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use chrono::Utc;
 use clap::Parser;
-use quorate::prelude::*;
+use quorate::{Ticket, prelude::*};
 use tokio::{sync::mpsc, time::timeout};
 
 use self::{
@@ -38,7 +38,7 @@ const MAX_QUEUED_LINES: usize = 64;
 /// How long the program waits for other peers before it reports the delay.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A chat without a server, for the terminals of one machine.
+/// A chat without a server.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
@@ -48,17 +48,47 @@ struct Arguments {
     /// The room to join
     #[arg(long, default_value = "lobby", value_parser = terminal::name)]
     room: String,
+    /// Find the other machines of the LAN, and print a ticket
+    #[arg(long)]
+    lan: bool,
+    /// Join the machine that has printed this ticket
+    #[arg(long)]
+    ticket: Option<Ticket>,
+    /// Admit only peers with this password, or with a ticket
+    #[arg(long, default_value = "", conflicts_with = "ticket")]
+    password: String,
+    /// Keep the messages in this directory instead of in memory
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
 }
 
 #[tokio::main]
 pub(crate) async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
-    // Starts a peer of the network "chat". It generates a key, listens on a free port of 127.0.0.1,
-    // and discovers the other peers on this machine.
-    let net = Network::builder("chat").build().await?;
+    // Without options, a peer of the network "chat" generates a key, listens on a free port of
+    // 127.0.0.1, and discovers the other peers on this machine.
+    let mut builder = Network::builder("chat");
+    let mut secret = blake3::derive_key("chat password", arguments.password.as_bytes());
+    if arguments.lan {
+        builder = builder.lan();
+    }
+    if let Some(ticket) = &arguments.ticket {
+        builder = builder.ticket(ticket).listen(([0, 0, 0, 0], 0).into());
+        secret = ticket.secret;
+    }
+    if let Some(directory) = &arguments.data_dir {
+        builder = builder.data_dir(directory);
+    }
+    let net = builder.build().await?;
+    let ticket = net.ticket(secret);
+    if arguments.lan {
+        print_status(&format!(
+            "without --lan, others join with --ticket {ticket}"
+        ));
+    }
     // Each room is a group. The peer joins the group if it exists. Otherwise one peer bootstraps it
     // and the others join.
-    let group = net.group(GroupKey::named(&arguments.room)).open().await?;
+    let group = net.group(ticket.group_key(&arguments.room)).open().await?;
     let room = Room::new(&net, &group, &arguments.name);
     let result = chat(&room, &group, &arguments).await;
     // A graceful shutdown spares the other peers a timeout.
@@ -70,7 +100,7 @@ pub(crate) async fn main() -> anyhow::Result<()> {
 async fn chat(room: &Room, group: &Group, arguments: &Arguments) -> anyhow::Result<()> {
     let mut lines = terminal::lines();
     let room_name = &arguments.room;
-    print_status(&format!("looking for the {room_name} on this machine"));
+    print_status(&format!("looking for the {room_name}"));
     if !wait_for_catch_up(group, &mut lines).await? {
         return Ok(());
     }

@@ -186,9 +186,14 @@ impl Room {
         // The changes after the snapshot's cursor are exactly those that the snapshot lacks.
         let snapshot = self.messages.iter(Read::Local).await?;
         let changes = self.messages.changes(Since::Cursor(snapshot.cursor()));
+        let pending: VecDeque<_> = snapshot.collect::<Result<_, _>>()?;
+        // A peer that restarts with its directory keeps its id and counts from zero again. It must
+        // not take an earlier message of its own for the one that it sends.
+        let highest = pending.back().map_or(0, |(number, _)| *number);
+        self.highest_number.fetch_max(highest, Ordering::Relaxed);
         Ok(Subscription {
             room: self.clone(),
-            pending: snapshot.collect::<Result<_, _>>()?,
+            pending,
             missed: None,
             changes,
             last_returned: 0,

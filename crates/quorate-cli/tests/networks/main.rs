@@ -4,6 +4,7 @@
 #[cfg(feature = "mdns")]
 mod avahi;
 mod catch_up;
+mod examples;
 mod lan;
 #[cfg(all(feature = "dns-lookup", feature = "dht-lookup"))]
 mod lookups;

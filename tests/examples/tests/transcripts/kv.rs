@@ -33,9 +33,9 @@ fn all_terminals_share_one_map() {
     ask(&mut one, "put apple 7", "apple is 7");
     ask(&mut one, "put pear 3", "pear is 3");
     let mut two = start(MAP, &shown[1], place.path());
-    ask(&mut two, "get apple", "Some(\"7\")");
-    ask(&mut two, "put apple 8", "was Some(\"7\")");
-    ask(&mut one, "get apple", "Some(\"8\")");
+    ask(&mut two, "get apple", "apple is 7");
+    ask(&mut two, "put apple 8", "was 7");
+    ask(&mut one, "get apple", "apple is 8");
     ask(&mut one, "list", "pear is 3");
     ask(&mut two, "delete plum", "plum is gone");
     two.closes();
