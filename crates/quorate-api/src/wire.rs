@@ -24,7 +24,7 @@ pub use access::{
 pub use backup::BackupBody;
 pub use collections::{
     CollectionBody, CollectionExchange, CollectionItem, CollectionPage, CollectionsBody,
-    OperationResult, TransactionResult,
+    OperationResult, STORED_REPRESENTATION, TransactionResult,
 };
 pub use error::ErrorBody;
 pub use keys::{

@@ -19,5 +19,6 @@ pub(crate) mod params;
 pub(crate) mod parse;
 pub(crate) mod platform;
 pub(crate) mod precondition;
+pub(crate) mod representation;
 pub(crate) mod response;
 pub(crate) mod short_text;

@@ -120,7 +120,13 @@ pub struct CollectionExchange {
 pub struct OperationResult<T> {
     pub result: T,
     pub cursor: Option<String>,
+    /// Identifies the JSON of the exposed types, in a read. See [`STORED_REPRESENTATION`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub representation: Option<String>,
 }
+
+/// The representation of a collection that the peer does not expose. A read omits it.
+pub const STORED_REPRESENTATION: &str = "stored";
 
 /// The response to a transaction across collections.
 #[derive(Debug, Serialize, Deserialize)]

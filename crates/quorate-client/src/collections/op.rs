@@ -138,7 +138,7 @@ impl Handle {
 }
 
 fn page(answer: &Answer) -> Result<Page<CollectionItem>, Error> {
-    let OperationResult::<CollectionPage> { result, cursor } = body(answer)?;
+    let OperationResult::<CollectionPage> { result, cursor, .. } = body(answer)?;
     Ok(Page {
         items: result.items,
         cursor: Cursor::from_peer(cursor.as_deref())?,

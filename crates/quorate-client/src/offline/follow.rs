@@ -307,7 +307,7 @@ impl Follower {
         let mut request = step.get()?;
         request.silence = request.silence.max(TRANSFER_SILENCE);
         let answer = self.handle.client.page(&request, snapshot).await?;
-        let OperationResult::<Box<RawValue>> { result, cursor } = body(&answer)?;
+        let OperationResult::<Box<RawValue>> { result, cursor, .. } = body(&answer)?;
         let page = match (self.handle.kind, result.get()) {
             ("counter", number) => format!(r#"{{"items":[{{"value":{number}}}]}}"#),
             (_, "null") => r#"{"items":[]}"#.to_owned(),

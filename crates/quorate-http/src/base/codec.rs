@@ -15,12 +15,17 @@ use quorate_state::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::base::{blob::Blob, limits::LARGE_BODY};
+use crate::base::{
+    blob::Blob,
+    limits::LARGE_BODY,
+    representation::{Representation, digest},
+};
 
 /// How a collection's keys and values appear in requests and responses.
 #[derive(Clone, Copy, Debug)]
 pub struct Codec {
     pub(crate) format: Format,
+    pub(crate) representation: Representation,
     pub(crate) key: Field,
     pub(crate) priority: Field,
     pub(crate) value: Field,
@@ -52,6 +57,8 @@ pub(crate) struct Field {
     pub(crate) wrap: fn(Vec<u8>) -> Vec<u8>,
     /// The reverse of `wrap`.
     unwrap: fn(&[u8]) -> Option<Vec<u8>>,
+    /// Computes the digest of the type, if there is a type.
+    pub(crate) digest: fn() -> Option<blake3::Hash>,
 }
 
 impl Format {
@@ -72,6 +79,7 @@ impl Field {
         decode: |_| None,
         wrap: |bytes| bytes,
         unwrap: |_| None,
+        digest: || None,
     };
 
     pub(crate) const fn key<K: Key + Serialize + DeserializeOwned>() -> Self {
@@ -85,6 +93,7 @@ impl Field {
                 Ok(encode_key(&key?))
             },
             decode: |bytes| to_raw_value(&decode_key::<K>(bytes)?).ok(),
+            digest: || Some(digest::<K>()),
             ..Self::BYTES
         }
     }
@@ -93,6 +102,7 @@ impl Field {
         Self {
             encode: |json| encode_checked(&parse::<V>(json)?).map_err(|error| error.to_string()),
             decode: |bytes| to_raw_value(&decode_value::<V>(bytes).ok()?).ok(),
+            digest: || Some(digest::<V>()),
             ..Self::BYTES
         }
     }
@@ -113,6 +123,7 @@ impl Field {
 impl Codec {
     pub(crate) const BYTES: Self = Self {
         format: Format::Bytes,
+        representation: Representation::Stored,
         key: Field::BYTES,
         priority: Field::BYTES,
         value: Field::BYTES,

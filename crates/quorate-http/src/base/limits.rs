@@ -22,6 +22,15 @@ pub(crate) const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
 /// log retention: a voter that lags further may need a snapshot before it can help to commit.
 pub(crate) const SPARE_LAG: u64 = 8_192;
 
+/// Values that the probe of one exposed type builds. A type with 300 fields needs about half.
+pub(crate) const PROBE_STEPS: usize = 200_000;
+
+/// How deep the probe of a type nests, which bounds its stack. A struct takes two levels.
+pub(crate) const PROBE_DEPTH: usize = 64;
+
+/// Bytes at the start of the executable that identify it. Only debug information lies further on.
+pub(crate) const EXECUTABLE_BYTES: u64 = 128 << 20;
+
 /// Bytes of a compare-and-swap body: the largest command in base64, plus the JSON around it.
 pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
 

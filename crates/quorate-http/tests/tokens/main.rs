@@ -13,5 +13,6 @@ mod ownership;
 mod peer;
 mod procedures;
 mod public;
+mod representation;
 mod routes;
 mod watch_parts;

@@ -114,7 +114,7 @@ async fn cas_in(map: Collection<'_>, args: &CasArgs) -> Result<(), Failure> {
         }
     }
     let done = map.write("compare_exchange", arguments);
-    let OperationResult { result, cursor } = done.await?;
+    let OperationResult { result, cursor, .. } = done.await?;
     let CollectionExchange { swapped, current } = result;
     args.report(swapped, &current, cursor.as_deref())?;
     if swapped {

@@ -86,7 +86,7 @@ impl Counter {
     }
 
     fn print(&self, found: OperationResult<i64>) -> Result<(), Failure> {
-        let OperationResult { result, cursor } = found;
+        let OperationResult { result, cursor, .. } = found;
         let text = match self.output.format() {
             Format::Table => format!("{result}\n"),
             Format::Json | Format::Jsonl => output::line(

@@ -220,7 +220,11 @@ async fn write(call: ApiRequest, target: &Target) -> Result<Existed, Failure> {
     let answer = target.write(call).await?;
     let result = answer.json::<Written>()?.existed;
     let cursor = answer.cursor().map(str::to_owned);
-    Ok(Existed { result, cursor })
+    Ok(Existed {
+        representation: None,
+        result,
+        cursor,
+    })
 }
 
 fn report(key: &str, done: &str, existed: &Existed, output: OutputArgs) -> Result<(), Failure> {
@@ -267,7 +271,7 @@ async fn get_in(map: Collection<'_>, args: &GetArgs) -> Result<(), Failure> {
     let parameters = parameter("key", &args.key) + &args.consistency.parameter();
     let peer = args.target.peer().await?;
     let found = map.read::<Option<CollectionItem>>(&peer, "get", &parameters);
-    let OperationResult { result, cursor } = found.await?;
+    let OperationResult { result, cursor, .. } = found.await?;
     let Some(item) = result else {
         let [key, name] = [&args.key, map.name].map(|it| escape::quoted(it.as_bytes()));
         return Err(Failure::new(

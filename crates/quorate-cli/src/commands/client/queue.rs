@@ -120,7 +120,7 @@ async fn push(args: &PushArgs) -> Result<(), Failure> {
     let delay = args.delay.map(|delay| ("delay", json::time(delay)));
     let queue = args.target.collection("queue", &args.name);
     let pushed = queue.write::<u64>("push", delay.into_iter().chain([value]));
-    let OperationResult { result, cursor } = pushed.await?;
+    let OperationResult { result, cursor, .. } = pushed.await?;
     let text = match args.output.format() {
         Format::Table => format!("{result}\n"),
         Format::Json | Format::Jsonl => {

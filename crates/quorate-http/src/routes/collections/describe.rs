@@ -86,6 +86,15 @@ fn describe(operation: &Operation, common: &Value) -> Value {
     }
     described["parameters"] = json!(parameters);
     described["responses"]["200"]["content"] = content(operation.returns);
+    let representation = "Changes with the JSON of the collection's exposed types.";
+    let representation = json!({ "type": "string", "description": representation });
+    let response = &mut described["responses"]["200"];
+    if matches!(operation.run, Run::Watch) {
+        response["headers"]["Quorate-Representation"] = json!({ "schema": representation });
+    } else if operation.access == Access::Read {
+        let schema = &mut response["content"]["application/json"]["schema"];
+        schema["properties"]["representation"] = representation;
+    }
     described
 }
 

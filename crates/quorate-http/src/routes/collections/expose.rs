@@ -3,7 +3,10 @@
 use quorate::{Cell, Collection, Counter, Key, List, Map, Named, Once, PriorityQueue, Queue, Set};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::base::codec::{Codec, Field, Format};
+use crate::base::{
+    codec::{Codec, Field, Format},
+    representation::Representation,
+};
 
 /// A collection handle for [`Builder::expose`](crate::Builder::expose): one whose keys, priorities
 /// and values implement `Serialize` and `Deserialize`. Only this crate implements the trait.
@@ -15,8 +18,10 @@ pub trait Expose: Collection {
 /// Returns the codec of a collection's types, with the limits that `named` declares.
 pub(crate) fn codec<C: Expose>(named: Named<C>) -> Codec {
     let (bounds, capacity, evict) = named.limits();
+    let fields = [C::CODEC.key, C::CODEC.priority, C::CODEC.value];
     Codec {
         format: Format::Typed,
+        representation: Representation::of(fields.map(|field| (field.digest)())),
         bounds,
         capacity: (capacity, evict),
         ..C::CODEC

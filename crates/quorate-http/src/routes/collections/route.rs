@@ -152,6 +152,8 @@ pub(crate) async fn operate(
         fields.insert(name, outcome::json(&text));
     }
     let client = Client::of(&request);
+    let exposed = app.exposed.get(target.name.as_str()).filter(|_| is_read);
+    let representation = exposed.and_then(|(_, codec)| codec.representation.field());
     let (cursor, result) = match operation.run {
         Run::Watch => {
             let codec = app.fixed_codec(target.kind, &target.name)?;
@@ -170,7 +172,11 @@ pub(crate) async fn operate(
             write(&app, &step, (options, &client), may_be_missing).await?
         }
     };
-    Ok(app.respond(cursor, |cursor| OperationResult { result, cursor }))
+    Ok(app.respond(cursor, |cursor| OperationResult {
+        result,
+        cursor,
+        representation,
+    }))
 }
 
 fn target(uri: &Uri) -> Result<Target, ApiError> {

@@ -24,7 +24,14 @@ use super::{
 };
 use crate::{
     auth::caller::Caller,
-    base::{codec::Format, error::ApiError, limits::WATCH_PARTS, parameter, params::Params},
+    base::{
+        codec::Format,
+        error::ApiError,
+        limits::WATCH_PARTS,
+        parameter,
+        params::Params,
+        representation::{self, Representation},
+    },
     peer::{data_state::App, writer::WriteOptions},
     routes::watch::{
         self, Framing, Subject, Window,
@@ -106,7 +113,11 @@ pub(super) async fn open(
             subject.encoder.refresh(&app, snapshot.clone())?;
         }
     }
-    watch::serve(app, params, request, subjects, framing).await
+    let codecs = subjects.iter().map(|subject| &subject.encoder.input.codec);
+    let tags = Representation::header(codecs.map(|codec| codec.representation));
+    let mut response = watch::serve(app, params, request, subjects, framing).await?;
+    response.headers_mut().insert(representation::HEADER, tags);
+    Ok(response)
 }
 
 fn subject(input: Input, caller: &Caller) -> Subject<Collection> {
