@@ -79,8 +79,10 @@ class Handler(BaseHTTPRequestHandler):
     def do_HEAD(self) -> None:
         self.respond(self.server.probe_status, "")
 
-    def respond(self, status, body, retry_after=None):
+    def respond(self, status, body, retry_after=None, representation=None):
         self.send_response(status)
+        if representation:
+            self.send_header("quorate-representation", representation)
         if retry_after:
             self.send_header("retry-after", retry_after)
         self.send_header("quorate-cursor", f"{self.server.genesis}/1/1")
@@ -482,6 +484,21 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
         self.assertEqual([next(watch).type for _ in range(3)], ["reset", "put", "put"])
         self.assertIn("from=g%2F1%2F2&", server.paths[1])
         self.assertRaises(quorate.CursorExpiredError, next, watch)
+
+    def test_a_watch_ends_at_a_peer_with_other_types_but_not_at_one_that_names_none(self):
+        tags = enumerate(["old", "old", None, "new"], start=2)
+        server = self.serve(*[(200, put("a", index), None, tag) for index, tag in tags])
+        watch = self.client(server).map("m").watch()
+        self.assertEqual([next(watch).key for _ in range(3)], ["a"] * 3)
+        self.assertRaisesRegex(quorate.CursorExpiredError, "other types", next, watch)
+        self.assertEqual((watch.representation, watch.cursor), ("old", "g/1/4"))
+
+    def test_a_write_leaves_outdated_peers_that_a_survey_prefers(self):
+        old = [self.serve(error(503, "outdated_peer")) for _ in range(2)]
+        new = self.serve(result(1))
+        new.behind = 1000
+        with mock.patch("quorate._session.Session.pause", mock.AsyncMock()):
+            self.assertEqual(self.client(*old, new).counter("n").add(1), 1)
 
     def test_a_watch_asks_every_peer_for_discarded_changes(self):
         servers = self.serve(error(410, "gone")), self.serve((200, put("a", 2)))

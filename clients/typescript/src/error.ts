@@ -12,7 +12,10 @@ export type ErrorKind =
   | "outcome_unknown"
   /** The lease, the lock or the claim has ended, or could not be renewed in time. */
   | "lost"
-  /** The changes after the cursor are gone. Read the items again, and watch from their cursor. */
+  /**
+   * The changes after the cursor are gone, or a deployment has changed the items' types. Read the
+   * items again, and watch from their cursor.
+   */
   | "cursor_expired"
   /** The peers have different histories, or another one than this client has used. */
   | "split_brain"
@@ -86,3 +89,8 @@ function kindOf(status: number, code?: string): ErrorKind {
 
 /** The failures that the group stores under a call's key, so no earlier attempt can apply. */
 export const DECIDED = ["refused", "invalid_arguments", "procedure_failed", "procedure_timed_out"];
+
+/** Whether only a peer with another version of the program can serve the request. */
+export function needsOtherVersion({ code }: QuorateError): boolean {
+  return code === "no_such_procedure" || code === "outdated_peer";
+}

@@ -27,6 +27,8 @@ export interface Reply {
   /** The time since the request was sent. */
   sent: Stopwatch;
   cursor?: string;
+  /** The header `Quorate-Representation` of a stream. */
+  representation?: string;
   body: Uint8Array;
   stream?: ReadableStreamDefaultReader<Uint8Array>;
 }
@@ -99,7 +101,8 @@ export async function exchange(
     const cursor = response.headers.get("quorate-cursor") ?? undefined;
     const stream = response.body?.getReader();
     if (status === 200 && request.isStream) {
-      return { peer, sent, cursor, body: new Uint8Array(), stream };
+      const representation = response.headers.get("quorate-representation") ?? undefined;
+      return { peer, sent, cursor, representation, body: new Uint8Array(), stream };
     }
     const chunks: Uint8Array[] = [];
     const onChunk = status === 200 && request.onChunk ? request.onChunk : collectInto(chunks);

@@ -3,7 +3,15 @@
 import { Acknowledger } from "./acknowledger.js";
 import { Backoff } from "./backoff.js";
 import { Batcher } from "./batcher.js";
-import { DECIDED, hasCode, invalid, is, QuorateError, reportAs } from "./error.js";
+import {
+  DECIDED,
+  hasCode,
+  invalid,
+  is,
+  needsOtherVersion,
+  QuorateError,
+  reportAs,
+} from "./error.js";
 import {
   exchange,
   type Failure,
@@ -164,9 +172,14 @@ export class Session {
     return this.#peer;
   }
 
+  /** The signed-in user whom the token names. */
+  get user(): string | undefined {
+    return userOf(this.#credentials.token);
+  }
+
   /** Replaces the token. The next write registers anew, and the previous registration expires. */
   setToken(token: string): void {
-    if (this.#copies > 0 && userOf(token) !== userOf(this.#credentials.token)) {
+    if (this.#copies > 0 && userOf(token) !== this.user) {
       throw invalid("the token is another user's: close this user's Live, and then open a new one");
     }
     if (token !== this.#credentials.token) this.#credentials = { token };
@@ -177,7 +190,7 @@ export class Session {
   bindUser(closed: AbortSignal, storage?: string): string | undefined {
     this.#copies += 1;
     onAbort(closed, () => (this.#copies -= 1));
-    const user = userOf(this.#credentials.token);
+    const { user } = this;
     return storage && user ? `${storage}/user/${user}` : storage;
   }
 
@@ -343,8 +356,8 @@ export class Session {
     if (error.code === "busy") write?.acknowledger?.request();
     // A peer that does not know the client may have restarted in another history.
     if (error.code === "client_expired" || is(error, "unavailable", "split_brain")) this.fail(peer);
-    // A survey prefers fast peers, and might never reach the one with the procedure.
-    if (error.code === "no_such_procedure") {
+    // A survey prefers fast peers, and might never reach one with the right version.
+    if (needsOtherVersion(error)) {
       this.#peer = this.peers[Math.floor(Math.random() * this.peers.length)];
     }
     throw error;
@@ -506,7 +519,7 @@ export class Session {
       throw new QuorateError("unavailable", `the call timed out behind earlier calls: ${why}`);
     } catch (error) {
       const isOutage = is(error, "unavailable", "outcome_unknown", "split_brain");
-      if (isOutage && error.code !== "no_such_procedure" && performance.now() >= deadline) {
+      if (isOutage && !needsOtherVersion(error) && performance.now() >= deadline) {
         this.#outage = error;
       }
       throw error;

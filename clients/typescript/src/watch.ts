@@ -21,7 +21,7 @@ interface Source<T> {
 /**
  * Changes in the order of the log, without a gap or a duplicate. The watch holds one connection
  * until `break`, `close`, an abort or an error. It outlasts any outage, and fails as
- * `cursor_expired` if no peer has the next changes.
+ * `cursor_expired` if no peer has the next changes, or if it resumes at a peer with other types.
  */
 export class Watch<T> implements AsyncIterableIterator<T> {
   readonly #session: Session;
@@ -29,6 +29,7 @@ export class Watch<T> implements AsyncIterableIterator<T> {
   readonly #closed = new AbortController();
   readonly #changes: AsyncGenerator<T, undefined>;
   #cursor?: string;
+  #representation?: string;
   #reply?: Reply;
   /** When the last bytes arrived. */
   #heard = 0;
@@ -71,6 +72,14 @@ export class Watch<T> implements AsyncIterableIterator<T> {
   /** The cursor up to which every change has been returned. Pass it as `after` to continue. */
   get cursor(): string {
     return this.#cursor ?? "";
+  }
+
+  /**
+   * Identifies the JSON of a collection's types. Save it with `cursor`, and read the items again if
+   * a later watch has another. Absent for `kv`, and at a peer of release 0.1.5 or earlier.
+   */
+  get representation(): string | undefined {
+    return this.#representation;
   }
 
   /** Waits for the next change. After an abort, rejects with the signal's reason. */
@@ -184,6 +193,11 @@ export class Watch<T> implements AsyncIterableIterator<T> {
     if (signal.aborted) this.#disconnect();
     signal.throwIfAborted();
     if (!this.#reply.cursor) throw foreign("it has no header Quorate-Cursor");
+    const { peer, representation } = this.#reply;
+    if (representation && representation !== (this.#representation ??= representation)) {
+      const message = `${peer} has other types for the collection, as after a deployment`;
+      throw new QuorateError("cursor_expired", `${message}; read the items again`, "gone");
+    }
     // The connection may break before the first event has given a position.
     this.#cursor ??= this.#reply.cursor;
   }

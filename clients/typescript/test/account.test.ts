@@ -211,3 +211,23 @@ test("an erasure that another tab blocks is reported", async (context) => {
   window.dispatchEvent(Object.assign(new Event("storage"), { key: null }));
   await assert.rejects(account.signOut({ erase: true }), { code: "storage_failed" });
 });
+
+test("a renewal that an outdated peer declines moves to another", async (context) => {
+  const [old, current] = [await Peer.start(context), await Peer.start(context)];
+  const outdated = { error: "outdated_peer", message: "old", hint: "none" };
+  const serve = async (peer: Peer, body: object, status: number) => {
+    for (;;) peer.respond(await session(peer, "PUT"), body, status);
+  };
+  void serve(current, HOUR, 200);
+  stored.set(`quorate/account/${context.name}`, '"qt_one.ann"');
+  const account = new Account(old.url, { storage: context.name, ...PATIENT });
+  context.after(() => account.close());
+  const client = account.get().client!;
+  const renewed = account.renew();
+  const first = await session(old, "PUT");
+  client.setAddresses([old.url, current.url]);
+  old.respond(first, outdated, 503);
+  void serve(old, outdated, 503);
+  await renewed;
+  assert.equal(account.get().expired, false);
+});

@@ -17,6 +17,7 @@ export interface Exchange {
 export class Peer {
   url = "";
   genesis = "aa";
+  representation?: string;
   /** The status of the answer to the probes of an upload. */
   probeStatus = 200;
   readonly acknowledgements = new EventEmitter();
@@ -75,6 +76,7 @@ export class Peer {
   }
 
   #head({ response }: Exchange, status: number): ServerResponse {
+    if (this.representation) response.setHeader("quorate-representation", this.representation);
     return response.writeHead(status, { "quorate-cursor": `${this.genesis}/1/1` });
   }
 

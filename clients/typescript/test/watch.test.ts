@@ -68,3 +68,22 @@ test("close ends a waiting next, and an abort rejects it", async (context) => {
   stop.abort(new Error("enough"));
   await assert.rejects(rejected, /enough/);
 });
+
+test("a watch ends at a peer with other types, but not at one that names none", async (context) => {
+  const peer = await Peer.start(context);
+  peer.representation = "old";
+  const opened = await open(peer, "");
+  const { watch } = opened;
+  let { response } = opened;
+  const resumeWith = async (representation: string | undefined, index: number) => {
+    peer.representation = representation;
+    response.end();
+    const [next, exchange] = await Promise.all([watch.next(), peer.stream(put("a", index))]);
+    response = exchange.response;
+    return next.value?.key;
+  };
+  assert.equal(await resumeWith("old", 2), "a");
+  assert.equal(await resumeWith(undefined, 3), "a");
+  await assert.rejects(resumeWith("new", 4), { kind: "cursor_expired", message: /other types/ });
+  assert.deepEqual([watch.representation, watch.cursor], ["old", "aa/1/3"]);
+});

@@ -2,7 +2,7 @@
 
 import { Account } from "quorate/account";
 import type { paths } from "./api";
-import { type Post, predictPost } from "./chat";
+import { predictPost } from "./chat";
 
 /** The moderator has a separate account, so that one browser can also be a visitor. */
 export const isModerator = location.search === "?moderator";
@@ -15,11 +15,11 @@ export function browserSecret(): string {
   return secret;
 }
 
-export const account: Account<paths> = new Account<paths>(location.origin, {
+export const account = new Account<paths>(location.origin, {
   storage: isModerator ? "chat-moderator" : "chat",
   credentials: (name) => ({ name, secret: browserSecret() }),
   predict: {
-    "chat.post": (draft, post: Post) => predictPost(draft, account.get().user ?? "", post),
+    "chat.post": predictPost,
     "moderate.delete": (draft, key) => draft.map("messages").delete(String(key)),
   },
 });

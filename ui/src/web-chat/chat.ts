@@ -19,7 +19,8 @@ export interface Chat {
   live: Live<paths>;
 }
 
-export function predictPost(draft: Draft, author: string, { room, text }: Post): void {
+export function predictPost(draft: Draft, { room, text }: Post): void {
+  const author = draft.user ?? "";
   const rooms = draft.map<number>("rooms");
   const next = (rooms.get(room) ?? 0) + 1;
   rooms.set(room, next);

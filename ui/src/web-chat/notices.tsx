@@ -13,7 +13,8 @@ interface Props {
 }
 
 export function Notices({ live, signInProblem }: Props): JSX.Element {
-  const { connected, error, pending, refused, stopped, needsToken } = useStore(live.status);
+  const status = useStore(live.status);
+  const { connected, error, pending, blocked, refused, stopped, needsToken } = status;
   const needsReload = stopped === "closed" || (!stopped && error?.kind === "split_brain");
 
   async function restart(writes: "resend" | "discard"): Promise<void> {
@@ -28,8 +29,16 @@ export function Notices({ live, signInProblem }: Props): JSX.Element {
           The chat is unreachable. Keep writing: your messages are saved, and will be sent.
         </p>
       )}
-      {error && !stopped && connected && pending.length > 0 && (
-        <p class="notice">Sending is delayed: {error.message}</p>
+      {error && !stopped && !blocked && connected && pending.length > 0 && (
+        <p class="notice" title={error.message}>
+          Sending is delayed. Your messages are saved, and will be sent.
+        </p>
+      )}
+      {blocked && (
+        <p class="notice error" title={blocked.reason}>
+          <span>The chat cannot run {blocked.call?.procedure} now, and later messages wait.</span>
+          <Action label="Withdraw it" run={() => live.withdraw(blocked.id)} />
+        </p>
       )}
       {stopped && stopped !== "closed" && (
         <p class="notice error">

@@ -41,6 +41,8 @@ from ._transfer import LARGE_REQUEST, Patience, Transfers
 if TYPE_CHECKING:
     from ._keeper import Keeper
 
+# The refusals of a request that only a peer with another version of the program can serve.
+_OTHER_VERSION = ("no_such_procedure", "outdated_peer")
 # Reads and writes in progress. Each needs a connection, of which a small peer accepts 1,024.
 _CALLS = 32
 # Further calls that can share requests. Each needs a connection only if its batch fails.
@@ -234,7 +236,7 @@ class Session:
             reply.json()
             return reply
         except QuorateError as error:
-            is_outage = isinstance(error, UnavailableError) and error.code != "no_such_procedure"
+            is_outage = isinstance(error, UnavailableError) and error.code not in _OTHER_VERSION
             if is_outage and deadline < until:
                 self._outage = (monotonic(), str(error))
             is_in_doubt = request.may_be_applied or error.code == "answer_dropped"
@@ -414,8 +416,8 @@ class Session:
             # The group may lack room for the result.
             if error.code == "busy" and request.client:
                 self._acknowledge(request.client)
-            # A survey prefers fast peers, and might never reach the one with the procedure.
-            if error.code == "no_such_procedure":
+            # A survey prefers fast peers, and might never reach the one with the right version.
+            if error.code in _OTHER_VERSION:
                 self._peer = secrets.choice(self.peers)
             raise
         except QuorateError:

@@ -58,7 +58,8 @@ class Change(Item):
 class Watch(Resource[M]):
     """An iterator over changes, with no gap and no duplicate. Cancel-safe.
 
-    A step outlasts any outage. It raises `CursorExpiredError` if no peer has the next changes.
+    A step outlasts any outage. It raises `CursorExpiredError` if no peer has the next changes, or
+    if the watch resumes at a peer with other types for the collection, as after a deployment.
     """
 
     def __init__(
@@ -66,6 +67,7 @@ class Watch(Resource[M]):
     ) -> None:
         super().__init__(session)
         self._path, self._prefix, self._cursor = path, prefix or None, after
+        self._representation: str | None = None
         self._reply: Reply | None = None
         # The runtime of the process and the event loop that `_reply` belongs to.
         self._owner: Runtime | None = None
@@ -85,6 +87,14 @@ class Watch(Resource[M]):
     def cursor(self) -> str:
         """The position up to which all changes were returned. Pass it to `watch` as `after`."""
         return self._cursor or ""
+
+    @property
+    def representation(self) -> str | None:
+        """Identifies the JSON of a collection's types. None for `kv`, and before release 0.1.6.
+
+        Save it with `cursor`, and read the items again if a later watch has another.
+        """
+        return self._representation
 
     @method
     async def close(self) -> None:
@@ -172,7 +182,17 @@ class Watch(Resource[M]):
             else:
                 raise
         self._buffer, self._held, self._held_bytes = bytearray(), [], 0
-        self._cursor = self._cursor or self._reply.response.headers.get("quorate-cursor")
+        peer, headers = self._reply.peer, self._reply.response.headers
+        found = headers.get("quorate-representation")
+        self._representation = self._representation or found
+        if found and found != self._representation:
+            await self._disconnect()
+            raise CursorExpiredError(
+                f"{peer} has other types for the collection, as after a deployment; "
+                "open a new watch, and read the state again",
+                "gone",
+            )
+        self._cursor = self._cursor or headers.get("quorate-cursor")
         if self._cursor is None:
             await self._disconnect()
             raise foreign("it has no cursor")

@@ -73,7 +73,7 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
 
   /** Takes the addresses of a program with `App::sign_in`, and resumes a stored session. */
   constructor(addresses: string | readonly string[], options: AccountOptions<Api> = {}) {
-    check(options, "storage", "predict", "credentials", "timeoutMs", "discover");
+    check(options, "storage", "predict", "build", "credentials", "timeoutMs", "discover");
     this.#timeoutMs = milliseconds("timeoutMs", options.timeoutMs ?? CALL_TIME, 300, 600_000);
     this.#addresses = parseAddresses(addresses);
     this.#discovers = options.discover ?? includesOwnOrigin(this.#addresses);
@@ -257,7 +257,8 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
 
   async #open(client: Client<Api>): Promise<void> {
     const storage = this.#key && this.#options.storage;
-    const opened = await Live.open(client, { storage, predict: this.#options.predict }).then(
+    const { predict, build } = this.#options;
+    const opened = await Live.open(client, { storage, predict, build }).then(
       (live) => ({ live }),
       (error: Error) => ({ error }),
     );

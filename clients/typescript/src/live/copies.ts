@@ -5,7 +5,7 @@
 //   SCOPE 1...    later changes, one record per save
 //
 // SCOPE is the JSON of `[kind, name, prefix, start]`. One transaction saves all parts of a tab, and
-// never replaces a copy with an older one.
+// never replaces a copy with an older one. All records of a copy have one representation.
 
 import type { QuorateError } from "../error.js";
 import { type Cursor, hasReached, isAfter, latest } from "./cursor.js";
@@ -20,6 +20,9 @@ export interface Header {
   scope: Scope;
   since: Cursor;
   cursor: Cursor;
+  /** As in a `Copy`. Release 0.1.5 and earlier store neither. */
+  representation?: string;
+  build?: string;
   /** The wall time of the save. */
   time: number;
   /** The wall time of the last save for a store. Absent after `close`, and in release 0.1.4. */
@@ -30,6 +33,8 @@ export interface Header {
 
 export interface StoredCopy extends Copy {
   time: number;
+  /** Whether another build of the page has stored the rows, and this one has not shown them. */
+  isForeign: boolean;
 }
 
 /** A new copy, and the feed that has led to it. */
@@ -45,10 +50,12 @@ export class Copies {
   /** The catalog as this tab has last seen it. */
   catalog: readonly Header[] = [];
   readonly #database: Database;
+  readonly #build: string;
   #pausedUntil = 0;
 
-  constructor(database: Database) {
+  constructor(database: Database, build: string) {
     this.#database = database;
+    this.#build = build;
   }
 
   /** The cursor of the last change that any tab has shown. */
@@ -62,7 +69,7 @@ export class Copies {
       return await this.#database.transact("copies", "readonly", async (tables) => {
         const catalog = await readCatalog(tables);
         this.catalog = catalog;
-        return Promise.all(scopes.map((scope) => readCopy(tables, catalog, scope)));
+        return Promise.all(scopes.map((scope) => readCopy(tables, catalog, scope, this.#build)));
       });
     } catch (error) {
       this.error = error as QuorateError;
@@ -80,7 +87,9 @@ export class Copies {
         const old = saved.get(id) ?? others.get(id);
         others.delete(id);
         const header = (old && append(tables, update, old)) ?? replace(tables, update.copy);
-        saved.set(id, { ...header, usedAt: update.part.isOpen ? Date.now() : old?.usedAt });
+        const isSame = header.representation === update.copy.representation;
+        const build = isSame && update.feed.isConfirmed ? this.#build : header.build;
+        saved.set(id, { ...header, build, usedAt: update.part.isOpen ? Date.now() : old?.usedAt });
       }
       // A part with `last` may have moved to another range.
       for (const id of updates.map(({ part }) => scopeId(rangeOf(part)))) {
@@ -153,7 +162,7 @@ function writeCatalog(tables: Tables, headers: Header[], most: number): Header[]
   return kept;
 }
 
-async function readCopy(tables: Tables, catalog: Header[], scope: Scope) {
+async function readCopy(tables: Tables, catalog: Header[], scope: Scope, ownBuild: string) {
   let header: Header | undefined;
   for (const candidate of catalog) {
     if (!contains(candidate.scope, scope)) continue;
@@ -163,14 +172,17 @@ async function readCopy(tables: Tables, catalog: Header[], scope: Scope) {
     if (!header || isBetter) header = candidate;
   }
   if (!header) return undefined;
-  const { scope: range, since, cursor, time } = header;
+  const { scope: range, since, cursor, time, representation, build } = header;
+  const isForeign = build !== ownBuild;
   const rows = new Rows();
   for (const change of (await tables.read<Change[]>(scopeId(range))).flat()) rows.apply(change);
-  return narrow({ range, rows, since, cursor, time }, scope);
+  return narrow({ range, rows, since, cursor, time, representation, build, isForeign }, scope);
 }
 
 /** Adds the changes that a stored copy lacks. Returns `undefined` if the copy must be replaced. */
 function append(tables: Tables, { feed, copy }: Update, old: Header): Header | undefined {
+  if (isAfter(old.cursor, copy.cursor)) return old;
+  if (old.representation !== copy.representation) return undefined;
   if (hasReached(old.cursor, copy.cursor)) return old;
   if (!feed.covers(old.cursor)) return undefined;
   const changes = feed.entries
@@ -184,12 +196,14 @@ function append(tables: Tables, { feed, copy }: Update, old: Header): Header | u
   return { ...header, since: copy.since, records: old.records + 1, bytes };
 }
 
-function replace(tables: Tables, { range: scope, rows, since, cursor }: Copy): Header {
+function replace(tables: Tables, copy: Copy): Header {
+  const { range: scope, rows, since, cursor, representation, build } = copy;
   const id = scopeId(scope);
   const changes = rows.all.map(({ key, value }, index): Change => {
     return scope.kind === "list" ? { type: "insert", index, value } : { type: "put", key, value };
   });
   tables.delete(id);
   tables.put(id, 0, changes);
-  return { scope, since, cursor, time: Date.now(), records: 1, bytes: rows.bytes };
+  const time = Date.now();
+  return { scope, since, cursor, representation, build, time, records: 1, bytes: rows.bytes };
 }

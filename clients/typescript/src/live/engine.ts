@@ -42,7 +42,7 @@ export class Engine {
   readonly outbox: Outbox;
   readonly sender: Sender;
   readonly #closed: AbortSignal;
-  readonly #predictions: Map<string, Prediction>;
+  readonly #predictions = new Map<string, Prediction>();
   readonly #copies?: Copies;
   readonly #replica: Replica;
   readonly #follower: Follower;
@@ -78,8 +78,10 @@ export class Engine {
     const closed = closer.signal;
     const owner = { closed, onStatus: () => this.#publish() };
     this.#closed = closed;
-    this.#predictions = new Map(Object.entries(options.predict ?? {}));
-    if (options.storage) this.#copies = new Copies(database);
+    for (const [name, predict] of Object.entries(options.predict ?? {})) {
+      this.#predictions.set(name, (draft, args) => predict({ ...draft, user: session.user }, args));
+    }
+    if (options.storage) this.#copies = new Copies(database, options.build ?? scriptUrls());
     this.#places = new Places(this.#copies);
     this.outbox = new Outbox(database, {
       onChange: () => {
@@ -305,6 +307,7 @@ export class Engine {
     this.status.update({
       connected: !!peer,
       peer,
+      blocked: this.#closed.aborted ? undefined : this.sender.blocked,
       needsToken: is(error, "unauthorized"),
       stopped: this.#closed.aborted ? "closed" : this.outbox.state.stop,
       error: error?.message === old?.message ? old : error,
@@ -335,4 +338,8 @@ export class Engine {
     const own = this.#copies?.error ?? this.#places.error ?? this.#predictionError;
     return unauthorized ?? this.#rollback?.error ?? errors[0] ?? own;
   }
+}
+
+function scriptUrls(): string {
+  return Array.from(globalThis.document?.scripts ?? [], (script) => script.src).join(" ");
 }

@@ -4,9 +4,9 @@ import { is, type QuorateError } from "../error.js";
 import type { Session } from "../session.js";
 import { sleep } from "../time.js";
 import { type Cursor, earliest, hasReached, isAfter, latest } from "./cursor.js";
-import { LOADS, OVERDUE, PART_BYTES } from "./limits.js";
+import { LOADS, OVERDUE, PART_BYTES, RETRY_MOST, TICK } from "./limits.js";
 import { isRefusal, load, readCursor, readPage } from "./load.js";
-import { fail, type Feed, type Part, within } from "./part.js";
+import { fail, type Feed, type Part, STORED, within } from "./part.js";
 import { APPLICABLE } from "./rows.js";
 import { openStream, readStream, type StreamEntry } from "./stream.js";
 import { type Owner, Task } from "./task.js";
@@ -51,6 +51,10 @@ export class Follower {
   #overdue?: ReturnType<typeof setTimeout>;
   #isLoading = false;
   #isReading = false;
+  /** When a peer last named the representations of the parts. */
+  #comparedAt = -Infinity;
+  /** When loads may start after the last change of a representation, and the pause before that. */
+  #reload = { at: -Infinity, pauseMs: 0 };
 
   constructor(owner: Owner, session: Session, consumer: Consumer) {
     this.#owner = owner;
@@ -143,6 +147,8 @@ export class Follower {
   }
 
   async #startFeed(part: Part, signal: AbortSignal): Promise<void> {
+    const pauseMs = this.#reload.at - performance.now();
+    if (pauseMs > 0) await sleep(pauseMs, signal);
     if (part.error || part.feed) return;
     const feed = await failIfRefused(part, load(this.#session, part, signal));
     if (!feed || part.error) return;
@@ -184,7 +190,10 @@ export class Follower {
     const scopes = watched.map(({ part }) => part.scope);
     const { cursor, peer } = await readCursor(this.#session, scopes, signal);
     this.#until = cursor;
-    if (hasReached(this.#position(), cursor)) this.#hear(peer, cursor.history);
+    // Only a stream names the representations of all parts, and a deployment need not write.
+    const isRecent = peer === this.peer && performance.now() - this.#comparedAt < TICK;
+    const isConfirmed = isRecent && watched.every(({ feed }) => feed.isConfirmed);
+    if (isConfirmed && hasReached(this.#position(), cursor)) this.#hear(peer, cursor.history);
     else await this.#read(watched, signal, cursor);
     this.streamer.wakeAfter(this.#windows.pollMs);
   }
@@ -198,6 +207,7 @@ export class Follower {
     const until = isAfter(this.#until, from) ? this.#until : undefined;
     const scopes = watched.map(({ part }) => part.scope);
     const reply = await openStream(this.#session, { scopes, from, until }, signal);
+    this.#compare(watched, reply.representation?.split(", "));
     await readStream(this.#session, reply, signal, (entries) => {
       this.#isReading = true;
       entries.forEach((entry) => distribute(entry, watched));
@@ -205,6 +215,27 @@ export class Follower {
       this.#consumer.onProgress();
       return hasReached(entries.at(-1)?.cursor, end);
     });
+  }
+
+  /** Ends the feeds whose rows have another representation than the peer's changes. */
+  #compare(watched: Watched[], representations: string[] = []): void {
+    const now = (this.#comparedAt = performance.now());
+    let hasChanged = false;
+    for (const [at, { part, feed }] of watched.entries()) {
+      if (feed.base.representation === (representations[at] ?? STORED)) {
+        feed.isConfirmed = true;
+        feed.isHeld = false;
+      } else if (part.feed === feed) {
+        part.feed = undefined;
+        hasChanged = true;
+      }
+    }
+    if (!hasChanged) return;
+    // During a deployment, a proxy may alternate between peers of two versions.
+    const { at, pauseMs: last } = this.#reload;
+    const pauseMs = now - at > 2 * TICK ? 0 : Math.min(2 * last || OVERDUE, RETRY_MOST);
+    this.#reload = { at: now + pauseMs, pauseMs };
+    this.#consumer.onProgress();
   }
 
   #hear(peer: string, history: string): void {

@@ -78,5 +78,11 @@ export const ACKNOWLEDGE_DELAY = 5000;
 /** How long a receipt, a change or a new stream may take before it counts as overdue. */
 export const OVERDUE = 500;
 
+/** How long the rows of another build wait for a peer: four round trips on a slow mobile link. */
+export const HOLD = 3000;
+
+/** How often held rows look whether the attempt to reach a peer has failed. */
+export const HOLD_CHECK = 100;
+
 /** How often ages are updated, and the outbox is read in case a tab died before announcing. */
 export const TICK = 10_000;

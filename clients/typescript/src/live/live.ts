@@ -220,8 +220,9 @@ export class Live<Api = unknown> {
 }
 
 function checkOptions(options: LiveOptions): void {
-  check(options, "storage", "predict");
-  const { storage, predict = {} } = options;
+  check(options, "storage", "predict", "build");
+  const { storage, predict = {}, build = "" } = options;
+  checkText(build, "build");
   if (storage !== undefined && !checkText(storage, "storage")) {
     throw invalid("storage is empty: name a database, or omit the option");
   }

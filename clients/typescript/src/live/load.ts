@@ -8,7 +8,7 @@ import { PAGE_ITEMS } from "../limits.js";
 import type { Session } from "../session.js";
 import { type Cursor, parseCursor } from "./cursor.js";
 import { PART_BYTES } from "./limits.js";
-import { Feed, type Part, type Scope, startingAt, tooLarge, withSpare } from "./part.js";
+import { Feed, type Part, type Scope, startingAt, STORED, tooLarge, withSpare } from "./part.js";
 import { Rows } from "./rows.js";
 
 /** A `start` after every text key and every index. */
@@ -17,6 +17,7 @@ const AFTER_ALL = "__________8";
 interface Page {
   peer: string;
   cursor: Cursor;
+  representation: string;
   items: Fields[];
   next?: string | null;
   snapshot?: string | null;
@@ -42,7 +43,7 @@ export async function load(session: Session, part: Part, signal: AbortSignal): P
   const order = { limit: String(Math.min(wanted, PAGE_ITEMS)), reverse: last ? "true" : undefined };
   const rows = new Rows();
   let page = await readPage(session, scope, { ...order, start: encodeStart(scope.start) }, signal);
-  const { cursor } = page;
+  const { cursor, representation } = page;
   for (;;) {
     for (const { key, value } of page.items.map(decodeItem)) {
       if (last && typeof key !== "string") {
@@ -54,7 +55,9 @@ export async function load(session: Session, part: Part, signal: AbortSignal): P
     if (rows.bytes > PART_BYTES) throw tooLarge(scope);
     if (!page.next || rows.all.length >= wanted) {
       const range = startingAt(scope, page.next ? (rows.all[0]?.key as string) : scope.start);
-      return new Feed({ range, rows, since: cursor, cursor }, page.cursor);
+      const feed = new Feed({ range, rows, since: cursor, cursor, representation }, page.cursor);
+      feed.isConfirmed = true;
+      return feed;
     }
     const query = { ...order, start: page.next, snapshot: page.snapshot ?? undefined };
     try {
@@ -64,8 +67,10 @@ export async function load(session: Session, part: Part, signal: AbortSignal): P
       if (!is(error, "cursor_expired") || scope.kind === "list") throw error;
       page = await readPage(session, scope, { ...query, snapshot: undefined }, signal);
     }
-    if (scope.kind === "list" && page.cursor.index !== cursor.index) {
-      throw new QuorateError("unavailable", `the list "${scope.name}" changed while it was loaded`);
+    const hasMoved = scope.kind === "list" && page.cursor.index !== cursor.index;
+    if (hasMoved || page.representation !== representation) {
+      const message = `the ${scope.kind} "${scope.name}" changed while it was loaded`;
+      throw new QuorateError("unavailable", message);
     }
   }
 }
@@ -89,8 +94,9 @@ export async function readPage(
       ? `${route}/get?missing=empty`
       : withQuery(`${route}/list?missing=empty`, { ...query, prefix: prefix || undefined });
   const reply = await session.send({ method: "GET", path, signal });
-  const { result, cursor } = json<Fields>(reply, "result");
-  const origin = { peer: reply.peer, cursor: parseCursor(cursor) };
+  const body = json<Fields & { representation?: string }>(reply, "result");
+  const { result, cursor, representation = STORED } = body;
+  const origin = { peer: reply.peer, cursor: parseCursor(cursor), representation };
   if (kind === "counter") return { ...origin, items: [{ value: result }] };
   if (kind === "cell") return { ...origin, items: result ? [result as Fields] : [] };
   return { ...(result as Page), ...origin };

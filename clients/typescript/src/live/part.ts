@@ -25,7 +25,14 @@ export interface Copy {
   readonly rows: Rows;
   readonly since: Cursor;
   readonly cursor: Cursor;
+  /** The peer's tag for the types that gave the rows their JSON. Release 0.1.5 stored none. */
+  readonly representation?: string;
+  /** The build of the page for which a peer had confirmed the stored rows. */
+  readonly build?: string;
 }
+
+/** The representation where a peer names none. */
+export const STORED = "stored";
 
 /** The changes of one log entry to one part. */
 export interface Entry {
@@ -63,6 +70,10 @@ export class Feed {
   bytes = 0;
   /** The wall time of the save, as long as the feed has only a stored copy. */
   storedAt?: number;
+  /** Whether a peer has named the representation of `base` during this visit. */
+  isConfirmed = false;
+  /** Whether the rows must not be shown yet, because they may not fit this build of the page. */
+  isHeld = false;
 
   /** `exactFrom` is the first cursor with a known state: for a load, that of its last page. */
   constructor(
@@ -82,20 +93,20 @@ export class Feed {
   }
 
   covers(cursor: Cursor): boolean {
-    return hasReached(cursor, this.exactFrom) && hasReached(this.head, cursor);
+    return !this.isHeld && hasReached(cursor, this.exactFrom) && hasReached(this.head, cursor);
   }
 
   /** Returns the copy at a covered cursor. */
   copyAt(cursor: Cursor): Copy {
     const rows = new Rows(this.base.rows);
-    const { range } = this.base;
+    const { range, representation, build } = this.base;
     let { since } = this.base;
     for (const entry of this.entries) {
       if (isAfter(entry.cursor, cursor)) break;
       within(range, entry.changes).forEach((change) => rows.apply(change));
       since = entry.cursor;
     }
-    return { range, rows, since, cursor };
+    return { range, rows, since, cursor, representation, build };
   }
 
   /** Continues from a result of `copyAt`. */

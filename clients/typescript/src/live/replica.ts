@@ -8,13 +8,15 @@
 // - The outbox has the receipt of every write that the shown state includes. A prediction would
 //   otherwise count that write a second time.
 // - A state is stored before it is shown, so that a reload does not go back.
+// - Rows that another build of the page has stored are shown only once a peer has confirmed their
+//   representation, or no peer responds. New code may fail on rows of an old type.
 
 import { hasCode } from "../error.js";
 import type { Session } from "../session.js";
 import { sleep } from "../time.js";
 import type { Copies, StoredCopy, Update } from "./copies.js";
 import { type Cursor, earliest, hasReached, isAfter, latest } from "./cursor.js";
-import { OVERDUE, PART_BYTES } from "./limits.js";
+import { HOLD, HOLD_CHECK, OVERDUE, PART_BYTES } from "./limits.js";
 import type { Outbox } from "./outbox.js";
 import { contains, type Copy, fail, Feed, narrow, type Part, tooLarge, trim } from "./part.js";
 import type { Places } from "./places.js";
@@ -32,6 +34,14 @@ interface Context {
   onMissingReceipt: () => void;
 }
 
+/** A stored copy that waits for a peer. */
+interface Held {
+  part: Part;
+  feed: Feed;
+  copy: StoredCopy;
+  until: number;
+}
+
 export class Replica {
   readonly parts: ReadonlySet<Part>;
   readonly task: Task;
@@ -43,6 +53,7 @@ export class Replica {
   #since?: Cursor;
   /** A cursor up to which the group has decided none of the pending writes. */
   #undecidedAt?: Cursor;
+  #held: Held[] = [];
 
   constructor(owner: Owner, context: Context) {
     this.#context = context;
@@ -83,6 +94,7 @@ export class Replica {
     if (await this.#restore()) onShown();
     await places.keep();
     await this.#restore();
+    this.#release();
   }
 
   /** Gives new parts the rows that the page has. Returns true if some part is now shown. */
@@ -94,15 +106,36 @@ export class Replica {
     for (const { part, stored } of found) {
       part.isRestored = true;
       const copy = this.#fullest(part, stored);
-      if (!copy || !this.#startFeed(part, copy)) continue;
-      const fits = hasReached(this.cursor ?? copy.cursor, copy.since);
-      if (!fits || isAfter(this.floor, copy.cursor)) continue;
-      this.#show(part, copy);
-      this.time = Math.min(this.time ?? Infinity, copy.time);
+      const feed = copy && this.#startFeed(part, copy);
+      if (!feed) continue;
+      feed.isHeld = copy.isForeign;
+      if (feed.isHeld) this.#held.push({ part, feed, copy, until: performance.now() + HOLD });
+      else this.#showIfItFits(part, copy);
     }
     const isAhead = ({ isOpen, feed }: Part) => isOpen && isAfter(feed?.exactFrom, this.cursor);
     if (parts.some(isAhead)) await this.#followOtherTab();
     return parts.some((part) => part.shown);
+  }
+
+  #showIfItFits(part: Part, copy: StoredCopy): void {
+    const fits = hasReached(this.cursor ?? copy.cursor, copy.since);
+    if (!fits || isAfter(this.floor, copy.cursor)) return;
+    this.#show(part, copy);
+    this.time = Math.min(this.time ?? Infinity, copy.time);
+  }
+
+  /** Shows the held copies that no peer has confirmed or replaced in time. */
+  #release(): void {
+    const { problem, hasReachedPeer } = this.#context.session;
+    const isOffline = problem && !hasReachedPeer;
+    this.#held = this.#held.filter(({ part, feed, copy, until }) => {
+      if (part.feed !== feed || !feed.isHeld) return false;
+      if (!isOffline && performance.now() < until) return true;
+      feed.isHeld = false;
+      this.#showIfItFits(part, copy);
+      return false;
+    });
+    if (this.#held.length > 0) this.task.wakeAfter(HOLD_CHECK);
   }
 
   /** Continues from the later state that another tab has stored, which needs no network. */
@@ -110,7 +143,8 @@ export class Replica {
     const shown = [...this.parts].filter((part) => part.shown);
     for (const { part, stored } of await this.#readStored(shown)) {
       const head = part.feed?.head ?? part.shown?.cursor;
-      if (stored && isAfter(stored.cursor, head)) this.#startFeed(part, stored);
+      if (!stored || stored.isForeign) continue;
+      if (isAfter(stored.cursor, head)) this.#startFeed(part, stored);
     }
   }
 
@@ -127,7 +161,8 @@ export class Replica {
   #fullest({ scope, last }: Part, stored?: StoredCopy): StoredCopy | undefined {
     const time = this.time ?? Date.now();
     const copies = [...this.parts].flatMap(({ shown }) => {
-      return (shown && contains(shown.range, scope) && narrow({ ...shown, time }, scope)) || [];
+      if (!shown || !contains(shown.range, scope)) return [];
+      return narrow({ ...shown, time, isForeign: false }, scope) ?? [];
     });
     if (stored && (!copies[0] || (last && stored.cursor.index === copies[0].cursor.index))) {
       copies.push(stored);
@@ -136,14 +171,14 @@ export class Replica {
     return fullest && trim(fullest, last);
   }
 
-  /** Returns false if the part has failed, or the copy is of a history that has ended. */
-  #startFeed(part: Part, copy: StoredCopy): boolean {
+  /** Returns `undefined` if the part has failed, or the copy is of a history that has ended. */
+  #startFeed(part: Part, copy: StoredCopy): Feed | undefined {
     const known = latest([this.#since, ...[...this.parts].map((other) => other.feed?.head)]);
-    if (part.error || (known && known.history !== copy.cursor.history)) return false;
+    if (part.error || (known && known.history !== copy.cursor.history)) return undefined;
     part.feed = new Feed(copy, copy.since);
     part.feed.storedAt = copy.time;
     this.#undecidedAt = latest([this.#undecidedAt, copy.cursor]);
-    return true;
+    return part.feed;
   }
 
   /** Moves all shown parts to one later cursor, and adds the parts that have reached it. */
@@ -200,7 +235,9 @@ export class Replica {
     if (isAfter(this.floor, cursor)) return false;
     if (!this.#required().every((part) => part.feed?.covers(cursor))) return false;
     const isCurrent = ({ shown, feed }: Part) =>
-      hasReached(shown?.cursor, cursor) && shown?.range.start === feed?.base.range.start;
+      hasReached(shown?.cursor, cursor) &&
+      shown?.range.start === feed?.base.range.start &&
+      shown?.representation === feed?.base.representation;
     return [...this.parts].some((part) => isReady(part, cursor) && !isCurrent(part));
   }
 

@@ -2,7 +2,7 @@
 //
 // Any tab may send any write, because the group applies each number of a device once.
 
-import { foreign, hasCode, is, type QuorateError } from "../error.js";
+import { foreign, hasCode, is, needsOtherVersion, type QuorateError } from "../error.js";
 import { json } from "../http.js";
 import { LEAST_RATE } from "../limits.js";
 import type { Session } from "../session.js";
@@ -10,6 +10,7 @@ import { parseCursor } from "./cursor.js";
 import { ACKNOWLEDGE_DELAY, BATCH_BYTES, BATCH_WRITES, TAKEOVER } from "./limits.js";
 import type { Outbox, OutboxWrite, Receipt, State, Stop } from "./outbox.js";
 import { type Owner, Task } from "./task.js";
+import type { BlockedWrite } from "./types.js";
 
 interface BatchResult {
   history: string;
@@ -30,11 +31,21 @@ export class Sender {
   #acknowledgeAt?: number = 0;
   /** Halved when a batch is too large for a peer or a proxy, until the queue is empty. */
   #batchWrites = BATCH_WRITES;
+  /** The first write of the last batch, if it was the cause of that batch's failure. */
+  #blocked?: BlockedWrite;
 
   constructor(owner: Owner, session: Session, outbox: Outbox) {
     this.#session = session;
     this.#outbox = outbox;
     this.task = new Task(owner, (signal) => this.#send(signal));
+  }
+
+  /** The write that holds up the queue. Another tab may have sent or withdrawn it meanwhile. */
+  get blocked(): BlockedWrite | undefined {
+    const { state } = this.#outbox;
+    const id = state.decided + 1;
+    const waits = id === this.#blocked?.id && !isGivenUp(state, id) && !state.stop;
+    return waits ? this.#blocked : undefined;
   }
 
   /** Sends the writes that are stored now, without waiting for the tab that made them. */
@@ -55,6 +66,7 @@ export class Sender {
       const { history, receipts } = await this.#exchange(state, batch, signal);
       if (batch.length > 0) await this.#outbox.record(state, history, receipts);
     } catch (error) {
+      this.#noteFailure(batch[0], error);
       const stop = STOPS.find((code) => hasCode(error, code));
       if (stop) await this.#outbox.stop(state, stop);
       else if (isTooLarge(error)) await this.#shrink(state, batch, error);
@@ -62,6 +74,13 @@ export class Sender {
     }
     this.#acknowledgeAt = batch.length > 0 ? performance.now() + ACKNOWLEDGE_DELAY : undefined;
     this.task.wake();
+  }
+
+  #noteFailure(first: OutboxWrite | undefined, error: unknown): void {
+    if (!first || !blocksQueue(error)) this.#blocked = undefined;
+    else if (this.#blocked?.id !== first.id || this.#blocked.reason !== error.message) {
+      this.#blocked = { ...first.content, reason: error.message };
+    }
   }
 
   /** Asks for the history first, if the outbox has none. */
@@ -92,6 +111,13 @@ export class Sender {
     if (due <= performance.now()) this.#claimed = this.#outbox.state.last;
     return due;
   }
+}
+
+/** Whether a peer cannot run a batch's first write. A slow call has no code of its own. */
+function blocksQueue(error: unknown): error is QuorateError {
+  if (!is(error, "unavailable", "other")) return false;
+  const isSlowCall = error.code === "unknown" && error.message.startsWith("the call of ");
+  return needsOtherVersion(error) || isSlowCall || error.code === "quota_exceeded";
 }
 
 /** The response of a proxy has no code. */
@@ -130,8 +156,7 @@ export async function sendBatch(
     `"writes":[${writes.map(encode).join()}]}`;
   // A procedure that no peer offers stays unknown until somebody deploys it or withdraws the call.
   let misses = 0;
-  const givesUp = (error: QuorateError) =>
-    hasCode(error, "no_such_procedure") && ++misses >= session.peers.length;
+  const givesUp = (error: QuorateError) => blocksQueue(error) && ++misses >= session.peers.length;
   const reply = await session.send({ method: "POST", path: "/v1/outbox", body, signal, givesUp });
   const { history, receipts } = json<BatchResult>(reply, "receipts");
   if (!history || receipts.length > writes.length || (writes.length > 0 && !receipts[0])) {

@@ -95,6 +95,8 @@ export interface Tail {
 
 /** The shown state, for a prediction to change. Data that the page lacks reads as absent. */
 export interface Draft {
+  /** The signed-in user, as whom the call will run. */
+  readonly user?: string;
   map<V = Json, K = string>(
     name: string,
   ): { get(key: K): V | undefined; set(key: K, value: V): void; delete(key: K): void };
@@ -129,6 +131,11 @@ export interface LiveOptions<Api = unknown> {
   storage?: string;
   /** Predictions by the name of their procedure. Other calls show once they are applied. */
   predict?: Predictions<Api>;
+  /**
+   * Identifies the page's code. Rows that another build has stored wait for a peer to confirm
+   * their types. The default is the URLs of the page's scripts, which a bundler gives a hash.
+   */
+  build?: string;
 }
 
 export type Outcome<R = Json> =
@@ -158,6 +165,11 @@ export interface RefusedWrite extends QueuedWrite {
   readonly reason: string;
 }
 
+export interface BlockedWrite extends QueuedWrite {
+  /** The peer's words, which are meant for a developer. */
+  readonly reason: string;
+}
+
 export interface Status {
   /** Whether the open parts receive changes. False without a part, and in a hidden tab. */
   readonly connected: boolean;
@@ -165,6 +177,11 @@ export interface Status {
   readonly peer?: string;
   /** The undecided writes, oldest first. */
   readonly pending: readonly QueuedWrite[];
+  /**
+   * The first pending write, if the peers are reachable but cannot run it, as after a rollback. All
+   * later writes wait until it succeeds, or until `live.withdraw` gives it up.
+   */
+  readonly blocked?: BlockedWrite;
   /** The refused writes, oldest first. Each stays until `live.dismiss`. */
   readonly refused: readonly RefusedWrite[];
   /** Whether the token is invalid, or may not write at all. Call `client.setToken`. */

@@ -46,7 +46,7 @@ worldTest("a page that only reads leaves a silent peer within 6 s", async (world
   await world.sleep(20_000);
   const watches = world.network.requests.filter((url) => url.pathname.endsWith("watch"));
   assert.equal(watches.length, 1);
-  world.network.silentPeer = live.status.get().peer;
+  world.network.silentPeers = [live.status.get().peer!];
   world.group.append({ kind: "cell", type: "put", value: 5 });
   await world.until("the other peer", () => cell.get().value === 5, 6000);
 });

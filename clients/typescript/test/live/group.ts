@@ -46,6 +46,7 @@ export class Refusal extends Error {
   constructor(
     readonly status: number,
     readonly code: string,
+    readonly text = "no",
   ) {
     super(code);
   }

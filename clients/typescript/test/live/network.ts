@@ -15,8 +15,8 @@ export class Network {
   /** The probability of each kind of fault. */
   faults = 0;
   isOffline = false;
-  /** A peer that neither answers nor closes its connections. */
-  silentPeer?: string;
+  /** Peers that neither answer nor close their connections. */
+  silentPeers: string[] = [];
   token = "first";
   /** The lowest index from which a watch can start. */
   compacted = 0;
@@ -26,6 +26,8 @@ export class Network {
   batchWrites = Infinity;
   /** Returns a refusal for a request. */
   intercept?: (url: URL, body: string) => Refusal | false;
+  /** Returns the version of the program that serves a request. */
+  version = () => 0;
   readonly requests: URL[] = [];
   /** A function that ends each open stream. */
   readonly streams = new Set<() => void>();
@@ -65,7 +67,7 @@ export class Network {
   }
 
   async #hangIfSilent(url: URL): Promise<void> {
-    if (url.origin === this.silentPeer) await new Promise(() => {});
+    if (this.silentPeers.includes(url.origin)) await new Promise(() => {});
   }
 
   async #exchange(url: URL, init: RequestInit): Promise<object> {
@@ -77,6 +79,9 @@ export class Network {
     }
     const { status, content } = this.#respond(url, init);
     const headers = new Map([["quorate-cursor", this.group.cursor()]]);
+    if (status === 200 && /^\/v1\/collections\/(map|watch)/.test(url.pathname)) {
+      expose(this.version(), init, content, headers);
+    }
     await this.#travel();
     const getReader = () => {
       if (typeof content === "function") return (content as () => object)();
@@ -93,7 +98,8 @@ export class Network {
       return { status: 200, content: this.#route(url, (init.body ?? "") as string) };
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
-      return { status: error.status, content: { error: error.code, message: "no", hint: "none" } };
+      const content = { error: error.code, message: error.text, hint: "none" };
+      return { status: error.status, content };
     }
   }
 
@@ -178,7 +184,7 @@ export class Network {
     sendPosition();
     catchUp();
     const read = async () => {
-      while (this.streams.has(cut) && (!unsent || url.origin === this.silentPeer)) {
+      while (this.streams.has(cut) && (!unsent || this.silentPeers.includes(url.origin))) {
         await new Promise<void>((resolve) => (wake = resolve));
       }
       await this.#delay();
@@ -191,6 +197,20 @@ export class Network {
     };
     return { read, cancel: () => Promise.resolve(cut()) };
   }
+}
+
+/** From version 1 on, the map is exposed, and its pages show the version in each value. */
+function expose(version: number, init: RequestInit, content: object, headers: Map<string, string>) {
+  if (version === 0) return;
+  if (typeof content === "function") {
+    const { parts } = JSON.parse(init.body as string) as { parts: WatchedPart[] };
+    const tags = parts.map(({ kind }) => (kind === "map" ? `v${version}` : "stored"));
+    headers.set("quorate-representation", tags.join(", "));
+    return;
+  }
+  const { result } = content as { result: { items: { value: number }[] } };
+  Object.assign(content, { representation: `v${version}` });
+  result.items.forEach((item) => (item.value += 100 * version));
 }
 
 function event(name: string, data: object): string {

@@ -76,6 +76,19 @@ for (const release of ["0.1.4", "0.1.5"]) {
     await world.until("the drain", () => live.status.get().pending.length === 0);
     assert.deepEqual(world.group.state.list, [1, 3, 5]);
   });
+
+  worldTest(`the rows of release ${release} are loaded again before they show`, async (world) => {
+    const path = `test/live/storage-${release}.json`;
+    const stored = JSON.parse(readFileSync(path, "utf8")) as Released;
+    await createDatabase(stored.version, stored.database);
+    world.group.devices.set(stored.device, { chains: stored.chains, receipts: new Map() });
+    stored.changes.forEach((changes) => world.group.append(...changes));
+    world.network.version = () => 1;
+    const { live } = await world.openTab();
+    assert.equal((await live.map("map").loaded()).get("b/1"), 101);
+    await world.until("the drain", () => live.status.get().pending.length === 0);
+    assert.deepEqual(world.group.state.list, [1, 3, 5]);
+  });
 }
 
 worldTest("a newer release closes open tabs, and older code refuses its data", async (world) => {

@@ -150,7 +150,7 @@ worldTest("bad arguments are refused, and closing ends every wait", async (world
   await assert.rejects(live.call("post"), /closed/);
 });
 
-test("live state adds less than 17 kB to a bundle, and no dependency", async (context) => {
+test("live state adds less than 18 kB to a bundle, and no dependency", async (context) => {
   const size = async (contents: string) => {
     const stdin = { contents, resolveDir: "." };
     const options = { bundle: true, minify: true, format: "esm" } as const;
@@ -161,5 +161,5 @@ test("live state adds less than 17 kB to a bundle, and no dependency", async (co
   const client = 'export * from "quorate";';
   const added = (await size(`${client} export * from "quorate/live";`)) - (await size(client));
   context.diagnostic(`${added} bytes`);
-  assert(added < 17_000);
+  assert(added < 18_000);
 });

@@ -18,7 +18,8 @@ use crate::{
 /// A stream of one collection's changes, in log order. Created by the `watch` of a handle.
 ///
 /// If its peer fails or loses the quorum, the watch resumes on another peer, without a gap or a
-/// duplicate.
+/// duplicate. If that peer has other types for the collection, as after a deployment, the watch
+/// fails as [`ErrorKind::CursorExpired`](crate::ErrorKind::CursorExpired).
 pub struct Watch<V, K = String, P = i64> {
     handle: Handle,
     watcher: Watcher,
@@ -145,6 +146,12 @@ impl<V, K, P> Watch<V, K, P> {
     /// Returns the position up to which every change has been delivered, for `watch_after`.
     pub fn cursor(&self) -> &Cursor {
         &self.cursor
+    }
+
+    /// Returns a tag for the JSON of the collection's types, or `None` at a peer of release 0.1.5
+    /// or earlier. Save it with the cursor, and read the items again if a later watch has another.
+    pub fn representation(&self) -> Option<&str> {
+        self.watcher.representation()
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariants:
 //!
 //! - The stored items are the state that the group had at the stored cursor.
+//! - They all have the stored representation. A peer with other types causes a reload.
 //! - They include no write that the outbox has as pending, because a view would count it twice.
 //!
 //! The pages of a reload share one snapshot. If the peer lacks it, they have different cursors.
@@ -26,7 +27,7 @@ use futures::{
     FutureExt as _, StreamExt as _,
     stream::{self, BoxStream},
 };
-use quorate_api::wire::{CollectionItem, CollectionPage, OperationResult};
+use quorate_api::wire::{CollectionItem, CollectionPage, OperationResult, STORED_REPRESENTATION};
 use quorate_env::unstable as env;
 use quorate_outbox::{Entry, Queue};
 use redb::ReadableTableMetadata as _;
@@ -79,7 +80,14 @@ pub(super) struct Status {
 /// A linearizable read: the group had reached `cursor` at this time.
 struct Check {
     cursor: String,
+    representation: String,
     at: (Instant, SystemTime),
+}
+
+impl Check {
+    fn header(&self, cursor: &str) -> Header {
+        Header::new(cursor.to_owned(), self.representation.clone(), self.at.1)
+    }
 }
 
 /// The parameters of a further page.
@@ -126,7 +134,12 @@ impl Follower {
             let is_expired = |it: &Error| it.kind() == ErrorKind::CursorExpired && !reloads;
             let error = error.filter(|it| !is_expired(it));
             reloads = error.is_none();
-            if self.status.borrow().current >= Some(began) {
+            // During a deployment, a proxy may alternate between peers with different types.
+            let is_flapping = began.elapsed() < MIRROR_CHECK
+                && error
+                    .as_ref()
+                    .is_some_and(|it| it.kind() == ErrorKind::CursorExpired);
+            if self.status.borrow().current >= Some(began) && !is_flapping {
                 pause = MIRROR_PAUSES[0];
             }
             if let Some(error) = error {
@@ -147,7 +160,7 @@ impl Follower {
             Some(header) => header,
             None => self.reload().await?,
         };
-        let mut feed = self.watch(&header.cursor).await?;
+        let mut feed = self.watch(&header).await?;
         // The oldest and the newest check that the items have not reached.
         let (mut ticks, mut awaited) = (interval(MIRROR_CHECK), Vec::<Check>::new());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -165,11 +178,12 @@ impl Follower {
                 Some(_) => return Ok(()),
                 None => {
                     let (page, check) = self.page(None, (!is_asked).then_some(1)).await?;
+                    self.check_types(&header, &check)?;
                     if is_asked && page.next.is_none() && check.cursor != header.cursor {
                         // A watch reports an idle position late, and the page is the whole content.
                         let edits = self.first_edits(page);
                         header = self.swap(edits, &check.cursor, &check).await?;
-                        (feed, awaited) = (self.watch(&header.cursor).await?, Vec::new());
+                        (feed, awaited) = (self.watch(&header).await?, Vec::new());
                         continue;
                     }
                     if history(&check.cursor) != history(&header.cursor) {
@@ -186,6 +200,16 @@ impl Follower {
             self.commit(edits, target, &header.cursor, passed.as_ref())
                 .await?;
         }
+    }
+
+    /// Fails if a peer's items do not fit those of `header`.
+    fn check_types(&self, header: &Header, check: &Check) -> Result<(), Error> {
+        if header.representation.as_ref() == Some(&check.representation) {
+            return Ok(());
+        }
+        let handle = &self.handle;
+        let message = format!("the peers have different types for the {handle:?}; try again");
+        Err(Error::new(ErrorKind::CursorExpired, message))
     }
 
     /// Returns true if each insertion into a list is at its end.
@@ -207,18 +231,20 @@ impl Follower {
     async fn reload(&self) -> Result<Header, Error> {
         let (page, first) = self.page(None, None).await?;
         let (mut next, mut last) = (Next::of(&page), first.cursor.clone());
+        let start = first.header(&first.cursor);
         let mut count = page.items.len();
         let mut edits = self.first_edits(page);
-        while let Some(start) = next {
+        while let Some(following) = next {
             self.store.commit(edits, Target::Staged).await?;
-            let (page, check) = self.page(Some(&start), None).await?;
+            let (page, check) = self.page(Some(&following), None).await?;
+            self.check_types(&start, &check)?;
             (next, last) = (Next::of(&page), check.cursor);
             edits = self.puts(page.items, count);
             count += edits.len();
         }
         let mut cursor = first.cursor.clone();
         if last != cursor {
-            let mut feed = self.watch(&cursor).await?;
+            let mut feed = self.watch(&start).await?;
             while is_after(&last, &cursor) {
                 self.store.commit(edits, Target::Staged).await?;
                 let changes = feed.next().await.transpose()?.flatten();
@@ -233,7 +259,7 @@ impl Follower {
     }
 
     async fn swap(&self, edits: Vec<Edit>, cursor: &str, check: &Check) -> Result<Header, Error> {
-        let header = Header::new(cursor.to_owned(), check.at.1);
+        let header = check.header(cursor);
         let target = Target::Swap(header.clone());
         self.commit(edits, target, cursor, Some(check)).await?;
         Ok(header)
@@ -307,7 +333,11 @@ impl Follower {
         let mut request = step.get()?;
         request.silence = request.silence.max(TRANSFER_SILENCE);
         let answer = self.handle.client.page(&request, snapshot).await?;
-        let OperationResult::<Box<RawValue>> { result, cursor, .. } = body(&answer)?;
+        let OperationResult::<Box<RawValue>> {
+            result,
+            cursor,
+            representation,
+        } = body(&answer)?;
         let page = match (self.handle.kind, result.get()) {
             ("counter", number) => format!(r#"{{"items":[{{"value":{number}}}]}}"#),
             (_, "null") => r#"{"items":[]}"#.to_owned(),
@@ -324,7 +354,15 @@ impl Follower {
                            save what you need, then remove the mirror and open it again";
             return Err(Error::new(ErrorKind::OtherHistory, message));
         }
-        Ok((page, Check { cursor, at }))
+        let representation = representation.unwrap_or_else(|| STORED_REPRESENTATION.to_owned());
+        Ok((
+            page,
+            Check {
+                cursor,
+                representation,
+                at,
+            },
+        ))
     }
 
     fn first_edits(&self, page: CollectionPage) -> Vec<Edit> {
@@ -347,15 +385,18 @@ impl Follower {
         matches!(self.handle.kind, "counter" | "cell" | "once")
     }
 
-    async fn watch(&self, after: &str) -> Result<Feed, Error> {
-        let (route, after) = (self.handle.route("watch")?, Cursor(after.to_owned()));
+    async fn watch(&self, header: &Header) -> Result<Feed, Error> {
+        let (route, after) = (self.handle.route("watch")?, Cursor(header.cursor.clone()));
         let (client, prefix) = (&self.handle.client, self.prefix.as_deref());
         let watcher = client.watcher(&route, prefix.map(str::as_bytes), Some(&after));
         let (kind, is_positional) = (self.handle.kind, self.is_positional());
         let next = move |mut watcher| async move {
             Some((changes(&mut watcher, kind, is_positional).await, watcher))
         };
-        Ok(stream::unfold(watcher.await?, next).boxed())
+        let watcher = watcher
+            .await?
+            .with_representation(header.representation.as_deref());
+        Ok(stream::unfold(watcher.map_err(Error::of)?, next).boxed())
     }
 
     /// Keeps writes that are being dismissed in the view until the items include them.

@@ -19,9 +19,9 @@ use crate::{
 /// the method `mirror` of a [handle](crate::collections).
 ///
 /// The copy is always a state that the group had. It resumes by cursor, and is reloaded and swapped
-/// atomically if the cursor is too old. A queue is reloaded at every change, and so is a list,
-/// except for pushes to its back and pops from its front. A key whose TTL ends stays until the
-/// group has reported its removal.
+/// atomically if the cursor is too old, or if a deployment has changed the collection's types. A
+/// queue is reloaded at every change, and so is a list, except for pushes to its back and pops from
+/// its front. A key whose TTL ends stays until the group has reported its removal.
 pub struct Mirror<V, K = String> {
     follower: Arc<Follower>,
     offline: Offline,

@@ -2,7 +2,7 @@
 //!
 //! | Table | Contents |
 //! |---|---|
-//! | `header` | JSON: the `format` 1, the `cursor`, and when the items were last `current` |
+//! | `header` | JSON: the `format` 1, the `cursor`, the `representation`, and when last `current` |
 //! | `items` | A key's bytes, or a number that orders a list, and the item's JSON |
 //! | `staged` | The same, for a reload in progress. It replaces `items` in one transaction. |
 
@@ -41,15 +41,18 @@ const FORMAT: u32 = 1;
 pub(super) struct Header {
     format: u32,
     pub(super) cursor: String,
+    /// The peer's tag for the items' types. Release 0.1.5 and earlier ignore it, and store none.
+    pub(super) representation: Option<String>,
     /// The items include every write that was acknowledged before this time.
     pub(super) current: SystemTime,
 }
 
 impl Header {
-    pub(super) fn new(cursor: String, current: SystemTime) -> Self {
+    pub(super) fn new(cursor: String, representation: String, current: SystemTime) -> Self {
         Self {
             format: FORMAT,
             cursor,
+            representation: Some(representation),
             current,
         }
     }

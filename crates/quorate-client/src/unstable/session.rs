@@ -154,7 +154,9 @@ impl Session {
                 return Err(other_history.unwrap_or(failure));
             };
             sleep_until(next).await;
-            if is_error(&failure, "no_such_procedure") && attempt.peer.origin().is_some() {
+            let needs_other_version =
+                is_error(&failure, "no_such_procedure") || is_error(&failure, "outdated_peer");
+            if needs_other_version && attempt.peer.origin().is_some() {
                 attempt.peer.move_at_random().boxed().await;
             } else {
                 other_history = Box::pin(self.replace(&attempt.peer)).await;

@@ -2,7 +2,8 @@
 //!
 //! When a peer goes away or loses its quorum, the watcher resumes on a live peer from the last id,
 //! so that no change is lost. It fails if it finds no such peer within `WATCH_RETRY`, or if no
-//! peer has the changes after that id.
+//! peer has the changes after that id. It also fails if that peer has another representation of the
+//! collection, because the changes would not fit the items that the caller has.
 //!
 //! The changes of one transaction are returned once the last has arrived, so a lost connection
 //! neither splits a transaction nor repeats its beginning.
@@ -19,7 +20,7 @@ use hyper::{Response, body::Incoming, header::HeaderValue};
 use quorate_api::{
     escape,
     failure::{Code, Failure},
-    wire::{ErrorBody, StatusBody},
+    wire::{ErrorBody, STORED_REPRESENTATION, StatusBody},
 };
 use tokio::{
     task::JoinSet,
@@ -47,6 +48,10 @@ pub struct Watcher {
     peer: Arc<Peer>,
     state: State,
     may_repeat: bool,
+    /// The first representation that a peer has named.
+    representation: Option<String>,
+    /// The representation that is assumed for a peer that names none.
+    unnamed: Option<&'static str>,
 }
 
 #[derive(Clone, Debug)]
@@ -128,12 +133,15 @@ impl Watcher {
         let start = response.headers().get("quorate-cursor");
         let start = start.and_then(|it| it.to_str().ok()).map(str::to_owned);
         query.from = query.from.or(start);
+        let representation = representation(&response).map(str::to_owned);
         let state = State::open(response);
         Ok(Self {
             query,
             peer: Arc::new(peer),
             state,
             may_repeat: true,
+            representation,
+            unnamed: None,
         })
     }
 
@@ -142,6 +150,23 @@ impl Watcher {
     pub fn without_repeats(mut self) -> Self {
         self.may_repeat = false;
         self
+    }
+
+    /// Fails, now or when the watch resumes, at a peer whose reads have another representation.
+    pub fn with_representation(mut self, expected: Option<&str>) -> Result<Self, Failure> {
+        self.unnamed = Some(STORED_REPRESENTATION);
+        let found = self
+            .representation
+            .get_or_insert_with(|| STORED_REPRESENTATION.to_owned());
+        if expected != Some(found.as_str()) {
+            return Err(other_types(&self.peer));
+        }
+        Ok(self)
+    }
+
+    /// Returns the tag of the collection's types, once a peer has named one.
+    pub fn representation(&self) -> Option<&str> {
+        self.representation.as_deref()
     }
 
     /// Returns the cursor up to which every change has been returned.
@@ -196,6 +221,11 @@ impl Watcher {
                     match resumed {
                         Some(Ok(resumed)) => {
                             let (peer, response) = resumed?;
+                            if let Some(found) = representation(&response).or(self.unnamed)
+                                && found != self.representation.get_or_insert_with(|| found.into())
+                            {
+                                return Err(other_types(&peer));
+                            }
                             selector.say(format_args!("resumed on {peer}"));
                             (self.peer, self.state) = (Arc::new(peer), State::open(response));
                         }
@@ -378,8 +408,28 @@ fn may_pass(failure: &Failure) -> bool {
     failure.code != Code::Damaged && !is_final && !refuses_token(failure)
 }
 
+fn representation(response: &Response<Incoming>) -> Option<&str> {
+    response
+        .headers()
+        .get("quorate-representation")?
+        .to_str()
+        .ok()
+}
+
+fn other_types(peer: &Peer) -> Failure {
+    gone(format!(
+        "{peer} has other types for the collection, as after a deployment"
+    ))
+}
+
 fn too_large() -> Failure {
-    let message = format!("the next changes take more than {} MiB", WATCH_BATCH >> 20);
+    gone(format!(
+        "the next changes take more than {} MiB",
+        WATCH_BATCH >> 20
+    ))
+}
+
+fn gone(message: String) -> Failure {
     let hint = "read the state again, and watch from its cursor";
     Failure {
         response: Some((410, "gone".to_owned())),

@@ -57,3 +57,27 @@ fn the_command_watch_waits_for_retry_after() {
     assert!(watched.success().is_err());
     assert_eq!(mock.lines(), ["GET /v1/watch"]);
 }
+
+#[tokio::test]
+async fn a_write_leaves_outdated_peers_that_a_survey_prefers() {
+    let world = World::new();
+    let peer = world.alone();
+    let http = peer.http;
+    let old = [(); 2].map(|()| {
+        Mock::start(move |request| match request.key {
+            Some(_) => error(503, "outdated_peer"),
+            None => request.forward(&request.path, http),
+        })
+    });
+    let new = Mock::start(move |request| {
+        let (status, mut body) = request.forward(&request.path, http)?;
+        if request.is("GET", "/v1/status") {
+            body["behind"] = json!("it catches up");
+        }
+        Some((status, body))
+    });
+    let client = client([old[0].http, old[1].http, new.http], PATIENCE);
+    assert_eq!(client.counter("n").add(1).await.unwrap(), 1);
+    let mut declined = old.iter().flat_map(Mock::seen);
+    assert!(declined.any(|request| request.key.is_some()));
+}

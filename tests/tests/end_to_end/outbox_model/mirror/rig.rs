@@ -7,7 +7,7 @@ use quorate_client::{
     Client,
     offline::{Contents, Mirror, Offline},
 };
-use quorate_http::Server;
+use quorate_http::{Builder, Server};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::{
@@ -45,7 +45,8 @@ pub(super) struct Rig {
     route: watch::Sender<Route>,
     /// The first line of each request since the last change of the route.
     requests: watch::Sender<Vec<String>>,
-    _running: (JoinSet<()>, Server, Cluster),
+    cluster: Cluster,
+    _running: (JoinSet<()>, Server),
 }
 
 fn client(address: SocketAddr, token: &str, timeout: Duration) -> Client {
@@ -86,8 +87,23 @@ impl Rig {
             proxy,
             route,
             requests,
-            _running: (tasks, http, cluster),
+            cluster,
+            _running: (tasks, http),
         }
+    }
+
+    /// Serves the peer as another version of the program would, and sends the device there.
+    pub(super) async fn deploy(&self, builder: Builder) -> Server {
+        let http = builder.token(ADMIN).bind().await.unwrap();
+        let (server, peer) = (http.local_addr(), self.cluster.peer(0));
+        let http = http.serve(&peer.net, &peer.group);
+        self.route.send_modify(|route| route.server = server);
+        http
+    }
+
+    /// Returns a client that goes through the proxy.
+    pub(super) fn client(&self) -> Client {
+        client(self.proxy, ADMIN, PATIENCE)
     }
 
     pub(super) async fn open(&self) -> Offline {
