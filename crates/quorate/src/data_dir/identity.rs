@@ -15,6 +15,7 @@
 
 use std::{fmt::Write as _, fs, io::ErrorKind, path::Path};
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use quorate_core::PeerId;
 use quorate_net::iroh::SecretKey;
 
@@ -113,7 +114,7 @@ impl Identity {
             "{FIRST} {FORMAT}\nnetwork {}\npeer {}\nsecret {}\n",
             self.network,
             self.peer(),
-            hex(&self.secret)
+            HEXLOWER.encode(&self.secret)
         );
         let check = check(&text);
         // Writing to a string never fails.
@@ -171,22 +172,11 @@ fn parse(path: &Path, text: &str) -> Result<Copy, DataDirError> {
 
 /// Returns the checksum that ends a text file of a data directory.
 pub(super) fn check(text: &str) -> String {
-    hex(&blake3::hash(text.as_bytes()).as_bytes()[..16])
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&blake3::hash(text.as_bytes()).as_bytes()[..16])
 }
 
 pub(super) fn unhex(text: &str) -> Option<[u8; 32]> {
-    let mut bytes = [0; 32];
-    if text.len() != 64 || !text.is_ascii() {
-        return None;
-    }
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[at * 2..at * 2 + 2], 16).ok()?;
-    }
-    Some(bytes)
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
 #[cfg(test)]
