@@ -580,6 +580,12 @@ impl Stall {
     }
 
     /// Writes the reason for the stall, and its duration as of `now`.
+    /// Returns the problem of discovery that explains the stall, or else the help.
+    pub(super) fn next_step(&self) -> String {
+        let problem = self.problem.as_ref();
+        problem.map_or_else(|| self.help().to_owned(), ToString::to_string)
+    }
+
     fn describe(&self, f: &mut fmt::Formatter<'_>, now: DateTime<Utc>) -> fmt::Result {
         let ago = Ago(now - self.since);
         match &self.cause {
@@ -743,16 +749,26 @@ fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StallReason, ago: &Ago) 
 
 impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", Situation(self), self.next_step())
+    }
+}
+
+/// The text of a stall without its next step.
+pub(super) struct Situation<'a>(pub(super) &'a Stall);
+
+impl fmt::Display for Situation<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(stall) = self;
         let now = clock::today();
-        self.describe(f, now)?;
-        for (at, peer) in self.missing.iter().enumerate() {
+        stall.describe(f, now)?;
+        for (at, peer) in stall.missing.iter().enumerate() {
             let before = if at == 0 { " (" } else { ", " };
-            write!(f, "{before}{}", self.names.describe(peer.peer))?;
-            if let Some((_, address)) = self.addresses.iter().find(|it| it.0 == peer.peer) {
+            write!(f, "{before}{}", stall.names.describe(peer.peer))?;
+            if let Some((_, address)) = stall.addresses.iter().find(|it| it.0 == peer.peer) {
                 write!(f, " at {address}")?;
             }
             let ago = Ago(now - peer.since);
-            match self.absent.iter().find(|it| it.0 == peer.peer) {
+            match stall.absent.iter().find(|it| it.0 == peer.peer) {
                 Some((_, Absence::Silent)) => write!(f, " does not respond")?,
                 Some((_, Absence::WithoutLog)) => write!(f, " runs without this group's log")?,
                 Some((_, Absence::OtherHistory)) => write!(f, " is in another history")?,
@@ -761,16 +777,13 @@ impl fmt::Display for Stall {
                 None => write!(f, " unreachable for {ago}")?,
             }
         }
-        if !self.missing.is_empty() {
+        if !stall.missing.is_empty() {
             write!(f, ")")?;
         }
-        if let Some(problem) = &self.problem {
-            return write!(f, "; {problem}");
-        }
-        if let Some((peer, code)) = self.refused {
+        if let (Some((peer, code)), None) = (stall.refused, &stall.problem) {
             write!(f, "; {} was refused: {}", peer.short(), code.reason())?;
         }
-        write!(f, "; {}", self.help())
+        Ok(())
     }
 }
 

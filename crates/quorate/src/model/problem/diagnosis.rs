@@ -11,7 +11,7 @@ use crate::{
     model::{
         checkpoints::{Activity, Checkpoints},
         discovery::{self, DiscoveryStatus},
-        stall::{ADD_MEMORY, StallReason},
+        stall::{ADD_MEMORY, Situation, StallReason},
         status::GroupStatus,
         voting::SPARE_VOTERS,
     },
@@ -57,15 +57,6 @@ impl Problem {
     }
 }
 
-/// Splits a released text of the form `MESSAGE; NEXT STEP`.
-fn of_line(kind: Kind, line: &str, cause: String) -> Problem {
-    let (message, next_step) = line.split_once("; ").unwrap_or((line, ""));
-    Problem {
-        cause,
-        ..problem(kind, message, next_step)
-    }
-}
-
 fn poisoned(status: &GroupStatus) -> Option<Problem> {
     let message = format!("this peer stopped participating: {}", status.poisoned?);
     Some(problem(Kind::Poisoned, message, status.stall()?.help()))
@@ -85,7 +76,8 @@ fn stall(status: &GroupStatus, discovery: Option<&DiscoveryStatus>) -> Option<Pr
     };
     let cause = format!("{:?} {}", discriminant(&stall.cause), stall.help());
     let missing = Vec::from_iter(stall.missing.iter().map(|voter| voter.peer));
-    Some(of_line(kind, &stall.to_string(), cause).about(&missing, status))
+    let found = problem(kind, Situation(&stall).to_string(), stall.next_step());
+    Some(Problem { cause, ..found }.about(&missing, status))
 }
 
 fn split_brain(status: &GroupStatus) -> Option<Problem> {
@@ -324,7 +316,13 @@ fn of_discovery(found: &discovery::Problem) -> Problem {
         OtherLanPeers { .. } => "lan".to_owned(),
         other => other.to_string(),
     };
-    of_line(Kind::Discovery, &found.to_string(), cause)
+    // The released text has the form `MESSAGE; NEXT STEP`.
+    let line = found.to_string();
+    let (message, next_step) = line.split_once("; ").unwrap_or((&line, ""));
+    Problem {
+        cause,
+        ..problem(Kind::Discovery, message, next_step)
+    }
 }
 
 pub(crate) fn of_checkpoints(checkpoints: &Checkpoints) -> Option<Problem> {

@@ -288,6 +288,9 @@ fn a_lost_quorum_is_blamed_only_on_voters() {
     refused.refused = Some(CloseCode::WrongKey);
     status.peers = [refused, seen(3, GONE, None)].into();
     assert_said(&status, 1, &["0202020202 was refused", "group key"]);
+    let problem = crate::model::problem::diagnosis::of_group(&status, None).remove(0);
+    assert!(problem.message.contains("was refused"), "{problem}");
+    assert!(problem.next_step.starts_with("start all"), "{problem}");
 }
 
 #[test]
