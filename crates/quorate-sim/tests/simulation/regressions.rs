@@ -11,9 +11,6 @@ use std::{fs, path::PathBuf};
 
 use quorate_sim::{Canary, Scenario, ScenarioFile, run_told};
 
-/// The mark of a scenario with a fault that the simulator must not inject.
-const SKIPPED: &str = "fault left out: not survivable";
-
 /// Each stored scenario, with the coverage mark of its situation.
 const MARKS: &[(&str, &str)] = &[
     (
@@ -25,10 +22,6 @@ const MARKS: &[(&str, &str)] = &[
         "equal-revisions-in-two-histories",
         "transactions: equal revision in another history",
     ),
-    ("founder-damaged-before-it-knew", SKIPPED),
-    ("founder-damaged-before-its-disk-reported", SKIPPED),
-    ("killed-before-it-opened-its-group", SKIPPED),
-    ("learners-damaged-before-promotion", SKIPPED),
     (
         "left-after-everything-was-mended",
         "operator: left after the faults ended",
@@ -41,8 +34,7 @@ const MARKS: &[(&str, &str)] = &[
         "no-voter-is-left-to-tell-of-a-dissolve",
         "liveness: a member of a dissolved history reports it",
     ),
-    ("only-founder-killed-before-it-founded", SKIPPED),
-    ("patience-below-a-heartbeat", "membership.learners_admitted"),
+    // No mark is specific to this one. The last test shows that it still meets its bug.
     ("quorum-of-two", "event: leader changed"),
 ];
 

@@ -182,3 +182,92 @@ fn a_dead_learner_is_not_expected_to_replace_a_dead_voter() {
     assert!(members(&world).voters.contains(&dead_voter));
     assert!(members(&world).learners.contains(&dead_learner));
 }
+
+#[test]
+fn the_only_peer_that_would_bootstrap_is_not_killed_before_it_has() {
+    let mut world = world(1, &[Bootstrap::Alone], |scenario| {
+        scenario.peers[0].again = Bootstrap::Join;
+    });
+    world.run_for(Duration::from_nanos(1));
+    assert!(world.view(0).is_none_or(|view| view.genesis.is_none()));
+    assert!(!world.kill(0));
+    assert!(has_skipped_a_fault(&world));
+    assert_recovers(&mut world);
+}
+
+/// Returns two durable peers that each bootstrap a history. Peer 1 starts at `start`.
+fn two_founders(start: Duration) -> World {
+    let mut world = world(1, &[Bootstrap::Expect(1); 2], |scenario| {
+        scenario.apart = true;
+        scenario.storage = Storage::Disk;
+        scenario.profile.keep_log = true;
+        scenario.peers[1].start = start;
+        scenario.peers[1].disk_delay = DurationRange::micros(10_000, 10_000);
+    });
+    world.cut(&world.ways_of(1));
+    world
+}
+
+fn truncate(world: &mut World, peer: usize) {
+    let (place, away) = (800_000, Duration::ZERO);
+    world.inject(FaultKind::TruncatedFile { peer, place, away });
+}
+
+#[test]
+fn a_founder_is_not_damaged_before_it_knows_that_its_genesis_is_stored() {
+    let start = Duration::from_secs(1);
+    for report_micros in [1, 30_000] {
+        let mut was_spared = false;
+        for millis in (5..100).step_by(10) {
+            let mut world = two_founders(start);
+            world.inject(FaultKind::LateReports {
+                peer: 1,
+                delay: DurationRange::micros(report_micros, report_micros),
+                lasts: start * 2,
+            });
+            world.run_for(start + Duration::from_millis(millis));
+            let is_unaware = world.view(1).is_some_and(|view| view.genesis.is_none());
+            truncate(&mut world, 1);
+            was_spared |= is_unaware && has_skipped_a_fault(&world);
+            world.run_for(start);
+            assert_no_violation(&world);
+        }
+        assert!(was_spared, "reports after {report_micros} us");
+    }
+}
+
+#[test]
+fn a_lone_voter_that_was_killed_before_it_opened_its_group_still_has_a_log_to_lose() {
+    let mut world = two_founders(Duration::ZERO);
+    wait(&mut world, 20, "two histories", |world| {
+        (0..2).all(|peer| world.view(peer).is_some_and(|view| view.leader.is_some()))
+    });
+    for _ in 0..2 {
+        assert!(world.kill(1));
+        world.start(1);
+        assert!(world.view(1).is_none());
+    }
+    assert!(!has_skipped_a_fault(&world));
+    truncate(&mut world, 1);
+    assert!(has_skipped_a_fault(&world));
+    world.run_for(Duration::from_secs(1));
+    assert_no_violation(&world);
+}
+
+#[test]
+fn the_learners_that_a_lone_voter_is_about_to_promote_are_not_damaged() {
+    let modes = [Bootstrap::Alone, Bootstrap::Join, Bootstrap::Join];
+    let mut world = world(1, &modes, |scenario| {
+        scenario.storage = Storage::Disk;
+        scenario.profile.keep_log = true;
+        scenario.network.delay = DurationRange::micros(20_000, 20_000);
+    });
+    wait(&mut world, 10, "two learners", |world| {
+        let learners = world.view(0).map(|view| view.configuration.learners.len());
+        learners == Some(2)
+    });
+    truncate(&mut world, 1);
+    truncate(&mut world, 2);
+    assert!(has_skipped_a_fault(&world));
+    assert_recovers(&mut world);
+}

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, Configuration, Member};
+use quorate_sim::World;
 
 use crate::cluster::{assert_no_violation, settle, wait, world, write};
 
@@ -196,4 +197,21 @@ fn status(configuration: &Configuration, before: Member, after: Member) -> Statu
     } else {
         Status::Voter
     }
+}
+
+#[test]
+fn a_replace_after_below_one_heartbeat_replaces_no_voter_that_answers() {
+    let (voter, spare) = (Bootstrap::Expect(3), Bootstrap::Join);
+    let mut world = world(1, &[voter, voter, voter, spare, spare], |scenario| {
+        scenario.profile.voters = 3;
+        scenario.profile.replace_after = scenario.profile.heartbeat / 2;
+    });
+    settle(&mut world);
+    let members = |world: &World| world.view(0).unwrap().configuration.clone();
+    let before = members(&world);
+    assert_eq!((before.voters.len(), before.learners.len()), (3, 2));
+    world.run_for(Duration::from_secs(5));
+    assert_eq!(members(&world), before);
+    assert!(!world.marks().contains_key("membership.voter_replaced"));
+    assert_no_violation(&world);
 }
