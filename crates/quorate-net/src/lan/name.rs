@@ -173,6 +173,9 @@ impl LanName {
                 None => {}
             }
         } else if !packets::asks_for(&self.name, &packet) {
+        } else if from.port() == PORT && !packet.name_servers.is_empty() {
+            // Only a probe has records in this section (RFC 6762, section 8.2).
+            link.claim.on_probe(now);
         } else if from.port() == PORT {
             link.claim.on_query(now);
         } else if let Some(answer) = link.claim.take_unicast(is_healthy(), now) {

@@ -2,7 +2,8 @@
 //!
 //! A peer first listens for an owner. If two groups still have the name, as after a partition, the
 //! one that has had it for longer keeps it. Members take over each other's age, so the name stays
-//! with its group for as long as any member runs.
+//! with its group for as long as any member runs. A host that is no group has to give way when the
+//! group defends the name (RFC 6762, section 9). If that host does not, the group does.
 
 use std::time::Duration;
 
@@ -36,7 +37,10 @@ pub(super) struct Claim {
     state: State,
     query_at: Instant,
     answer_at: Option<Instant>,
-    multicast_after: Instant,
+    /// When this peer has last multicast an answer, or would have.
+    answered_at: Option<Instant>,
+    /// When a host has begun to answer for the name that this peer holds.
+    contested_at: Option<Instant>,
     unicast_after: Instant,
     /// When another healthy member has last answered.
     healthy_heard: Option<Instant>,
@@ -85,7 +89,8 @@ impl Claim {
             state: State::Probing { until },
             query_at: now,
             answer_at: None,
-            multicast_after: now,
+            answered_at: None,
+            contested_at: None,
             unicast_after: now,
             healthy_heard: None,
         }
@@ -111,6 +116,13 @@ impl Claim {
         }
     }
 
+    /// Defends the name against a host that is about to take it, and that waits only briefly.
+    pub(super) fn on_probe(&mut self, now: Instant) {
+        if self.is_holding() {
+            self.schedule_answer_after(LAN_MIN_INTERVAL, now);
+        }
+    }
+
     /// Handles another peer's answer. `None` is that of a host that is no group.
     pub(super) fn on_answer(&mut self, answer: Option<Answer>, now: Instant) {
         let heard = answer.map(|Answer { tag, age, .. }| Tenure { tag, age, at: now });
@@ -121,16 +133,27 @@ impl Claim {
                 }
                 self.on_member(member, now);
             }
-            // A host has to probe too, and then chooses another name (RFC 6762, section 9).
-            (None, State::Holding(_)) => {}
+            (None, State::Holding(_)) => self.on_host(now),
             (Some(rival), State::Holding(own)) if own.beats(&rival, now) => {
                 self.schedule_answer(now);
             }
-            (owner, _) => {
-                let until = now + LAN_NAME_VACANCY;
-                self.state = State::Yielded { owner, until };
-            }
+            (owner, _) => self.give_way(owner, now),
         }
+    }
+
+    /// An answer makes a host probe again, which takes it less than [`LAN_NAME_PROBE`].
+    fn on_host(&mut self, now: Instant) {
+        self.contested_at.take_if(|at| now - *at > LAN_NAME_VACANCY);
+        if now - *self.contested_at.get_or_insert(now) < LAN_NAME_PROBE {
+            self.schedule_answer(now);
+        } else {
+            self.give_way(None, now);
+        }
+    }
+
+    fn give_way(&mut self, owner: Option<Tenure>, now: Instant) {
+        let until = now + LAN_NAME_VACANCY;
+        self.state = State::Yielded { owner, until };
     }
 
     fn on_member(&mut self, member: Tenure, now: Instant) {
@@ -140,6 +163,9 @@ impl Claim {
             State::Yielded {
                 owner: Some(owner), ..
             } if owner.beats(&member, now) => {}
+            // The member is about to give way too, unless the host has gone silent.
+            State::Yielded { owner: None, until }
+                if *until + HEALTHY_SILENCE > now + LAN_NAME_VACANCY => {}
             _ => self.hold(member, now),
         }
     }
@@ -150,7 +176,13 @@ impl Claim {
     }
 
     fn schedule_answer(&mut self, now: Instant) {
-        self.answer_at.get_or_insert(now.max(self.multicast_after));
+        self.schedule_answer_after(LAN_MULTICAST_INTERVAL, now);
+    }
+
+    /// Schedules an answer at least `pause` after the previous one (RFC 6762, section 6).
+    fn schedule_answer_after(&mut self, pause: Duration, now: Instant) {
+        let due = self.answered_at.map_or(now, |at| now.max(at + pause));
+        self.answer_at = Some(self.answer_at.map_or(due, |planned| planned.min(due)));
     }
 
     /// Returns true if a query must be sent now.
@@ -182,7 +214,7 @@ impl Claim {
     /// Returns the answer that must be multicast now.
     pub(super) fn take_answer(&mut self, is_healthy: bool, now: Instant) -> Option<Answer> {
         self.answer_at.take_if(|due| *due <= now)?;
-        self.multicast_after = now + LAN_MULTICAST_INTERVAL;
+        self.answered_at = Some(now);
         self.answer(is_healthy, now)
     }
 

@@ -172,3 +172,34 @@ fn a_host_that_had_the_name_first_keeps_it() {
         assert_eq!(lan.run(10), [].into());
     }
 }
+
+#[test]
+fn a_probe_is_answered_in_time_and_the_name_stays_if_the_host_gives_way() {
+    let mut lan = Lan::new(0);
+    lan.start(0);
+    lan.run(15);
+    let (claim, now) = (&mut lan.peers[0].claim, lan.now);
+    claim.on_answer(None, now);
+    assert!(claim.take_answer(true, now).is_some());
+    claim.on_query(now);
+    claim.on_probe(now);
+    assert_eq!(claim.deadline(), now + Duration::from_millis(250));
+    lan.run(15);
+    assert_eq!(lan.run(100), [0].into());
+}
+
+#[test]
+fn all_members_give_way_to_a_host_that_goes_on_answering() {
+    let mut lan = Lan::new(0);
+    (0..3).for_each(|index| lan.start(index));
+    lan.run(15);
+    for round in 0..12 {
+        // Member 2 misses the host's first answer.
+        for peer in &mut lan.peers[..if round == 0 { 2 } else { 3 }] {
+            peer.claim.on_answer(None, lan.now);
+        }
+        assert_eq!(lan.run(10).is_empty(), round >= 2, "round {round}");
+    }
+    lan.run(70);
+    assert_eq!(lan.run(15), [0, 1, 2].into());
+}
