@@ -20,13 +20,16 @@ use quorate_env::unstable as env;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    limits::{ALLOCATION_RATE, LASTING_PRESSURE, MEMORY_CHECKS, PRESSURE_PERCENT},
+    limits::{
+        ALLOCATION_RATE, LASTING_PRESSURE, MEMORY_CHECKS, MEMORY_LIMIT_CHECK, PRESSURE_PERCENT,
+    },
     platform::{memory_limit, resident_memory},
 };
 
 /// The memory that a peer may use. The default has no limit.
 #[derive(Debug, Default)]
 pub struct Memory {
+    /// The limit at the start.
     limit: Option<u64>,
     gauge: Mutex<Gauge>,
 }
@@ -48,6 +51,8 @@ pub enum Pressure {
 
 #[derive(Debug, Default)]
 struct Gauge {
+    /// The system's limit, and the time at which it was read.
+    system: Option<(Option<u64>, Instant)>,
     pressure: Pressure,
     reported: Pressure,
     spare: u64,
@@ -66,23 +71,23 @@ struct Threshold {
 impl Memory {
     /// Returns the smaller of the `wanted` limit and that of the system.
     pub(crate) fn new(wanted: Option<u64>) -> Self {
-        // A simulation must not depend on the machine.
-        let system = (!env::is_simulated()).then(memory_limit).flatten();
         Self {
-            limit: wanted.into_iter().chain(system).min(),
+            limit: wanted.into_iter().chain(system_limit()).min(),
             gauge: Mutex::default(),
         }
     }
 
-    /// Returns the limit in bytes, if it is known.
+    /// Returns the limit in bytes, if it is known. It follows a container that shrinks, and is never
+    /// above the limit at the start.
     pub fn limit(&self) -> Option<u64> {
-        self.limit
+        let now = Instant::now();
+        Some(self.gauge(now).limit(now, self.limit?, system_limit))
     }
 
     /// Returns the limit divided by `divisor`, or the maximum if there is no limit.
     pub(crate) fn share(&self, divisor: u64) -> usize {
         let share = self
-            .limit
+            .limit()
             .and_then(|limit| usize::try_from(limit / divisor).ok());
         share.unwrap_or(usize::MAX)
     }
@@ -132,7 +137,10 @@ impl Memory {
     fn gauge(&self, now: Instant) -> MutexGuard<'_, Gauge> {
         let mut gauge = self.gauge.lock().unwrap_or_else(PoisonError::into_inner);
         if gauge.expires.is_none_or(|expires| expires <= now) {
-            let measured = self.limit.zip(self.used());
+            let limit = self
+                .limit
+                .map(|first| gauge.limit(now, first, system_limit));
+            let measured = limit.zip(self.used());
             let holds = measured.map(|(limit, used)| gauge.update(now, limit, used));
             gauge.expires = Some(now + holds.unwrap_or(MEMORY_CHECKS.end));
         }
@@ -140,7 +148,20 @@ impl Memory {
     }
 }
 
+/// A simulation must not depend on the machine.
+fn system_limit() -> Option<u64> {
+    (!env::is_simulated()).then(memory_limit).flatten()
+}
+
 impl Gauge {
+    /// Returns the smaller of `first` and the system's limit, which it reads from time to time.
+    fn limit(&mut self, now: Instant, first: u64, read: impl FnOnce() -> Option<u64>) -> u64 {
+        self.system
+            .take_if(|(_, at)| now - *at >= MEMORY_LIMIT_CHECK);
+        let (system, _) = self.system.get_or_insert_with(|| (read(), now));
+        system.map_or(first, |system| system.min(first))
+    }
+
     /// Takes a measurement, and returns the time until the next.
     fn update(&mut self, now: Instant, limit: u64, used: u64) -> Duration {
         let least = PRESSURE_PERCENT.map(|percent| limit / 100 * percent);
@@ -184,6 +205,15 @@ mod tests {
             assert_eq!(gauge.reported == Critical, used > 800);
             gauge.pressure
         })
+    }
+
+    #[test]
+    fn the_limit_follows_the_system_up_to_that_of_the_start() {
+        let (start, mut gauge) = (Instant::now(), Gauge::default());
+        let limits = [(0, 900), (1, 500), (5, 500), (10, 2_000)].map(|(second, system)| {
+            gauge.limit(start + Duration::from_secs(second), 1_000, || Some(system))
+        });
+        assert_eq!(limits, [900, 900, 500, 1_000]);
     }
 
     #[test]
