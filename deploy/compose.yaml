@@ -36,6 +36,8 @@ x-peer: &peer
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
+  # A stop with --leave-on-stop may take 62 s, and any other 2 s.
+  stop_grace_period: 70s
 
 services:
   a: { <<: *peer, volumes: ["data-a:/data"], ports: ["127.0.0.1:8081:8080"] }
