@@ -7,15 +7,19 @@ import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { CHROMIUM, type World } from "./harness";
 
-/** `.ci/run` unpacks avahi and its module for the system's resolver here. */
-const AVAHI_LIBRARIES = resolve("../target/avahi/lib");
+/** `.ci/run` unpacks avahi and its module for the system's resolver here. Debian 13 uses `usr`. */
+const AVAHI_LIBRARIES = ["lib", "usr/lib"]
+  .map((place) => resolve("../target/avahi", place))
+  .filter((directory) => existsSync(directory))
+  .flatMap((directory) => readdirSync(directory).map((name) => join(directory, name)))
+  .filter((directory) => directory.includes("-linux-"));
 
 /** Returns why the tests cannot run, and throws if they must. */
 export function whyNoLan(): string | false {
   const required = process.env.QUORATE_REQUIRE?.split(",") ?? [];
   for (const [name, isThere] of Object.entries({
     root: process.getuid?.() === 0,
-    avahi: existsSync(AVAHI_LIBRARIES),
+    avahi: AVAHI_LIBRARIES.length > 0,
   })) {
     assert(isThere || !required.includes(name), `these tests need ${name}: run .ci/run tools`);
     if (!isThere) return `needs ${name}`;
@@ -94,10 +98,9 @@ export class Lan {
 
   /** Makes the world's browser run on `machine`. */
   async browseFrom(machine: Machine): Promise<void> {
-    const libraries = readdirSync(AVAHI_LIBRARIES).map((name) => join(AVAHI_LIBRARIES, name));
     const command = `${machine.enter.join(" ")} ${CHROMIUM} --no-proxy-server "$@"`;
     const script = join(this.world.directory, "browser");
-    const text = `#!/bin/sh\nLD_LIBRARY_PATH=${libraries.join(":")} exec ${command}\n`;
+    const text = `#!/bin/sh\nLD_LIBRARY_PATH=${AVAHI_LIBRARIES.join(":")} exec ${command}\n`;
     writeFileSync(script, text, { mode: 0o700 });
     await this.world.launch(script);
   }
