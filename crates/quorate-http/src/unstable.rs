@@ -3,11 +3,11 @@
 //! **Nothing here is stable.** Any release may change or remove these items, and those crates
 //! require exactly their own version of this crate.
 
-pub use crate::routes::site::SiteGuard;
+pub use crate::routes::site::{SiteGuard, names::is_private};
 pub use crate::{
     auth::{audit::Audit, authenticate::Guard, proxy::TrustedProxy},
     base::{
-        blob::{Blob, KV},
+        blob::{Blob, KV, structured_json},
         body::{json as read_json, take as read_body},
         connection::end_of_input,
         error::{ApiError, json},
@@ -24,7 +24,8 @@ pub use crate::{
     routes::session::SignIn,
     serve::{
         builder::{
-            Prepared, private_files, site_directory, wanted_files, with_sign_in, with_site_guard,
+            Prepared, private_files, site_directory, wanted_files, with_lan_name, with_sign_in,
+            with_site_guard, with_site_headers,
         },
         notice::{Notice, Notify, trace},
         rendezvous::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, LOCAL_TOKEN_NOTE},

@@ -216,6 +216,13 @@ impl Visitor {
         }
     }
 
+    /// Returns new random bytes, for the salt of a password hash. They come from the system, and
+    /// in the testkit from the seed, so that a run can be replayed.
+    pub fn salt(&self) -> [u8; 16] {
+        let secret = quorate_env::unstable::secret();
+        std::array::from_fn(|index| secret[index])
+    }
+
     /// Returns the time of the attempt, on which the voters agree. The testkit simulates it.
     pub fn time(&self) -> SystemTime {
         self.time

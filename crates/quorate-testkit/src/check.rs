@@ -169,7 +169,9 @@ fn difference(one: &Outcome, other: &Outcome) -> Option<String> {
         "the program is not deterministic: two runs of seed {} differ after {equal} events\n  \
          first run:  {first}\n  second run: {second}\nLook for a system clock, unseeded \
          randomness, the order of a HashMap, a thread, state that outlives a run, or a log line \
-         with an Instant or a task's id. `Host` has `wall_time`, `elapsed` and `random`.",
+         with an Instant or a task's id. `Host` has `wall_time`, `elapsed` and `random`. A \
+         library may draw randomness by itself, as a password hash does for its salt: give it \
+         `Visitor::salt`.",
         one.world.seed
     ))
 }

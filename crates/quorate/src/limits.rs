@@ -371,7 +371,7 @@ pub(crate) const PROBLEM_CAUSES: usize = 256;
 /// The time between two measurements of the free disk space: less than a usual scrape interval.
 pub(crate) const DISK_SAMPLE: Duration = Duration::from_secs(10);
 
-/// The time between two readings of the system's limit on memory, each of which opens several files.
+/// The time between two readings of the system's limit on memory, which opens several files.
 pub(crate) const MEMORY_LIMIT_CHECK: Duration = Duration::from_secs(5);
 
 /// The time between two measurements of the memory, each of which takes tens of microseconds.

@@ -43,7 +43,7 @@ failed compare and swap, has no line. A key that expired has \"expired\":true.
 
 With --all, the lines describe every collection, including those of a program that uses the library.
 Each line has \"collection\", \"kind\" and \"event\". Keys and values are base64 of their stored
-encodings.
+encodings. A backup has no types, but --decode adds what can be read without them.
 
 Without --from, the output starts where the backup's last unbroken range starts. The keys that
 existed at that index come first, so the lines always add up to the group's state.
@@ -62,6 +62,10 @@ pub(crate) struct HistoryArgs {
     /// Print the changes of all collections, not only of the keys that `quorate put` writes.
     #[arg(long, conflicts_with = "prefix")]
     all: bool,
+    /// Add "key" if a key is text, and "value_json" if a value is an object or an array in `Cbor`
+    /// or in a JSON collection.
+    #[arg(long, requires = "all")]
+    decode: bool,
     /// The index of the first entry.
     #[arg(long, value_name = "N")]
     from: Option<u64>,
@@ -105,6 +109,7 @@ async fn print_history(args: HistoryArgs) -> Result<(), Failure> {
     }
     let mut printer = Printer {
         all: args.all,
+        decodes: args.decode,
         prefix: args.prefix.unwrap_or_default().into_bytes(),
         lines: String::new(),
     };
@@ -178,6 +183,7 @@ fn explain(error: RecoveryError) -> Result<(), Failure> {
 
 struct Printer {
     all: bool,
+    decodes: bool,
     prefix: Vec<u8>,
     /// The lines that are not printed yet.
     lines: String,
@@ -221,7 +227,7 @@ impl Handler for Printer {
 
     async fn handle_change(&mut self, change: &Change) -> Result<(), BoxError> {
         match self.all {
-            true => self.lines.extend(event::line(change)),
+            true => self.lines.extend(event::line(change, self.decodes)),
             false => self.add_key(change)?,
         }
         if self.lines.len() >= PRINT_BYTES {

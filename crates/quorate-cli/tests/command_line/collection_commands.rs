@@ -33,6 +33,43 @@ fn jobs(up: &Up) -> Value {
 }
 
 #[test]
+fn a_collection_of_any_kind_is_listed() {
+    let world = World::new();
+    let up = world.alone();
+    let (key, value) = (r#"{"key":"a"}"#, r#"{"value":[1]}"#);
+    for (kind, operation, body, listed) in [
+        ("set", "insert", key, "a\n"),
+        ("list", "push", value, "[1]\n"),
+        ("queue", "push", value, "[1]\n"),
+        ("cell", "set", value, "[1]\n"),
+        ("once", "set", value, "[1]\n"),
+        ("counter", "add", r#"{"delta":2}"#, "2\n"),
+        (
+            "priority_queue",
+            "insert",
+            r#"{"key":"a","priority":1,"value":2}"#,
+            "a = 2\n",
+        ),
+    ] {
+        let path = format!("/v1/collections/{kind}/{kind}/{operation}");
+        let body: Value = serde_json::from_str(body).unwrap();
+        assert_eq!(
+            Request::post(&path, &body).send(up.http).unwrap().status,
+            200
+        );
+        assert_eq!(
+            out(&world, &format!("list --values --collection {kind}")),
+            listed
+        );
+    }
+    let fails = |words, code, says, hint| drop(world.run(&split(words)).fails(code, says, hint));
+    fails("list --map set", 1, "belongs to a set", "--collection");
+    fails("list --collection none", 3, "no collection", "collections");
+    fails("list a --collection cell", 2, "a map or a set", "leave");
+    assert_eq!(out(&world, "export --all --decode").lines().count(), 7);
+}
+
+#[test]
 fn a_named_map_and_a_counter_hold_json() {
     let world = World::new();
     let _up = world.alone();

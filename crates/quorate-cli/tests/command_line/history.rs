@@ -186,3 +186,24 @@ fn all_prints_every_collection_and_an_expiry_says_so() {
         "{keys}"
     );
 }
+
+#[test]
+fn decoding_adds_what_needs_no_type() {
+    let world = World::new();
+    let writes = async |group: &Group| {
+        let task = quorate::Cbor(serde_json::json!({"done": true}));
+        let tasks = group.map::<String, quorate::Cbor<serde_json::Value>>("tasks");
+        tasks.insert("one".to_owned(), task).await.unwrap();
+        // These bytes are also the CBOR of the string "b".
+        let names = group.map::<u64, String>("names");
+        names.insert(1, "ab".to_owned()).await.unwrap();
+    };
+    back_up_group(&world.path("store"), async |_| {}, writes);
+    let all = history(&world, &["--all", "--decode"]).code(0).out;
+    let lines = Vec::from_iter(all.lines());
+    assert!(
+        lines[0].ends_with(r#""key":"one","value_json":{"done":true}}"#),
+        "{all}"
+    );
+    assert!(lines[1].ends_with(r#""value":"AmFi"}"#), "{all}");
+}

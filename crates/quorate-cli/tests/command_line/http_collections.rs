@@ -101,6 +101,16 @@ async fn only_json_and_exposed_rust_types_are_shared_over_http() {
         .await;
     assert_eq!(stored.unwrap(), Some(order()));
     assert_eq!(result(&shop.get("/map/orders/get?key=7"))["key"], 7);
+    let export = [
+        "export",
+        "--all",
+        "--decode",
+        "--http",
+        &shop.http.to_string(),
+    ];
+    let export = World::new().run(&export).code(0).out;
+    let line = r#""orders","kind":"map","key":7,"value":{"lines":[["apple",2]]}"#;
+    assert!(export.contains(line), "{export}");
     let drafts = shop.group.map::<String, Cbor<Order>>("drafts");
     let stored = || Some(Cbor(order()));
     let exchange = drafts

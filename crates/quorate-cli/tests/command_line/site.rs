@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{Read as _, Write as _},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
     net::TcpStream,
     process::Command,
 };
@@ -11,6 +11,7 @@ use quorate_tests::{Request, Response, Up, World, eventually, finish};
 
 const PAGE: &str = "<!doctype html><title>one</title>";
 const SCRIPT: &str = "assets/index-B1xq_9Tz.js";
+const APP_LINKS: &str = "/.well-known/apple-app-site-association";
 
 /// Writes a site, and returns its directory.
 fn build(world: &World) -> String {
@@ -21,6 +22,9 @@ fn build(world: &World) -> String {
         ("assets/my-original.js", "1"),
         ("docs/index.html", "docs"),
         ("caf\u{e9} 100%.txt", "coffee"),
+        ("old.cjs", "1"),
+        (&APP_LINKS[1..], "{}"),
+        ("..2027/config.json", "{}"),
         (".env", "secret"),
         (".git/config", "secret"),
         ("../outside.txt", "secret"),
@@ -38,6 +42,19 @@ fn get(peer: &Up, path: &str, headers: &[(&str, &str)]) -> Response {
     request.send(peer.http).unwrap()
 }
 
+/// Returns the head of the response to a GET of the page.
+fn exchange(peer: &Up, host: &str, headers: &str) -> String {
+    let mut stream = TcpStream::connect(peer.http).unwrap();
+    write!(stream, "GET / HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n").unwrap();
+    let lines = BufReader::new(stream).lines().map(Result::unwrap);
+    Vec::from_iter(lines.take_while(|line| !line.is_empty())).join("\n")
+}
+
+fn has_problem(peer: &Up, cause: &str) -> bool {
+    let problems = peer.status()["problems"].to_string();
+    problems.contains("refused_site") && problems.contains(cause)
+}
+
 #[test]
 fn files_have_types_etags_compression_caching_and_the_given_headers() {
     let world = World::new();
@@ -45,7 +62,7 @@ fn files_have_types_etags_compression_caching_and_the_given_headers() {
     let mut command = world.command(&["up", "--memory", "--http-site", &build(&world)]);
     command.env(
         "QUORATE_UP_HTTP_SITE_HEADER",
-        format!("Content-Security-Policy: {policy}"),
+        format!("'Content-Security-Policy: {policy}'\nX-Many: 1\nx-many: 2"),
     );
     let peer = Up::start(command);
 
@@ -57,6 +74,31 @@ fn files_have_types_etags_compression_caching_and_the_given_headers() {
     );
     assert_eq!(page.header("cache-control"), Some("no-cache"));
     assert_eq!(page.header("content-security-policy"), Some(policy));
+    let whole = exchange(&peer, "localhost", "Connection: close\r\n");
+    assert!(whole.contains("x-many: 1") && whole.contains("x-many: 2"));
+    for (range, status) in [
+        ("bytes=-5", 206),
+        ("bytes=5-1000", 206),
+        ("bytes=-1000", 200),
+        ("bytes=0-1,5-6", 200),
+        ("items=0-5", 200),
+        ("bytes=1000-", 416),
+    ] {
+        let response = get(&peer, "/", &[("Range", range)]);
+        let is_whole = response.body == PAGE.as_bytes();
+        assert!(
+            response.status == status || (status == 200 && is_whole),
+            "{range}"
+        );
+    }
+    for (path, kind) in [("/old.cjs", "javascript"), (APP_LINKS, "json")] {
+        assert!(
+            get(&peer, path, &[])
+                .header("content-type")
+                .unwrap()
+                .contains(kind)
+        );
+    }
     let etag = page.header("etag").unwrap();
     assert_eq!(get(&peer, "/", &[("If-None-Match", etag)]).status, 304);
     for (condition, status) in [(etag, 206), ("\"other\"", 200)] {
@@ -77,12 +119,8 @@ fn files_have_types_etags_compression_caching_and_the_given_headers() {
             .unwrap()
             .contains("javascript")
     );
-    assert!(
-        script
-            .header("cache-control")
-            .unwrap()
-            .contains("immutable")
-    );
+    // The copy of so young a file may not have ended.
+    assert_eq!(script.header("cache-control"), Some("no-cache"));
     let plain = get(&peer, "/assets/my-original.js", &[]);
     assert_eq!(plain.header("cache-control"), Some("no-cache"));
     assert_eq!(get(&peer, "/caf%C3%A9%20100%25.txt", &[]).body, b"coffee");
@@ -100,6 +138,8 @@ fn deep_links_get_the_page_and_nothing_else_leaves_the_directory() {
         ("../outside.txt", "out.txt"),
         (".env", "env.txt"),
         (".", "loop"),
+        ("..2027", "..data"),
+        ("..data/config.json", "config.json"),
     ] {
         std::os::unix::fs::symlink(target, world.path("dist").join(link)).unwrap();
     }
@@ -108,6 +148,13 @@ fn deep_links_get_the_page_and_nothing_else_leaves_the_directory() {
     assert_eq!(get(&peer, "/rooms/5", &[]).body, PAGE.as_bytes());
     assert_eq!(get(&peer, "/users/ann.lee", &html).body, PAGE.as_bytes());
     assert_eq!(get(&peer, "/docs/", &[]).body, b"docs");
+    #[cfg(unix)]
+    assert_eq!(get(&peer, "/config.json", &[]).body, b"{}");
+    fs::create_dir(world.path("dist/.well-known/acme-challenge")).unwrap();
+    fs::write(world.path("dist/.well-known/acme-challenge/a"), "key").unwrap();
+    eventually("the challenge", || {
+        (get(&peer, "/.well-known/acme-challenge/a", &[]).body == b"key").then_some(())
+    });
     assert_eq!(
         get(&peer, "/docs?a", &[]).header("location"),
         Some("./docs/?a")
@@ -126,6 +173,8 @@ fn deep_links_get_the_page_and_nothing_else_leaves_the_directory() {
     }
     for path in [
         "/.env",
+        "/..data/config.json",
+        "/.well-known/none",
         "/%2egit/config",
         "/../outside.txt",
         "/..%2foutside.txt",
@@ -150,9 +199,7 @@ fn a_new_build_replaces_the_old_one_once_it_has_a_page() {
     fs::remove_file(&index).unwrap();
     eventually("the peer misses the page", || {
         assert_eq!(get(&peer, "/", &[]).body, PAGE.as_bytes());
-        peer.lines()
-            .into_iter()
-            .find(|line| line.contains("old files"))
+        has_problem(&peer, "old files").then_some(())
     });
     // A reproducible build gives every version the same time, and here also the same size.
     fs::write(&index, PAGE.replace("one", "two")).unwrap();
@@ -245,7 +292,8 @@ fn a_link_that_is_pointed_at_the_data_later_leaves_the_old_site_in_place() {
     fs::write(world.path("app/index.html"), "two").unwrap();
     std::os::unix::fs::symlink(site, &link).unwrap();
     let data = world.path("app/data").display().to_string();
-    let peer = world.up(&["--http-site", link.to_str().unwrap(), "--data-dir", &data]);
+    let options = ["--http-site", link.to_str().unwrap(), "--data-dir", &data];
+    let mut peer = world.up(&options);
 
     fs::remove_file(&link).unwrap();
     std::os::unix::fs::symlink(world.path("app"), &link).unwrap();
@@ -255,19 +303,74 @@ fn a_link_that_is_pointed_at_the_data_later_leaves_the_old_site_in_place() {
         peer.lines().iter().any(is_refusal).then_some(())
     });
     assert_eq!(get(&peer, "/data/identity", &[]).body, PAGE.as_bytes());
+
+    peer.stop("TERM");
+    let peer = world.up(&options);
+    assert_eq!(get(&peer, "/data/identity", &[]).error(503), "no_site");
 }
 
 #[test]
-fn an_unusable_site_or_name_fails_the_start_with_its_cause() {
+fn a_refused_build_is_a_problem_and_the_peer_starts() {
     let world = World::new();
     let site = build(&world);
-    let (assets, data) = (format!("{site}/assets"), format!("{site}/new/data"));
+    fs::write(world.path("dist/docs/metrics"), "").unwrap();
+    let video = fs::File::create(world.path("dist/video.mp4")).unwrap();
+    video.set_len(129 << 20).unwrap();
+    let causes = [
+        ("/missing", "build it first"),
+        ("/assets", "has no index.html"),
+        ("/docs", "uses that path"),
+        ("", "over 128 MiB"),
+    ];
+    let [.., peer] = causes.map(|(below, cause)| {
+        let options = ["up", "--memory", "--http-site", &format!("{site}{below}")];
+        let peer = Up::start(world.command(&options));
+        eventually(cause, || has_problem(&peer, cause).then_some(()));
+        assert_eq!(get(&peer, "/", &[]).error(503), "no_site");
+        peer
+    });
+    video.set_len(1).unwrap();
+    eventually("the page", || {
+        (get(&peer, "/", &[]).status == 200).then_some(())
+    });
+    assert!(!has_problem(&peer, ""));
+}
+
+#[test]
+fn a_name_of_a_cluster_keeps_its_connection() {
+    let world = World::new();
+    let token = world.path("token").display().to_string();
+    world.run(&["backup", "keygen", &token]).code(0);
+    let site = build(&world);
+    let options = [
+        "up",
+        "--memory",
+        "--http-site",
+        &site,
+        "--http-token-file",
+        &token,
+    ];
+    let head = exchange(
+        &Up::start(world.command(&options)),
+        "a.svc.cluster.local:80",
+        "",
+    );
+    assert!(head.contains(" 200 ") && !head.contains("close"), "{head}");
+}
+
+#[test]
+fn an_unusable_option_fails_the_start_with_its_cause() {
+    let world = World::new();
+    let site = build(&world);
+    let data = format!("{site}/.well-known/data");
     let refuses = |arguments: &[&str], cause: &str| {
         let ran = world.run(&[&["up"], arguments].concat()).code(2);
         assert!(ran.err.contains(cause), "{ran:?}");
     };
-    refuses(&["--http-site", "missing"], "build it first");
-    refuses(&["--http-site", &assets], "has no index.html");
+    refuses(
+        &["--http-site", &site, "--http-site-header", "'A: b"],
+        "quotes",
+    );
     refuses(
         &["--http-site", &site, "--data-dir", &data],
         "anybody can read",
@@ -280,8 +383,6 @@ fn an_unusable_site_or_name_fails_the_start_with_its_cause() {
     refuses(&["--http-advertise", "ftp://a"], "cannot advertise");
     refuses(&["--lan-name", "a.b"], "inner hyphens");
     refuses(&["--lan-name", "Chat.local."], "--lan-name");
-    fs::write(world.path("dist/metrics"), "").unwrap();
-    refuses(&["--http-site", &site], "uses that path");
 }
 
 #[test]

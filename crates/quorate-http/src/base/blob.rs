@@ -62,3 +62,12 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }
+
+/// Returns a stored value of an unknown type, if it is an object or an array in CBOR. No string
+/// starts as those do, whereas many strings are also the CBOR of some number or other string.
+pub fn structured_json(stored: &[u8]) -> Option<serde_json::Value> {
+    use quorate_state::value::{decode_value, encode_checked};
+    let value: quorate::Cbor<serde_json::Value> = decode_value(stored).ok()?;
+    let is_exact = encode_checked(&value).is_ok_and(|bytes| bytes == stored);
+    Some(value.0).filter(|json| is_exact && (json.is_object() || json.is_array()))
+}

@@ -302,11 +302,31 @@ pub(crate) const REPLACED_SITE_BYTES: usize = 32 << 20;
 /// Entries in a site's directories. The limit also ends a cycle of symbolic links.
 pub(crate) const SITE_ENTRIES: usize = 20_000;
 
-/// The least time between two scans of a site's directory.
+/// Bytes of earlier builds' assets, which open pages may still load. They hold many builds' code.
+pub(crate) const RETIRED_SITE_BYTES: usize = 32 << 20;
+
+/// The time between two scans of a site's directory.
 pub(crate) const SITE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a request waits for a scan, before it gets the files of the last one.
-pub(crate) const SITE_SCAN_WAIT: Duration = Duration::from_secs(2);
+/// How long a site's directory must be unchanged to count as a build. A copy pauses for less.
+pub(crate) const SITE_QUIET: Duration = Duration::from_secs(2);
+
+/// As [`SITE_QUIET`], for files that look like a stalled copy. Also the time between two attempts
+/// to read refused files.
+pub(crate) const SITE_QUIET_IN_DOUBT: Duration = Duration::from_secs(30);
+
+/// The time after which a directory that is never quiet is a problem.
+pub(crate) const SITE_CHANGING: Duration = Duration::from_secs(60);
+
+/// How long a file must be unchanged before browsers may keep it for good. A copy that has stalled
+/// or failed has gone on or has been repeated by then.
+pub(crate) const IMMUTABLE_AFTER: Duration = Duration::from_secs(10 * 60);
+
+/// A copy writes multiples of this size, and a disk fills up at one.
+pub(crate) const COPY_BLOCK: u64 = 4096;
+
+/// How long a request for an ACME challenge waits for the scan that finds it.
+pub(crate) const CHALLENGE_WAIT: Duration = Duration::from_secs(2);
 
 /// The members' URLs that a page learns.
 pub(crate) const MEMBER_URLS: usize = 16;

@@ -70,6 +70,13 @@ impl PublicRoutes {
         self.site.is_some()
     }
 
+    pub(crate) fn site(&self) -> Option<&Site> {
+        match &self.site {
+            Some(PublicRoute::Site(site)) => Some(site),
+            _ => None,
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.by_path.is_empty() && !self.has_site()
     }

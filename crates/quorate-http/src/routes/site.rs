@@ -1,17 +1,22 @@
 //! A built web page, such as Vite's `dist`, which needs no token.
 //!
 //! A request's path is only looked up among the [`files`] in memory, and never reaches the file
-//! system. `tower-http` handles content types, encodings, ETags and ranges.
+//! system. `tower-http` handles content types, encodings, ETags and ranges. The [`follower`]
+//! replaces the files when the directory has a new build.
 
 mod backend;
 pub(crate) mod files;
+mod follower;
+mod listing;
+pub(crate) mod names;
+mod references;
 
 use std::{
-    collections::VecDeque,
-    fmt::Debug,
+    fmt::{self, Debug},
+    io,
     panic::RefUnwindSafe,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use axum::{
@@ -21,19 +26,20 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use bytes::Bytes;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use quorate::platform::unstable::unblock;
-use tokio::time::{Instant, timeout};
+use percent_encoding::percent_decode_str;
+use quorate::{platform::unstable::unblock, unstable::problems::ProblemSource};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 use tower_http::services::ServeDir;
 
 use self::{
     backend::InMemory,
-    files::{Files, INDEX},
+    files::{File, Files, INDEX},
+    follower::{Current, Follower, Served},
 };
-use crate::base::{
-    error::ApiError,
-    limits::{REPLACED_SITE_BYTES, SITE_SCAN_INTERVAL, SITE_SCAN_WAIT},
-};
+use crate::base::{error::ApiError, limits::CHALLENGE_WAIT};
 
 /// The headers that describe one file, and that a program therefore cannot set for all.
 const OWN_HEADERS: [HeaderName; 7] = [
@@ -53,35 +59,66 @@ pub(crate) struct SiteOptions {
     pub(crate) directory: Option<PathBuf>,
     pub(crate) guard: Option<Arc<dyn SiteGuard>>,
     pub(crate) files: Vec<(String, Bytes)>,
+    /// All values of a name are sent.
     pub(crate) headers: Vec<(String, String)>,
+    /// The name that all members have on the LAN.
+    pub(crate) lan_name: Option<String>,
 }
 
 /// Decides whether a directory may be served. Each scan asks, because a link may have changed.
 pub trait SiteGuard: Debug + Send + Sync + RefUnwindSafe {
     /// Returns the cause and the next step, or `None` if the canonical `root` may be served.
     /// Blocks.
-    fn objection(&self, root: &Path) -> Option<String>;
+    fn objection(&self, root: &Path) -> Option<(String, String)>;
 }
 
 pub(crate) struct Site {
-    files: Arc<Mutex<Arc<Files>>>,
-    /// Locked during a scan.
-    scanner: Option<Arc<tokio::sync::Mutex<Scanner>>>,
+    current: Arc<Current>,
     headers: HeaderMap,
+    lan_name: Option<String>,
 }
 
-struct Scanner {
-    directory: PathBuf,
-    guard: Option<Arc<dyn SiteGuard>>,
-    scanned: Instant,
-    /// The reason of the last failure, which is logged once.
-    failure: Option<String>,
-    /// The replaced files that are being downloaded, oldest first.
-    replaced: VecDeque<Arc<Bytes>>,
+/// Why some files are not served.
+#[derive(Clone, PartialEq, Debug)]
+struct Refusal {
+    cause: String,
+    next_step: String,
+}
+
+impl Refusal {
+    fn new(cause: impl Into<String>, next_step: impl Into<String>) -> Self {
+        Self {
+            cause: cause.into(),
+            next_step: next_step.into(),
+        }
+    }
+
+    fn unreadable(path: &Path, error: &io::Error) -> Self {
+        let cause = format!("cannot read {path:?}: {error}");
+        Self::new(cause, "let the peer's user read it")
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.cause, self.next_step)
+    }
 }
 
 impl SiteOptions {
+    /// Replaces the earlier values of the names in `headers`.
+    pub(crate) fn set_headers(&mut self, headers: &[(String, String)]) {
+        for (name, _) in headers {
+            self.headers
+                .retain(|(earlier, _)| !earlier.trim().eq_ignore_ascii_case(name.trim()));
+        }
+        self.headers.extend_from_slice(headers);
+    }
+
     /// Reads and compresses the files, if there are any. An error has a cause and a next step.
+    ///
+    /// The content of a directory is never an error. All voters get the same build, so a bad one
+    /// would otherwise keep the whole group from starting.
     pub(crate) async fn load(self) -> Result<Option<Site>, String> {
         if self.directory.is_none() && self.files.is_empty() {
             if self.headers.is_empty() {
@@ -89,78 +126,101 @@ impl SiteOptions {
             }
             return Err("there are headers for a site, but no site: name its directory".to_owned());
         }
-        let headers = self
-            .headers
-            .iter()
-            .map(|(name, value)| parse_header(name, value));
-        let mut all = HeaderMap::new();
-        for header in headers {
-            let (name, value) = header?;
-            all.insert(name, value);
+        let mut headers = HeaderMap::new();
+        for (name, value) in &self.headers {
+            let (name, value) = parse_header(name, value)?;
+            headers.append(name, value);
         }
-        let (directory, guard) = (self.directory.clone(), self.guard.clone());
-        let files = unblock(move || match directory {
-            Some(directory) => Files::scan(&directory, guard.as_deref(), &Files::default()),
-            None => Files::of(self.files),
-        });
-        let scanner = self.directory.map(|directory| Scanner {
-            directory,
-            guard: self.guard,
-            scanned: Instant::now(),
-            failure: None,
-            replaced: VecDeque::new(),
-        });
+        let current = match self.directory {
+            Some(directory) => {
+                let now = Instant::now();
+                let follower = unblock(move || Follower::new(directory, self.guard, now));
+                follower.await.spawn()
+            }
+            None => {
+                let files = unblock(move || Files::of(self.files)).await;
+                let files = files.map_err(|refusal| format!("the site is unusable: {refusal}"))?;
+                Arc::new(Current(watch::Sender::new(Served::of_program(files))))
+            }
+        };
         Ok(Some(Site {
-            files: Arc::new(Mutex::new(Arc::new(files.await?))),
-            scanner: scanner.map(|scanner| Arc::new(scanner.into())),
-            headers: all,
+            current,
+            headers,
+            lan_name: self.lan_name,
         }))
     }
 }
 
 fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
+    // HTTP allows these quotes in a name, but they are left over from a shell's syntax.
     let parsed = name.trim().parse::<HeaderName>().ok();
+    let parsed = parsed.filter(|_| !name.contains(['\'', '`']));
     match parsed.zip(value.trim().parse().ok()) {
         Some((name, _)) if OWN_HEADERS.contains(&name) => Err(format!(
             "the server sets the header {name} for each file: leave it out"
         )),
         Some(header) => Ok(header),
         None => Err(format!(
-            "the site's header {name:?} is invalid: use a name without spaces, and one line"
+            "the site's header {name:?} is invalid: use a name without spaces or quotes, and one \
+             line"
         )),
     }
 }
 
 impl Site {
+    pub(crate) fn problem_source(&self) -> Arc<dyn ProblemSource> {
+        self.current.clone()
+    }
+
+    pub(crate) fn lan_name(&self) -> Option<&str> {
+        self.lan_name.as_deref()
+    }
+
     pub(crate) async fn respond(&self, request: Request) -> Response {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return ApiError::wrong_method("GET").into_response();
         }
         let (request, _) = request.into_parts();
-        let files = self.current_files().await;
-        let name = match resolve(&files, request.uri.path(), &request.headers) {
+        let path = percent_decode_str(request.uri.path()).decode_utf8_lossy();
+        let path = path.strip_prefix('/').unwrap_or(&path);
+        let served = self.served_for(path).await;
+        if served.files.own(INDEX).is_none() {
+            return no_build().into_response();
+        }
+        let name = match resolve(&served.files, path, &request.headers) {
             Target::File(name) => name,
             Target::Directory => return add_slash(&request.uri),
             Target::Missing => return not_found().into_response(),
+        };
+        let Some(file) = served.files.get(&name) else {
+            return not_found().into_response();
         };
         let mut headers = request.headers;
         // The files have no times, because those differ between the peers.
         headers.remove(header::IF_MODIFIED_SINCE);
         headers.remove(header::IF_UNMODIFIED_SINCE);
-        let mut response = serve(&files, &name, &request.method, &headers).await;
-        // `ServeDir` ignores this condition, and a browser would join the parts of two versions.
-        let condition = headers.get(header::IF_RANGE);
-        if condition.is_some_and(|etag| Some(etag) != response.headers().get(header::ETAG)) {
+        let mut response = serve(file, &name, &request.method, &headers).await;
+        if must_ignore_range(&headers, &response) {
             headers.remove(header::RANGE);
-            response = serve(&files, &name, &request.method, &headers).await;
+            response = serve(file, &name, &request.method, &headers).await;
         }
         if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
-            self.add_headers(&name, response.headers_mut());
+            self.add_headers(&served, &name, response.headers_mut());
         }
         response
     }
 
-    fn add_headers(&self, name: &str, headers: &mut HeaderMap) {
+    /// Returns the present files. A challenge may have been written since the last scan.
+    async fn served_for(&self, name: &str) -> Served {
+        if name.starts_with(names::CHALLENGES) {
+            let mut scans = self.current.0.subscribe();
+            let found = scans.wait_for(|served| served.files.get(name).is_some());
+            drop(timeout(CHALLENGE_WAIT, found).await);
+        }
+        self.current.0.borrow().clone()
+    }
+
+    fn add_headers(&self, served: &Served, name: &str, headers: &mut HeaderMap) {
         headers.remove(header::LAST_MODIFIED);
         let kind = headers.get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok());
@@ -168,66 +228,32 @@ impl Site {
         if let Some(Ok(kind)) = text.map(|kind| format!("{kind}; charset=utf-8").parse()) {
             headers.insert(header::CONTENT_TYPE, kind);
         }
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         headers.extend(self.headers.clone());
-        if has_hash(name) {
+        if served.is_immutable(name) {
             let for_ever = HeaderValue::from_static("max-age=31536000, immutable");
             headers.insert(header::CACHE_CONTROL, for_ever);
+        } else if served.may_be_cut(name) || !headers.contains_key(header::CACHE_CONTROL) {
+            headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         }
         // The common steps add CORS headers for some origins.
         let varies = HeaderValue::from_static("accept-encoding, origin");
         headers.append(header::VARY, varies);
     }
-
-    /// Returns the files, after a scan if one is due.
-    async fn current_files(&self) -> Arc<Files> {
-        let scanner = self.scanner.clone();
-        let scanner = scanner.and_then(|scanner| scanner.try_lock_owned().ok());
-        if let Some(mut scanner) = scanner.filter(|it| it.scanned.elapsed() >= SITE_SCAN_INTERVAL) {
-            let files = Arc::clone(&self.files);
-            // The scan outlives a request that gives up, so a hung disk blocks only one thread.
-            let scan = tokio::spawn(async move {
-                let mut scanner = unblock(move || {
-                    scanner.scan(&files);
-                    scanner
-                })
-                .await;
-                scanner.scanned = Instant::now();
-            });
-            drop(timeout(SITE_SCAN_WAIT, scan).await);
-        }
-        Arc::clone(&self.files.lock().unwrap_or_else(PoisonError::into_inner))
-    }
 }
 
-impl Scanner {
-    /// Keeps the old files after a failure, because a build empties its directory first. Blocks.
-    fn scan(&mut self, files: &Mutex<Arc<Files>>) {
-        let locked = || files.lock().unwrap_or_else(PoisonError::into_inner);
-        let old = Arc::clone(&locked());
-        match Files::scan(&self.directory, self.guard.as_deref(), &old) {
-            Ok(new) => {
-                self.replaced.extend(old.replaced_by(&new));
-                *locked() = Arc::new(new);
-                self.drop_replaced();
-                self.failure = None;
-            }
-            Err(reason) if self.failure.as_ref() == Some(&reason) => {}
-            Err(reason) => {
-                tracing::warn!(target: "quorate::http", "serving the site's old files: {reason}");
-                self.failure = Some(reason);
-            }
-        }
+/// Returns true if the whole file is the right response, and not the one from `ServeDir`.
+fn must_ignore_range(request: &HeaderMap, response: &Response) -> bool {
+    // `ServeDir` ignores this condition, and a browser would join the parts of two versions.
+    let condition = request.get(header::IF_RANGE);
+    if condition.is_some_and(|etag| Some(etag) != response.headers().get(header::ETAG)) {
+        return true;
     }
-
-    /// Drops the files that nobody downloads, and then ends the oldest downloads beyond the limit.
-    fn drop_replaced(&mut self) {
-        self.replaced.retain(|bytes| Arc::weak_count(bytes) > 0);
-        let mut total: usize = self.replaced.iter().map(|bytes| bytes.len()).sum();
-        while total > REPLACED_SITE_BYTES && self.replaced.len() > 1 {
-            total -= self.replaced.pop_front().map_or(0, |bytes| bytes.len());
-        }
-    }
+    // It also refuses other units, several ranges and a long suffix (RFC 9110, 14.1.2 and 14.2).
+    let range = request.get(header::RANGE);
+    let range = range.and_then(|range| range.to_str().ok()?.strip_prefix("bytes="));
+    let can_miss = range
+        .is_some_and(|range| !range.contains(',') && (!range.starts_with('-') || range == "-0"));
+    response.status() == StatusCode::RANGE_NOT_SATISFIABLE && !can_miss
 }
 
 enum Target {
@@ -237,9 +263,7 @@ enum Target {
     Missing,
 }
 
-fn resolve(files: &Files, path: &str, headers: &HeaderMap) -> Target {
-    let path = percent_decode_str(path).decode_utf8_lossy();
-    let name = path.strip_prefix('/').unwrap_or(&path);
+fn resolve(files: &Files, name: &str, headers: &HeaderMap) -> Target {
     if files.get(name).is_some() {
         return Target::File(name.to_owned());
     }
@@ -269,16 +293,16 @@ fn add_slash(uri: &Uri) -> Response {
     Redirect::temporary(&format!("./{last}/{}", query.unwrap_or_default())).into_response()
 }
 
-async fn serve(files: &Arc<Files>, name: &str, method: &Method, headers: &HeaderMap) -> Response {
-    let path = format!("/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
-    let Ok(uri) = path.parse() else {
+async fn serve(file: &File, name: &str, method: &Method, headers: &HeaderMap) -> Response {
+    let backend = InMemory::new(file.clone(), names::extension(name));
+    let Ok(uri) = format!("/{}", backend.name).parse() else {
         return not_found().into_response();
     };
     let mut request = Request::new(Body::empty());
     *request.method_mut() = method.clone();
     *request.uri_mut() = uri;
     headers.clone_into(request.headers_mut());
-    let mut service = ServeDir::with_backend("", InMemory(Arc::clone(files)))
+    let mut service = ServeDir::with_backend("", backend)
         .append_index_html_on_directories(false)
         .precompressed_br()
         .precompressed_gzip()
@@ -298,14 +322,12 @@ fn not_found() -> ApiError {
     )
 }
 
-/// Returns true for a script or a style with Vite's hash in its name: `assets/index-B1xq_9Tz.js`.
-/// A wrong "yes" would keep an old file for a year, so a plain word does not count as a hash.
-fn has_hash(name: &str) -> bool {
-    let stem = name.strip_suffix(".js").or(name.strip_suffix(".css"));
-    let stem = stem.and_then(|stem| stem.strip_prefix("assets/"));
-    let Some([b'-', hash @ ..]) = stem.and_then(|stem| stem.as_bytes().last_chunk::<9>()) else {
-        return false;
-    };
-    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
-    hash.iter().all(is_base64) && hash[1..].iter().any(u8::is_ascii_uppercase)
+/// A visitor does not learn the cause, which names the peer's files.
+fn no_build() -> ApiError {
+    ApiError::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "no_site",
+        "this peer has no page to serve",
+        "try again later; `quorate status` shows the cause",
+    )
 }

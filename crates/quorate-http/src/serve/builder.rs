@@ -41,7 +41,7 @@ use crate::{
         collections::expose::{self, Expose},
         public::{PublicRoute, PublicRoutes},
         session::{Sessions, SignIn},
-        site::SiteOptions,
+        site::{Site, SiteOptions},
     },
     serve::{
         by_key,
@@ -173,7 +173,7 @@ pub enum Error {
         /// The limit and its obstacle.
         reason: String,
     },
-    /// The files or the headers of the [site](Builder::site) are unusable, or the URL from
+    /// The [files](Builder::site_file) or the headers of the site are unusable, or the URL from
     /// [`Builder::advertise`] is.
     #[error("{reason}")]
     #[non_exhaustive]
@@ -226,6 +226,18 @@ pub fn with_site_guard(
     guard: impl crate::routes::site::SiteGuard + 'static,
 ) -> Builder {
     builder.site.guard = Some(Arc::new(guard));
+    builder
+}
+
+/// As [`Builder::site_header`], but the site's files get all values of a repeated name.
+pub fn with_site_headers(mut builder: Builder, headers: &[(String, String)]) -> Builder {
+    builder.site.set_headers(headers);
+    builder
+}
+
+/// Tells a server with a site the name that all members have on the LAN.
+pub fn with_lan_name(mut builder: Builder, name: Option<String>) -> Builder {
+    builder.site.lan_name = name;
     builder
 }
 
@@ -532,7 +544,8 @@ impl Listener {
         let mut guard = with_local_token(self.guard, network);
         let audit = guard.audit.as_deref().map(Audit::problem_source);
         let tls = self.tls.as_ref().map(Tls::problem_source);
-        for source in audit.into_iter().chain(tls) {
+        let site = self.public.site().map(Site::problem_source);
+        for source in audit.into_iter().chain(tls).chain(site) {
             add_source(group, source);
         }
         let mut peer = LocalPeer::new(network.clone(), group.clone(), self.stop.subscribe());

@@ -215,7 +215,8 @@ impl Service {
     }
 
     fn common_steps(&self, request: &Request) -> CommonSteps {
-        CommonSteps::of(request, &self.guard, self.public.has_site())
+        let lan_name = self.public.site().and_then(|site| site.lan_name());
+        CommonSteps::of(request, &self.guard, lan_name)
     }
 
     /// Answers a request with `error`, in a way that its page can read.

@@ -187,3 +187,16 @@ async fn the_line_of_a_long_refused_import_ends_with_the_refused_key() {
     assert_eq!(more[98]["key"], "config");
     assert_eq!(line["omitted"], 21);
 }
+
+#[tokio::test]
+async fn a_key_cannot_control_the_terminal_that_shows_the_log() {
+    let cluster = Cluster::memory(1).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("audit");
+    let peer = Peer::serve(&cluster, 0, Server::builder().audit_log(&path)).await;
+    peer.client(None)
+        .ask("GET /v1/kv/%C2%9B%E2%80%AE", "")
+        .await;
+    assert_eq!(lines(&path, 1).await[0]["key"], "\u{9b}\u{202e}");
+    assert!(fs::read_to_string(&path).unwrap().is_ascii());
+}

@@ -4,7 +4,10 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Args;
 use quorate::Group;
-use quorate_http::Builder;
+use quorate_http::{
+    Builder,
+    unstable::{with_lan_name, with_site_headers},
+};
 
 use super::{UpArgs, private_paths};
 use crate::base::outcome::Failure;
@@ -32,6 +35,10 @@ pub(crate) struct PageOptions {
 }
 
 fn parse_header(text: &str) -> Result<(String, String), String> {
+    // A variable or a manifest keeps the quotes that a shell would have removed.
+    let text = text.trim();
+    let inside = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
+    let text = inside('\'').or(inside('"')).unwrap_or(text);
     let (name, value) = text.split_once(':').ok_or("expected 'NAME: VALUE'")?;
     Ok((name.to_owned(), value.to_owned()))
 }
@@ -57,9 +64,8 @@ pub(super) fn apply(args: &UpArgs, mut http: Builder) -> Result<Builder, Failure
     if let Some(directory) = &options.http_site {
         http = http.site(directory);
     }
-    for (name, value) in &options.http_site_header {
-        http = http.site_header(name, value);
-    }
+    http = with_site_headers(http, &options.http_site_header);
+    http = with_lan_name(http, options.lan_name.clone());
     if let Some(url) = &options.http_advertise {
         http = http.advertise(url);
     }

@@ -18,7 +18,7 @@ use quorate::{backup::store::StoreConfig, platform::rendezvous_root};
 use quorate_env::unstable::is_simulated;
 use quorate_http::{
     Builder,
-    unstable::{SiteGuard, private_files, site_directory, with_site_guard},
+    unstable::{SiteGuard, is_private, private_files, site_directory, with_site_guard},
 };
 
 use super::{UpArgs, context::own_option_id, default_dir};
@@ -87,8 +87,8 @@ impl Guard {
 }
 
 impl SiteGuard for Guard {
-    fn objection(&self, root: &Path) -> Option<String> {
-        Some(format!("{}: {HINT}", self.exposure(root)?))
+    fn objection(&self, root: &Path) -> Option<(String, String)> {
+        Some((self.exposure(root)?, HINT.to_owned()))
     }
 }
 
@@ -101,9 +101,11 @@ pub(super) fn guard(args: &UpArgs, http: Builder) -> Result<Builder, Failure> {
     paths.extend(defaults(args)?);
     paths.extend(private_files(&http).map(|(label, path)| PrivatePath::new(label, path)));
     let guard = Guard(paths);
-    // The listener reports a missing directory.
+    // A deployment changes a link while the peer runs, so its target must not prevent a restart.
+    let is_link = site.components().as_path().is_symlink();
+    // The listener reports a missing directory, and refuses the target of such a link.
     if let Ok(site) = site.canonicalize() {
-        if let Some(problem) = guard.exposure(&site) {
+        if let Some(problem) = guard.exposure(&site).filter(|_| !is_link) {
             return Err(Failure::usage(problem, HINT));
         }
         let of_program = args.paths.of_program.iter();
@@ -195,7 +197,7 @@ impl PrivatePath {
         };
         let own_place = path.parent().zip(path.file_name());
         let own_place = own_place.map(|(parent, name)| resolve(parent, LINKS).join(name));
-        let is_hidden = |segment: &OsStr| segment.to_string_lossy().starts_with('.');
+        let is_hidden = |segment: &OsStr| is_private(&segment.to_string_lossy());
         let is_served = |place: PathBuf| {
             let inside = place.strip_prefix(site);
             inside.is_ok_and(|inside| !inside.iter().any(is_hidden))

@@ -348,8 +348,10 @@ fn the_route_is_described_and_its_refusals_lead_to_success() {
                 Vec::from_iter(methods.keys()),
                 ["delete", "get", "post", "put"]
             );
+            // The catch-up has a schema with the name of the route's Rust type.
+            assert!(api["components"]["schemas"]["SessionBody"]["properties"]["user"].is_null());
             let token = request_token(&url, "ann").await?;
-            for (method, schema) in [("GET", "UrlsBody"), ("PUT", "SessionBody")] {
+            for (method, schema) in [("GET", "MemberUrlsBody"), ("PUT", "UserSessionBody")] {
                 let (_, body) = send(&url, method, "/v1/session", &token).await.unwrap();
                 let described = &api["components"]["schemas"][schema]["properties"];
                 let mut fields = body.as_object().unwrap().keys();
@@ -369,6 +371,31 @@ fn the_route_is_described_and_its_refusals_lead_to_success() {
             assert!((15..=20).contains(&wait), "{wait}");
             sleep(secs(wait)).await;
             request_token(&url, "bob").await?;
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn salts_differ_between_attempts_and_are_replayed() {
+    async fn salted(_: Context, visitor: Visitor, _: ()) -> std::result::Result<String, Error> {
+        Ok(format!("{:x}", u128::from_le_bytes(visitor.salt())))
+    }
+    // `check` runs the seed twice, and the name is part of the compared frames.
+    check(0..1, |sim| {
+        sim.hosts("peer", 2, move |host| async move {
+            let app = App::new("sessions").sign_in(SignIn::new(salted, grants));
+            let options = host.app_options(80, ADMIN)?;
+            Ok(app.serve(options, host.stop_requested()).await?)
+        });
+        sim.client("page", |host| async move {
+            let (_, url) = ready(&host).await;
+            let mut users = Vec::new();
+            for _ in 0..2 {
+                let token = request_token(&url, ()).await?;
+                users.push(token.rsplit('.').next().unwrap().to_owned());
+            }
+            assert_ne!(users[0], users[1]);
             Ok(())
         });
     });

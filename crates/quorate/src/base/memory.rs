@@ -77,8 +77,8 @@ impl Memory {
         }
     }
 
-    /// Returns the limit in bytes, if it is known. It follows a container that shrinks, and is never
-    /// above the limit at the start.
+    /// Returns the limit in bytes, if it is known. It follows a container that shrinks, and is
+    /// never above the limit at the start.
     pub fn limit(&self) -> Option<u64> {
         let now = Instant::now();
         Some(self.gauge(now).limit(now, self.limit?, system_limit))

@@ -19,7 +19,7 @@ use super::{Target, json::Json};
 /// The kind and the name of a collection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Collection<'a> {
-    pub(super) kind: &'static str,
+    pub(super) kind: &'a str,
     pub(super) name: &'a str,
     pub(super) target: &'a Target,
 }
@@ -83,6 +83,14 @@ impl Collection<'_> {
 }
 
 pub(super) fn reword(failure: Failure) -> Failure {
+    if is_error(&failure, "wrong_kind") {
+        let hint = "`quorate list --collection NAME` shows a collection of any kind, and `quorate \
+                    collections` lists the names";
+        return Failure {
+            hint: hint.into(),
+            ..failure
+        };
+    }
     if !is_error(&failure, "unknown_collection") {
         return failure;
     }

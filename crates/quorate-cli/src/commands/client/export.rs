@@ -3,11 +3,12 @@
 use clap::Args;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use quorate_api::{entry::CUT_OFF, escape, limits::IMPORT_BODY};
+use quorate_api::{entry::CUT_OFF, escape, limits::IMPORT_BODY, wire::CollectionItem};
 use quorate_client::unstable::{
     answer::{foreign, is_error},
     call::{ApiRequest, Peer, parameter},
 };
+use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::base::{
@@ -19,7 +20,7 @@ use crate::base::{
     words::count,
 };
 
-use super::{Consistency, Target, collections, map::OnlyKv, tally::Tally};
+use super::{Consistency, Target, collections, list::Items, map::OnlyKv, tally::Tally};
 
 /// Options of `quorate export`.
 #[derive(Debug, Args)]
@@ -29,6 +30,9 @@ A key with a TTL or a lease has the time that remains in \"ttl\", so it expires 
 An export that is cut off exits with an error, and ends in a line that `quorate import` refuses.
 
 Without --all, only the map kv is exported, and a note names the collections that were left out.
+
+--all writes a program's own types as base64 of their stored bytes, so that an import loses nothing.
+To read them, add --decode.
 
 Examples:
   quorate export > backup.jsonl
@@ -41,6 +45,10 @@ pub(crate) struct ExportArgs {
     /// Export every collection. The lines of collections other than kv have a "kind".
     #[arg(long, conflicts_with_all = ["prefix", "map"])]
     all: bool,
+    /// Print the types that the peer's program exposes as JSON. This output cannot be imported, and
+    /// each collection is read at a cursor of its own.
+    #[arg(long, requires = "all")]
+    decode: bool,
     #[command(flatten)]
     map: OnlyKv,
     #[command(flatten)]
@@ -55,6 +63,9 @@ pub(crate) fn export(args: ExportArgs) -> Outcome {
         let hint = "use `quorate export --all`, or `quorate list --map NAME -o jsonl`";
         args.map.check("export", hint)?;
         let peer = args.target.peer().await?;
+        if args.decode {
+            return print_decoded(&peer, &args).await;
+        }
         let (route, prefix) = match (args.all, args.prefix.as_deref()) {
             (true, _) => ("/v1/collections/export", String::new()),
             (false, prefix) => (
@@ -97,6 +108,34 @@ pub(crate) fn export(args: ExportArgs) -> Outcome {
         }
         Ok(())
     })
+}
+
+async fn print_decoded(peer: &Peer, args: &ExportArgs) -> Result<(), Failure> {
+    #[derive(Serialize)]
+    struct Line<'a> {
+        collection: &'a str,
+        kind: &'a str,
+        #[serde(flatten)]
+        item: CollectionItem,
+    }
+    for found in collections::read_all(peer, &args.consistency, &args.target).await? {
+        let (collection, kind) = (found.name.as_str(), found.kind.as_str());
+        let source = args.target.collection(kind, collection);
+        let mut items = Items::new(peer, source, args.consistency.parameter());
+        while let Some(page) = items.next_page(u64::MAX).await? {
+            let line = |item| {
+                output::line(&Line {
+                    collection,
+                    kind,
+                    item,
+                })
+            };
+            if !print(&String::from_iter(page.into_iter().map(line)))? {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn say_left_out(peer: &Peer, args: &ExportArgs) {

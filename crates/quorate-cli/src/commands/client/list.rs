@@ -4,7 +4,7 @@ use clap::Args;
 use quorate_api::{
     entry, escape,
     limits::PAGE_ITEMS_DEFAULT,
-    wire::{CollectionPage, ItemBody, OperationResult, PageBody},
+    wire::{CollectionItem, CollectionPage, ItemBody, OperationResult, PageBody},
 };
 use quorate_client::unstable::{
     answer::{Answer, foreign},
@@ -12,7 +12,7 @@ use quorate_client::unstable::{
 };
 
 use crate::base::{
-    outcome::{Failure, Outcome},
+    outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
     runtime::run,
     stdout::{print, unprinted},
@@ -20,8 +20,8 @@ use crate::base::{
 
 use super::{
     Consistency, Target,
-    collection::{Collection, reword},
-    json,
+    collection::{self, Collection, reword},
+    collections, json,
     map::MapArg,
     screen,
 };
@@ -37,6 +37,7 @@ Examples:
   quorate list users/ --values
   quorate list events/ --reverse --limit 10 -o jsonl
   quorate list --map stock --values
+  quorate list --collection mail
 ")]
 pub(crate) struct ListArgs {
     /// List only keys with this prefix.
@@ -56,6 +57,9 @@ pub(crate) struct ListArgs {
     /// List from the highest key to the lowest.
     #[arg(long)]
     reverse: bool,
+    /// List this collection, whatever its kind. Items without a key are shown by their values.
+    #[arg(long, value_name = "NAME", value_parser = collection::name, conflicts_with = "map")]
+    collection: Option<String>,
     #[command(flatten)]
     map: MapArg,
     #[command(flatten)]
@@ -70,9 +74,13 @@ pub(crate) struct ListArgs {
 pub(crate) fn list(args: ListArgs) -> Outcome {
     run(async {
         if let Some(map) = args.map.named(&args.target) {
-            return list_in(map, &args).await;
+            return list_in(&args.target.peer().await?, map, &args).await;
         }
-        let mut pages = Pages::new(args.target.peer().await?);
+        if let Some(name) = &args.collection {
+            return list_any(name, &args).await;
+        }
+        let peer = args.target.peer().await?;
+        let mut pages = Pages::new(&peer);
         let mut start = args.start.clone().unwrap_or_default().into_bytes();
         let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
         loop {
@@ -99,34 +107,43 @@ pub(crate) fn list(args: ListArgs) -> Outcome {
     })
 }
 
-async fn list_in(map: Collection<'_>, args: &ListArgs) -> Result<(), Failure> {
+async fn list_any(name: &str, args: &ListArgs) -> Result<(), Failure> {
+    let peer = args.target.peer().await?;
+    let all = collections::read_all(&peer, &args.consistency, &args.target).await?;
+    let Some(found) = all.iter().find(|found| found.name == name) else {
+        let message = format!("there is no collection {}", escape::quoted(name.as_bytes()));
+        let hint = "`quorate collections` lists the names";
+        return Err(Failure::new(Code::NotFound, message, hint));
+    };
+    if (args.prefix.is_some() || args.reverse) && !["map", "set"].contains(&&*found.kind) {
+        return Err(Failure::usage(
+            "a prefix and --reverse work only in a map or a set",
+            "leave them out",
+        ));
+    }
+    list_in(&peer, args.target.collection(&found.kind, name), args).await
+}
+
+async fn list_in(peer: &Peer, collection: Collection<'_>, args: &ListArgs) -> Result<(), Failure> {
     if args.start.is_some() || args.end.is_some() {
         return Err(Failure::usage(
             "--start and --end work only in the map kv",
             "select the keys of another map with a prefix",
         ));
     }
-    let mut pages = Pages::new(args.target.peer().await?);
+    let mut parameters = args.consistency.parameter();
+    parameters.extend(args.prefix.as_ref().map(|text| parameter("prefix", text)));
+    parameters += if args.reverse { "&reverse=true" } else { "" };
+    let mut items = Items::new(peer, collection, parameters);
     let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
-    let mut start = Some(String::new());
-    while let Some(first) = start.filter(|_| listed < limit) {
-        let parameters = format!(
-            "&limit={}&reverse={}{}{}{}",
-            (limit - listed).min(PAGE_ITEMS_DEFAULT as u64),
-            args.reverse,
-            args.consistency.parameter(),
-            parameter("prefix", args.prefix.as_deref().unwrap_or_default()),
-            parameter("start", first),
-        );
-        let answer = pages.read(map.request("list", &parameters)).await;
-        let OperationResult::<CollectionPage> { result: page, .. } =
-            answer.map_err(reword)?.json()?;
-        pages.snapshot = page.snapshot;
+    while let Some(page) = items.next_page(limit - listed).await? {
         let mut text = String::new();
         // A peer adds the empty key to a full page.
-        for (item, _) in page.items.iter().zip(listed..limit) {
+        for (item, _) in page.iter().zip(listed..limit) {
+            let has_key = item.key.is_some() || item.key_base64.is_some();
             text += &match args.output.format() {
-                Format::Table if args.values => json::assignment(item),
+                Format::Table if !has_key => json::value(item) + "\n",
+                Format::Table if args.values && collection.kind != "set" => json::assignment(item),
                 Format::Table => json::key(item) + "\n",
                 Format::Jsonl => output::line(item),
                 Format::Json => {
@@ -139,21 +156,77 @@ async fn list_in(map: Collection<'_>, args: &ListArgs) -> Result<(), Failure> {
         if !print(&text)? {
             return Ok(());
         }
-        start = page.next;
     }
     args.finish(listed)
 }
 
+/// The items of a collection of any kind, as the peer's program shows them.
+pub(super) struct Items<'a> {
+    pages: Pages<'a>,
+    collection: Collection<'a>,
+    parameters: String,
+    /// `None` after the last page.
+    start: Option<String>,
+}
+
+impl<'a> Items<'a> {
+    /// Each of the `parameters` has a leading `&`.
+    pub(super) fn new(peer: &'a Peer, collection: Collection<'a>, parameters: String) -> Self {
+        Self {
+            pages: Pages::new(peer),
+            collection,
+            parameters,
+            start: Some(String::new()),
+        }
+    }
+
+    /// Returns about `limit` items at most, or `None` at the end.
+    pub(super) async fn next_page(
+        &mut self,
+        limit: u64,
+    ) -> Result<Option<Vec<CollectionItem>>, Failure> {
+        let Some(start) = self.start.take().filter(|_| limit > 0) else {
+            return Ok(None);
+        };
+        let (collection, peer) = (self.collection, self.pages.peer);
+        let items = match collection.kind {
+            "cell" | "once" => {
+                let read = collection.read::<Option<CollectionItem>>(peer, "get", &self.parameters);
+                Vec::from_iter(read.await?.result)
+            }
+            "counter" => {
+                let count = collection.read(peer, "get", &self.parameters).await?.result;
+                vec![CollectionItem {
+                    value: Some(count),
+                    ..CollectionItem::default()
+                }]
+            }
+            _ => {
+                let limit = limit.min(PAGE_ITEMS_DEFAULT as u64);
+                let start = parameter("start", start);
+                let parameters = format!("&limit={limit}{}{start}", self.parameters);
+                let answer = self.pages.read(collection.request("list", &parameters));
+                let OperationResult::<CollectionPage> { result: page, .. } =
+                    answer.await.map_err(reword)?.json()?;
+                self.pages.snapshot = page.snapshot;
+                self.start = page.next;
+                page.items
+            }
+        };
+        Ok(Some(items))
+    }
+}
+
 /// The source of a listing's pages.
-struct Pages {
-    peer: Peer,
+struct Pages<'a> {
+    peer: &'a Peer,
     /// The `snapshot` and the cursor of the previous page.
     snapshot: Option<String>,
     cursor: Option<String>,
 }
 
-impl Pages {
-    fn new(peer: Peer) -> Self {
+impl<'a> Pages<'a> {
+    fn new(peer: &'a Peer) -> Self {
         Self {
             peer,
             snapshot: None,

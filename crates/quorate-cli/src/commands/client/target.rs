@@ -164,7 +164,7 @@ impl Target {
     }
 
     /// Returns a collection of the group that these options name.
-    pub(super) fn collection<'a>(&'a self, kind: &'static str, name: &'a str) -> Collection<'a> {
+    pub(super) fn collection<'a>(&'a self, kind: &'a str, name: &'a str) -> Collection<'a> {
         let target = self;
         Collection { kind, name, target }
     }

@@ -5,12 +5,16 @@ use quorate::{
     CollectionKind,
     history::{Change, EncodedEvent},
 };
+use quorate_http::unstable::structured_json;
 use serde_json::Value;
 
 /// Returns the line of a collection's change.
-pub(super) fn line(change: &Change) -> Option<String> {
+pub(super) fn line(change: &Change, decodes: bool) -> Option<String> {
     let (kind, name) = change.collection()?;
-    let (event, fields) = describe(change, kind)?;
+    let (event, mut fields) = describe(change, kind)?;
+    if decodes {
+        fields.extend(Vec::from_iter(fields.iter().filter_map(decoded)));
+    }
     let head = [
         ("index", Value::from(change.cursor().index.0)),
         ("collection", name.into()),
@@ -23,6 +27,20 @@ pub(super) fn line(change: &Change) -> Option<String> {
 }
 
 type Field = (&'static str, Value);
+
+/// Returns the readable form of a key or a value, if that needs no type.
+fn decoded((name, base64): &Field) -> Option<Field> {
+    let bytes = BASE64.decode(base64.as_str()?.as_bytes()).ok()?;
+    match *name {
+        // The encodings of numbers and tuples have control characters.
+        "key_base64" => {
+            let text = String::from_utf8(bytes).ok()?;
+            (!text.contains(char::is_control)).then(|| ("key", text.into()))
+        }
+        "value" => Some(("value_json", structured_json(&bytes)?)),
+        _ => None,
+    }
+}
 
 fn describe(change: &Change, kind: CollectionKind) -> Option<(&'static str, Vec<Field>)> {
     use CollectionKind::{Map, PriorityQueue, Set};

@@ -26,10 +26,10 @@ pub(super) fn add(api: &mut Value) {
         })
     };
     let mut path = json!({
-        "get": operation("list_session_addresses", "Lists the members' URLs.", "UrlsBody"),
-        "post": operation("sign_in", "Signs a visitor in, and returns a token.", "SessionBody"),
-        "put": operation("renew_session", "Renews the token and its grants.", "SessionBody"),
-        "delete": operation("sign_out", "Revokes the token.", "SessionBody"),
+        "get": operation("list_session_addresses", "Lists the members' URLs.", "MemberUrlsBody"),
+        "post": operation("sign_in", "Signs a visitor in, and returns a token.", "UserSessionBody"),
+        "put": operation("renew_session", "Renews the token and its grants.", "UserSessionBody"),
+        "delete": operation("sign_out", "Revokes the token.", "UserSessionBody"),
     });
     for method in ["get", "post"] {
         path[method]["security"] = json!([{}]);
@@ -50,8 +50,8 @@ pub(super) fn add(api: &mut Value) {
     }]);
     api["paths"][PATH] = path;
     let schemas = &mut api["components"]["schemas"];
-    schemas["SessionBody"] = json!(SessionBody::schema());
-    schemas["UrlsBody"] = json!(UrlsBody::schema());
-    super::add_widths(&mut schemas["SessionBody"]);
-    super::add_widths(&mut schemas["UrlsBody"]);
+    schemas["UserSessionBody"] = json!(SessionBody::schema());
+    schemas["MemberUrlsBody"] = json!(UrlsBody::schema());
+    super::add_widths(&mut schemas["UserSessionBody"]);
+    super::add_widths(&mut schemas["MemberUrlsBody"]);
 }

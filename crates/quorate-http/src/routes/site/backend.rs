@@ -1,4 +1,4 @@
-//! Lets `ServeDir` read a site's files from memory.
+//! Lets `ServeDir` read one file of a site from memory.
 
 use std::{
     future::{Ready, ready},
@@ -14,10 +14,14 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncSeek, ReadBuf};
 use tower_http::services::fs::{Backend, File, Metadata};
 
-use super::files::{Content, Files};
+use super::files::{self, Content};
 
 #[derive(Clone)]
-pub(super) struct InMemory(pub(super) Arc<Files>);
+pub(super) struct InMemory {
+    file: files::File,
+    /// The name to ask for, from which `ServeDir` derives the content type.
+    pub(super) name: String,
+}
 
 pub(super) struct OpenFile {
     bytes: Weak<Bytes>,
@@ -57,11 +61,24 @@ impl OpenFile {
 }
 
 impl InMemory {
+    pub(super) fn new(file: files::File, extension: &str) -> Self {
+        let extension = if extension.is_empty() {
+            "bin"
+        } else {
+            extension
+        };
+        let name = format!("file.{extension}");
+        Self { file, name }
+    }
+
     fn find(&self, path: PathBuf) -> io::Result<Content> {
-        // `ServeDir` starts each path with its own directory.
-        let path = path.strip_prefix(".").unwrap_or(&path);
-        let segments = Vec::from_iter(path.iter().map(|segment| segment.to_string_lossy()));
-        let content = self.0.with_compressed(&segments.join("/"));
+        let asked = path.file_name().and_then(|name| name.to_str());
+        let content = match asked.and_then(|asked| asked.strip_prefix(&self.name)) {
+            Some("") => Some(&self.file.plain),
+            Some(".gz") => self.file.gzip.as_ref(),
+            Some(".br") => self.file.brotli.as_ref(),
+            _ => None,
+        };
         content.cloned().ok_or(io::ErrorKind::NotFound.into())
     }
 }

@@ -1,4 +1,4 @@
-//! [`Files`], one version of a site in memory.
+//! [`Files`], one build of a site in memory.
 //!
 //! All responses share the bytes, so a slow reader holds no open file and no compressor.
 
@@ -6,42 +6,44 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, Read as _},
-    path::{Path, PathBuf},
     sync::Arc,
-    time::SystemTime,
 };
 
 use bytes::Bytes;
-use flate2::{Compression, bufread::GzEncoder};
-
-use super::SiteGuard;
-use crate::base::{
-    limits::{SITE_BYTES, SITE_ENTRIES},
-    platform,
+use flate2::{
+    Compression,
+    bufread::{GzDecoder, GzEncoder},
 };
+
+use super::{
+    Refusal,
+    listing::{Entry, Listing},
+    names, references,
+};
+use crate::base::limits::{RETIRED_SITE_BYTES, SITE_ENTRIES};
 
 pub(super) const INDEX: &str = "index.html";
 
 /// The first segments of the server's own paths.
 pub(crate) const RESERVED: [&str; 5] = ["v1", "ui", "metrics", "healthz", "readyz"];
 
-/// The extensions of the formats that are not compressed already.
-const COMPRESSIBLE: &str = "css csv htm html ico js json map md mjs otf svg ttf txt wasm \
-    webmanifest xml";
-
 /// The files by their paths, which have no leading slash.
 #[derive(Default)]
 pub(super) struct Files {
     by_name: BTreeMap<String, File>,
-    /// The symbolic links that were left out.
-    skipped: BTreeSet<PathBuf>,
+    /// The assets that only earlier builds had, each with the number of builds since.
+    retired: BTreeMap<String, (u32, File)>,
+    /// What the files were read from. It is empty for the files of a program.
+    pub(super) listing: Listing,
+    /// The scripts and styles that the page names, and that the build lacks.
+    pub(super) missing: BTreeSet<String>,
 }
 
 #[derive(Clone)]
-struct File {
-    plain: Content,
-    gzip: Option<Content>,
-    version: Option<Version>,
+pub(super) struct File {
+    pub(super) plain: Content,
+    pub(super) gzip: Option<Content>,
+    pub(super) brotli: Option<Content>,
 }
 
 #[derive(Clone)]
@@ -51,204 +53,154 @@ pub(super) struct Content {
     pub(super) hash: u64,
 }
 
-/// What a scan compares to tell whether it must read a file again.
-#[derive(Clone, Copy, PartialEq)]
-struct Version {
-    length: u64,
-    changed: Option<SystemTime>,
-}
-
-/// A scan in progress.
-struct Scan<'a> {
-    root: PathBuf,
-    old: &'a Files,
-    new: Files,
-    entries: usize,
-    bytes: u64,
-}
-
 impl Files {
     /// Takes the files of a program. Blocks.
-    pub(super) fn of(given: Vec<(String, Bytes)>) -> Result<Self, String> {
+    pub(super) fn of(given: Vec<(String, Bytes)>) -> Result<Self, Refusal> {
         let mut files = Self::default();
         for (path, bytes) in given {
             let name = path.trim_start_matches('/');
-            if name
-                .split('/')
-                .any(|it| it.is_empty() || it.starts_with('.'))
-            {
-                return Err(format!(
-                    "the site's path {path:?} is invalid: use one like assets/main.js, and no \
-                     dotfile"
+            let is_invalid = |segment: &str| segment.is_empty() || names::is_hidden(segment);
+            if name.split('/').any(is_invalid) {
+                return Err(Refusal::new(
+                    format!("the path {path:?} is invalid"),
+                    "use one like assets/main.js, and no dotfile",
                 ));
             }
-            let file = File::new(name, bytes, None);
-            files.by_name.insert(name.to_owned(), file);
+            files
+                .by_name
+                .insert(name.to_owned(), File::new(name, bytes));
         }
-        files.checked("the site")
+        files.finish()
     }
 
-    /// Reads a directory, apart from the files that `old` has unchanged. Blocks.
-    pub(super) fn scan(
-        directory: &Path,
-        guard: Option<&dyn SiteGuard>,
-        old: &Self,
-    ) -> Result<Self, String> {
-        let place = format!("the site's directory {}", directory.display());
-        let root = fs::canonicalize(directory);
-        let root = root.map_err(|error| format!("cannot open {place}: {error}; build it first"))?;
-        if let Some(objection) = guard.and_then(|guard| guard.objection(&root)) {
-            return Err(objection);
-        }
-        let mut scan = Scan {
-            root,
-            old,
-            new: Self::default(),
-            entries: 0,
-            bytes: 0,
+    /// Reads the listed files, apart from those that `old` has unchanged. Blocks.
+    pub(super) fn read(listing: &Listing, old: &Self) -> Result<Self, Refusal> {
+        let mut files = Self {
+            listing: listing.clone(),
+            ..Self::default()
         };
-        scan.run()
-            .map_err(|error| format!("cannot read {place}: {error}"))?;
-        for link in scan.new.skipped.difference(&old.skipped) {
-            tracing::warn!(
-                target: "quorate::http",
-                "not serving {link:?}, which is no plain file of the site: copy the file there"
-            );
+        for (name, entry) in &listing.entries {
+            let file = match old.get(name) {
+                Some(file) if old.listing.entries.get(name) == Some(entry) => file.clone(),
+                known => {
+                    let bytes = read(entry);
+                    let bytes = bytes.map_err(|error| Refusal::unreadable(&entry.path, &error))?;
+                    let same = known.filter(|file| *file.plain.bytes == bytes).cloned();
+                    same.unwrap_or_else(|| File::new(name, bytes.into()))
+                }
+            };
+            files.by_name.insert(name.clone(), file);
         }
-        scan.new.checked(&place)
+        files.retire(old);
+        files.missing = references::missing(&files);
+        files.finish()
     }
 
-    fn checked(self, place: &str) -> Result<Self, String> {
-        if self.get(INDEX).is_none() {
-            return Err(format!(
-                "{place} has no {INDEX}: name the output of the page's build, such as dist"
+    fn finish(mut self) -> Result<Self, Refusal> {
+        if self.own(INDEX).is_none() {
+            return Err(Refusal::new(
+                format!("it has no {INDEX}"),
+                "name the output of the page's build, such as dist",
             ));
         }
-        let mut names = self.by_name.keys();
-        match names.find(|name| RESERVED.contains(&name.split('/').next().unwrap_or(name))) {
-            Some(name) => Err(format!(
-                "{place} has {name:?}, but the server itself uses that path: rename it"
-            )),
-            None => Ok(self),
+        let is_reserved =
+            |name: &&String| RESERVED.contains(&name.split('/').next().unwrap_or(name));
+        if let Some(name) = self.by_name.keys().find(is_reserved) {
+            let cause = format!("it has {name:?}, but the server itself uses that path");
+            return Err(Refusal::new(cause, "rename that file"));
+        }
+        let encoded = |(name, file): (&String, &File)| (name.clone(), self.encoded(name, file));
+        self.by_name = self.by_name.iter().map(encoded).collect();
+        Ok(self)
+    }
+
+    /// Returns `file` with the build's own compressed copies, unless those are stale.
+    fn encoded(&self, name: &str, file: &File) -> File {
+        let (gzip_name, brotli_name) = (format!("{name}.gz"), format!("{name}.br"));
+        let gzip = self.own(&gzip_name).map(|copy| copy.plain.clone());
+        let is_stale = |gzip: &Content| !decompresses_to(&gzip.bytes, &file.plain.bytes);
+        let has_stale_gzip = gzip.as_ref().is_some_and(is_stale);
+        // There is no decoder for Brotli here, so the times have to tell.
+        let modified = |name: &str| self.listing.entries.get(name).map(|entry| entry.modified);
+        let is_current = !has_stale_gzip && modified(&brotli_name) >= modified(name);
+        let brotli = self.own(&brotli_name).filter(|_| is_current);
+        File {
+            plain: file.plain.clone(),
+            gzip: gzip.filter(|_| !has_stale_gzip).or(file.gzip.clone()),
+            brotli: brotli.map(|copy| copy.plain.clone()),
         }
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&Content> {
-        self.by_name.get(name).map(|file| &file.plain)
+    /// Keeps the assets that only `old` has: the newest first, and code before pictures.
+    fn retire(&mut self, old: &Self) {
+        let last = old.by_name.iter().map(|(name, file)| (1, name, file));
+        let earlier = old.retired.iter();
+        let earlier = earlier.map(|(name, (age, file))| (age.saturating_add(1), name, file));
+        let mut gone = Vec::from_iter(last.chain(earlier));
+        gone.retain(|(_, name, _)| names::is_asset(name) && !self.by_name.contains_key(*name));
+        gone.sort_by_key(|(age, name, _)| (*age, !names::is_code(name)));
+        let mut room = RETIRED_SITE_BYTES;
+        for (age, name, file) in gone.into_iter().take(SITE_ENTRIES) {
+            if let Some(rest) = room.checked_sub(file.plain.bytes.len()) {
+                room = rest;
+                self.retired.insert(name.clone(), (age, file.clone()));
+            }
+        }
+    }
+
+    /// Returns a file of this build.
+    pub(super) fn own(&self, name: &str) -> Option<&File> {
+        self.by_name.get(name)
+    }
+
+    /// Returns a file of this build, or else of an earlier one.
+    pub(super) fn get(&self, name: &str) -> Option<&File> {
+        let retired = || self.retired.get(name).map(|(_, file)| file);
+        self.own(name).or_else(retired)
     }
 
     /// Returns the bytes that `new` does not share.
-    pub(super) fn replaced_by<'a>(
-        &'a self,
-        new: &'a Self,
-    ) -> impl Iterator<Item = Arc<Bytes>> + 'a {
-        let is_kept = |name, old: &File| {
-            new.get(name)
-                .is_some_and(|new| Arc::ptr_eq(&new.bytes, &old.plain.bytes))
-        };
+    pub(super) fn replaced_by(&self, new: &Self) -> Vec<Arc<Bytes>> {
+        let mut known = BTreeSet::from_iter(new.contents().map(Arc::as_ptr));
         let replaced = self
-            .by_name
-            .iter()
-            .filter(move |(name, old)| !is_kept(name, old));
-        let contents = replaced.flat_map(|(_, old)| old.gzip.iter().chain([&old.plain]));
-        contents.map(|content| Arc::clone(&content.bytes))
+            .contents()
+            .filter(|bytes| known.insert(Arc::as_ptr(bytes)));
+        replaced.cloned().collect()
     }
 
-    /// As [`Self::get`], but also finds the compressed copy of `NAME` as `NAME.gz`.
-    pub(super) fn with_compressed(&self, name: &str) -> Option<&Content> {
-        let original = name.strip_suffix(".gz");
-        let original = original.and_then(|name| self.by_name.get(name));
-        self.get(name).or(original.and_then(|it| it.gzip.as_ref()))
+    fn contents(&self) -> impl Iterator<Item = &Arc<Bytes>> {
+        let retired = self.retired.values().map(|(_, file)| file);
+        let files = self.by_name.values().chain(retired);
+        let contents =
+            files.flat_map(|file| file.gzip.iter().chain(&file.brotli).chain([&file.plain]));
+        contents.map(|content| &content.bytes)
     }
 }
 
-impl Scan<'_> {
-    fn run(&mut self) -> io::Result<()> {
-        let mut directories = vec![(self.root.clone(), String::new())];
-        while let Some((directory, prefix)) = directories.pop() {
-            for entry in fs::read_dir(directory)? {
-                let entry = entry?;
-                let name = entry.file_name().to_string_lossy().into_owned();
-                if name.starts_with('.') {
-                    continue;
-                }
-                self.entries += 1;
-                if self.entries > SITE_ENTRIES {
-                    return Err(io::Error::other(format!(
-                        "it has over {SITE_ENTRIES} entries; name the output of the page's build"
-                    )));
-                }
-                let name = format!("{prefix}{name}");
-                match self.follow(&entry)? {
-                    Some((path, found)) if found.is_dir() => directories.push((path, name + "/")),
-                    Some((path, found)) if found.is_file() => self.add(name, &path, &found)?,
-                    _ => drop(self.new.skipped.insert(entry.path())),
-                }
-            }
-        }
-        Ok(())
-    }
+fn read(entry: &Entry) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(entry.length as usize);
+    let file = fs::File::open(&entry.path)?;
+    file.take(entry.length).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
 
-    /// Returns `None` for a link to anything that the site would not serve by itself.
-    fn follow(&self, entry: &fs::DirEntry) -> io::Result<Option<(PathBuf, fs::Metadata)>> {
-        if !entry.file_type()?.is_symlink() {
-            return Ok(Some((entry.path(), entry.metadata()?)));
-        }
-        let Ok(target) = fs::canonicalize(entry.path()) else {
-            return Ok(None);
-        };
-        let is_visible = |inside: &Path| {
-            let mut segments = inside.iter();
-            segments.all(|segment| !segment.to_string_lossy().starts_with('.'))
-        };
-        let is_cycle = entry.path().starts_with(&target);
-        if is_cycle || !target.strip_prefix(&self.root).is_ok_and(is_visible) {
-            return Ok(None);
-        }
-        let found = fs::metadata(&target)?;
-        Ok(Some((target, found)))
-    }
-
-    fn add(&mut self, name: String, path: &Path, found: &fs::Metadata) -> io::Result<()> {
-        self.bytes += found.len();
-        if self.bytes > SITE_BYTES {
-            return Err(io::Error::other(format!(
-                "it has over {} MiB; serve its large files from elsewhere",
-                SITE_BYTES >> 20
-            )));
-        }
-        let version = Some(Version {
-            length: found.len(),
-            changed: platform::changed(found),
-        });
-        let file = match self.old.by_name.get(&name) {
-            Some(old) if old.version == version => old.clone(),
-            _ => {
-                let mut bytes = Vec::with_capacity(found.len() as usize);
-                let file = fs::File::open(path);
-                let read = file.and_then(|file| file.take(found.len()).read_to_end(&mut bytes));
-                read.map_err(|error| io::Error::other(format!("{name:?}: {error}")))?;
-                File::new(&name, bytes.into(), version)
-            }
-        };
-        self.new.by_name.insert(name, file);
-        Ok(())
-    }
+fn decompresses_to(gzip: &[u8], plain: &[u8]) -> bool {
+    let mut found = Vec::new();
+    let mut decoder = GzDecoder::new(gzip).take(plain.len() as u64 + 1);
+    decoder.read_to_end(&mut found).is_ok() && found == plain
 }
 
 impl File {
-    fn new(name: &str, bytes: Bytes, version: Option<Version>) -> Self {
-        let extension = name.rsplit('.').next().unwrap_or_default();
-        let mut compressible = COMPRESSIBLE.split(' ');
+    fn new(name: &str, bytes: Bytes) -> Self {
         let mut gzip = Vec::new();
-        let is_smaller = compressible.any(|known| known.eq_ignore_ascii_case(extension))
+        let is_smaller = names::is_compressible(name)
             && GzEncoder::new(&bytes[..], Compression::default())
                 .read_to_end(&mut gzip)
                 .is_ok_and(|length| length < bytes.len());
         Self {
             plain: Content::new(bytes),
             gzip: is_smaller.then(|| Content::new(gzip.into())),
-            version,
+            brotli: None,
         }
     }
 }

@@ -13,9 +13,13 @@ impl Builder {
     /// Serves the built page in `directory`, such as Vite's `dist`, **without a token**. The
     /// directory needs an `index.html`, which also answers deep links.
     ///
-    /// The server keeps the files in memory, up to 128 MiB, and notices a new build within a
-    /// second. It leaves out dotfiles, and symbolic links that lead out of the directory. The
-    /// directory replaces all files from [`Self::site_file`].
+    /// The server keeps the files in memory, up to 128 MiB, and serves a new build once the
+    /// directory has been unchanged for 2 s. It leaves out dotfiles other than `.well-known`, and
+    /// symbolic links that lead out of the directory. The directory replaces all files from
+    /// [`Self::site_file`].
+    ///
+    /// An unusable directory does not fail [`Self::bind`]. The group then has the problem
+    /// `refused_site`, and visitors get the previous build, or a 503 if there is none.
     ///
     /// A page fails over among the members, so a server with a site admits their origins. With a
     /// [token](Self::token), it admits every origin.
@@ -34,10 +38,11 @@ impl Builder {
     }
 
     /// Adds a header to the site's files, such as `Content-Security-Policy`. A later value replaces
-    /// an earlier one. `Cache-Control` replaces `no-cache`, and leaves alone the files whose names
-    /// have a hash.
+    /// an earlier one. `Cache-Control` replaces `no-cache`, and leaves alone the files that are
+    /// `immutable`.
     pub fn site_header(mut self, name: &str, value: &str) -> Self {
-        self.site.headers.push((name.to_owned(), value.to_owned()));
+        self.site
+            .set_headers(&[(name.to_owned(), value.to_owned())]);
         self
     }
 

@@ -23,7 +23,7 @@ pub(super) struct CommonSteps {
 }
 
 impl CommonSteps {
-    pub(super) fn of(request: &Request, guard: &Guard, has_site: bool) -> Self {
+    pub(super) fn of(request: &Request, guard: &Guard, lan_name: Option<&str>) -> Self {
         let headers = request.headers().iter();
         let header_bytes = headers.map(|(name, value)| name.as_str().len() + value.len());
         // The connection would keep the buffer that it has grown for this request.
@@ -31,7 +31,7 @@ impl CommonSteps {
         Self {
             origin: guard.allowed_origin(request.headers()).cloned(),
             is_event_source: is_event_source(request),
-            closes_connection: has_large_head || (has_site && is_for_lan_name(request)),
+            closes_connection: has_large_head || lan_name.is_some_and(|name| is_for(name, request)),
         }
     }
 
@@ -60,10 +60,26 @@ impl CommonSteps {
     }
 }
 
-/// Such a name moves to another member when a laptop closes. A browser would send its next load
+/// The LAN name moves to another member when a laptop closes. A browser would send its next load
 /// over an idle connection to that laptop, and wait for minutes.
-fn is_for_lan_name(request: &Request) -> bool {
+fn is_for(lan_name: &str, request: &Request) -> bool {
     let host = request.headers().get(header::HOST);
     let host = host.and_then(|host| host.to_str().ok()?.split(':').next());
-    host.is_some_and(|host| host.trim_end_matches('.').ends_with(".local"))
+    host.is_some_and(|host| host.trim_end_matches('.').eq_ignore_ascii_case(lan_name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_lan_name_closes_a_connection() {
+        let closes = |host: &str| {
+            let request = Request::builder().header(header::HOST, host);
+            let request = request.body(axum::body::Body::empty()).unwrap();
+            CommonSteps::of(&request, &Guard::default(), Some("chat.local")).closes_connection
+        };
+        assert!(closes("chat.local:8080") && closes("Chat.local."));
+        assert!(!closes("chat.svc.cluster.local:8080") && !closes("laptop.local"));
+    }
 }

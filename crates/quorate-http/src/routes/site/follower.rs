@@ -1,0 +1,291 @@
+//! [`Follower`]: decides when the files in a site's directory are a build, and serves that whole.
+//!
+//! Nothing announces the end of a copy. A build therefore replaces the served one only after the
+//! directory has been quiet for a while, and not while it shows the signs of a stalled copy.
+//!
+//! Rejected alternative: a marker file that a deployment writes last. `scp -r` has no order, and
+//! every existing deployment would stop working.
+
+use std::{
+    collections::VecDeque,
+    path::PathBuf,
+    sync::{Arc, Weak},
+    time::SystemTime,
+};
+
+use bytes::Bytes;
+use quorate::{
+    health::{Problem, ProblemKind},
+    platform::unstable::unblock,
+    unstable::problems::{ProblemSource, problem},
+};
+use quorate_env::unstable as env;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{Refusal, SiteGuard, files::Files, listing::Listing, names};
+use crate::base::limits::{
+    COPY_BLOCK, IMMUTABLE_AFTER, REPLACED_SITE_BYTES, SITE_CHANGING, SITE_QUIET,
+    SITE_QUIET_IN_DOUBT, SITE_SCAN_INTERVAL,
+};
+
+/// What a site serves, and its problem.
+pub(super) struct Current(pub(super) watch::Sender<Served>);
+
+#[derive(Clone, Default)]
+pub(super) struct Served {
+    /// Empty until a build is accepted.
+    pub(super) files: Arc<Files>,
+    /// The last time at which the directory had exactly these files.
+    confirmed: Option<SystemTime>,
+    refusal: Option<Refusal>,
+}
+
+pub(super) struct Follower {
+    directory: PathBuf,
+    guard: Option<Arc<dyn SiteGuard>>,
+    served: Served,
+    /// The result of the last scan, and the time of the first scan that had it.
+    seen: Result<Listing, Refusal>,
+    seen_since: Instant,
+    /// When the directory was last quiet.
+    quiet_at: Instant,
+    /// When to judge `seen`, unless it is served.
+    judge_at: Option<Instant>,
+    /// The replaced files that are being downloaded, oldest first.
+    replaced: VecDeque<Arc<Bytes>>,
+}
+
+impl Served {
+    pub(super) fn of_program(files: Files) -> Self {
+        Self {
+            files: Arc::new(files),
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if a copy may have stopped in the middle of this file.
+    pub(super) fn may_be_cut(&self, name: &str) -> bool {
+        let entry = self.files.listing.entries.get(name);
+        entry.is_some_and(|entry| names::is_code(name) && entry.length % COPY_BLOCK == 0)
+    }
+
+    /// Returns true if this name can never get other content.
+    pub(super) fn is_immutable(&self, name: &str) -> bool {
+        if !names::has_hash(name) || self.may_be_cut(name) {
+            return false;
+        }
+        let Some(confirmed) = self.confirmed else {
+            // The files of a program cannot be half copied.
+            return true;
+        };
+        let entry = self.files.listing.entries.get(name);
+        let age = entry.and_then(|entry| confirmed.duration_since(entry.changed?).ok());
+        age.is_some_and(|age| age >= IMMUTABLE_AFTER)
+    }
+}
+
+impl ProblemSource for Current {
+    fn report(&self, problems: &mut Vec<Problem>) {
+        if let Some(Refusal { cause, next_step }) = &self.0.borrow().refusal {
+            problems.push(problem(ProblemKind::RefusedSite, cause, next_step));
+        }
+    }
+}
+
+impl Follower {
+    /// Serves the directory as it is, because there is no earlier build to prefer. Blocks.
+    pub(super) fn new(directory: PathBuf, guard: Option<Arc<dyn SiteGuard>>, now: Instant) -> Self {
+        let mut follower = Self {
+            seen: Listing::of(&directory, guard.as_deref()),
+            directory,
+            guard,
+            served: Served::default(),
+            seen_since: now,
+            quiet_at: now,
+            judge_at: None,
+            replaced: VecDeque::new(),
+        };
+        follower.judge(now, env::wall_time());
+        follower
+    }
+
+    /// Scans the directory in the background, until the result is dropped.
+    pub(super) fn spawn(mut self) -> Arc<Current> {
+        let current = Arc::new(Current(watch::Sender::new(self.served.clone())));
+        let shared = Arc::downgrade(&current);
+        tokio::spawn(async move {
+            loop {
+                sleep(SITE_SCAN_INTERVAL).await;
+                let (now, time) = (Instant::now(), env::wall_time());
+                // Requests never wait for this, so a hung disk blocks only one thread.
+                self = unblock(move || {
+                    self.scan(now, time);
+                    self
+                })
+                .await;
+                let Some(current) = Weak::upgrade(&shared) else {
+                    return;
+                };
+                current.0.send_replace(self.served.clone());
+                self.drop_replaced();
+            }
+        });
+        current
+    }
+
+    fn list(&self) -> Result<Listing, Refusal> {
+        Listing::of(&self.directory, self.guard.as_deref())
+    }
+
+    /// Blocks.
+    fn scan(&mut self, now: Instant, time: SystemTime) {
+        let found = self.list();
+        if found != self.seen {
+            self.on_change(found, now);
+        } else if now - self.seen_since >= SITE_QUIET {
+            self.quiet_at = now;
+        }
+        match self.judge_at {
+            Some(due) if due <= now => self.judge(now, time),
+            Some(_) => {}
+            None => self.served.confirmed = Some(time),
+        }
+    }
+
+    fn on_change(&mut self, found: Result<Listing, Refusal>, now: Instant) {
+        // A challenge is no part of a build, and its authority asks for it at once.
+        let is_challenge = found.as_ref().is_ok_and(|listing| {
+            let mut changes = listing.changes(&self.served.files.listing);
+            changes.all(|name| name.starts_with(names::CHALLENGES))
+        });
+        self.judge_at = Some(if is_challenge { now } else { now + SITE_QUIET });
+        self.seen = found;
+        self.seen_since = now;
+        if now - self.quiet_at >= SITE_CHANGING {
+            self.refuse(Refusal::new(
+                format!(
+                    "its files have kept changing for {} s",
+                    SITE_CHANGING.as_secs()
+                ),
+                "let the copy end, and keep files that change all the time elsewhere",
+            ));
+        }
+    }
+
+    /// Serves the files that were seen, refuses them, or waits longer. Blocks.
+    fn judge(&mut self, now: Instant, time: SystemTime) {
+        // The cause of a refusal may pass without a change of the directory.
+        self.judge_at = Some(now + SITE_QUIET_IN_DOUBT);
+        let old = Arc::clone(&self.served.files);
+        let new = match self.seen.clone().and_then(|seen| Files::read(&seen, &old)) {
+            Ok(new) => new,
+            Err(refusal) => return self.refuse(refusal),
+        };
+        if self.served.confirmed.is_some() {
+            // The next scan sees this change too.
+            if self.list() != self.seen {
+                return;
+            }
+            match completeness(&new, &old) {
+                Completeness::Incomplete(refusal) => return self.refuse(refusal),
+                Completeness::InDoubt if now - self.seen_since < SITE_QUIET_IN_DOUBT => return,
+                _ => {}
+            }
+        }
+        for link in new.listing.skipped.difference(&old.listing.skipped) {
+            tracing::warn!(
+                target: "quorate::http",
+                "not serving {link:?}, which is no plain file of the site: copy the file there"
+            );
+        }
+        let lacking = new.missing.iter().find(|name| names::has_hash(name));
+        let lacking = lacking.map(|name| lacks(name));
+        self.replaced.extend(old.replaced_by(&new));
+        self.served.files = Arc::new(new);
+        self.served.confirmed = Some(time);
+        self.judge_at = None;
+        match lacking {
+            Some(refusal) => self.report("is served, but incomplete", refusal),
+            None => self.served.refusal = None,
+        }
+    }
+
+    fn refuse(&mut self, refusal: Refusal) {
+        match self.served.confirmed {
+            Some(_) => self.report("is refused, so visitors get the old files", refusal),
+            None => self.report("is refused, so visitors get no page", refusal),
+        }
+    }
+
+    fn report(&mut self, effect: &str, Refusal { cause, next_step }: Refusal) {
+        let cause = format!("the site in {} {effect}: {cause}", self.directory.display());
+        let refusal = Refusal { cause, next_step };
+        if self.served.refusal.as_ref() != Some(&refusal) {
+            tracing::warn!(target: "quorate::http", "{refusal}");
+            self.served.refusal = Some(refusal);
+        }
+    }
+
+    /// Drops the files that nobody downloads, and then ends the oldest downloads beyond the limit.
+    fn drop_replaced(&mut self) {
+        self.replaced.retain(|bytes| Arc::weak_count(bytes) > 0);
+        let mut total: usize = self.replaced.iter().map(|bytes| bytes.len()).sum();
+        while total > REPLACED_SITE_BYTES && self.replaced.len() > 1 {
+            total -= self.replaced.pop_front().map_or(0, |bytes| bytes.len());
+        }
+    }
+}
+
+enum Completeness {
+    Complete,
+    /// A stalled copy looks like this, but so do some builds.
+    InDoubt,
+    Incomplete(Refusal),
+}
+
+/// Looks for the signs of an unfinished copy. A sign is proof if its file has a hash in its name,
+/// because only a bundler makes such names, and each for one content.
+fn completeness(new: &Files, old: &Files) -> Completeness {
+    let mut verdict = Completeness::Complete;
+    for name in new.missing.difference(&old.missing) {
+        if names::has_hash(name) {
+            return Completeness::Incomplete(lacks(name));
+        }
+        verdict = Completeness::InDoubt;
+    }
+    for name in new
+        .listing
+        .entries
+        .keys()
+        .filter(|name| names::is_code(name))
+    {
+        let [bytes, before] = [new, old].map(|files| files.get(name).map(|file| &file.plain.bytes));
+        let Some(bytes) = bytes.filter(|_| bytes != before) else {
+            continue;
+        };
+        let is_beginning = before.is_some_and(|before| before.starts_with(bytes));
+        if is_beginning && names::has_hash(name) {
+            let cause = format!("it has only the first {} bytes of {name:?}", bytes.len());
+            return Completeness::Incomplete(Refusal::new(cause, COPY_AGAIN));
+        }
+        if is_beginning || (bytes.len() as u64).is_multiple_of(COPY_BLOCK) {
+            verdict = Completeness::InDoubt;
+        }
+    }
+    verdict
+}
+
+const COPY_AGAIN: &str = "let the copy end, or copy the whole build again";
+
+fn lacks(name: &str) -> Refusal {
+    Refusal::new(
+        format!("it lacks {name:?}, which the page loads"),
+        COPY_AGAIN,
+    )
+}
+
+#[cfg(test)]
+mod tests;
