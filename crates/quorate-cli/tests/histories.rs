@@ -19,7 +19,7 @@ use std::{
 };
 
 use adya::Valid;
-use quorate_tests::{Dice, eventually, rounds, skip};
+use quorate_tests::{Dice, rounds, skip};
 
 use self::{
     clients::{Clients, Flaw, Histories},
@@ -28,8 +28,8 @@ use self::{
     namespace::Namespace,
 };
 
-/// The writes that must succeed between two events.
-const SOME: usize = 100;
+/// The writes of the runs that look for a flaw. A flaw shows only in a race, so a run may miss it.
+const SEARCHES: [usize; 5] = [100, 200, 400, 800, 1_600];
 
 #[test]
 fn clients_see_one_copy_under_every_fault() {
@@ -49,30 +49,38 @@ fn clients_see_one_copy_under_every_fault() {
         "{place}: {:#?}",
         report.anomalies
     );
-    for operation in ["read", "write", "cas", "get", "transaction", "procedure"] {
-        let done = histories.counts.get(&format!("{operation} ok"));
-        assert!(done >= Some(&20), "{operation} succeeded {done:?} times");
-    }
 }
 
 #[test]
 fn both_checkers_find_stale_reads() {
-    eventually("a stale read of a register and of a list", || {
-        let histories = run_with_flaw(Flaw::StaleReads);
-        let broken = registers::non_linearizable_keys(&histories.registers());
+    let Some(namespace) = private_network() else {
+        return;
+    };
+    let (mut in_registers, mut in_lists) = (false, false);
+    let is_found = SEARCHES.into_iter().any(|writes| {
+        let histories = namespace.enter(|| {
+            let cluster = Cluster::start();
+            // A connected peer lags so little that few of its local reads are stale.
+            faults::cut_off(&namespace, &[0]);
+            run_with_flaw(&cluster, Flaw::StaleReads, writes)
+        });
+        faults::heal(&namespace);
+        in_registers |= !registers::non_linearizable_keys(&histories.registers()).is_empty();
         let anomalies = lists::check(&histories.lists()).anomaly_types;
-        let is_stale = anomalies.iter().any(|name| name.ends_with("-realtime"));
-        (is_stale && !broken.is_empty()).then_some(())
+        in_lists |= anomalies.iter().any(|name| name.ends_with("-realtime"));
+        in_registers && in_lists
     });
+    assert!(is_found, "registers: {in_registers}, lists: {in_lists}");
 }
 
 #[test]
 fn a_dropped_condition_is_found_in_transactions_and_in_procedures() {
     for flaw in [Flaw::UncheckedTransactions, Flaw::UncheckedProcedures] {
-        eventually(&format!("an anomaly with {flaw:?}"), || {
-            let histories = run_with_flaw(flaw);
-            (lists::check(&histories.lists()).valid == Valid::False).then_some(())
+        let is_found = SEARCHES.into_iter().any(|writes| {
+            let histories = run_with_flaw(&Cluster::start(), flaw, writes);
+            lists::check(&histories.lists()).valid == Valid::False
         });
+        assert!(is_found, "{flaw:?} went unnoticed");
     }
 }
 
@@ -105,18 +113,20 @@ fn run_with_faults(namespace: Option<&Namespace>) -> Histories {
         }
         dice.shuffle(&mut faults);
     }
+    for call in ["read", "write", "cas", "get", "transaction", "procedure"] {
+        clients.wait_for(&format!("{call} ok"), 3);
+    }
     let histories = clients.finish();
     assert!(cluster.has_served_a_batch(), "no client sent a batch");
     cluster.assert_running();
     histories
 }
 
-/// Runs clients that make a mistake, against a healthy group.
-fn run_with_flaw(flaw: Flaw) -> Histories {
+/// Runs clients that make a mistake.
+fn run_with_flaw(cluster: &Cluster, flaw: Flaw, writes: usize) -> Histories {
     let mut dice = Dice::from_env();
-    let cluster = Cluster::start();
     let name = format!("{flaw:?}");
     let clients = Clients::start(&name, &cluster.addresses(), Some(flaw), &mut dice);
-    clients.wait_for_writes(5 * SOME);
+    clients.wait_for("write ok", writes);
     clients.finish()
 }

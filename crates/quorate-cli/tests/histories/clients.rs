@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -32,10 +32,10 @@ use super::{
 };
 
 /// A call's timeout. Some faults outlast it, so that outcomes stay unknown.
-const TIMEOUT: Duration = Duration::from_millis(1_500);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time between the starts of two bursts, which leaves CPU time to the peers.
-const PERIOD: Duration = Duration::from_millis(200);
+const PERIOD: Duration = Duration::from_millis(500);
 
 /// The operations that a worker runs without a pause.
 const BURST: usize = 3;
@@ -76,8 +76,6 @@ struct Shared {
     lists: Lists,
     is_over: AtomicBool,
     next_process: AtomicU64,
-    writes: AtomicUsize,
-    errors: AtomicUsize,
     counts: Mutex<BTreeMap<String, usize>>,
 }
 
@@ -106,8 +104,6 @@ impl Clients {
             lists: Lists::new(),
             is_over: AtomicBool::new(false),
             next_process: AtomicU64::new(0),
-            writes: AtomicUsize::new(0),
-            errors: AtomicUsize::new(0),
             counts: Mutex::default(),
         });
         let worker = |client: &Client, peer, flaw, dice: &mut Dice| Worker {
@@ -121,7 +117,7 @@ impl Clients {
         let mut workers = Vec::new();
         for (number, peer) in peers.iter().enumerate() {
             let client = client(&[*peer, peers[(number + 1) % peers.len()]], TIMEOUT);
-            let first_burst = Instant::now() + dice.time(PERIOD / 4);
+            let first_burst = Instant::now() + dice.time(PERIOD / 10);
             for lane in 0..LANES + LIST_WORKERS {
                 let worker = worker(&client, *peer, flaw, dice);
                 workers.push(runtime.spawn(worker.run(lane, first_burst)));
@@ -156,26 +152,21 @@ impl Clients {
         let event = json!({ "process": "nemesis", "f": edge, "value": fault });
         self.shared.registers.record.push("info", event.clone());
         self.shared.lists.record.push("info", event);
-        self.shared.count(format!("fault {fault} {edge}"));
+        self.shared.count(format!("fault {edge}"));
     }
 
-    /// Waits until `more` further writes have succeeded.
-    pub(super) fn wait_for_writes(&self, more: usize) {
-        self.wait("writes succeed", &self.shared.writes, more);
-    }
-
-    /// Waits until a client gives up on a further operation.
-    pub(super) fn wait_for_error(&self) {
-        self.wait("an operation fails", &self.shared.errors, 1);
-    }
-
-    fn wait(&self, what: &str, counter: &AtomicUsize, more: usize) {
-        let wanted = counter.load(Relaxed) + more;
-        eventually(what, || {
-            let has_panicked = self.workers.iter().any(JoinHandle::is_finished);
-            assert!(!has_panicked, "a worker has panicked");
-            (counter.load(Relaxed) >= wanted).then_some(())
-        });
+    /// Waits for `more` further events of a kind, such as `write ok`, or `error` for any call that
+    /// a client has given up. Each event has its own deadline, so a slow machine only takes longer.
+    pub(super) fn wait_for(&self, kind: &str, more: usize) {
+        let count = || self.shared.counts.lock().unwrap().get(kind).copied();
+        let before = count().unwrap_or(0);
+        for wanted in before + 1..=before + more {
+            eventually(kind, || {
+                let has_panicked = self.workers.iter().any(JoinHandle::is_finished);
+                assert!(!has_panicked, "a worker has panicked");
+                count().filter(|count| *count >= wanted)
+            });
+        }
     }
 
     /// Stops the workers. Then reads every key, so that the histories show any lost write.
@@ -258,10 +249,9 @@ impl Worker {
         }
         record.push(end.name(), event);
         self.shared.count(format!("{call} {}", end.name()));
-        let is_write = call == "write" && matches!(end, End::Ok(_));
-        self.shared.writes.fetch_add(is_write.into(), Relaxed);
-        let is_error = matches!(end, End::Error(_));
-        self.shared.errors.fetch_add(is_error.into(), Relaxed);
+        if matches!(end, End::Error(_)) {
+            self.shared.count("error".to_owned());
+        }
         // The operation may still take effect, so the next one is concurrent with it.
         if end.name() == "info" {
             self.process = self.shared.next_process.fetch_add(1, Relaxed);

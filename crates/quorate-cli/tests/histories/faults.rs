@@ -1,14 +1,16 @@
 //! The faults. Each lasts until its effect was seen, so a fault without an effect fails the test.
 
-use quorate_tests::Dice;
+use quorate_tests::{Dice, rounds};
 
 use super::{
-    SOME,
     clients::Clients,
     cluster::{Cluster, Leader, PEERS, ip},
     namespace::Namespace,
 };
 use crate::torture::voters;
+
+/// The fewest writes that must succeed between two events.
+const WRITES: usize = 25;
 
 /// The size of the values that make a state or a gap large.
 const LARGE_VALUE: usize = 256 << 10;
@@ -110,7 +112,7 @@ impl<'a> Nemesis<'a> {
             Fault::KillAll => {
                 let all = Vec::from_iter(0..PEERS);
                 self.cluster.kill(&all);
-                self.clients.wait_for_error();
+                self.clients.wait_for("error", 1);
                 self.cluster.restart(&all);
             }
         }
@@ -153,20 +155,10 @@ impl<'a> Nemesis<'a> {
         let namespace = self.namespace.unwrap();
         // One client knows only these two peers.
         let minority = [leader.peer, (leader.peer + 1) % PEERS];
-        let side = |is_minority: bool| {
-            let peers = (0..PEERS).filter(|peer| minority.contains(peer) == is_minority);
-            Vec::from_iter(peers.map(|peer| ip(peer).to_string())).join(",")
-        };
-        let (few, many) = (side(true), side(false));
-        namespace.run(&format!(
-            "nft add table ip cut ; \
-             add chain ip cut input {{ type filter hook input priority 0 ; }} ; \
-             add rule ip cut input ip saddr {{ {few} }} ip daddr {{ {many} }} drop ; \
-             add rule ip cut input ip saddr {{ {many} }} ip daddr {{ {few} }} drop"
-        ));
+        cut_off(namespace, &minority);
         self.wait_for_successor(leader, &minority);
-        self.clients.wait_for_error();
-        namespace.run("nft delete table ip cut");
+        self.clients.wait_for("error", 1);
+        heal(namespace);
     }
 
     /// Waits until the peers that are not `absent` have replaced `leader`, and commit writes.
@@ -176,6 +168,26 @@ impl<'a> Nemesis<'a> {
     }
 
     fn wait_for_writes(&mut self) {
-        self.clients.wait_for_writes(SOME + self.dice.below(SOME));
+        let writes = WRITES + self.dice.below(rounds(WRITES, 10 * WRITES));
+        self.clients.wait_for("write ok", writes);
     }
+}
+
+/// Drops all packets between `minority` and the other peers. Clients have another address.
+pub(super) fn cut_off(namespace: &Namespace, minority: &[usize]) {
+    let side = |is_minority: bool| {
+        let peers = (0..PEERS).filter(|peer| minority.contains(peer) == is_minority);
+        Vec::from_iter(peers.map(|peer| ip(peer).to_string())).join(",")
+    };
+    let (few, many) = (side(true), side(false));
+    namespace.run(&format!(
+        "nft add table ip cut ; \
+         add chain ip cut input {{ type filter hook input priority 0 ; }} ; \
+         add rule ip cut input ip saddr {{ {few} }} ip daddr {{ {many} }} drop ; \
+         add rule ip cut input ip saddr {{ {many} }} ip daddr {{ {few} }} drop"
+    ));
+}
+
+pub(super) fn heal(namespace: &Namespace) {
+    namespace.run("nft delete table ip cut");
 }
