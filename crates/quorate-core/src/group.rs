@@ -39,6 +39,7 @@ mod members;
 mod memory;
 mod newest_voters;
 pub(crate) mod presence;
+pub(crate) mod program;
 pub(crate) mod quiescence;
 mod replay;
 pub(crate) mod snapshot_sharing;

@@ -55,6 +55,7 @@ mod outage;
 mod outbox;
 pub mod peer;
 pub mod profile;
+mod program;
 mod raft;
 pub mod random;
 mod scratch;

@@ -8,6 +8,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use crate::{
     id::{Member, PeerId},
     limits,
+    program::Program,
     time::Time,
 };
 
@@ -281,6 +282,7 @@ pub struct MemberProfile {
     /// successor. `None` is an hour. This setting is not announced.
     pub shrink_after: Option<Duration>,
     pub(crate) reports: Reports,
+    pub(crate) program: Option<Program>,
 }
 
 /// The part of a profile that the driver learns while the peer runs.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 pub use crate::canary::part::PartBug;
 pub use crate::catch_up::{CatchUpInput, Difference, ReplayView, Way};
 pub use crate::group::clocks::ClockReading;
+pub use crate::group::program::{member_programs, own_profile};
 pub use crate::group::state::{FILES_LOST, STALE_COPY};
 pub use crate::group::view::{
     Oversized, Quota, are_writes_blocked, dominant_zone, dropped_voters, has_slow_writes,
@@ -19,6 +20,7 @@ pub use crate::invariant::BrokenInvariant;
 pub use crate::memory::{MemoryInput, MemoryPolicy};
 pub use crate::outage::LONGEST_OUTAGE_TTLS;
 use crate::peer::{LogFetchLimiter, Peer};
+pub use crate::program::{Program, Runs, VERSION_BYTES, program_of, with_program};
 pub use crate::raft::proposal::{GUARD_BYTES, GUARDED};
 pub use crate::scrub::Scrub;
 pub use crate::selection::{Comparison, Query, is_itemize};

@@ -24,7 +24,7 @@ use crate::{
 /// The values that a simulation checks after every step are fields. Methods compute the rest.
 #[derive(Clone, Debug)]
 pub struct GroupView<'a> {
-    group: &'a Group,
+    pub(super) group: &'a Group,
     quiescent: &'a QuiescentSets,
     /// The id of this peer's history, if it has one.
     pub genesis: Option<GenesisId>,

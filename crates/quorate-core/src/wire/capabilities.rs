@@ -64,6 +64,9 @@ impl Capabilities {
     pub(crate) const REPLAY: Self = Self(1 << 19);
     /// The peer answers the ping that checks a crash hint.
     pub(crate) const CRASH_HINTS: Self = Self(1 << 20);
+
+    /// The peer announces whether it runs an application.
+    pub(crate) const PROGRAMS: Self = Self(1 << 21);
     /// All capabilities of this build that do not depend on its transport.
     pub const SUPPORTED: Self = Self(
         Self::ROUND_TRIP.0
@@ -81,6 +84,7 @@ impl Capabilities {
             | Self::STOPS.0
             | Self::REPLAY.0
             | Self::CRASH_HINTS.0
+            | Self::PROGRAMS.0
             | Self::PLACEMENT.0
             | Self::REPLICATION_TREE.0,
     );

@@ -17,8 +17,9 @@
 //! as 0 if it is absent. The settings are left out if all are absent, as release 0.1.1 does. The
 //! zone, the voter priority and flags follow them, unless all are defaults. The flags are 1 for a
 //! peer in memory, 2 if it declines children, 4 if it turns the replication tree off, and 8 if it
-//! stops. The number of voters that the peer has asked for and the fault of its disk come last,
-//! unless the peer reports nothing.
+//! stops. The number of voters that the peer has asked for and the fault of its disk follow,
+//! unless the peer reports nothing. An application's version and the hash of its migrations come
+//! last, if the peer runs one.
 //!
 //! If a member is stuck or a swap is blocked, a report continues with four bits for each row, the
 //! low ones first: 0, or the reason why the member is stuck. Whole bytes would not fit into a
@@ -45,6 +46,7 @@ use crate::{
     membership::{
         LearnerReason, MemberChange, MemberError, MemberProfile, Reports, StuckReason, Unfit,
     },
+    program::{Program, VERSION_BYTES},
 };
 
 const PROFILE: u8 = 1;
@@ -290,7 +292,7 @@ pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
         | u8::from(profile.declines_children) << 1
         | u8::from(profile.disables_tree) << 2
         | u8::from(profile.reports.is_stopping) << 3;
-    let has_reports = profile.reports != Reports::default();
+    let has_reports = profile.reports != Reports::default() || profile.program.is_some();
     let is_placed =
         has_reports || profile.zone.is_some() || profile.voter_priority > 0 || flags != 0;
     if is_placed || settings.iter().any(Option::is_some) {
@@ -306,6 +308,10 @@ pub(super) fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
     if has_reports {
         put_varint(out, profile.reports.asked_voters as u64);
         out.push(profile.reports.disk_fault.map_or(0, stuck_code));
+    }
+    if let Some(program) = &profile.program {
+        put_bytes(out, program.version.as_bytes());
+        out.extend(program.migrations.to_le_bytes());
     }
 }
 
@@ -340,6 +346,15 @@ pub(super) fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malform
         profile.reports.asked_voters = reader.varint()?.min(limits::VOTERS as u64) as usize;
         let code = reader.u8()?;
         profile.reports.disk_fault = (code != 0).then(|| stuck_reason(code));
+    }
+    if reader.remaining() > 0 {
+        let version = reader.bytes()?;
+        let version = str::from_utf8(&version).ok();
+        let version = version.filter(|version| version.len() <= VERSION_BYTES);
+        profile.program = Some(Program {
+            version: version.unwrap_or_default().to_owned(),
+            migrations: u32::from_le_bytes(reader.array()?),
+        });
     }
     Ok(profile)
 }

@@ -47,11 +47,14 @@ const HAS_SECRET: u8 = 2;
 /// The most peers in one list.
 pub(crate) const LISTED_PEERS: usize = 60;
 
-/// The most entries of one `Directory` message. An entry has less than 256 bytes.
-pub(crate) const DIRECTORY_ENTRIES: usize = 15;
+/// The most entries of one `Directory` message. An entry has less than 320 bytes.
+pub(crate) const DIRECTORY_ENTRIES: usize = 12;
+
+/// The same for the releases up to 0.1.5, whose entries are shorter.
+const RELEASED_DIRECTORY_ENTRIES: usize = 15;
 
 const _: () = assert!(128 + 2 * 32 * LISTED_PEERS <= limits::CONTROL_FRAME);
-const _: () = assert!(128 + 256 * DIRECTORY_ENTRIES <= limits::CONTROL_FRAME);
+const _: () = assert!(128 + 320 * DIRECTORY_ENTRIES <= limits::CONTROL_FRAME);
 
 /// A message for peers with [`Capabilities::PLACEMENT`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -163,7 +166,9 @@ impl PlacementMessage {
                 paced: take_peers(reader)?,
             }),
             LINKS => Self::Links(take_peers(reader)?),
-            DIRECTORY => Self::Directory(take_list(reader, DIRECTORY_ENTRIES, take_entry)?),
+            DIRECTORY => {
+                Self::Directory(take_list(reader, RELEASED_DIRECTORY_ENTRIES, take_entry)?)
+            }
             TOLERANCE => Self::Tolerance(Term(reader.varint()?), take_tolerance(reader)?),
             FULL_DISK => Self::FullDisk,
             SLOW_COMMITS => Self::SlowCommits {
@@ -279,6 +284,7 @@ mod tests {
     use super::*;
     use crate::{
         id::{GenesisId, GroupId, Incarnation},
+        program::{Program, VERSION_BYTES},
         wire::{Address, Extension, MemberMessage},
     };
 
@@ -301,6 +307,10 @@ mod tests {
                 zone: Some(name),
                 voter_priority: u32::MAX,
                 is_in_memory: true,
+                program: Some(Program {
+                    version: "v".repeat(VERSION_BYTES),
+                    migrations: u32::MAX,
+                }),
                 ..MemberProfile::default()
             },
         }
