@@ -15,6 +15,11 @@ pub struct Collections;
 #[derive(Debug)]
 pub struct Transactions;
 
+/// Two versions of an application.
+#[doc = include_str!("../../book/src/versions.md")]
+#[derive(Debug)]
+pub struct Versions;
+
 /// The quick start.
 #[doc = include_str!("../../book/src/quick-start.md")]
 #[derive(Debug)]

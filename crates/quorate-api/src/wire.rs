@@ -43,8 +43,8 @@ pub use outbox::{
     RetiredBody,
 };
 pub use procedures::{
-    CallBody, CallResult, FailedJobBody, FailedJobsBody, JobQueueBody, ProcedureBody,
-    ProceduresBody, ResolvedBody, ScheduleBody,
+    CallBody, CallResult, FailedJobBody, FailedJobsBody, JobQueueBody, MigrationBody,
+    ProcedureBody, ProceduresBody, ResolvedBody, ScheduleBody,
 };
 pub use status::{
     AlarmBody, AlarmMember, CreatedBody, CursorBody, MemoryBody, PeerBody, SessionBody, SourceBody,

@@ -39,6 +39,7 @@ pub struct App<M = Collections> {
 pub fn quorate_up(reap_orphans: fn()) -> App {
     let mut app = App::new(names::NETWORK);
     names::UP.clone_into(&mut app.command_line.program.command);
+    app.command_line.program.version = None;
     app.reap_orphans = reap_orphans;
     app
 }
@@ -88,6 +89,7 @@ impl<M: Send + Sync + 'static> App<M> {
             panic!("invalid name {name:?} of an application: {why}");
         }
         let program = Program {
+            version: Some(String::new()),
             command: name.to_owned(),
             network: name.to_owned(),
             machine: machine_name,
@@ -110,9 +112,13 @@ impl<M: Send + Sync + 'static> App<M> {
         }
     }
 
-    /// Adds `--version`, which prints the program's name and `version`.
+    /// Declares the program's version to the group, and adds `--version`. See
+    /// [`GroupBuilder::application_version`] for its effects and for the order of versions.
     pub fn version(mut self, version: &str) -> Self {
         self.command_line.version = Some(version.to_owned());
+        if let Some(declared) = &mut self.command_line.program.version {
+            version.clone_into(declared);
+        }
         self
     }
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 pub(crate) mod admin;
+pub(crate) mod application;
 pub(crate) mod cell;
 pub(crate) mod client;
 pub(crate) mod collection;

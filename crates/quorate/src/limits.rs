@@ -490,6 +490,22 @@ pub(crate) const PROCEDURE_NAME: usize = 64;
 /// all of tokio's 512 blocking threads.
 pub(crate) const PROCEDURE_THREADS: usize = 16;
 
+/// The time after which different versions of an application are a problem. A deployment takes
+/// less.
+pub(crate) const MIXED_VERSIONS_TIME: Duration = Duration::from_secs(60 * 60);
+
+/// How long a newer member still counts after its link has ended. A restart takes less.
+pub(crate) const NEWER_MEMBER_GRACE: Duration = Duration::from_secs(10);
+
+/// The dropped fields that a peer reports at a time.
+pub(crate) const DROPPED_FIELDS: usize = 16;
+
+/// How long a dropped field is reported, so that an operator sees it on the next day.
+pub(crate) const DROPPED_FIELD_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The values whose types one run of a closure remembers. A commit checks half as many keys.
+pub(crate) const TYPED_VALUES: usize = 1 << 17;
+
 /// The characters of a call's failure that are stored.
 pub(crate) const FAILURE_CHARACTERS: usize = 1_000;
 

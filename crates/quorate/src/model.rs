@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 pub(crate) mod alarm;
+pub(crate) mod application;
 #[cfg(feature = "backup")]
 pub(crate) mod backup_metrics;
 pub(crate) mod batches;

@@ -26,6 +26,7 @@ use crate::model::{
     snapshot::Snapshot,
 };
 
+pub use crate::api::application::unstable as application;
 pub use crate::api::client::{acknowledge_results, register_client, release_client};
 pub use crate::api::lan_name::answer_for_name;
 pub use crate::api::lost_files::{LostFiles, find_lost_files};

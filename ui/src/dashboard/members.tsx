@@ -55,6 +55,8 @@ export function Members({ api, peers, survival, actions }: MembersProps): JSX.El
   const [asked, setAsked] = useState<Asked>();
   const columns = ["Name", "Role", ">Term", ">Log position", ">Lag", "Link", "Address"];
   const { admin } = useCaller();
+  const hasVersions = peers.some((peer) => peer.member?.application_version);
+  if (hasVersions) columns.push("Version");
   const hasZones = peers.some((peer) => peer.member?.zone);
   if (hasZones) columns.push("Zone");
   const hasParents = peers.some((peer) => peer.member?.parent);
@@ -77,6 +79,7 @@ export function Members({ api, peers, survival, actions }: MembersProps): JSX.El
       <td class="number">{count(peer.lag)}</td>
       <td class="link-state">{link(peer)}</td>
       <td class="mono muted address">{peer.member?.address ?? NONE}</td>
+      {hasVersions && <td>{visible(peer.member?.application_version ?? NONE)}</td>}
       {hasZones && <td>{visible(peer.member?.zone ?? NONE)}</td>}
       {hasParents && <td class="name">{parent(peer)}</td>}
       {admin && (

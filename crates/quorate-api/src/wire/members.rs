@@ -30,6 +30,9 @@ pub struct MemberBody {
     pub since: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// The version that the member's application has declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application_version: Option<String>,
     /// Absent if it is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voter_priority: Option<u32>,

@@ -33,8 +33,11 @@ pub struct ProceduresBody {
     pub procedures: Vec<ProcedureBody>,
     /// The schedules that this peer has, or that have run in the group.
     pub schedules: Vec<ScheduleBody>,
-    /// The queues that this peer handles, or that have had failed jobs.
+    /// The queues that have a handler, a timer or failed jobs, or that have had a handler.
     pub queues: Vec<JobQueueBody>,
+    /// The migrations that this peer has, or that have begun in the group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub migrations: Vec<MigrationBody>,
     /// The position in the log.
     pub cursor: Option<String>,
 }
@@ -66,6 +69,24 @@ pub struct ScheduleBody {
     /// Whether the next run is overdue.
     pub late: bool,
     /// Why the latest attempt has failed.
+    pub error: Option<String>,
+}
+
+/// A migration.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct MigrationBody {
+    /// The name.
+    pub name: String,
+    /// The version of the application that began the migration.
+    pub version: Option<String>,
+    /// The committed batches.
+    pub batches: u64,
+    /// Whether the migration is complete.
+    pub done: bool,
+    /// The member or the earlier migration for which it waits.
+    pub waits_for: Option<String>,
+    /// Why the latest batch has failed.
     pub error: Option<String>,
 }
 

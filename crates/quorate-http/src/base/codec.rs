@@ -6,14 +6,20 @@ use bytes::Bytes;
 use data_encoding::BASE64;
 use quorate::{
     Cbor, Key,
-    unstable::json::{check_integers, parse},
+    unstable::{
+        application::unknown_fields,
+        json::{check_integers, parse},
+    },
 };
 use quorate_state::{
     collections::{End, decode_key, decode_value, encode_key, encode_value},
     value::encode_checked,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{
+    Value,
+    value::{RawValue, to_raw_value},
+};
 
 use crate::base::{
     blob::Blob,
@@ -53,6 +59,10 @@ pub(crate) struct Field {
     /// Converts JSON text into stored bytes. An error names the place of the mismatch.
     pub(crate) encode: fn(&str) -> Result<Vec<u8>, String>,
     pub(crate) decode: fn(&[u8]) -> Option<Box<RawValue>>,
+    /// Returns the fields in stored bytes that `decode` leaves out.
+    pub(crate) unknown: fn(&[u8]) -> Vec<String>,
+    /// As `decode`, with those fields.
+    pub(crate) decode_whole: fn(&[u8]) -> Option<Box<RawValue>>,
     /// Converts the content of a `_base64` field into stored bytes.
     pub(crate) wrap: fn(Vec<u8>) -> Vec<u8>,
     /// The reverse of `wrap`.
@@ -77,6 +87,8 @@ impl Field {
         // Only a lookup gets here, and most keys are strings.
         encode: |json| Ok(encode_key(&parse::<String>(json)?)),
         decode: |_| None,
+        unknown: |_| Vec::new(),
+        decode_whole: |_| None,
         wrap: |bytes| bytes,
         unwrap: |_| None,
         digest: || None,
@@ -103,6 +115,11 @@ impl Field {
             encode: |json| encode_checked(&parse::<V>(json)?).map_err(|error| error.to_string()),
             decode: |bytes| to_raw_value(&decode_value::<V>(bytes).ok()?).ok(),
             digest: || Some(digest::<V>()),
+            unknown: unknown_fields::<V>,
+            decode_whole: |bytes| {
+                let known = to_raw_value(&decode_value::<V>(bytes).ok()?).ok()?;
+                with_fields(&known, bytes, &unknown_fields::<V>(bytes)).or(Some(known))
+            },
             ..Self::BYTES
         }
     }
@@ -137,7 +154,7 @@ impl Codec {
         priority: Field::key::<i64>(),
         value: Field {
             encode: |json| {
-                let value = Cbor(parse::<serde_json::Value>(json)?);
+                let value = Cbor(parse::<Value>(json)?);
                 check_integers(json)?;
                 encode_value(&value).map_err(|error| error.to_string())
             },
@@ -164,11 +181,36 @@ impl Codec {
     };
 }
 
+/// Adds the fields with these paths from a stored `Cbor` value to its JSON.
+fn with_fields(known: &RawValue, stored: &[u8], paths: &[String]) -> Option<Box<RawValue>> {
+    fn copy(from: &Value, to: &mut Value, path: &str) {
+        let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+        match (from, to) {
+            (Value::Array(from), Value::Array(to)) => {
+                from.iter()
+                    .zip(to)
+                    .for_each(|(from, to)| copy(from, to, path));
+            }
+            (Value::Object(from), Value::Object(to)) => match (from.get(name), to.get_mut(name)) {
+                (Some(from), Some(to)) => copy(from, to, rest),
+                (Some(from), None) => drop(to.insert(name.to_owned(), from.clone())),
+                (None, _) => {}
+            },
+            _ => {}
+        }
+    }
+    paths.first()?;
+    let Cbor(stored) = decode_value::<Cbor<Value>>(stored).ok()?;
+    let mut json = serde_json::from_str(known.get()).ok()?;
+    paths.iter().for_each(|path| copy(&stored, &mut json, path));
+    to_raw_value(&json).ok()
+}
+
 /// A parsed value can take a hundred times its size, so only one thread at a time has a large one.
 fn decode_json(bytes: &[u8]) -> Option<Box<RawValue>> {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = (bytes.len() as u64 > LARGE_BODY).then(|| TURN.lock());
-    to_raw_value(&decode_value::<Cbor<serde_json::Value>>(bytes).ok()?).ok()
+    to_raw_value(&decode_value::<Cbor<Value>>(bytes).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -232,6 +232,16 @@ impl ApiError {
         )
     }
 
+    /// A member with a newer version of the application should get the request.
+    pub(crate) fn outdated(code: &'static str, reason: &str) -> Self {
+        Self::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            code,
+            format!("this peer's application is outdated, and nothing was changed: {reason}"),
+            "ask a peer with the newer version, which `quorate members` shows",
+        )
+    }
+
     /// This peer is stopping.
     pub fn stopping() -> Self {
         Self::new(
@@ -325,6 +335,7 @@ impl ApiError {
                      the held release"
                 },
             ),
+            WriteError::Outdated { reason, .. } => Self::outdated("outdated_peer", reason),
             WriteError::QuotaExceeded { limit, voter, .. } => Self::over_quota(*limit, voter),
             WriteError::Decoding { reason, .. } => Self::foreign(reason),
             _ => Self::unexpected(error),

@@ -16,6 +16,7 @@ use axum::{
 };
 use chrono::{DateTime, SecondsFormat};
 use data_encoding::HEXLOWER_PERMISSIVE;
+use quorate::access::unstable::users;
 use quorate::{
     PeerId,
     access::{
@@ -23,6 +24,7 @@ use quorate::{
         unstable::{on_behalf_of, peer_name},
     },
 };
+use quorate_api::wire::ResolvedBody;
 use quorate_api::{
     limits::SMALL_BODY,
     wire::{
@@ -134,6 +136,34 @@ pub(crate) async fn revoke_token(
     let revoke = |access: Access| async move { access.revoke_token(&name).await };
     change(&app, &caller, deadline(request.uri())?, REPEAT, revoke).await?;
     Ok(revoked(&app))
+}
+
+/// Ends all sessions of a signed-in user.
+#[utoipa::path(
+    delete, path = "/v1/access/sessions/{name}", operation_id = "end_sessions", tag = "access",
+    params(("name" = String, Path, description = "The user's name."), parameter::Timeout),
+    responses((status = 200, description = "The sessions have ended.", body = ResolvedBody)),
+)]
+pub(crate) async fn end_sessions(
+    State(app): State<Arc<LocalPeer>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let caller = Caller::of(&request);
+    let user = last_segment(request.uri(), "/v1/access/sessions/")?;
+    if !users::is_name(&user) {
+        return Err(ApiError::malformed(
+            "the name is no user's",
+            users::NAME_RULE,
+        ));
+    }
+    let end = |access: Access| async move { access.end_sessions(&user).await };
+    let count = change(&app, &caller, deadline(request.uri())?, REPEAT, end).await?;
+    let body = ResolvedBody {
+        count: count as u64,
+        next: None,
+        cursor: None,
+    };
+    Ok(json(StatusCode::OK, &body))
 }
 
 /// Closes admission: lists the current members, and admits only listed peers from then on.

@@ -4,7 +4,7 @@
 //! are all derived from it. A request becomes a command of the built-in state machine: a write goes
 //! through the log, and a read runs on a copy of a snapshot.
 
-mod arguments;
+pub(crate) mod arguments;
 pub(crate) mod describe;
 pub(crate) mod devices;
 pub(crate) mod export;
@@ -18,6 +18,7 @@ mod plan;
 pub(crate) mod route;
 mod table;
 pub(crate) mod transaction;
+mod versions;
 pub(crate) mod watch;
 
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! `GET /v1/procedures` and `/v1/jobs`: what an operator does with schedules and failed jobs.
+//! `GET /v1/procedures` and `/v1/jobs`: what an operator does with timers, schedules and queued
+//! calls.
 
 use std::sync::Arc;
 
@@ -9,17 +10,18 @@ use axum::{
 };
 use quorate::{Read, Snapshot, unstable::procedure};
 use quorate_api::wire::{
-    FailedJobBody, FailedJobsBody, JobQueueBody, ProcedureBody, ProceduresBody, ResolvedBody,
-    ScheduleBody,
+    FailedJobBody, FailedJobsBody, JobQueueBody, MigrationBody, ProcedureBody, ProceduresBody,
+    ResolvedBody, ScheduleBody,
 };
 
+use super::collections::arguments::check_name;
 use crate::{
     auth::caller::Caller,
     base::{error::ApiError, parameter, params::Params},
     peer::{data_state::App, writer::WriteOptions},
 };
 
-/// Lists the procedures, the schedules and the timer queues.
+/// Lists the procedures, the schedules, the timer queues and the migrations.
 #[utoipa::path(
     get, path = "/v1/procedures", operation_id = "list_procedures", tag = "procedures",
     params(parameter::Consistency, parameter::Timeout),
@@ -52,7 +54,16 @@ pub(crate) async fn overview(
         running: row.running,
         failed: row.failed,
     });
+    let migrations = overview.migrations.into_iter().map(|row| MigrationBody {
+        name: row.name,
+        version: row.version,
+        batches: row.batches,
+        done: row.is_done,
+        waits_for: row.waits_for,
+        error: row.error,
+    });
     Ok(app.respond(state.cursor(), |cursor| ProceduresBody {
+        migrations: migrations.collect(),
         procedures: procedures.collect(),
         schedules: schedules.collect(),
         queues: queues.collect(),
@@ -116,7 +127,7 @@ pub(crate) async fn discard(
     resolve(&app, request, false).await
 }
 
-/// Ends the pause of a schedule whose runs have failed, or have ended their processes.
+/// Ends the pause of a schedule or a migration whose runs have failed, or have ended their processes.
 #[utoipa::path(
     post, path = "/v1/jobs/resume", operation_id = "resume_schedule", tag = "procedures",
     params(parameter::Schedule, parameter::Timeout),
@@ -143,6 +154,106 @@ pub(crate) async fn resume(
     }))
 }
 
+/// Moves one page of a queue's waiting jobs and timers to another queue.
+///
+/// Each keeps its date or its delay. Repeat the request until its `count` is 0.
+#[utoipa::path(
+    post, path = "/v1/jobs/move", operation_id = "move_jobs", tag = "procedures",
+    params(
+        parameter::JobQueue, ("to" = String, Query, description = "The other queue."),
+        parameter::Timeout,
+    ),
+    responses((status = 200, description = "The jobs are moved.", body = ResolvedBody)),
+)]
+pub(crate) async fn move_jobs(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["queue", "to", "timeout_ms"])?;
+    let to = required(&params, "to")?;
+    let invalid = |why| ApiError::malformed(why, "name the queue that now has the handler");
+    check_name(&to).map_err(invalid)?;
+    if to == required(&params, "queue")? {
+        return Err(invalid("both queues are the same".to_owned()));
+    }
+    take_jobs(&app, &params, request, Some(&to)).await
+}
+
+/// Removes one page of a queue's waiting jobs and timers for good.
+///
+/// Repeat the request until its `count` is 0.
+#[utoipa::path(
+    post, path = "/v1/jobs/drop", operation_id = "drop_jobs", tag = "procedures",
+    params(parameter::JobQueue, parameter::Timeout),
+    responses((status = 200, description = "The jobs are removed.", body = ResolvedBody)),
+)]
+pub(crate) async fn drop_jobs(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["queue", "timeout_ms"])?;
+    take_jobs(&app, &params, request, None).await
+}
+
+/// Refuses the queued calls of a procedure that no member offers, so that their outboxes go on.
+///
+/// This lasts for 30 days. A peer that offers the procedure still runs its calls.
+#[utoipa::path(
+    post, path = "/v1/jobs/refuse", operation_id = "refuse_calls", tag = "procedures",
+    params(
+        ("procedure" = String, Query, description = "The procedure's name."), parameter::Timeout,
+    ),
+    responses((status = 200, description = "The calls are refused.", body = ResolvedBody)),
+)]
+pub(crate) async fn refuse(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["procedure", "timeout_ms"])?;
+    let options = WriteOptions::of(&params, &request)?;
+    let name = required(&params, "procedure")?;
+    if !procedure::is_name(&name) {
+        return Err(ApiError::invalid_procedure());
+    }
+    Caller::of(&request).note(None, Some(name.as_bytes()));
+    let refusal = procedure::refuse_calls(&app.group, &name);
+    let done = app.write(refusal, options).await?;
+    Ok(app.respond(done.cursor, |cursor| ResolvedBody {
+        count: 1,
+        next: None,
+        cursor,
+    }))
+}
+
+async fn take_jobs(
+    app: &App,
+    params: &Params,
+    request: Request,
+    to: Option<&str>,
+) -> Result<Response, ApiError> {
+    let options = WriteOptions::of(params, &request)?;
+    let queue = required(params, "queue")?;
+    Caller::of(&request).note(None, Some(queue.as_bytes()));
+    let state = app.read(Read::Linearizable, options.timeout).await?;
+    let (write, count) = procedure::move_jobs(&app.group, &state, &queue, to);
+    let mut cursor = state.cursor();
+    drop(state);
+    if count > 0 {
+        let done = app.write(write, options).await?;
+        if !done.outcome {
+            return Err(not_found(TAKEN.to_owned()));
+        }
+        cursor = done.cursor;
+    }
+    Ok(app.respond(cursor, |cursor| ResolvedBody {
+        count,
+        next: None,
+        cursor,
+    }))
+}
+
+const TAKEN: &str = "a worker or another request has just taken one of the jobs";
+
 async fn resolve(app: &App, request: Request, retries: bool) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["queue", "job", "start", "timeout_ms"])?;
     let options = WriteOptions::of(&params, &request)?;
@@ -168,9 +279,7 @@ async fn resolve(app: &App, request: Request, retries: bool) -> Result<Response,
         )
         .await?;
     if !done.outcome {
-        return Err(not_found(
-            "another request has just taken one of the jobs".to_owned(),
-        ));
+        return Err(not_found(TAKEN.to_owned()));
     }
     Ok(app.respond(done.cursor, |cursor| ResolvedBody {
         count: jobs.len() as u64,

@@ -95,6 +95,10 @@ fn failure(app: &App, error: &CallError, options: WriteOptions) -> ApiError {
             "make a new call, with a longer timeout or fewer calls at once",
         ),
         (CallError::NotOffered(name), _) => ApiError::no_such_procedure(name),
+        // This peer lacks the procedure in the needed form, and every client then tries another.
+        (CallError::Write(WriteError::Outdated { reason, .. }), _) => {
+            ApiError::outdated("no_such_procedure", reason)
+        }
         (CallError::Write(WriteError::KeyReused { .. }), Some(key)) => {
             ApiError::name_in_use(&key.to_string())
         }

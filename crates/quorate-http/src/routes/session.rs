@@ -13,8 +13,9 @@ use quorate::{
     Error, TransactError,
     access::{
         AccessError, Grant, Refusal, Token, TokenError,
-        unstable::users::{self, Limits},
+        unstable::users::{self, Before, Limits},
     },
+    unstable::application,
     with_causes,
 };
 use quorate_api::connection_string::MEMBERS;
@@ -120,13 +121,11 @@ impl Sessions {
         }
         if method == Method::POST {
             let nonce = request.headers().get("quorate-nonce").cloned();
-            let user = self.check(request, client).await?;
+            let (user, before) = self.check(request, client).await?;
             note(&user);
-            let grants = run((self.program.grants)(user.clone())).await?;
             let nonce = nonce.as_ref().map(|nonce| nonce.as_bytes());
-            let limits = self.program.limits;
-            let token = users::create(&self.peer.access, &user, grants, nonce, limits).await;
-            return Ok(self.body(&user, Some(token.map_err(access_failure)?), false));
+            let token = self.create(&user, nonce, before).await?;
+            return Ok(self.body(&user, Some(token), false));
         }
         if method != Method::PUT && method != Method::DELETE {
             return Err(ApiError::wrong_method("GET, POST, PUT or DELETE"));
@@ -153,10 +152,14 @@ impl Sessions {
         json(StatusCode::OK, &body)
     }
 
-    /// Returns the visitor's user.
-    async fn check(&self, request: Request, client: Option<IpAddr>) -> Result<String, ApiError> {
+    /// Returns the visitor's user, and a state in which the check holds.
+    async fn check(
+        &self,
+        request: Request,
+        client: Option<IpAddr>,
+    ) -> Result<(String, Before), ApiError> {
         let shape = "send the JSON of the program's credentials";
-        let credentials = body::json(request, PUBLIC_BODY, shape).await?;
+        let credentials: Value = body::json(request, PUBLIC_BODY, shape).await?;
         if let Err(wait) = self.attempts.count(client) {
             let error = ApiError::new(
                 StatusCode::TOO_MANY_REQUESTS,
@@ -166,8 +169,49 @@ impl Sessions {
             );
             return Err(error.retry_after(wait));
         }
-        let check = (self.program.check)(credentials, client)
-            .map_err(|error| ApiError::malformed(format!("invalid credentials: {error}"), shape))?;
+        let hook = || {
+            let invalid = |why| ApiError::malformed(format!("invalid credentials: {why}"), shape);
+            (self.program.check)(credentials.clone(), client).map_err(invalid)
+        };
+        let (check, access) = (hook()?, &self.peer.access);
+        let mut before = Before::take(access).await.map_err(access_failure)?;
+        let mut user = self.run_check(check).await?;
+        // The check may have accepted a password that has just been replaced. It runs only once
+        // more, because it may itself end the user's sessions.
+        for is_first in [true, false] {
+            let is_signed_out = before.is_signed_out(access, &user).await;
+            if !is_signed_out.map_err(access_failure)? || !is_first {
+                break;
+            }
+            user = self.run_check(hook()?).await?;
+        }
+        Ok((user, before))
+    }
+
+    /// Returns the text of a new token.
+    async fn create(
+        &self,
+        user: &str,
+        nonce: Option<&[u8]>,
+        mut before: Before,
+    ) -> Result<String, ApiError> {
+        let access = &self.peer.access;
+        let grants = run((self.program.grants)(user.to_owned())).await?;
+        let text = users::create(access, user, grants, nonce, self.program.limits).await;
+        let text = text.map_err(access_failure)?;
+        let is_signed_out = before.is_signed_out(access, user).await;
+        if !is_signed_out.map_err(access_failure)? {
+            return Ok(text);
+        }
+        if let Ok(token) = access.authenticate(&text) {
+            self.revoke(&text, &token).await?;
+        }
+        Err(unavailable(
+            "the user's sessions were ended during the sign-in",
+        ))
+    }
+
+    async fn run_check(&self, check: Hook<String>) -> Result<String, ApiError> {
         let waiting = Arc::clone(&self.waiting).try_acquire_owned();
         let waiting = waiting.map_err(|_| ApiError::at_limit(SIGN_INS, "sign-ins"))?;
         let turn = Arc::clone(&self.checks).acquire_owned().await;
@@ -196,7 +240,16 @@ impl Sessions {
     }
 
     async fn renew(&self, text: &str, token: &Token, user: &str) -> Result<Response, ApiError> {
-        let grants = match run((self.program.grants)(user.to_owned())).await {
+        let grants = run((self.program.grants)(user.to_owned())).await;
+        let takes_grants = match &grants {
+            Ok(grants) => !token.grants.iter().all(|grant| grants.contains(grant)),
+            Err(failure) => failure.status() == StatusCode::CONFLICT,
+        };
+        if takes_grants && let Some(member) = application::newer_member(&self.peer.group).await {
+            let reason = format!("the renewal would take grants from the session; {member}");
+            return Err(ApiError::outdated("outdated_peer", &reason));
+        }
+        let grants = match grants {
             Err(refusal) if refusal.status() == StatusCode::CONFLICT => {
                 self.revoke(text, token).await?;
                 let status = StatusCode::UNAUTHORIZED;

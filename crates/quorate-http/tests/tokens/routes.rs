@@ -63,6 +63,10 @@ list_failed_jobs | admin | GET /v1/jobs?no=1
 retry_jobs | admin | POST /v1/jobs/retry?no=1
 discard_jobs | admin | POST /v1/jobs/discard?no=1
 resume_schedule | admin | POST /v1/jobs/resume?no=1
+move_jobs | admin | POST /v1/jobs/move?no=1
+drop_jobs | admin | POST /v1/jobs/drop?no=1
+refuse_calls | admin | POST /v1/jobs/refuse?no=1
+end_sessions | admin | DELETE /v1/access/sessions/nobody?no=1
 list_devices | admin | GET /v1/devices
 retire_devices | admin | DELETE /v1/devices?before=0
 register_client | | POST /v1/clients

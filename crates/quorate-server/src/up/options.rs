@@ -132,6 +132,11 @@ pub struct UpArgs {
     /// release. The peer uses an older compatible checkpoint, or else the log or the other peers.
     #[arg(long, conflicts_with = "memory")]
     pub(crate) accept_older: bool,
+    /// Serve data that a migration of a later version of the application has changed.
+    ///
+    /// Without this option, such a peer only replicates the data and votes.
+    #[arg(long)]
+    pub(crate) accept_unknown_migrations: bool,
     /// Bootstrap the group once N peers, including this one, are connected.
     #[arg(
         long,
@@ -214,6 +219,8 @@ pub struct UpArgs {
 /// The program that runs the server.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Program {
+    /// The application's version, which may be empty. `quorate up` is no application.
+    pub(crate) version: Option<String>,
     /// The words that start the server.
     pub(crate) command: String,
     /// The network, unless anything else names one.

@@ -276,6 +276,12 @@ impl Peer {
         if args.accept_older {
             builder = builder.accept_older_checkpoint();
         }
+        if let Some(version) = &args.program.version {
+            builder = builder.application_version(version);
+        }
+        if args.accept_unknown_migrations {
+            builder = builder.accept_unknown_migrations();
+        }
         Ok(builder)
     }
 }

@@ -56,6 +56,8 @@ pub enum Change {
     CreateTokenBelow(Hash, Token, usize),
     /// Replaces the record of a stored token with one of the same name.
     RenewToken(Hash, Token),
+    /// Removes those tokens with these names that exist.
+    RevokeTokens(Vec<String>),
 }
 
 /// The circumstances of a plan.
@@ -139,6 +141,11 @@ pub fn plan(records: &Records, cx: Context, change: &Change) -> Result<Option<Co
         }
         Change::RenewToken(hash, token) => draft.renew_token(hash, token)?,
         Change::RevokeToken(name) => draft.revoke_token(name)?,
+        Change::RevokeTokens(names) => {
+            for name in names {
+                draft.revoke_token(name).unwrap_or_default();
+            }
+        }
         &Change::Invite {
             hash,
             expires,

@@ -6,6 +6,7 @@ mod admission;
 mod batches;
 mod claims;
 mod common;
+mod deployments;
 mod failures;
 mod faults;
 mod hosts;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate::{Error, Read, access::Grant};
+use quorate::{Error, Named, Read, Set, access::Grant, procedure::Procedure};
 use quorate_client::{
     Client, ErrorKind,
     sign_in::request_token,
@@ -462,6 +462,88 @@ fn the_others_sign_users_in_and_list_each_other_while_a_peer_stays_down() {
             assert_eq!(come_and_go(&host, "ann", |ended| ended < 3).await, 3);
             wait_for_urls(&url, 2).await?;
             assert!(host.elapsed() < secs(200));
+            Ok(())
+        });
+    });
+}
+
+/// Returns a server whose procedure `remove` ends a user's sessions. A check takes a second.
+fn accounts() -> App {
+    const REMOVED: Named<Set<String>> = Named::new("removed");
+    let check = async |server: Context, _: Visitor, name: String| {
+        let removed = server.group().collection(REMOVED);
+        let is_removed = removed.contains(&name, Read::Linearizable).await?;
+        sleep(secs(1)).await;
+        (!is_removed).then_some(name).ok_or(refuse("no such user"))
+    };
+    let app = App::new("sessions").sign_in(SignIn::new(check, grants));
+    app.on_open(|group| {
+        let remove = Procedure::new("remove");
+        group.procedures().add(remove, |tx, _, user: String| {
+            tx.end_sessions(&user);
+            tx.defer(tx.collection(REMOVED).insert(user));
+            Ok(())
+        });
+    })
+}
+
+fn account_peers(sim: &mut Sim) {
+    sim.hosts("peer", 3, |host| async move {
+        let options = host.app_options(80, ADMIN)?;
+        Ok(accounts().serve(options, host.stop_requested()).await?)
+    });
+}
+
+#[test]
+fn a_procedure_and_an_operator_end_all_sessions_of_one_user() {
+    check(0..1, |sim| {
+        account_peers(sim);
+        sim.client("page", |host| async move {
+            let (admin, url) = ready(&host).await;
+            let names = ["ann", "ann", "ann.0", "bob"];
+            let tokens = join_all(names.map(|name| request_token(&url, name))).await;
+            let tokens = Vec::from_iter(tokens.into_iter().map(|token| token.unwrap()));
+            let statuses =
+                async || join_all(tokens.iter().map(|it| session(&url, "PUT", it))).await;
+            // This check has accepted the user before the removal.
+            let (late, removed) = tokio::join!(refusal(&url, "ann"), async {
+                sleep(millis(500)).await;
+                admin.call_procedure::<()>("remove", "ann").await?;
+                Ok::<_, quorate_client::Error>(statuses().await)
+            });
+            assert_eq!(removed?, [401, 401, 200, 200].map(Some));
+            assert!(late.contains("no such user"), "{late}");
+            let ended = send(&url, "DELETE", "/v1/access/sessions/bob", ADMIN).await;
+            assert_eq!(ended.unwrap().1["count"], 1);
+            let again = request_token(&url, "bob").await?;
+            sleep(secs(10)).await;
+            assert_eq!(statuses().await, [401, 401, 200, 401].map(Some));
+            assert_eq!(session(&url, "PUT", &again).await, Some(200));
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn sessions_end_even_if_the_procedures_peer_dies_after_the_commit() {
+    check(0..quorate_tests::thorough(6, 24), |sim| {
+        account_peers(sim);
+        let delay = millis(4 * sim.seed());
+        sim.client("page", move |host| async move {
+            let (admin, _) = ready(&host).await;
+            let urls = host.urls("peer", 80);
+            let token = request_token(&urls[1], "ann").await?;
+            let one_peer = Client::builder()
+                .addresses([&urls[0]])
+                .token(ADMIN)
+                .build()?;
+            one_peer.call_procedure::<()>("remove", "nobody").await?;
+            drop(timeout(delay, one_peer.call_procedure::<()>("remove", "ann")).await);
+            host.inject(Fault::crash("peer-0"), secs(60));
+            sleep(secs(8)).await;
+            let is_removed = admin.set("removed").contains("ann").await?;
+            let expected = if is_removed { 401 } else { 200 };
+            assert_eq!(session(&urls[1], "PUT", &token).await, Some(expected));
             Ok(())
         });
     });

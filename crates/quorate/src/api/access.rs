@@ -5,6 +5,7 @@ pub(crate) mod error;
 mod joiners;
 mod members;
 mod names;
+pub(crate) mod sign_outs;
 mod support;
 mod time;
 pub(crate) mod tokens;
@@ -143,7 +144,18 @@ impl Access {
     async fn edit_with(
         &self,
         change: &Change,
+        secret: Option<Secret>,
+    ) -> Result<bool, AccessError> {
+        self.edit_if(change, secret, |_| true).await
+    }
+
+    /// As [`Self::edit_with`], but does nothing unless `is_wanted` holds in the state whose records
+    /// the edit replaces.
+    async fn edit_if(
+        &self,
+        change: &Change,
         mut secret: Option<Secret>,
+        is_wanted: impl Fn(&Snapshot) -> bool,
     ) -> Result<bool, AccessError> {
         let editing = async {
             // Concurrent edits would only fail each other's comparison.
@@ -152,6 +164,9 @@ impl Access {
             loop {
                 self.recent_time().await?;
                 let state = self.read(Read::Linearizable).await?;
+                if !is_wanted(&state) {
+                    return Ok(false);
+                }
                 // The checks below take the members and the machine version from the status.
                 self.group.status_at(state.cursor()).await;
                 let (time, context) = self.context(change, state.cursor().index);

@@ -100,7 +100,7 @@ impl<V: Serialize + DeserializeOwned> Cell<V> {
             snapshot.check_kind(Kind::Cell, &handle.name)?;
             let cell = collections::CellView::new(snapshot.state(), &handle.name);
             let stored = cell.and_then(|cell| cell.get());
-            exchange::plan_update(stored, &mut change, |expect, value| {
+            exchange::plan_update(&handle.name, stored, &mut change, |expect, value| {
                 let command = command(&handle.name, CellOp::CompareExchange { expect, value });
                 handle.write(Ok(command), (), codec::swapped)
             })

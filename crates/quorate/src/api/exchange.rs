@@ -23,6 +23,7 @@ use super::{
     transaction::retry::{Plan, TransactError, Verdict},
     write::{Rejected, Write},
 };
+use crate::{api::application::fields::unknown_fields, model::application::Field};
 use crate::{mailbox::shared::Shared, model::query::ReadError};
 
 /// The outcome of [`crate::Map::compare_exchange`] and [`crate::Cell::compare_exchange`].
@@ -59,6 +60,7 @@ pub(crate) fn compare<V: Serialize + DeserializeOwned>(
 
 /// Plans one attempt of an `update`: an exchange of the stored bytes for the result of `change`.
 pub(crate) fn plan_update<V: Serialize + DeserializeOwned>(
+    collection: &str,
     stored: Option<ValueRef<'_>>,
     change: impl FnOnce(Option<V>) -> Option<V>,
     exchange: impl for<'a> FnOnce(Option<Raw<'a>>, Option<Raw<'a>>) -> Write<(), bool>,
@@ -72,7 +74,18 @@ pub(crate) fn plan_update<V: Serialize + DeserializeOwned>(
         true => Verdict::Applied,
         false => Verdict::Conflict,
     };
-    Ok((new, Some(write.map_outcome(verdict))))
+    let replaced = stored.filter(|_| new.is_some());
+    let paths = replaced.map(|stored| unknown_fields::<V>(&stored));
+    let field = |path| Field {
+        collection: collection.to_owned(),
+        path,
+    };
+    Ok(Plan {
+        outcome: new,
+        write: Some(write.map_outcome(verdict)),
+        drops: paths.into_iter().flatten().map(field).collect(),
+        signed_out: Vec::new(),
+    })
 }
 
 /// Retries of one exchange. A second retry is needed only if another writer stores an equal value

@@ -191,7 +191,7 @@ where
             let name = &handle.name;
             snapshot.check_kind(Kind::Map, name)?;
             let stored = snapshot.map(name).and_then(|map| map.get(&key));
-            exchange::plan_update(stored, &mut change, |expect, value| {
+            exchange::plan_update(name, stored, &mut change, |expect, value| {
                 let key = Raw(&key);
                 let op = MapOp::CompareExchange { key, expect, value };
                 let command = Command::One(Op::Map { name, op }).encode();

@@ -8,12 +8,13 @@ use std::{
 
 use quorate_core::{
     Bootstrap, CheckpointPolicy, GroupId, GroupKey, GroupProfile, MemberName, MemberNameError,
-    MemberProfile, OpenGroup, Versions, membership::zone_name,
+    MemberProfile, OpenGroup, Versions, membership::zone_name, unstable::with_program,
 };
 use quorate_state::{Collections, Machine, StateMachine, Typed};
 use tokio::time::timeout;
 
 use super::{
+    application,
     group::{Group, request},
     upgrade::may_precede_0_1_2,
 };
@@ -25,6 +26,7 @@ use crate::{
         request::{CheckpointChoices, Request},
         shared::Shared,
     },
+    model::application::{Application, Field},
 };
 
 /// Configures and opens a group. Created by [`crate::Network::group`].
@@ -49,6 +51,7 @@ pub struct GroupBuilder<M = Collections> {
     /// Whether the application has set the target number of voters.
     has_chosen_voters: bool,
     leaves_on_close: bool,
+    application: Application,
 }
 
 /// A group could not be opened.
@@ -136,6 +139,7 @@ impl GroupBuilder {
             is_default_policy: true,
             has_chosen_voters: false,
             leaves_on_close: false,
+            application: Application::default(),
         }
     }
 
@@ -168,6 +172,7 @@ impl<M> GroupBuilder<M> {
             is_default_policy: self.is_default_policy,
             has_chosen_voters: self.has_chosen_voters,
             leaves_on_close: self.leaves_on_close,
+            application: self.application,
         }
     }
 
@@ -237,6 +242,34 @@ impl<M> GroupBuilder<M> {
     /// is at least an election timeout, and starts again with each leader.
     pub fn shrink_after(mut self, wait: Duration) -> Self {
         self.member.shrink_after = Some(wait);
+        self
+    }
+
+    /// Declares the version of the application, such as `env!("CARGO_PKG_VERSION")`.
+    ///
+    /// The members tell each other their versions. While a newer one runs, this peer refuses to
+    /// write back a value whose fields it does not all know, with [`crate::WriteError::Outdated`].
+    /// Versions are ordered by their numbers, so `1.10` is newer than `v1.9` and than `1.10-rc1`.
+    /// A program without a version is the oldest. Only the first 64 bytes count.
+    pub fn application_version(mut self, version: &str) -> Self {
+        self.application.set_version(version);
+        self
+    }
+
+    /// Declares that the values in `collection` have lost `field` on purpose, so that dropping it is
+    /// no problem. Write a nested field with dots, as the problem `dropped_field` does.
+    pub fn removed_field(mut self, collection: &str, field: &str) -> Self {
+        self.application.removed.insert(Field {
+            collection: collection.to_owned(),
+            path: field.to_owned(),
+        });
+        self
+    }
+
+    /// Lets this peer serve data that a [migration](crate::procedure::Procedures::migrate) of a
+    /// later version has changed. By default, it then only replicates the data and votes.
+    pub fn accept_unknown_migrations(mut self) -> Self {
+        self.application.accepts_unknown_migrations = true;
         self
     }
 
@@ -467,12 +500,9 @@ impl<M> GroupBuilder<M> {
                 .enter(request)
                 .map_err(|_| OpenError::Closed)?;
         }
-        Ok(Group::new(
-            self.shared,
-            group_shared,
-            self.machine,
-            self.runs,
-        ))
+        let group = Group::new(self.shared, group_shared, self.machine, self.runs);
+        application::adopt(&group.shared, &group.group_shared, self.application);
+        Ok(group)
     }
 
     /// Opens the group, and waits until this peer has [caught up](crate::When::caught_up).
@@ -509,7 +539,7 @@ impl<M> GroupBuilder<M> {
         member.digest_interval = interval
             .filter(|_| !member.held_version.is_some_and(is_early))
             .map(|it| it.max(MIN_DIGEST_INTERVAL));
-        Ok(member)
+        Ok(with_program(member, self.application.program()))
     }
 
     /// Returns the versions that the machine runs.
@@ -569,6 +599,7 @@ impl<M> Clone for GroupBuilder<M> {
             own: self.own,
             has_chosen_voters: self.has_chosen_voters,
             leaves_on_close: self.leaves_on_close,
+            application: self.application.clone(),
             is_default_policy: self.is_default_policy,
             accept_older: self.accept_older,
         }

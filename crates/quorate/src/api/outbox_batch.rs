@@ -18,16 +18,18 @@ use quorate_state::unstable::{devices::WITHDRAWN, guard::Guard};
 use tokio::time::Instant;
 
 use super::{
+    application::newer_member,
     collection::handle::Handle,
     group::Group,
     procedure::{
         error::CallError,
         target::{Key, Target},
+        unhandled::is_refused,
         unstable::{Sender, decode_queued},
     },
     read::Read,
     upgrade,
-    write::{Write, WriteError},
+    write::{Committed, Write, WriteError},
 };
 use crate::limits::COMMAND;
 
@@ -77,6 +79,15 @@ pub enum BatchError {
          raise the timeout, or withdraw the call"
     )]
     SlowCall(String),
+}
+
+/// A write of a batch that calls a procedure.
+#[derive(Clone, Copy)]
+struct QueuedCall<'a> {
+    step: Step<'static>,
+    chain: [u8; 16],
+    name: &'a str,
+    arguments: &'a str,
 }
 
 impl Decision {
@@ -220,17 +231,13 @@ impl Group {
                 if !decisions.is_empty() && began.elapsed() > sender.timeout / 2 {
                     return Ok(());
                 }
-                let procedures = self.procedures();
-                let invocation = procedures.invocation(name, arguments.to_owned(), sender.name);
-                let invocation = invocation.map_err(|_| BatchError::NotOffered(name.to_owned()))?;
-                let target = Target::new(Key::Outbox(step, chain), sender.guard);
-                let done = procedures
-                    .run_queued(invocation, target, chain, remaining())
-                    .await;
-                let done = done.map_err(|error| match error {
-                    WriteError::Unknown => BatchError::SlowCall(name.to_owned()),
-                    error => error.into(),
-                })?;
+                let call = QueuedCall {
+                    step,
+                    chain,
+                    name,
+                    arguments,
+                };
+                let done = Box::pin(self.send_call(call, sender, remaining())).await?;
                 decisions.extend(decide(&done.outcome)?);
             } else {
                 sent.push_back(propose(Step {
@@ -242,6 +249,44 @@ impl Group {
             step.after = Position { sequence, chain };
         }
         collect(&mut sent, decisions).await
+    }
+
+    /// Runs a queued call, or skips it if an operator has refused its procedure.
+    async fn send_call(
+        &self,
+        call: QueuedCall<'_>,
+        sender: Sender<'_>,
+        within: Duration,
+    ) -> Result<Committed<Bytes>, BatchError> {
+        let (procedures, QueuedCall { step, name, .. }) = (self.procedures(), call);
+        let blocked = || procedures.note_blocked(step.device, step.after.sequence, name);
+        let Ok(invocation) = procedures.invocation(name, call.arguments.to_owned(), sender.name)
+        else {
+            let state = self.snapshot(Read::Local).timeout(within / 4).await;
+            let is_refused = state.is_ok_and(|state| is_refused(&state, name));
+            if !is_refused
+                || newer_member(&self.shared, &self.group_shared)
+                    .await
+                    .is_some()
+            {
+                blocked();
+                return Err(BatchError::NotOffered(name.to_owned()));
+            }
+            let reason = format!("no member offers the procedure {name:?} any more");
+            let write = Some((call.chain, Action::Skip(Raw(reason.as_bytes()))));
+            let skip = self.propose(Step { write, ..step });
+            return Ok(skip.timeout(within).guarded(sender.guard).await?);
+        };
+        let target = Target::new(Key::Outbox(step, call.chain), sender.guard);
+        let done = procedures.run_queued(invocation, target, call.chain, within);
+        done.await.map_err(|error| match error {
+            WriteError::Unknown => BatchError::SlowCall(name.to_owned()),
+            WriteError::Outdated { .. } => {
+                blocked();
+                error.into()
+            }
+            error => error.into(),
+        })
     }
 
     /// Returns the number of the device's writes that this peer has applied.

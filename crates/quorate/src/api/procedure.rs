@@ -1,6 +1,6 @@
 //! [`Procedures`], the registry of the transactions that this peer offers.
 //!
-//! Four kinds of work run a closure. All of them end in one optimistic commit, whose conditions
+//! Five kinds of work run a closure. All of them end in one optimistic commit, whose conditions
 //! ensure that the work applies once. Everything before that commit only orders the work, so that
 //! peers do not repeat each other's runs and a closure that crashes does not end every process.
 //!
@@ -8,6 +8,7 @@
 //! call ------------------------------------------------+
 //! queued call (queued) ----------------> delivery -----+
 //! schedule (schedule) ---- when due ---> delivery -----+
+//! batch (migration) -- one version ----> delivery -----+
 //! job (jobs) -- claim -+-- suspected --> delivery -----+
 //!   ^                  +-------------------------------+
 //!   | at its date                                      v
@@ -41,6 +42,8 @@
 //! | longest sleep of a schedule | `schedule` | `SCHEDULE_CHECK` (5 s) |
 //! | delay of a follower's schedule | `schedule` | a quarter of the period, at most 1 s |
 //! | delay of a follower's timers | `timers` | 250 ms |
+//! | wait of a migration for equal versions | `migration` | 2 s |
+//! | wait before unhandled work is reported | `unhandled` | 15 s |
 //! | update of problems and gauges | `problems` | 2 s |
 
 pub(crate) mod closure;
@@ -49,6 +52,7 @@ mod delivery;
 pub(crate) mod error;
 mod failed_jobs;
 mod jobs;
+pub(crate) mod migration;
 mod overview;
 mod problems;
 mod queued;
@@ -57,6 +61,7 @@ mod schedule;
 mod subject;
 pub(crate) mod target;
 pub(crate) mod timers;
+pub(crate) mod unhandled;
 pub mod unstable;
 
 use std::{

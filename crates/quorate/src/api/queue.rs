@@ -200,6 +200,15 @@ impl<T> Queue<T> {
             .submit(self.op(QueueOp::Push(Raw(value))), (), codec::count)
     }
 
+    /// As [`Self::push_after`], with an encoded value.
+    pub(crate) fn push_encoded_after(&self, value: &[u8], delay: Duration) -> Write<(), u64> {
+        if delay.is_zero() {
+            return self.push_encoded(value);
+        }
+        let command = Command::One(self.op(QueueOp::PushAfter(Raw(value), delay))).encode();
+        self.handle.write_under(3, Ok(command), (), codec::count)
+    }
+
     fn op<'a>(&'a self, op: QueueOp<'a>) -> Op<'a> {
         let name = self.name();
         Op::Queue { name, op }

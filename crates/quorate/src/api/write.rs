@@ -193,6 +193,15 @@ pub enum WriteError<I> {
         /// The input of the write.
         value: I,
     },
+    /// This peer runs an older version of the application than the write needs. Nothing was
+    /// changed, and a member with a [newer version](crate::GroupBuilder::application_version) can
+    /// make the write.
+    #[error("this peer's application is outdated, and nothing was changed: {reason}")]
+    #[non_exhaustive]
+    Outdated {
+        /// What this peer does not know.
+        reason: String,
+    },
 }
 
 fn upgrade_hint(held: &[PeerId], too_old: &[PeerId], unreachable: &[PeerId]) -> String {
@@ -235,6 +244,7 @@ impl<I> WriteError<I> {
             Self::Decoding { cursor, reason } => WriteError::Decoding { cursor, reason },
             Self::Encoding { reason } => WriteError::Encoding { reason },
             Self::Incomparable { reason } => WriteError::Incomparable { reason },
+            Self::Outdated { reason } => WriteError::Outdated { reason },
             Self::InvalidTransaction { reason } => WriteError::InvalidTransaction { reason },
             Self::UpgradeRequired {
                 needed,

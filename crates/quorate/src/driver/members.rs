@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::{GroupId, MemberError, Membership, Now, PeerInput, unstable::ClockReading};
+use quorate_core::{
+    GroupId, MemberError, Membership, Now, PeerInput,
+    unstable::{ClockReading, own_profile, with_program},
+};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Driver, Waiter};
@@ -23,6 +26,13 @@ impl Driver {
     pub(super) fn take_member_op(&mut self, now: Now, group: GroupId, op: MemberOp) {
         let input = match op {
             MemberOp::SetProfile(profile) => PeerInput::SetMemberProfile { group, profile },
+            MemberOp::SetProgram(program) => {
+                let Some(view) = self.peer.view(group) else {
+                    return;
+                };
+                let profile = with_program(own_profile(&view).clone(), program);
+                PeerInput::SetMemberProfile { group, profile }
+            }
             MemberOp::AskForVoters(voters) => PeerInput::AskForVoters(group, voters),
             MemberOp::LeavesOnClose => {
                 // A peer in memory returns with a new key.

@@ -2,15 +2,16 @@
 
 use crate::limits::{OWN_PRECEDENCE_REQUESTS, SUBMITTED_COMMANDS};
 use crate::model::{
-    access::AccessView, checkpoints::CheckpointHandle, group_time::AgreedClock,
-    leader_clock::LeaderClock, precedence::Precedence, snapshot::Published, status::GroupStatus,
+    access::AccessView, application::Application, checkpoints::CheckpointHandle,
+    group_time::AgreedClock, leader_clock::LeaderClock, precedence::Precedence,
+    snapshot::Published, status::GroupStatus,
 };
 use quorate_core::{Cursor, GroupId};
 use std::{
     any::Any,
     panic::AssertUnwindSafe,
     sync::{
-        Arc, OnceLock, Weak,
+        Arc, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU32},
     },
 };
@@ -25,6 +26,7 @@ pub(crate) struct GroupShared {
     pub(crate) log_label: String,
     /// The group's `Procedures`, whose type belongs to a higher layer.
     pub(crate) procedures: std::sync::Mutex<Option<Weak<dyn Any + Send + Sync>>>,
+    application: std::sync::Mutex<Application>,
     pub(crate) status: watch::Receiver<GroupStatus>,
     pub(crate) access: watch::Receiver<AccessView>,
     /// Held during an edit of the access records. The released handles are unwind-safe, and a
@@ -91,6 +93,7 @@ impl GroupShared {
             label: label.to_owned(),
             log_label: log_label.to_owned(),
             procedures: Default::default(),
+            application: Default::default(),
             status,
             published: Published::default(),
             checkpoints,
@@ -103,6 +106,12 @@ impl GroupShared {
             #[cfg(feature = "outbox")]
             outbox: Default::default(),
         }
+    }
+
+    pub(crate) fn application(&self) -> MutexGuard<'_, Application> {
+        self.application
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn safeguards(&self) -> Safeguards {

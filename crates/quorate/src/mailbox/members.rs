@@ -1,8 +1,9 @@
 //! The membership requests that handles send to the driver.
 
 use quorate_core::{
-    ChangeRequest, MemberError, MemberProfile, Membership, membership::StuckReason,
-    unstable::ClockReading,
+    ChangeRequest, MemberError, MemberProfile, Membership,
+    membership::StuckReason,
+    unstable::{ClockReading, Program},
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -10,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 #[derive(Debug)]
 pub(crate) enum MemberOp {
     SetProfile(MemberProfile),
+    SetProgram(Option<Program>),
     /// The program wants at least this many voters.
     AskForVoters(usize),
     LeavesOnClose,

@@ -5,7 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use chrono::TimeDelta;
 
 use super::{group_shared::GroupShared, shared::Shared};
-use crate::model::problem::{Problem, ProblemSource, diagnosis};
+use crate::model::{
+    application::mixed_versions,
+    problem::{Problem, ProblemSource, diagnosis},
+};
 
 /// The sources outside the driver. A source counts until it is dropped.
 #[derive(Debug, Default)]
@@ -42,6 +45,8 @@ impl Shared {
         }
         problems.extend(diagnosis::of_memory(&self.memory));
         problems.extend(group.clock_skew().map(diagnosis::of_clock));
+        problems.extend(mixed_versions(&group.status.borrow()));
+        problems.extend(group.application().problems());
         for source in group.problem_sources.live() {
             source.report(&mut problems);
         }

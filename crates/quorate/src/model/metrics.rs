@@ -54,6 +54,13 @@ pub(crate) struct OfZone {
     pub(crate) zone: String,
 }
 
+/// The labels of a metric per group and version of the application.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfVersion {
+    pub(crate) group: String,
+    pub(crate) version: String,
+}
+
 /// The labels of a metric per group and snapshot provider.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfProvider {
@@ -163,6 +170,8 @@ pub(crate) struct GroupMetrics {
     pub(crate) stuck_members: Family<OfGroup, Gauge>,
     /// 1 if the group survives the loss of this zone
     pub(crate) survives_zone_loss: Family<OfZone, Gauge>,
+    /// 1 for the version that this peer's application has declared
+    pub(crate) application_version: Family<OfVersion, Gauge>,
     /// 1 if the volume of the log is full
     pub(crate) disk_full: Family<OfGroup, Gauge>,
     /// Other histories of the group that this one conflicts with (split brain)

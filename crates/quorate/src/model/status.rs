@@ -13,6 +13,7 @@ use quorate_env::unstable as env;
 use quorate_net::rendezvous::BootstrapGuard;
 
 use super::{
+    application::Programs,
     member_names::MemberNames,
     peers::{LinkState, PeerStatus},
     progress::SessionProgress,
@@ -160,6 +161,7 @@ pub struct GroupStatus {
     pub closed: bool,
     last_catch_up: Option<Arc<SessionProgress>>,
     pub(crate) names: MemberNames,
+    pub(crate) programs: Programs,
     pub(super) voting: Voting,
     /// The bytes of the entries in memory.
     pub(crate) entry_bytes: u64,
@@ -307,6 +309,7 @@ impl GroupStatus {
             closed: false,
             last_catch_up: None,
             names: MemberNames::default(),
+            programs: Programs::default(),
             voting: Voting::default(),
             log_caught_up: false,
             is_lagging: false,
@@ -499,6 +502,7 @@ impl GroupStatus {
             poisoned: view.poisoned,
             last_catch_up: shown.last_catch_up.cloned(),
             names: self.names.updated(view, shown.roster),
+            programs: self.programs.updated(view),
             voting: Voting::of(view, shown),
             log_caught_up: view.is_log_caught_up(),
             is_lagging: quorate_core::unstable::is_lagging(view),

@@ -1,17 +1,17 @@
-//! `job`: lists, retries and discards failed jobs, and resumes schedules.
+//! `job`: what an operator does with failed or unhandled jobs, schedules and queued calls.
 
 use clap::{Args, Subcommand};
 use hyper::Method;
 use quorate_api::escape;
 use quorate_api::wire::{
-    FailedJobBody, FailedJobsBody, ProceduresBody, ResolvedBody, ScheduleBody,
+    FailedJobBody, FailedJobsBody, MigrationBody, ProceduresBody, ResolvedBody, ScheduleBody,
 };
 use quorate_client::unstable::call::{ApiRequest, parameter};
 use serde::Serialize;
 
 use super::Target;
 use crate::base::{
-    outcome::{Failure, Outcome},
+    outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
     runtime::run,
     stdout::print,
@@ -27,6 +27,7 @@ Examples:
   quorate job list
   quorate job retry reminders --all
   quorate job discard reminders 17
+  quorate job move reminders reminders-2
 ")]
 pub(crate) struct JobArgs {
     #[command(subcommand)]
@@ -35,7 +36,7 @@ pub(crate) struct JobArgs {
 
 #[derive(Debug, Subcommand)]
 enum JobCommand {
-    /// List the failed jobs and schedules, with their errors.
+    /// List the failed jobs and schedules with their errors, and the migrations.
     List {
         /// List only the jobs of this queue.
         queue: Option<String>,
@@ -48,9 +49,38 @@ enum JobCommand {
     Retry(Selection),
     /// Remove failed jobs for good.
     Discard(Selection),
-    /// End the pause of a schedule that has failed, or has ended its processes.
+    /// Move a queue's waiting jobs and timers to another queue, as after a rename.
+    Move {
+        /// The queue that no member handles any more.
+        queue: String,
+        /// The queue that gets the jobs. Each keeps its date or its delay.
+        to: String,
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Remove a queue's waiting jobs and timers for good.
+    Drop {
+        /// The queue that no member handles any more.
+        queue: String,
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Refuse the queued calls of a procedure that no member offers, for the next 30 days.
+    Refuse {
+        /// The name of the procedure.
+        procedure: String,
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// End the pause of a schedule or a migration that has failed, or has ended its processes.
     Resume {
-        /// The name of the schedule.
+        /// The name of the schedule or the migration.
         schedule: String,
         #[command(flatten)]
         target: Target,
@@ -79,6 +109,8 @@ struct Selection {
 struct Failed {
     jobs: Vec<FailedJobBody>,
     schedules: Vec<ScheduleBody>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    migrations: Vec<MigrationBody>,
 }
 
 /// Runs a subcommand of `job`.
@@ -92,6 +124,36 @@ pub(crate) fn job(args: JobArgs) -> Outcome {
             } => describe(&list(queue, &target).await?, output.format()),
             JobCommand::Retry(jobs) => jobs.resolve("retry", "jobs retried").await?,
             JobCommand::Discard(jobs) => jobs.resolve("discard", "jobs discarded").await?,
+            JobCommand::Move {
+                queue,
+                to,
+                target,
+                output,
+            } => {
+                let route = format!("move?{}", parameter("to", &to));
+                summary(
+                    "jobs moved",
+                    &drain(&route, &queue, &target).await?,
+                    &output,
+                )
+            }
+            JobCommand::Drop {
+                queue,
+                target,
+                output,
+            } => summary(
+                "jobs dropped",
+                &drain("drop?", &queue, &target).await?,
+                &output,
+            ),
+            JobCommand::Refuse {
+                procedure,
+                target,
+                output,
+            } => {
+                let path = format!("/v1/jobs/refuse?{}", parameter("procedure", &procedure));
+                summary("procedures refused", &post(&path, &target).await?, &output)
+            }
             JobCommand::Resume {
                 schedule,
                 target,
@@ -129,6 +191,29 @@ async fn post(path: &str, target: &Target) -> Result<ResolvedBody, Failure> {
     }
 }
 
+/// Repeats a request until `queue` has no waiting job.
+async fn drain(route: &str, queue: &str, target: &Target) -> Result<ResolvedBody, Failure> {
+    let path = format!("/v1/jobs/{route}{}", parameter("queue", queue));
+    let mut count = 0;
+    loop {
+        let page = post(&path, target).await?;
+        count += page.count;
+        if count == 0 {
+            return Err(Failure::new(
+                Code::NotFound,
+                format!(
+                    "the queue {} has no waiting job",
+                    escape::word(queue.as_bytes())
+                ),
+                "check the name in `quorate status`",
+            ));
+        }
+        if page.count == 0 {
+            return Ok(ResolvedBody { count, ..page });
+        }
+    }
+}
+
 fn summary(label: &str, done: &ResolvedBody, output: &OutputArgs) -> String {
     match output.format() {
         Format::Table => format!("{label}: {}\n", done.count),
@@ -143,6 +228,7 @@ async fn list(queue: Option<String>, target: &Target) -> Result<Failed, Failure>
     if queues.is_empty() {
         let all: ProceduresBody = get("/v1/procedures").await?.json()?;
         failed.schedules = all.schedules;
+        failed.migrations = all.migrations;
         failed.schedules.retain(|schedule| schedule.error.is_some());
         let failing = all.queues.into_iter().filter(|queue| queue.failed > 0);
         queues.extend(failing.map(|queue| queue.name));
@@ -160,13 +246,18 @@ async fn list(queue: Option<String>, target: &Target) -> Result<Failed, Failure>
 }
 
 fn describe(failed: &Failed, format: Format) -> String {
-    let Failed { jobs, schedules } = failed;
-    match format {
+    let Failed {
+        jobs,
+        schedules,
+        migrations,
+    } = failed;
+    let failures = match format {
         Format::Json => output::line(failed),
         Format::Jsonl => jobs
             .iter()
             .map(output::line)
             .chain(schedules.iter().map(output::line))
+            .chain(migrations.iter().map(output::line))
             .collect(),
         Format::Table if jobs.is_empty() && schedules.is_empty() => "no failed jobs\n".to_owned(),
         Format::Table => {
@@ -182,5 +273,26 @@ fn describe(failed: &Failed, format: Format) -> String {
             }
             output::columns(&rows)
         }
+    };
+    if migrations.is_empty() || !matches!(format, Format::Table) {
+        return failures;
     }
+    let head = ["MIGRATION", "VERSION", "BATCHES", "STATE"].map(str::to_owned);
+    let rows = [head.to_vec()]
+        .into_iter()
+        .chain(migrations.iter().map(migration_row));
+    format!("{failures}\n{}", output::columns(&Vec::from_iter(rows)))
+}
+
+fn migration_row(migration: &MigrationBody) -> Vec<String> {
+    let state = match (&migration.waits_for, &migration.error) {
+        _ if migration.done => "complete".to_owned(),
+        (Some(awaited), _) => format!("waits for {awaited}"),
+        (None, Some(error)) => format!("fails: {error}"),
+        (None, None) => "unfinished".to_owned(),
+    };
+    let version = migration.version.as_deref().filter(|it| !it.is_empty());
+    let batches = migration.batches.to_string();
+    let cells = [&migration.name, version.unwrap_or("-"), &batches, &state];
+    cells.map(|cell| escape::line(cell.as_bytes())).to_vec()
 }

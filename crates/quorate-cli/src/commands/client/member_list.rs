@@ -65,6 +65,7 @@ fn table(members: &[MemberBody], full: bool) -> String {
     ];
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let has_zones = members.iter().any(|it| it.zone.is_some());
+    let has_versions = members.iter().any(|it| it.application_version.is_some());
     let has_parents = members.iter().any(|it| it.parent.is_some());
     let rows = members.iter().map(|member| {
         let link = match member.asked {
@@ -86,11 +87,13 @@ fn table(members: &[MemberBody], full: bool) -> String {
             cell(link),
             cell(member.since.as_deref().map(words::time)),
         ];
+        row.extend(has_versions.then(|| cell(member.application_version.clone())));
         row.extend(has_zones.then(|| cell(member.zone.clone())));
         row.extend(has_parents.then(|| parent(member, full)));
         row
     });
-    let head = head.into_iter().chain(has_zones.then_some("ZONE"));
+    let head = head.into_iter().chain(has_versions.then_some("VERSION"));
+    let head = head.chain(has_zones.then_some("ZONE"));
     let head = head.chain(has_parents.then_some("PARENT"));
     let head = head.map(str::to_owned).collect();
     let mut text = columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>());

@@ -9,7 +9,7 @@ use axum::{
 };
 use quorate::{
     Configuration, GroupStatus, Member, MemberStatus, Read, StallReason, health::ProblemKind,
-    unstable::is_replaying,
+    unstable::application, unstable::is_replaying,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -111,6 +111,11 @@ async fn check_ready(
             error
         }
     })?;
+    if app.procedures.is_some() {
+        let state = app.read(Read::Local, timeout).await?;
+        application::check_data(&app.group, &state)
+            .map_err(|error| not_ready(error.to_string()))?;
+    }
     let membership = app.group.members().await;
     let membership = membership.map_err(|error| not_ready(error.to_string()))?;
     let status = app.group.status();

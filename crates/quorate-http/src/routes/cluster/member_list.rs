@@ -35,7 +35,12 @@ pub(crate) async fn list(
     let discovery = app.net.discovery().await;
     let mut body = MembersBody::of(&status_body(&app, discovery.as_ref()));
     let stuck_members = app.group.status().stuck_members;
+    let versions = quorate::unstable::application::versions(&app.group);
     for line in &mut body.members {
+        let version = versions
+            .iter()
+            .find(|(peer, _)| peer.to_string() == line.peer);
+        line.application_version = version.map(|(_, version)| version.clone());
         // Without a leader, only the status knows of a voter whose disk is full.
         line.stuck = stuck_members
             .iter()

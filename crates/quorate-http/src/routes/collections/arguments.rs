@@ -373,7 +373,7 @@ pub(super) fn take_text(fields: &mut Fields, name: &str) -> Result<String, Strin
 
 /// Checks the name of a collection that a request may create. URL parsers remove a segment of one
 /// or two dots, so no route could reach such a collection.
-pub(super) fn check_name(name: &str) -> Result<(), String> {
+pub(crate) fn check_name(name: &str) -> Result<(), String> {
     match name {
         "" | "." | ".." => Err(format!("a collection cannot be called {name:?}")),
         _ if name.len() > NAME_BYTES => Err(format!(

@@ -3,7 +3,7 @@
 //! This peer never answers for a write by itself. Another peer may have accepted an earlier copy,
 //! so a write that this peer refuses goes through the log as a skip, and the log decides.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     extract::{Request, State},
@@ -95,8 +95,7 @@ pub(crate) async fn send(
         ));
     }
     limit_writes(&caller, device, &mut body)?;
-    let writes = body.writes.iter().map(|it| check(&app, &caller, it));
-    let writes = writes.collect::<Result<Vec<_>, _>>()?;
+    let writes = check_all(&app, &caller, &body.writes, options.timeout).await?;
     let actions = Vec::from_iter(writes.iter().map(|it| match it.content {
         Ok(_) => (it.chain, Action::Run(Raw(&it.bytes))),
         Err(_) => (it.chain, Action::Skip(Raw(&it.bytes))),
@@ -170,9 +169,36 @@ pub(super) fn hex(name: &str, text: &str) -> Result<[u8; 16], ApiError> {
     bytes.ok_or_else(|| invalid(format!("{name} is not 32 hexadecimal digits")))
 }
 
-/// Checks one write. The result depends only on the write, the token's grants and the exposed
+/// Checks the writes up to the first that this peer declines. The client sends the rest again.
+async fn check_all(
+    app: &App,
+    caller: &Caller,
+    writes: &[OutboxWrite],
+    timeout: Duration,
+) -> Result<Vec<CheckedWrite>, ApiError> {
+    let mut checked = Vec::new();
+    for write in writes {
+        match check(app, caller, write, timeout).await {
+            Err(error) if is_decline(&error) && !checked.is_empty() => break,
+            write => checked.push(write?),
+        }
+    }
+    Ok(checked)
+}
+
+/// Returns true if the error is about this peer, and not about the write.
+fn is_decline(error: &ApiError) -> bool {
+    error.status().is_server_error() || error.status() == StatusCode::TOO_MANY_REQUESTS
+}
+
+/// Checks one write. A refusal depends only on the write, the token's grants and the exposed
 /// types, and never on this peer's load or its copy of the state.
-fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<CheckedWrite, ApiError> {
+async fn check(
+    app: &App,
+    caller: &Caller,
+    write: &OutboxWrite,
+    timeout: Duration,
+) -> Result<CheckedWrite, ApiError> {
     let chain = hex("the chain of a write", &write.chain)?;
     if let Some(call) = &write.call {
         if write.transaction.get() != "null" {
@@ -187,6 +213,16 @@ fn check(app: &App, caller: &Caller, write: &OutboxWrite) -> Result<CheckedWrite
             true => Err(invalid("locks, leases and claims cannot be queued")),
             false => Ok(it),
         });
+    // A withdrawal has no transaction, at any version.
+    let transaction = match write.transaction.get() {
+        "null" => transaction,
+        _ => Transaction::admit(transaction, app, timeout).await,
+    };
+    if let Err(error) = &transaction
+        && is_decline(error)
+    {
+        return Err(error.clone());
+    }
     if let Some(trail) = caller.trail() {
         trail.end_write("write");
     }
@@ -334,6 +370,9 @@ fn failure(app: &App, error: &BatchError) -> ApiError {
             "the outcome of the batch is unknown",
             "send the same batch again",
         ),
+        BatchError::Write(WriteError::Outdated { reason, .. }) => {
+            ApiError::outdated("no_such_procedure", reason)
+        }
         BatchError::Write(error) => app.write_error(error),
         BatchError::SlowCall(_) => {
             ApiError::not_done(app.why(), &error.to_string(), "send the same batch again")

@@ -165,7 +165,11 @@ pub(crate) async fn operate(
             let mut options = WriteOptions::of(&params, &request)?;
             let codec = app.fixed_codec(target.kind, &target.name)?;
             let fields = read_json(request, &mut options).await?;
-            let step = target.step(codec, fields, &client.caller)?;
+            let mut step = match target.step(codec, fields, &client.caller) {
+                Ok(step) => step,
+                Err(error) => return Err(app.decline_if_outdated(error).await),
+            };
+            app.admit(vec![&mut step], options.timeout).await?;
             if operation.copies_value() {
                 client.reservation.grow(RESULT_MEMORY).await?;
             }
@@ -243,6 +247,7 @@ async fn read(
     let (cursor, mut tree) = (snapshot.cursor(), items::tree(snapshot.clone()));
     let codec = app.codec_in(View::new(&tree), target.kind, &target.name)?;
     let Step { operation, input } = target.step(codec, fields, &client.caller)?;
+    app.check_data(&input.codec, &snapshot)?;
     // A worker may start before the first job is pushed.
     if codec.is_none() && !may_be_missing && wait.is_zero() {
         return Err(outcome::unknown(&input.name));
@@ -259,8 +264,8 @@ async fn read(
             client.before_converting(encoded.len()).await?;
             let result = match Outcome::decode(&encoded) {
                 Ok(Outcome::One(found)) => {
-                    let (returns, codec) = (operation.returns, &input.codec);
-                    outcome::result(returns, &input, codec, &found, &client.caller)
+                    let codec = app.whole_values(input.codec);
+                    outcome::result(operation.returns, &input, &codec, &found, &client.caller)
                 }
                 _ => None,
             };

@@ -74,7 +74,8 @@ pub(crate) async fn transact(
     let caller = Caller::of(&request);
     let reservation = Reservation::of(&request);
     let body = read_json(request, &mut options).await?;
-    let transaction = Transaction::parse(&app, &caller, body)?;
+    let transaction = Transaction::parse(&app, &caller, body);
+    let transaction = Transaction::admit(transaction, &app, options.timeout).await?;
     let mut steps = transaction.then.iter().chain(&transaction.otherwise);
     if steps.any(|step| step.operation.copies_value()) {
         reservation.grow(RESULT_MEMORY).await?;
@@ -112,6 +113,24 @@ impl Transaction {
             then: each("then", body.then, |it| step(app, caller, it))?,
             otherwise: each("else", body.otherwise, |it| step(app, caller, it))?,
         })
+    }
+
+    /// Admits the result of [`Self::parse`], unless a newer member should get the transaction.
+    pub(super) async fn admit(
+        parsed: Result<Self, ApiError>,
+        app: &App,
+        timeout: Duration,
+    ) -> Result<Self, ApiError> {
+        let mut transaction = match parsed {
+            Ok(transaction) => transaction,
+            Err(error) => return Err(app.decline_if_outdated(error).await),
+        };
+        let steps = transaction
+            .then
+            .iter_mut()
+            .chain(&mut transaction.otherwise);
+        app.admit(steps.collect(), timeout).await?;
+        Ok(transaction)
     }
 
     /// Returns the conditions and the two branches of the command.

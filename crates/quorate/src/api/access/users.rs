@@ -8,8 +8,13 @@ use std::time::Duration;
 
 use quorate_state::access::{Change, Grant, Records, Refusal, Token, hash};
 
-use super::{Access, error::AccessError, expiry, tokens::text_of, unstable::on_behalf_of};
-use crate::api::network::entropy;
+use super::{
+    Access, error::AccessError, expiry, sign_outs, tokens::text_of, unstable::on_behalf_of,
+};
+use crate::{
+    api::{network::entropy, read::Read},
+    model::snapshot::Snapshot,
+};
 
 const NAME_PREFIX: &str = "user.";
 
@@ -128,12 +133,52 @@ impl Slot {
 }
 
 fn slots(records: &Records, user: &str, count: usize) -> Vec<Slot> {
-    let slot = |number| {
-        let name = format!("{NAME_PREFIX}{user}.{number}");
-        let token = records.token_named(&name);
-        Slot { name, token }
+    let slot = |name: String| Slot {
+        token: records.token_named(&name),
+        name,
     };
-    (0..count).map(slot).collect()
+    token_names(user).take(count).map(slot).collect()
+}
+
+/// Returns the names that the tokens of `user` can have.
+pub(super) fn token_names(user: &str) -> impl Iterator<Item = String> {
+    (0..SLOTS).map(move |slot| format!("{NAME_PREFIX}{user}.{slot}"))
+}
+
+/// Returns the change that revokes all tokens of `user`.
+pub(super) fn revocation(user: &str) -> Change {
+    Change::RevokeTokens(token_names(user).collect())
+}
+
+/// The state before the check of a sign-in.
+#[derive(Debug)]
+pub struct Before(Snapshot);
+
+impl Before {
+    /// Takes the local state.
+    ///
+    /// # Errors
+    /// See [`AccessError`].
+    pub async fn take(access: &Access) -> Result<Self, AccessError> {
+        access.read(Read::Local).await.map(Self)
+    }
+
+    /// Returns true if the sessions of `user` have been ended since the last call. Completes that
+    /// if necessary, so that it cannot affect a later session.
+    ///
+    /// # Errors
+    /// See [`AccessError`].
+    pub async fn is_signed_out(
+        &mut self,
+        access: &Access,
+        user: &str,
+    ) -> Result<bool, AccessError> {
+        let now = access.read(Read::Linearizable).await?;
+        access.complete_sign_out(&now, user).await?;
+        let latest = sign_outs::latest(access, &now, user);
+        let before = std::mem::replace(&mut self.0, now);
+        Ok(latest.is_some() && latest != sign_outs::latest(access, &before, user))
+    }
 }
 
 /// Gives `token`, whose text is `text`, new grants and a later expiry. Writes nothing if the grants

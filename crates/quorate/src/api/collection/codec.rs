@@ -13,6 +13,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     api::{
+        application::typed_values,
         exchange::Exchange,
         write::{Rejected, Undecoded, single},
     },
@@ -52,7 +53,9 @@ impl<K> Lookup<K> for Encoded {
 
 /// Encodes a value to store, and checks that it reads back.
 pub(crate) fn encode<V: Serialize + DeserializeOwned>(value: &V) -> Result<Vec<u8>, Rejected> {
-    encode_checked(value).map_err(Rejected::encoding)
+    let bytes = encode_checked(value).map_err(Rejected::encoding)?;
+    typed_values::note_encoded::<V>(&bytes);
+    Ok(bytes)
 }
 
 /// Encodes a value to compare with. It is not stored, so it does not have to read back.
@@ -76,6 +79,7 @@ pub(crate) fn key<K: Key>(bytes: &[u8]) -> Result<K, Mistyped> {
 }
 
 pub(crate) fn value<V: DeserializeOwned>(bytes: &[u8]) -> Result<V, Mistyped> {
+    typed_values::note_decoded::<V>(bytes);
     decode_value(bytes).map_err(|error| Mistyped(error.to_string()))
 }
 

@@ -16,6 +16,7 @@ use tokio::{
 
 use super::{Call, LOG, Procedures, contention::Contention, error::Failed, locked};
 use crate::api::{
+    application::{Doubt, doubt_about, typed_values},
     transaction::optimistic::{Attempt, CallCommit},
     write::WriteError,
 };
@@ -24,7 +25,7 @@ use crate::api::{
 const SLOW_READER: Duration = Duration::from_millis(50);
 
 pub(super) struct Closure {
-    /// `call`, `job` or `schedule`.
+    /// `call`, `job`, `schedule` or `migration`.
     pub(super) kind: &'static str,
     pub(super) name: &'static str,
     pub(super) threads: Arc<Semaphore>,
@@ -124,7 +125,9 @@ impl Invocation {
 
 fn execute(body: &Body, mut attempt: Attempt, call: &Call) -> CallCommit {
     // The panic hook has printed the message, which may hold data that the caller must not see.
-    let result = catch_unwind(AssertUnwindSafe(|| body(&mut attempt, call))).unwrap_or_else(|_| {
+    let (result, values) =
+        typed_values::record(|| catch_unwind(AssertUnwindSafe(|| body(&mut attempt, call))));
+    let result = result.unwrap_or_else(|_| {
         Err(Failed::new(
             Failure::Failed,
             "it panicked; see the peer's output",
@@ -132,10 +135,19 @@ fn execute(body: &Body, mut attempt: Attempt, call: &Call) -> CallCommit {
     });
     let result =
         result.map_err(|failed| failed.after_using(attempt.reads.latest_collection().as_deref()));
+    let doubt = match &result {
+        Ok(_) => doubt_about(
+            &attempt.handle().group_shared,
+            attempt.dropped_fields(&values),
+        ),
+        Err(failed) if failed.is_undecodable => Some(Doubt::Undecodable(failed.message.clone())),
+        Err(_) => None,
+    };
     let result = result
         .as_deref()
         .map_err(|failed| (failed.failure, failed.message.as_str()));
-    attempt
-        .into_call(result)
-        .unwrap_or_else(|error| CallCommit::failed(Failure::Failed, &error.to_string()))
+    match attempt.into_call(result) {
+        Ok(commit) => CallCommit { doubt, ..commit },
+        Err(error) => CallCommit::failed(Failure::Failed, &error.to_string()),
+    }
 }

@@ -28,7 +28,7 @@ use crate::{
         read::Read,
         write::{Committed, Write, WriteError},
     },
-    limits::{BACKGROUND_TIMEOUT, CRASH_PAUSE},
+    limits::{BACKGROUND_TIMEOUT, CRASH_PAUSE, CRASHES},
     mailbox::request::WriteClass,
     model::snapshot::Snapshot,
 };
@@ -103,6 +103,16 @@ pub(super) fn is_running(state: &Snapshot, exclusion: &Subject) -> bool {
         state.get::<Subject, u64>(RUNNING.name(), exclusion),
         Ok(Some(_))
     )
+}
+
+impl Record {
+    /// Returns the reason why the latest run of a schedule or a migration has failed.
+    pub(super) fn into_error(self) -> Option<String> {
+        if self.crashes >= CRASHES {
+            return Some("several processes ended while they ran it".to_owned());
+        }
+        (self.failures > 0).then_some(self.error)
+    }
 }
 
 impl Plan {

@@ -12,6 +12,7 @@ use crate::{
         write::{Committed, WriteError},
     },
     limits::FAILURE_CHARACTERS,
+    model::query::ReadError,
 };
 
 /// A call has failed. Nothing was changed, unless the error is a [`Self::Write`] that says
@@ -63,6 +64,8 @@ pub(super) struct Failed {
     pub(super) message: String,
     /// Whether the cause is a read or a write, whose error does not name its collection.
     is_of_data: bool,
+    /// Whether the arguments or a stored value did not decode.
+    pub(super) is_undecodable: bool,
 }
 
 impl Failed {
@@ -76,6 +79,7 @@ impl Failed {
             failure,
             message,
             is_of_data: false,
+            is_undecodable: failure == Failure::Arguments,
         }
     }
 
@@ -94,6 +98,7 @@ impl From<TransactError> for Failed {
             TransactError::Aborted(reason) => Self::new(Failure::Refused, reason),
             error => Self {
                 is_of_data: true,
+                is_undecodable: matches!(error, TransactError::Read(ReadError::Decoding { .. })),
                 ..Self::new(Failure::Failed, error)
             },
         }

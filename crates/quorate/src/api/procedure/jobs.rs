@@ -6,10 +6,13 @@
 //! *suspect*, as are all jobs of a process that has died. Suspects run one at a time in the whole
 //! group, each as a [`super::delivery::Delivery`], so a further crash counts against only one job.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use quorate_state::collections::decode_value;
+use quorate_state::collections::QueueView;
 use quorate_state::unstable::call::{self, Failure};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
@@ -26,10 +29,11 @@ use super::{
     failed_jobs::FAILED,
     run::unreadable,
     subject::Subject,
+    unhandled::HANDLED,
 };
 use crate::{
     api::{
-        collection::{Named, handle::Handle},
+        collection::{Named, codec, handle::Handle},
         queue::{Queue, claim::Claim},
         read::Read,
         transaction::{optimistic::Attempt, retry::TransactError},
@@ -75,11 +79,12 @@ impl Procedures {
             "the name {name}{FAILED} is too long"
         );
         let body = move |attempt: &mut Attempt, call: &Call, job: &[u8]| {
-            let job = decode_value(job).map_err(|why| Failed::new(Failure::Arguments, why))?;
+            let job = codec::value(job).map_err(|why| Failed::new(Failure::Arguments, why.0))?;
             Ok(body(attempt, call, job)?)
         };
         let closure = self.closure("job", name, PROCEDURE_THREADS);
         self.spawn(self.clone().work(closure, Arc::new(body)));
+        self.spawn(self.clone().record_handler(name));
         self
     }
 
@@ -116,6 +121,7 @@ impl Procedures {
         let mut failures = 0;
         loop {
             self.upgraded(queue).await;
+            self.may_serve().await;
             match Claim::next_encoded(Handle::new(&self.0.group, queue), JOB_TTL).await {
                 Ok(claim) => return claim,
                 Err(WriteError::Closed { .. }) => {}
@@ -123,6 +129,34 @@ impl Procedures {
             }
             failures += 1;
             sleep(backoff(failures).min(JOB_TTL)).await;
+        }
+    }
+
+    /// Waits while a migration that this program lacks keeps it from serving.
+    pub(super) async fn may_serve(&self) {
+        while self.0.monitor.is_outdated.load(Relaxed) {
+            sleep(FAILURE_BACKOFF.start).await;
+        }
+    }
+
+    /// Records that a closure handles `queue`, so that its jobs are reported if that ends.
+    ///
+    /// The write waits for the queue's first job. Two groups that have no write can still merge.
+    async fn record_handler(self, queue: &'static str) {
+        let handled = self.0.group.collection(HANDLED);
+        loop {
+            sleep(FAILURE_BACKOFF.start).await;
+            let Ok(state) = self.0.group.snapshot(Read::Local).await else {
+                continue;
+            };
+            if matches!(state.get::<String, ()>(HANDLED.name(), queue), Ok(Some(()))) {
+                return;
+            }
+            if QueueView::new(state.state(), queue).is_some() {
+                drop(state);
+                let write = handled.insert(queue.to_owned(), ());
+                drop(write.class(WriteClass::Bookkeeping).await);
+            }
         }
     }
 

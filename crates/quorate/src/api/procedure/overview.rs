@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -12,16 +12,18 @@ use tokio::time::Instant;
 use super::{
     Procedures,
     closure::Closure,
-    delivery::record_of,
+    delivery::{Record, record_of},
     failed_jobs::FAILED,
     locked,
+    migration::{self, MigrationRow},
     problems::starving,
     schedule::{LAST_RUNS, last_run},
     subject::Subject,
     timers,
+    unhandled::{BlockedCalls, timer_queues},
 };
 use crate::{
-    limits::{BACKGROUND_TIMEOUT, CRASHES},
+    limits::BACKGROUND_TIMEOUT,
     model::{problem::Problem, snapshot::Snapshot},
 };
 
@@ -36,6 +38,10 @@ pub(super) struct Monitor {
     pub(super) closures: Mutex<Vec<Arc<Closure>>>,
     schedules: Mutex<BTreeMap<&'static str, Due>>,
     pub(super) problems: Mutex<Vec<Problem>>,
+    pub(super) blocked_calls: Mutex<BlockedCalls>,
+    pub(super) is_started: AtomicBool,
+    /// Whether an unknown migration keeps this peer from running jobs and schedules.
+    pub(super) is_outdated: AtomicBool,
 }
 
 struct Due {
@@ -55,6 +61,8 @@ pub struct Overview {
     pub schedules: Vec<ScheduleRow>,
     /// The queues.
     pub queues: Vec<QueueRow>,
+    /// The migrations.
+    pub migrations: Vec<MigrationRow>,
 }
 
 /// A procedure, with its counts since this peer's start.
@@ -112,6 +120,7 @@ pub fn overview(procedures: &Procedures, state: &Snapshot) -> Overview {
     let (mut schedules, mut queues) = (names("schedule"), names("job"));
     let stored = state.iter::<String, u64>(LAST_RUNS.name()).flatten();
     schedules.extend(stored.take(STORED_SCHEDULES).map(|(name, _)| name));
+    queues.extend(timer_queues(state));
     for collection in collections::list(state.state()) {
         let name = collection.name.strip_suffix(FAILED);
         queues.extend(
@@ -128,6 +137,7 @@ pub fn overview(procedures: &Procedures, state: &Snapshot) -> Overview {
             .map(|name| monitor.schedule_row(state, name))
             .collect(),
         queues: queues.iter().map(|name| queue_row(state, name)).collect(),
+        migrations: migration::rows(&procedures.0.group.group_shared, state),
     }
 }
 
@@ -187,12 +197,7 @@ impl Monitor {
             let tolerance = due.period.clamp(LATE, BACKGROUND_TIMEOUT);
             due.last_run == last_run && due.at.is_some_and(|at| at.elapsed() > tolerance)
         });
-        let record = record_of(state, &Subject::schedule(name)).unwrap_or_default();
-        let error = if record.crashes >= CRASHES {
-            Some("several processes ended while they ran it".to_owned())
-        } else {
-            (record.failures > 0).then_some(record.error)
-        };
+        let error = record_of(state, &Subject::schedule(name)).and_then(Record::into_error);
         ScheduleRow {
             name: name.to_owned(),
             period: due.map(|due| due.period),

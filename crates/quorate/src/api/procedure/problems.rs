@@ -1,21 +1,30 @@
 //! The problems and the gauges of procedures, queues and schedules.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use quorate_state::collections::QueueView;
+use quorate_env::unstable as env;
+use quorate_state::collections::{QueueView, outbox::Device};
 use tokio::time::sleep;
 
 use super::{
     Inner, Procedures,
     closure::Closure,
     delivery::{RECORDS, Record, record_of},
-    locked,
+    locked, migration,
     overview::{QueueRow, ScheduleRow, queue_row},
     subject::Subject,
+    unhandled::IdleQueues,
 };
 use crate::{
-    api::read::Read,
+    api::{
+        access::sign_outs, application::declare, collection::handle::Handle, group_time::to_millis,
+        read::Read,
+    },
     limits::{CRASHES, MOVED_JOBS},
     model::{
         metrics::{OfProcedure, number},
@@ -33,23 +42,39 @@ const STARVED: Duration = Duration::from_secs(60);
 const SUSPECTS: usize = 16;
 
 impl Procedures {
-    /// Includes `closure` in the problems and the metrics.
+    /// Includes `closure` in the problems and the metrics. This peer now runs an application.
     pub(super) fn monitor(&self, closure: &Arc<Closure>) {
-        let mut closures = locked(&self.0.monitor.closures);
-        if closures.is_empty() {
+        locked(&self.0.monitor.closures).push(Arc::clone(closure));
+        let group = &self.0.group;
+        declare(&group.shared, &group.group_shared, |application| {
+            application.is_running = true;
+        });
+        self.start_monitor();
+    }
+
+    /// Ensures that a task keeps the problems and the gauges current.
+    pub(crate) fn start_monitor(&self) {
+        if !self.0.monitor.is_started.swap(true, Relaxed) {
             self.spawn(self.clone().follow_state());
         }
-        closures.push(Arc::clone(closure));
+    }
+
+    /// Notes that this peer has declined the write of `device` that follows `decided` others.
+    pub(crate) fn note_blocked(&self, device: Device, decided: u64, procedure: &str) {
+        let is_offered = locked(&self.0.offered).contains_key(procedure);
+        locked(&self.0.monitor.blocked_calls).note(device, decided, procedure, is_offered);
+        self.start_monitor();
     }
 
     async fn follow_state(self) {
-        let mut scan = RecordScan::default();
+        let (group, monitor) = (&self.0.group, &self.0.monitor);
+        let (mut scan, mut idle_queues) = (RecordScan::default(), IdleQueues::default());
         loop {
             sleep(CHECK).await;
-            let Ok(state) = self.0.group.snapshot(Read::Local).await else {
+            let Ok(state) = group.snapshot(Read::Local).await else {
                 continue;
             };
-            let closures = locked(&self.0.monitor.closures).clone();
+            let closures = locked(&monitor.closures).clone();
             let mut problems = Vec::from_iter(
                 closures
                     .iter()
@@ -57,10 +82,22 @@ impl Procedures {
             );
             let orphans = scan.advance(&state);
             problems.extend(scan.suspects.iter().map(suspect));
-            *locked(&self.0.monitor.problems) = problems;
+            problems.extend(locked(&monitor.blocked_calls).check(&state));
+            problems.extend(migration::problem(&group.group_shared, &state));
+            let is_outdated = migration::unknown(&group.group_shared, &state).is_some();
+            monitor.is_outdated.store(is_outdated, Relaxed);
+            // A peer that is behind sees jobs that others have long taken.
+            if group.group_shared.status.borrow().stall().is_none() {
+                let handlers = closures.iter().filter(|closure| closure.kind == "job");
+                let own = Vec::from_iter(handlers.map(|closure| closure.name));
+                problems.extend(idle_queues.check(&state, to_millis(env::wall_time()), &own));
+            }
+            *locked(&monitor.problems) = problems;
+            let signed_out = sign_outs::requested(&state);
             drop(state);
+            sign_outs::complete_all(&Handle::new(group, ""), &signed_out).await;
             if !orphans.is_empty() {
-                drop(self.0.group.collection(RECORDS).remove_many(orphans).await);
+                drop(group.collection(RECORDS).remove_many(orphans).await);
             }
         }
     }
@@ -158,7 +195,7 @@ impl ProblemSource for Inner {
     }
 }
 
-fn named(kind: ProblemKind, name: &str, message: String, next_step: String) -> Problem {
+pub(super) fn named(kind: ProblemKind, name: &str, message: String, next_step: String) -> Problem {
     Problem {
         cause: name.to_owned(),
         ..problem(kind, message, next_step)
@@ -206,13 +243,13 @@ fn late(schedule: &ScheduleRow) -> Problem {
 }
 
 fn suspect(subject: &Subject) -> Problem {
-    let (_, name, id) = subject.fields();
+    let (kind, name, id) = subject.fields();
     let (what, then) = match subject {
         Subject::Job { .. } | Subject::AllSuspectedJobs => {
             (format!("job {id} of the queue {name:?}"), String::new())
         }
-        Subject::Schedule { .. } => (
-            format!("the schedule {name:?}"),
+        Subject::Schedule { .. } | Subject::Migration { .. } => (
+            format!("the {kind} {name:?}"),
             format!(", then run `quorate job resume {}`", name.escape_debug()),
         ),
         Subject::QueuedCall { .. } | Subject::AllSuspectedCalls => {

@@ -25,11 +25,13 @@ use super::{
     closure::{Closure, Invocation},
     contention::Turn,
     error::{CallError, result_of},
-    locked,
+    locked, migration,
     target::Target,
 };
 use crate::{
     api::{
+        access::sign_outs,
+        application,
         client::FAR,
         collection::{handle::Handle, source::NamedPart},
         read::Read,
@@ -154,19 +156,34 @@ impl Run<'_> {
         &mut self,
         commit: CallCommit,
     ) -> Result<Option<Committed<Bytes>>, WriteError<()>> {
+        // A migration drops fields on purpose, and runs only while no member is newer.
+        let is_migration = self.invocation.closure.kind == migration::KIND;
+        let doubt = commit.doubt.filter(|_| !is_migration);
+        if let Some(doubt) = &doubt {
+            application::admit(&self.handle, doubt).await?;
+        }
         let own = self.turn.as_ref().and_then(Turn::request);
         give_way(&self.handle, &commit.command, own, self.last_attempt()).await;
         let (sent, deadline) = (Instant::now(), self.deadline());
         let done = self
             .target
             .send(self.procedures, commit.command.clone(), deadline)
-            .await?;
+            .await;
         self.cost.commit = sent.elapsed();
+        let may_be_applied = match &done {
+            Ok(done) => call::conflict(&done.outcome).is_none(),
+            Err(error) => !error.is_surely_not_applied(),
+        };
+        if may_be_applied {
+            application::report(&self.handle.group_shared, doubt);
+        }
+        let done = done?;
         let conflict = call::conflict(&done.outcome);
         if let Some(turn) = &mut self.turn {
             turn.record(done.cursor, self.cost.commit, conflict.is_some());
         }
         let Some(read) = conflict else {
+            sign_outs::complete_all(&self.handle, &commit.signed_out).await;
             return Ok(Some(done));
         };
         self.conflicts += 1;
@@ -236,6 +253,7 @@ impl Run<'_> {
             None => self.read(Read::Local).await?,
         };
         let base = state.cursor();
+        application::check_data(&self.handle.group_shared, &state)?;
 
         let has_read_time = time.is_none().then(Arc::<AtomicBool>::default);
         let call = Call {

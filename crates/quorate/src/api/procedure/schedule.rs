@@ -126,6 +126,7 @@ impl Schedule {
     async fn repeat(mut self) {
         self.procedures.upgraded(self.closure.name).await;
         loop {
+            self.procedures.may_serve().await;
             let wait = self
                 .step()
                 .await
@@ -265,14 +266,11 @@ pub(super) fn last_run(state: &Snapshot, name: &str) -> Option<u64> {
     state.get::<String, u64>(LAST_RUNS.name(), name).ok()?
 }
 
-/// Ends the backoff of a schedule. The outcome is false if its last run has not failed.
+/// Ends the backoff of a schedule or a migration. The outcome is false if its last run has not failed.
 pub fn resume_schedule(group: &Group, name: &str) -> Write<(), bool> {
-    let record = group
-        .collection(RECORDS)
-        .remove_many([Subject::schedule(name)]);
-    let pause = group
-        .collection(RUNNING)
-        .remove_many([Subject::schedule(name)]);
+    let subjects = || [Subject::schedule(name), Subject::migration(name)];
+    let record = group.collection(RECORDS).remove_many(subjects());
+    let pause = group.collection(RUNNING).remove_many(subjects());
     group
         .atomically((record, pause))
         .map_outcome(|(records, _)| records > 0)

@@ -20,6 +20,9 @@ pub(super) enum Subject {
     Schedule {
         name: String,
     },
+    Migration {
+        name: String,
+    },
     /// Held while a queued call runs whose last run may have ended its process.
     AllSuspectedCalls,
     /// The same for jobs.
@@ -37,12 +40,18 @@ impl Subject {
         Self::Schedule { name }
     }
 
+    pub(super) fn migration(name: &str) -> Self {
+        let name = name.to_owned();
+        Self::Migration { name }
+    }
+
     /// Returns the kind, the name and the id, as they are stored and logged.
     pub(super) fn fields(&self) -> (&'static str, &str, u64) {
         match self {
             Self::QueuedCall { name, id } => ("call", name, *id),
             Self::Job { queue, id } => ("job", queue, *id),
             Self::Schedule { name } => ("schedule", name, 0),
+            Self::Migration { name } => ("migration", name, 0),
             Self::AllSuspectedCalls => ("call", "", 0),
             Self::AllSuspectedJobs => ("job", "", 0),
         }
@@ -65,6 +74,7 @@ impl Key for Subject {
             ("call", ..) => Self::QueuedCall { name, id },
             ("job", ..) => Self::Job { queue: name, id },
             ("schedule", _, 0) => Self::Schedule { name },
+            ("migration", _, 0) => Self::Migration { name },
             _ => return None,
         })
     }
@@ -90,6 +100,7 @@ mod tests {
             ),
             (Subject::job("mail", 0), stored("job", "mail", 0)),
             (Subject::schedule("sweep"), stored("schedule", "sweep", 0)),
+            (Subject::migration("up"), stored("migration", "up", 0)),
             (Subject::AllSuspectedCalls, stored("call", "", 0)),
             (Subject::AllSuspectedJobs, stored("job", "", 0)),
         ] {

@@ -17,6 +17,7 @@ use quorate_env::unstable as env;
 use quorate_state::collections::{
     self, Collections, Command, Kind, MapOp, Op, Raw, Refusal, decode_key, encode_key,
 };
+use quorate_state::tree::ValueRef;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
@@ -28,6 +29,7 @@ use crate::{
         group::Group,
         queue::Queue,
         read::Read,
+        transaction::condition::Condition,
         write::{Rejected, Write, WriteError, single},
     },
     limits::{COMMAND, MOVED_JOB_BYTES, MOVED_JOBS, SCHEDULE_CHECK},
@@ -65,6 +67,16 @@ impl Timer {
 
     fn key(self, queue: &str) -> Vec<u8> {
         encode_key(&(queue.to_owned(), self.date, self.id))
+    }
+
+    /// `now` is in milliseconds since the Unix epoch.
+    pub(super) fn is_due(self, now: u64) -> bool {
+        self.date <= now
+    }
+
+    /// Returns the condition that `queue` still has this timer.
+    pub(super) fn exists(self, group: &Group, queue: &str) -> Condition {
+        Handle::new(group, TIMERS).exists_condition(Kind::Map, &self.key(queue))
     }
 
     fn of(key: &[u8]) -> Option<Self> {
@@ -111,6 +123,18 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
             .handle
             .submit(Op::Map { name: TIMERS, op }, (), codec::count);
         write.map_outcome(|removed| removed > 0)
+    }
+}
+
+impl Queue<()> {
+    /// Stores a timer that another queue has had.
+    pub(super) fn push_timer(&self, timer: Timer, value: &[u8]) -> Write<(), ()> {
+        let op = MapOp::Insert {
+            key: Raw(&timer.key(self.name())),
+            value: Raw(value),
+        };
+        let command = Command::One(Op::Map { name: TIMERS, op }).encode();
+        (self.handle).write(Ok(command), (), |outcome| single(outcome).map(drop))
     }
 }
 
@@ -221,11 +245,31 @@ impl Procedures {
     }
 }
 
-fn first(state: &Snapshot, queue: &str) -> Option<Timer> {
-    let mut all = state
-        .map(TIMERS)?
-        .range(&Timer::FIRST.key(queue), Some(&Timer::LAST.key(queue)));
-    all.find_map(|(key, _)| Timer::of(key))
+pub(super) fn first(state: &Snapshot, queue: &str) -> Option<Timer> {
+    all(state, queue).next().map(|(timer, _)| timer)
+}
+
+/// Iterates over the timers of `queue` by their dates, with their jobs.
+pub(super) fn all<'a>(
+    state: &'a Snapshot,
+    queue: &str,
+) -> impl Iterator<Item = (Timer, ValueRef<'a>)> + use<'a> {
+    let (start, end) = (Timer::FIRST.key(queue), Timer::LAST.key(queue));
+    let items = state.map(TIMERS).map(|map| map.range(&start, Some(&end)));
+    let items = items.into_iter().flatten();
+    items.filter_map(|(key, job)| Some((Timer::of(key)?, job)))
+}
+
+/// Iterates over the queues that have a timer; O(log n) for each.
+pub(super) fn queues(state: &Snapshot) -> impl Iterator<Item = String> {
+    let from = |start: &[u8]| {
+        let (key, _) = state.map(TIMERS)?.range(start, None).next()?;
+        decode_key::<(String, u64, u64)>(key).map(|(queue, ..)| queue)
+    };
+    let after = |queue: &str| encode_key(&(queue.to_owned(), u64::MAX, u64::MAX));
+    std::iter::successors(from(&[]), move |queue| {
+        from(&after(queue)).filter(|next| next != queue)
+    })
 }
 
 /// Returns the number of the jobs of `queue` that wait for a date.

@@ -13,8 +13,10 @@ use super::{
 };
 pub use super::{
     failed_jobs::{FailedJob, failed_jobs, resolve_jobs},
+    migration::MigrationRow,
     overview::{Overview, ProcedureRow, QueueRow, ScheduleRow, overview},
     schedule::resume_schedule,
+    unhandled::{move_jobs, refuse_calls},
 };
 use crate::{api::write::Committed, base::name::IdempotencyKey, limits::PROCEDURE_NAME};
 

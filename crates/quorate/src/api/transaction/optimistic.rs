@@ -22,10 +22,14 @@ use super::{
     condition::Condition,
     decode, encode,
     operations::{Commands, Operations},
-    retry::{Transact, TransactError, Verdict},
+    retry::{Plan, Transact, TransactError, Verdict},
 };
 use crate::{
     api::{
+        application::{
+            Doubt,
+            typed_values::{self, TypedValues},
+        },
         collection::{
             Collection, Named,
             handle::Handle,
@@ -35,7 +39,7 @@ use crate::{
         write::{Rejected, Undecoded, Write, WriteError},
     },
     limits::{COMMAND, OUTBOX_OVERHEAD},
-    model::{query::ReadError, snapshot::Snapshot},
+    model::{application::Field, query::ReadError, snapshot::Snapshot},
 };
 
 /// One run of the closure of [`Group::transact`], or of a [procedure](crate::procedure).
@@ -51,6 +55,8 @@ pub struct Attempt {
     required: Vec<Condition>,
     /// The reads that `writes` change.
     written: Vec<NamedPart>,
+    /// The users whose sessions the attempt ends.
+    pub(crate) signed_out: Vec<String>,
 }
 
 /// An attempt of a procedure's call, ready to be proposed.
@@ -61,6 +67,8 @@ pub(crate) struct CallCommit {
     pub(crate) written: Vec<NamedPart>,
     /// Whether a read has no condition, so that the attempt needs a linearizable snapshot.
     pub(crate) has_unchecked_reads: bool,
+    pub(crate) doubt: Option<Doubt>,
+    pub(crate) signed_out: Vec<String>,
 }
 
 impl CallCommit {
@@ -76,6 +84,8 @@ impl CallCommit {
             command: Command::Call(commit).encode(),
             reads: Vec::new(),
             has_unchecked_reads: false,
+            doubt: None,
+            signed_out: Vec::new(),
             written: Vec::new(),
         }
     }
@@ -116,7 +126,13 @@ impl Group {
         let handle = Handle::new(self, "");
         let transact = Transact::new(handle.clone(), move |base: Snapshot| {
             let mut attempt = Attempt::new(handle.clone(), base);
-            Ok((body(&mut attempt)?, attempt.into_write()))
+            let (outcome, values) = typed_values::record(|| body(&mut attempt));
+            Ok(Plan {
+                outcome: outcome?,
+                drops: attempt.dropped_fields(&values),
+                signed_out: std::mem::take(&mut attempt.signed_out),
+                write: attempt.into_write(),
+            })
         });
         transact.needing_revisions()
     }
@@ -134,6 +150,7 @@ impl Attempt {
             deferred: Commands::new(group),
             required: Vec::new(),
             written: Vec::new(),
+            signed_out: Vec::new(),
         }
     }
 
@@ -228,6 +245,16 @@ impl Attempt {
         self.required.push(condition);
     }
 
+    /// Returns the fields that the attempt's writes would drop.
+    pub(crate) fn dropped_fields(&self, values: &TypedValues) -> Vec<Field> {
+        let all = [&self.writes, &self.deferred].map(|writes| writes.ops().unwrap_or_default());
+        values.dropped_by(self.base.state(), &all.concat())
+    }
+
+    pub(crate) fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
     /// Returns the commit of a procedure's call. Without writes, it has no conditions.
     pub(crate) fn into_call(
         mut self,
@@ -239,6 +266,7 @@ impl Attempt {
             self.writes = Commands::new(group);
             self.written.clear();
             self.required.clear();
+            self.signed_out.clear();
         }
         let mut reads = Vec::from_iter(self.reads.take());
         let mut has_unchecked_reads = self.reads.has_snapshot_reads();
@@ -269,6 +297,8 @@ impl Attempt {
             reads,
             written: self.written,
             has_unchecked_reads,
+            doubt: None,
+            signed_out: self.signed_out,
         })
     }
 

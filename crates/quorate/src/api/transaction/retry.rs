@@ -17,6 +17,8 @@ use tokio::time::{Instant, sleep};
 use super::reservation::{Cost, Reservation};
 use crate::{
     api::{
+        access::sign_outs,
+        application,
         client::Client,
         collection::handle::Handle,
         read::Read,
@@ -25,7 +27,9 @@ use crate::{
     },
     limits::CONFLICT_BACKOFF,
     mailbox::request::WriteClass,
-    model::{precedence::footprint::Footprint, query::ReadError, snapshot::Snapshot},
+    model::{
+        application::Field, precedence::footprint::Footprint, query::ReadError, snapshot::Snapshot,
+    },
 };
 
 /// The time of lost attempts after which a transaction asks for precedence.
@@ -97,8 +101,15 @@ pub(crate) enum Verdict {
     ConditionFailed,
 }
 
-/// The result of one attempt, and the write that must succeed for the result to be valid.
-pub(crate) type Plan<T> = (T, Option<Write<(), Verdict>>);
+/// One attempt.
+pub(crate) struct Plan<T> {
+    pub(crate) outcome: T,
+    /// The write that must succeed for the outcome to be valid.
+    pub(crate) write: Option<Write<(), Verdict>>,
+    pub(crate) drops: Vec<Field>,
+    /// The users whose sessions the write ends.
+    pub(crate) signed_out: Vec<String>,
+}
 
 type Planner<'a, T> = dyn FnMut(Snapshot) -> Result<Plan<T>, TransactError> + Send + 'a;
 
@@ -166,19 +177,19 @@ async fn run<T>(
         let snapshot = handle.snapshot(read).timeout(timeout).await?;
         let cursor = snapshot.cursor();
         let began = Instant::now();
-        let (outcome, write) = plan(snapshot)?;
-        let Some(mut write) = write.map(|write| write.timeout(timeout)) else {
+        application::check_data(&handle.group_shared, &snapshot)?;
+        let planned = plan(snapshot)?;
+        let outcome = planned.outcome;
+        let Some(write) = planned.write else {
             return Ok(Committed { cursor, outcome });
         };
+        let mut write = write.timeout(timeout);
         if reservation.is_some() {
             write = write.class(WriteClass::Undelayed);
         }
         let command = write.command().unwrap_or_default();
         let sent = Instant::now();
-        let done = match &settings.client {
-            Some(client) => client.write(write).await?,
-            None => write.await?,
-        };
+        let done = commit(&settings, write, planned.drops, &planned.signed_out).await?;
         let cursor = done.cursor;
         match done.outcome {
             Verdict::Applied => return Ok(Committed { cursor, outcome }),
@@ -218,6 +229,33 @@ async fn run<T>(
             sleep(backoff(attempts)).await;
         }
     }
+}
+
+/// Sends an attempt, unless a newer member should make it.
+async fn commit(
+    settings: &Settings,
+    write: Write<(), Verdict>,
+    drops: Vec<Field>,
+    signed_out: &[String],
+) -> Result<Committed<Verdict>, WriteError<()>> {
+    let handle = &settings.handle;
+    let doubt = application::doubt_about(&handle.group_shared, drops);
+    if let Some(doubt) = &doubt {
+        Box::pin(application::admit(handle, doubt)).await?;
+    }
+    let done = match &settings.client {
+        Some(client) => client.write(write).await,
+        None => write.await,
+    };
+    let may_be_applied = match &done {
+        Ok(done) => matches!(done.outcome, Verdict::Applied),
+        Err(error) => !error.is_surely_not_applied(),
+    };
+    if may_be_applied {
+        application::report(&handle.group_shared, doubt);
+        sign_outs::complete_all(handle, signed_out).await;
+    }
+    done
 }
 
 /// Returns a random pause, so that writers who conflict do not retry in step.

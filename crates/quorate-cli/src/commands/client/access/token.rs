@@ -8,8 +8,8 @@ use quorate_api::{
     connection_string::ConnectionString,
     escape,
     wire::{
-        AddressesBody, CreateTokenBody, Grant, NewTokenBody, RevokedBody, Right, TokenBody,
-        TokensBody,
+        AddressesBody, CreateTokenBody, Grant, NewTokenBody, ResolvedBody, RevokedBody, Right,
+        TokenBody, TokensBody,
     },
 };
 use quorate_client::unstable::call::{ApiRequest, Peer, segment};
@@ -64,6 +64,14 @@ Examples:
         #[command(flatten)]
         common: Common,
     },
+    /// End all sessions of a signed-in user, who must then sign in again.
+    EndSessions {
+        /// The user's name.
+        #[arg(value_parser = name)]
+        user: String,
+        #[command(flatten)]
+        common: Common,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -115,6 +123,14 @@ pub(crate) fn token(args: TokenArgs) -> Outcome {
         match args.command {
             TokenCommand::Create(args) => create(&args).await,
             TokenCommand::List(common) => list(&common).await,
+            TokenCommand::EndSessions { user, common } => {
+                let path = format!("/v1/access/sessions/{}", segment(&user));
+                let call = common.request(Method::DELETE, &path);
+                let body: ResolvedBody = common.ask(call).await?.json()?;
+                let user = escape::word(user.as_bytes());
+                let text = format!("sessions of {user} ended: {}\n", body.count);
+                common.print(&body, &text).map(drop)
+            }
             TokenCommand::Revoke { name, common } => {
                 let path = format!("/v1/access/tokens/{}", segment(&name));
                 let call = common.request(Method::DELETE, &path);

@@ -1,0 +1,245 @@
+//! Each rule for two versions, in the situation that needs it.
+
+use quorate::{Read, WriteError, health::ProblemKind, prelude::*};
+use quorate_client::{
+    offline::Offline,
+    sign_in::request_token,
+    unstable::{
+        call::ApiRequest,
+        endpoint::{CallError, Endpoint},
+    },
+};
+use quorate_testkit::{Fault, Host, Result, check};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::{Fleet, REMINDED, TASKS, VISITS, fill, one, two};
+use crate::common::{ADMIN, client, secs, until};
+
+fn scenario<F: Future<Output = Result> + 'static>(steps: fn(Host, Fleet) -> F) {
+    check(0..1, move |sim| {
+        let fleet = Fleet::start(sim);
+        sim.finish_within(secs(4_000));
+        sim.client("operator", move |host| {
+            let fleet = fleet.clone();
+            async move {
+                fill(&client(&host, ADMIN)).await;
+                steps(host, fleet).await
+            }
+        });
+    });
+}
+
+/// Sends one request to one peer, and returns the status and the body.
+async fn send(peer: usize, request: &str, token: &str, body: Value) -> (u16, Value) {
+    let (method, path) = request.split_once(' ').unwrap();
+    let mut endpoint = Endpoint::parse(&format!("http://peer-{peer}:80")).unwrap();
+    endpoint.token = Some(token.to_owned());
+    let mut request = ApiRequest::get(path, secs(5));
+    request.method = method.parse().unwrap();
+    if !body.is_null() {
+        request.body = body.to_string().into();
+    }
+    let answer = match endpoint.exchange(request).await {
+        Ok(answer) => answer,
+        Err(CallError::Status(answer)) => *answer,
+        Err(error) => panic!("{error:?}"),
+    };
+    (answer.status.as_u16(), answer.json().unwrap())
+}
+
+async fn edit(peer: usize, arguments: Value) -> (u16, Value) {
+    let body = json!({"arguments": arguments});
+    send(peer, "POST /v1/procedures/edit", ADMIN, body).await
+}
+
+async fn due(fleet: &Fleet, id: u64) -> Option<u64> {
+    let board = fleet.group(1).collection(two::BOARD);
+    board.get(&id, Read::Linearizable).await.unwrap()?.due
+}
+
+#[test]
+fn an_old_peer_declines_what_it_does_not_understand_until_the_rollback() {
+    scenario(|host, fleet| async move {
+        fleet.deploy(&host, 0, 2).await;
+        let (status, body) = edit(1, json!({"id": 0, "due": 7})).await;
+        assert_eq!((status, &body["error"]), (503, &json!("no_such_procedure")));
+        assert_eq!(edit(0, json!({"id": 0, "due": 7})).await.0, 200);
+        assert_eq!(due(&fleet, 0).await, Some(7));
+
+        let (status, body) = edit(1, json!({"id": 0})).await;
+        assert!(
+            status == 503 && body["message"].to_string().contains("due"),
+            "{body}"
+        );
+        assert_eq!(edit(1, json!({"id": 1})).await.0, 200);
+        let old = fleet.group(1);
+        let board = old.collection(one::BOARD);
+        let moved = old.transact(|tx| {
+            let task = tx.write(board.remove(0))?.unwrap();
+            tx.write(old.map("archive").insert(0_u64, task))
+        });
+        for error in [moved.await.err(), board.update(0, |task| task).await.err()] {
+            let error = error.unwrap();
+            assert!(matches!(
+                error,
+                TransactError::Write(WriteError::Outdated { .. })
+            ));
+        }
+        let copied = old.transact(|tx| {
+            let task = tx.view(&board)?.get(&0)?.unwrap();
+            tx.write(board.insert(TASKS, task))
+        });
+        copied.await?;
+
+        let route = "/v1/collections/map/tasks";
+        let (_, read) = send(1, &format!("GET {route}/get?key=0"), ADMIN, Value::Null).await;
+        assert_eq!(read["result"]["value"]["due"], 7);
+        let insert = format!("POST {route}/insert");
+        for value in [json!({"edits": 9}), json!({"edits": 9, "due": 7})] {
+            let (status, body) = send(1, &insert, ADMIN, json!({"key": 0, "value": value})).await;
+            assert_eq!((status, &body["error"]), (503, &json!("outdated_peer")));
+        }
+        let client = client(&host, ADMIN);
+        client
+            .call_procedure::<()>("edit", json!({"id": 0}))
+            .await?;
+        assert_eq!(due(&fleet, 0).await, Some(7));
+        assert_eq!(fleet.problem(ProblemKind::DroppedField), None);
+
+        fleet.deploy(&host, 0, 1).await;
+        assert_eq!(edit(1, json!({"id": 0, "due": 7})).await.0, 400);
+        assert_eq!(edit(1, json!({"id": 0})).await.0, 200);
+        let problem = fleet.problem(ProblemKind::DroppedField).unwrap();
+        assert!(problem.contains("\"tasks\"") && problem.contains("\"due\""));
+        Ok(())
+    });
+}
+
+#[test]
+fn members_report_their_versions_and_an_old_peer_takes_no_grant() {
+    scenario(|host, fleet| async move {
+        fleet.deploy(&host, 0, 2).await;
+        let (_, listed) = send(1, "GET /v1/members", ADMIN, Value::Null).await;
+        let members = listed["members"].as_array().unwrap().iter();
+        let mut versions = Vec::from_iter(members.map(|it| it["application_version"].as_str()));
+        versions.sort_unstable();
+        assert_eq!(versions, [Some("1"), Some("1"), Some("2")]);
+
+        let token = request_token("http://peer-0:80", "ann").await?;
+        assert_eq!(send(1, "PUT /v1/session", &token, Value::Null).await.0, 503);
+        client(&host, &token)
+            .call_procedure::<Value>("due", 0)
+            .await?;
+        Ok(())
+    });
+}
+
+#[test]
+fn a_group_that_stays_mixed_for_an_hour_says_so() {
+    scenario(|host, fleet| async move {
+        fleet.deploy(&host, 0, 2).await;
+        sleep(secs(3_500)).await;
+        assert_eq!(fleet.problem(ProblemKind::MixedVersions), None);
+        fleet.await_problem(ProblemKind::MixedVersions).await;
+        fleet.deploy(&host, 0, 1).await;
+        fleet.await_end_of(ProblemKind::MixedVersions).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn a_migration_waits_for_all_members_and_then_keeps_an_old_program_from_serving() {
+    scenario(|host, fleet| async move {
+        let visits = async || {
+            fleet
+                .group(0)
+                .collection(VISITS)
+                .len(Read::Linearizable)
+                .await
+        };
+        fleet.deploy(&host, 0, 2).await;
+        fleet.deploy(&host, 1, 2).await;
+        // An absent member may return with its old version.
+        host.inject(Fault::crash("peer-2"), secs(8));
+        sleep(secs(12)).await;
+        let waiting = fleet.problem(ProblemKind::PendingMigration).unwrap();
+        assert!(waiting.contains("which runs version \"1\""), "{waiting}");
+        assert_eq!(visits().await?, 0);
+
+        fleet.deploy(&host, 2, 2).await;
+        fleet.await_end_of(ProblemKind::PendingMigration).await;
+        assert_eq!(visits().await?, TASKS);
+        let (_, overview) = send(0, "GET /v1/procedures", ADMIN, Value::Null).await;
+        let row = &overview["migrations"][0];
+        assert_eq!((&row["done"], &row["batches"]), (&json!(true), &json!(3)));
+
+        for index in 0..3 {
+            fleet.deploy(&host, index, 1).await;
+        }
+        fleet.await_problem(ProblemKind::UnknownMigration).await;
+        assert_eq!(edit(0, json!({"id": 0})).await.0, 503);
+        for request in ["GET /readyz", "GET /v1/collections/map/tasks/get?key=0"] {
+            assert_eq!(send(0, request, ADMIN, Value::Null).await.0, 503);
+        }
+        fleet.0.borrow_mut()[0].accepts_migrations = true;
+        fleet.deploy(&host, 0, 1).await;
+        assert_eq!(edit(0, json!({"id": 0})).await.0, 200);
+        Ok(())
+    });
+}
+
+#[test]
+fn the_timers_of_a_renamed_queue_are_reported_and_keep_their_times_when_they_move() {
+    scenario(|host, fleet| async move {
+        let reminded = async || {
+            fleet
+                .group(0)
+                .collection(REMINDED)
+                .get(Read::Linearizable)
+                .await
+        };
+        let queue = fleet.group(0).collection(one::REMINDERS);
+        queue.push(0).await?;
+        for seconds in [30, 120] {
+            queue.push_after(1, secs(seconds)).await?;
+            queue.push_at(2, host.wall_time() + secs(seconds)).await?;
+        }
+        drop(queue);
+        for index in 0..3 {
+            fleet.deploy(&host, index, 2).await;
+        }
+        let problem = fleet.await_problem(ProblemKind::UnhandledJobs).await;
+        assert!(problem.contains("\"reminders\""), "{problem}");
+        let request = "POST /v1/jobs/move?queue=reminders&to=alerts";
+        assert_eq!(send(0, request, ADMIN, Value::Null).await.1["count"], 4);
+        fleet.await_end_of(ProblemKind::UnhandledJobs).await;
+        sleep(secs(10)).await;
+        assert_eq!(reminded().await?, 3);
+        until(async || reminded().await.ok().filter(|count| *count == 5)).await;
+        assert!(host.elapsed() > secs(120));
+        Ok(())
+    });
+}
+
+#[test]
+fn an_operator_refuses_the_calls_that_block_an_outbox() {
+    scenario(|host, fleet| async move {
+        let offline = Offline::open(&client(&host, ADMIN), host.dir()).await?;
+        let outbox = offline.outbox();
+        let unknown = outbox.push_call("", "due", 0).await?;
+        let later = outbox.push_call("", "edit", json!({"id": 0})).await?;
+        fleet.await_problem(ProblemKind::BlockedCall).await;
+        let request = "POST /v1/jobs/refuse?procedure=due";
+        assert_eq!(send(0, request, ADMIN, Value::Null).await.0, 200);
+        outbox.wait(later).await?;
+        outbox.call_result::<()>(later)?;
+        let refusal = outbox
+            .call_result::<Value>(unknown)
+            .unwrap_err()
+            .to_string();
+        assert!(refusal.contains("no member offers"), "{refusal}");
+        fleet.await_end_of(ProblemKind::BlockedCall).await;
+        Ok(())
+    });
+}

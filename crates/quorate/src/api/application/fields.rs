@@ -1,0 +1,208 @@
+//! Finds the fields that a type loses when it decodes a stored value.
+//!
+//! The value is decoded and encoded again, and the CBOR within both encodings is compared. A list
+//! of the fields that serde has ignored would miss those in flattened structs and tagged enums.
+
+use serde::{Serialize, de::DeserializeOwned};
+
+/// Returns the paths of the fields in `stored` that `V` does not keep. A value that does not decode
+/// has none. Costs one decoding and one encoding.
+#[cfg(feature = "cbor")]
+pub fn unknown_fields<V: Serialize + DeserializeOwned>(stored: &[u8]) -> Vec<String> {
+    let compare = || {
+        let (value, before) = cbor::decode::<V>(stored)?;
+        let encoded = quorate_state::value::encode_value(&value).ok()?;
+        if encoded == stored {
+            return None;
+        }
+        let (_, after) = cbor::decode::<V>(&encoded)?;
+        Some(cbor::missing(&before, &after))
+    };
+    compare().unwrap_or_default()
+}
+
+/// Only `Cbor` stores the names of fields. Any other value with a further field does not decode.
+#[cfg(not(feature = "cbor"))]
+pub fn unknown_fields<V: Serialize + DeserializeOwned>(_: &[u8]) -> Vec<String> {
+    Vec::new()
+}
+
+#[cfg(feature = "cbor")]
+mod cbor {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use ciborium::Value;
+    use postcard::de_flavors::{Flavor, Slice};
+    use serde::de::DeserializeOwned;
+
+    use crate::limits::DROPPED_FIELDS;
+
+    /// Postcard's input, which notes the strings in a value. Each `Cbor` is one of them.
+    struct Strings<'a> {
+        input: Slice<'a>,
+        taken: Vec<&'a [u8]>,
+    }
+
+    impl<'a> Flavor<'a> for Strings<'a> {
+        type Remainder = Vec<&'a [u8]>;
+        type Source = &'a [u8];
+
+        fn pop(&mut self) -> postcard::Result<u8> {
+            self.input.pop()
+        }
+
+        fn size_hint(&self) -> Option<usize> {
+            self.input.size_hint()
+        }
+
+        fn try_take_n(&mut self, count: usize) -> postcard::Result<&'a [u8]> {
+            let string = self.input.try_take_n(count)?;
+            self.taken.push(string);
+            Ok(string)
+        }
+
+        fn finalize(self) -> postcard::Result<Self::Remainder> {
+            Ok(self.taken)
+        }
+    }
+
+    pub(super) fn decode<V: DeserializeOwned>(bytes: &[u8]) -> Option<(V, Vec<&[u8]>)> {
+        let mut input = postcard::Deserializer::from_flavor(Strings {
+            input: Slice::new(bytes),
+            taken: Vec::new(),
+        });
+        Some((V::deserialize(&mut input).ok()?, input.finalize().ok()?))
+    }
+
+    /// Compares the strings that have changed. A hash map may have reordered the others.
+    pub(super) fn missing(before: &[&[u8]], after: &[&[u8]]) -> Vec<String> {
+        let changed = |strings: &[&[u8]], others: &[&[u8]]| {
+            let others = BTreeSet::from_iter(others);
+            let own = strings.iter().filter(|string| !others.contains(string));
+            Vec::from_iter(own.map(|string| ciborium::from_reader::<Value, _>(*string).ok()))
+        };
+        let mut paths = BTreeSet::new();
+        let partners = changed(after, before);
+        let changed = changed(before, after);
+        if changed.len() != partners.len() {
+            // Some string has become equal to another one, so only the positions tell.
+            return missing_by_position(before, after);
+        }
+        for (old, new) in changed.into_iter().zip(partners) {
+            if let (Some(old), Some(new)) = (old, new) {
+                walk(&old, &new, "", &mut paths);
+            }
+        }
+        paths.into_iter().collect()
+    }
+
+    fn missing_by_position(before: &[&[u8]], after: &[&[u8]]) -> Vec<String> {
+        let pairs = before.iter().zip(after);
+        let paths = pairs.flat_map(|(old, new)| missing(&[old], &[new]));
+        BTreeSet::from_iter(paths).into_iter().collect()
+    }
+
+    fn walk(old: &Value, new: &Value, path: &str, paths: &mut BTreeSet<String>) {
+        match (old, new) {
+            (Value::Array(old), Value::Array(new)) => {
+                for (old, new) in old.iter().zip(new) {
+                    walk(old, new, path, paths);
+                }
+            }
+            (Value::Map(old), Value::Map(new)) => {
+                let [old, new] = [old, new].map(|entries| {
+                    BTreeMap::from_iter(entries.iter().map(|(key, value)| (name(key), value)))
+                });
+                // A field with `serde(alias)` returns under another name.
+                let added = new.iter().filter(|(name, _)| !old.contains_key(*name));
+                let added = Vec::from_iter(added.map(|(_, value)| *value));
+                for (name, value) in &old {
+                    let path = match path {
+                        "" => name.clone(),
+                        outer => format!("{outer}.{name}"),
+                    };
+                    match new.get(name) {
+                        Some(kept) => walk(value, kept, &path, paths),
+                        None if value.is_null() || added.contains(value) => {}
+                        None if paths.len() < DROPPED_FIELDS => drop(paths.insert(path)),
+                        None => {}
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn name(key: &Value) -> String {
+        match key {
+            Value::Text(name) => name.clone(),
+            Value::Integer(number) => i128::from(*number).to_string(),
+            other => serde_json::to_string(other).unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "cbor")]
+mod tests {
+    use std::collections::HashMap;
+
+    use quorate_state::{Cbor, value::encode_value};
+    use serde::Deserialize;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    struct Task {
+        #[serde(alias = "name")]
+        title: String,
+        #[serde(default)]
+        steps: Vec<Step>,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Step {
+        Call { phone: String },
+    }
+
+    fn unknown(stored: Value) -> Vec<String> {
+        unknown_fields::<Cbor<Task>>(&encode_value(&Cbor(stored)).unwrap())
+    }
+
+    #[test]
+    fn a_field_is_found_at_any_depth() {
+        assert_eq!(unknown(json!({"title": "a", "done": false})), ["done"]);
+        let step = json!({"kind": "Call", "phone": "1", "hour": 9});
+        assert_eq!(
+            unknown(json!({"title": "a", "steps": [step]})),
+            ["steps.hour"]
+        );
+    }
+
+    #[test]
+    fn a_default_an_alias_and_a_null_lose_nothing() {
+        for stored in [
+            json!({"title": "a"}),
+            json!({"name": "a"}),
+            json!({"title": "a", "due": null}),
+            json!("no task"),
+        ] {
+            assert_eq!(unknown(stored.clone()), [""; 0], "{stored}");
+        }
+    }
+
+    #[test]
+    fn cbor_is_found_within_a_plain_value() {
+        let task = |extra: bool| match extra {
+            true => Cbor(json!({"title": "a", "steps": [], "due": 1})),
+            false => Cbor(json!({"title": "a", "steps": []})),
+        };
+        let list = encode_value(&(7_u8, vec![task(false), task(true)])).unwrap();
+        assert_eq!(unknown_fields::<(u8, Vec<Cbor<Task>>)>(&list), ["due"]);
+        let plain = HashMap::<_, _>::from_iter((0..50).map(|key| (key.to_string(), key)));
+        let plain = encode_value(&plain).unwrap();
+        assert!(unknown_fields::<HashMap<String, i32>>(&plain).is_empty());
+    }
+}
