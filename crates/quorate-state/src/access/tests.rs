@@ -126,6 +126,7 @@ impl Model {
             Change::RevokeToken(name) => {
                 self.tokens.remove(&name).ok_or(Refusal::NoSuchToken)?;
             }
+            Change::RevokeTokens(names) => self.tokens.retain(|name, _| !names.contains(name)),
             Change::Invite { hash, .. } if self.invitations.contains_key(&hash) => {}
             Change::Invite {
                 hash,
