@@ -1,6 +1,6 @@
 //! Two versions of a task board, and the hosts that run either.
 //!
-//! Version 2 adds two fields, an argument, a procedure, a grant and a migration, and renames the
+//! Version 2 adds a field, an argument, a procedure, a grant and a migration, and renames the
 //! queue of reminders.
 
 mod rolling;
@@ -8,6 +8,7 @@ mod rules;
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
+use futures::future::LocalBoxFuture;
 use quorate::{
     Attempt, Cbor, Error, KeyRange,
     access::Grant,
@@ -22,6 +23,7 @@ use quorate_server::{
 };
 use quorate_testkit::{Fault, Host, Sim};
 use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
 
 use crate::common::{ADMIN, millis, problem, secs, until};
 
@@ -144,8 +146,11 @@ struct Slot {
 struct Running {
     version: u32,
     since: Duration,
-    group: Group,
+    work: mpsc::Sender<Work>,
 }
+
+/// A future that runs on a host. A group's handle works only with the clock of its own host.
+type Work = Box<dyn FnOnce(Group) -> LocalBoxFuture<'static, ()>>;
 
 /// Clears a host's slot when its program ends or crashes.
 struct Occupied(Fleet, usize);
@@ -177,15 +182,39 @@ impl Fleet {
         let (report, opened) = tokio::sync::oneshot::channel();
         let app = app(version).on_open(move |group| drop(report.send(group.clone())));
         let _occupied = Occupied(self.clone(), host.index());
-        let record = async {
-            let since = host.elapsed();
-            self.0.borrow_mut()[host.index()].running = opened.await.ok().map(|group| Running {
-                version,
-                since,
-                group,
-            });
+        let work = async {
+            if let Ok(group) = opened.await {
+                let (work, mut requests) = mpsc::channel::<Work>(16);
+                let since = host.elapsed();
+                self.0.borrow_mut()[host.index()].running = Some(Running {
+                    version,
+                    since,
+                    work,
+                });
+                while let Some(request) = requests.recv().await {
+                    request(group.clone()).await;
+                }
+            }
+            std::future::pending().await
         };
-        Ok(tokio::join!(app.serve(options, host.stop_requested()), record).0?)
+        tokio::select! {
+            biased;
+            served = app.serve(options, host.stop_requested()) => Ok(served?),
+            never = work => never,
+        }
+    }
+
+    /// Runs `work` on a host. Returns `None` if the host is down, or goes down meanwhile.
+    async fn on<T: 'static>(
+        &self,
+        index: usize,
+        work: impl AsyncFnOnce(Group) -> T + 'static,
+    ) -> Option<T> {
+        let requests = self.0.borrow()[index].running.as_ref()?.work.clone();
+        let (reply, result) = tokio::sync::oneshot::channel();
+        let work: Work = Box::new(|group| Box::pin(async { drop(reply.send(work(group).await)) }));
+        requests.send(work).await.ok()?;
+        result.await.ok()
     }
 
     /// Restarts a host with `version`, and waits until it has caught up.
@@ -194,38 +223,38 @@ impl Fleet {
         let began = operator.elapsed();
         operator.inject(Fault::stop(&format!("peer-{index}")), secs(2));
         until(async || {
-            let group = {
-                let slots = self.0.borrow();
-                let running = slots[index].running.as_ref();
-                running.filter(|it| it.since > began)?.group.clone()
-            };
-            group
-                .snapshot(Read::Linearizable)
-                .timeout(secs(1))
-                .await
-                .ok()
+            let since = self.0.borrow()[index].running.as_ref()?.since;
+            self.visits(index).await.filter(|_| since > began)
         })
         .await;
     }
 
-    fn group(&self, index: usize) -> Group {
-        let slots = self.0.borrow();
-        slots[index].running.as_ref().unwrap().group.clone()
+    /// Returns how often the migration has visited each task, by a linearizable read.
+    async fn visits(&self, index: usize) -> Option<Vec<u64>> {
+        let read = async |group: Group| {
+            let state = group.snapshot(Read::Linearizable).timeout(secs(1)).await;
+            let visits = state.ok()?.iter::<u64, u64>(VISITS.name());
+            Some(visits.map(|item| item.unwrap().1).collect())
+        };
+        self.on(index, read).await?
     }
 
     /// Returns the message of a problem that any running host has.
-    fn problem(&self, kind: ProblemKind) -> Option<String> {
-        let slots = self.0.borrow();
-        let mut running = slots.iter().filter_map(|slot| slot.running.as_ref());
-        running.find_map(|running| problem(&running.group, kind))
+    async fn problem(&self, kind: ProblemKind) -> Option<String> {
+        for index in 0..3 {
+            if let Some(Some(message)) = self.on(index, async move |it| problem(&it, kind)).await {
+                return Some(message);
+            }
+        }
+        None
     }
 
     async fn await_problem(&self, kind: ProblemKind) -> String {
-        until(async || self.problem(kind)).await
+        until(async || self.problem(kind).await).await
     }
 
     async fn await_end_of(&self, kind: ProblemKind) {
-        while self.problem(kind).is_some() {
+        while self.problem(kind).await.is_some() {
             tokio::time::sleep(millis(100)).await;
         }
     }

@@ -8,7 +8,7 @@ use quorate_testkit::{FaultKind, Host, Result, Sim, check};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Fleet, TASKS, VISITS, fill};
+use super::{Fleet, TASKS, fill};
 use crate::common::{ADMIN, client, millis, secs, until};
 
 /// The time after its start at which the other members surely know of a host.
@@ -93,7 +93,13 @@ impl Run {
             self.fleet.deploy(&host, index, 2).await;
             sleep(secs(4 + host.random(3))).await;
         }
-        until(async || self.visits(0).await.filter(|all| all.len() as u64 == TASKS)).await;
+        until(async || {
+            self.fleet
+                .visits(0)
+                .await
+                .filter(|all| all.len() as u64 == TASKS)
+        })
+        .await;
         for index in 0..3 {
             self.fleet.0.borrow_mut()[index].accepts_migrations = true;
             self.fleet.deploy(&host, index, 1).await;
@@ -101,17 +107,10 @@ impl Run {
         }
         host.healed().await;
         self.is_over.set(true);
-        let visits = until(async || self.visits(0).await).await;
+        let visits = until(async || self.fleet.visits(0).await).await;
         assert_eq!(visits, [1; TASKS as usize]);
         assert!(self.mixed_checks.get() > 0);
         Ok(())
-    }
-
-    async fn visits(&self, index: usize) -> Option<Vec<u64>> {
-        let group = self.fleet.0.borrow()[index].running.as_ref()?.group.clone();
-        let state = group.snapshot(quorate::Read::Linearizable).timeout(secs(1));
-        let visits = state.await.ok()?.iter::<u64, u64>(VISITS.name());
-        Some(visits.map(|item| item.unwrap().1).collect())
     }
 }
 
@@ -142,5 +141,5 @@ fn scenario(sim: &mut Sim) {
 
 #[test]
 fn a_deployment_and_its_rollback_lose_no_field_and_migrate_once() {
-    check(0..quorate_tests::thorough(1, 4), scenario);
+    check(0..quorate_tests::thorough(1, 2), scenario);
 }

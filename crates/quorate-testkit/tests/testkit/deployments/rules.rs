@@ -13,7 +13,7 @@ use quorate_testkit::{Fault, Host, Result, check};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Fleet, REMINDED, TASKS, VISITS, fill, one, two};
+use super::{Fleet, REMINDED, TASKS, fill, one, two};
 use crate::common::{ADMIN, client, secs, until};
 
 fn scenario<F: Future<Output = Result> + 'static>(steps: fn(Host, Fleet) -> F) {
@@ -54,8 +54,32 @@ async fn edit(peer: usize, arguments: Value) -> (u16, Value) {
 }
 
 async fn due(fleet: &Fleet, id: u64) -> Option<u64> {
-    let board = fleet.group(1).collection(two::BOARD);
-    board.get(&id, Read::Linearizable).await.unwrap()?.due
+    let read = async move |group: Group| {
+        let task = group.collection(two::BOARD).get(&id, Read::Linearizable);
+        task.await.unwrap()?.due
+    };
+    fleet.on(1, read).await.unwrap()
+}
+
+/// An old program cannot move or update task 0, but can copy it.
+async fn transact_as_old(old: Group) {
+    let board = old.collection(one::BOARD);
+    let moved = old.transact(|tx| {
+        let task = tx.write(board.remove(0))?.unwrap();
+        tx.write(old.map("archive").insert(0_u64, task))
+    });
+    for error in [moved.await.err(), board.update(0, |task| task).await.err()] {
+        let error = error.unwrap();
+        assert!(matches!(
+            error,
+            TransactError::Write(WriteError::Outdated { .. })
+        ));
+    }
+    let copied = old.transact(|tx| {
+        let task = tx.view(&board)?.get(&0)?.unwrap();
+        tx.write(board.insert(TASKS, task))
+    });
+    copied.await.unwrap();
 }
 
 #[test]
@@ -73,24 +97,7 @@ fn an_old_peer_declines_what_it_does_not_understand_until_the_rollback() {
             "{body}"
         );
         assert_eq!(edit(1, json!({"id": 1})).await.0, 200);
-        let old = fleet.group(1);
-        let board = old.collection(one::BOARD);
-        let moved = old.transact(|tx| {
-            let task = tx.write(board.remove(0))?.unwrap();
-            tx.write(old.map("archive").insert(0_u64, task))
-        });
-        for error in [moved.await.err(), board.update(0, |task| task).await.err()] {
-            let error = error.unwrap();
-            assert!(matches!(
-                error,
-                TransactError::Write(WriteError::Outdated { .. })
-            ));
-        }
-        let copied = old.transact(|tx| {
-            let task = tx.view(&board)?.get(&0)?.unwrap();
-            tx.write(board.insert(TASKS, task))
-        });
-        copied.await?;
+        fleet.on(1, transact_as_old).await.unwrap();
 
         let route = "/v1/collections/map/tasks";
         let (_, read) = send(1, &format!("GET {route}/get?key=0"), ADMIN, Value::Null).await;
@@ -105,12 +112,12 @@ fn an_old_peer_declines_what_it_does_not_understand_until_the_rollback() {
             .call_procedure::<()>("edit", json!({"id": 0}))
             .await?;
         assert_eq!(due(&fleet, 0).await, Some(7));
-        assert_eq!(fleet.problem(ProblemKind::DroppedField), None);
+        assert_eq!(fleet.problem(ProblemKind::DroppedField).await, None);
 
         fleet.deploy(&host, 0, 1).await;
         assert_eq!(edit(1, json!({"id": 0, "due": 7})).await.0, 400);
         assert_eq!(edit(1, json!({"id": 0})).await.0, 200);
-        let problem = fleet.problem(ProblemKind::DroppedField).unwrap();
+        let problem = fleet.problem(ProblemKind::DroppedField).await.unwrap();
         assert!(problem.contains("\"tasks\"") && problem.contains("\"due\""));
         Ok(())
     });
@@ -140,7 +147,7 @@ fn a_group_that_stays_mixed_for_an_hour_says_so() {
     scenario(|host, fleet| async move {
         fleet.deploy(&host, 0, 2).await;
         sleep(secs(3_500)).await;
-        assert_eq!(fleet.problem(ProblemKind::MixedVersions), None);
+        assert_eq!(fleet.problem(ProblemKind::MixedVersions).await, None);
         fleet.await_problem(ProblemKind::MixedVersions).await;
         fleet.deploy(&host, 0, 1).await;
         fleet.await_end_of(ProblemKind::MixedVersions).await;
@@ -151,25 +158,18 @@ fn a_group_that_stays_mixed_for_an_hour_says_so() {
 #[test]
 fn a_migration_waits_for_all_members_and_then_keeps_an_old_program_from_serving() {
     scenario(|host, fleet| async move {
-        let visits = async || {
-            fleet
-                .group(0)
-                .collection(VISITS)
-                .len(Read::Linearizable)
-                .await
-        };
         fleet.deploy(&host, 0, 2).await;
         fleet.deploy(&host, 1, 2).await;
         // An absent member may return with its old version.
         host.inject(Fault::crash("peer-2"), secs(8));
         sleep(secs(12)).await;
-        let waiting = fleet.problem(ProblemKind::PendingMigration).unwrap();
+        let waiting = fleet.problem(ProblemKind::PendingMigration).await.unwrap();
         assert!(waiting.contains("which runs version \"1\""), "{waiting}");
-        assert_eq!(visits().await?, 0);
+        assert_eq!(fleet.visits(0).await, Some(Vec::new()));
 
         fleet.deploy(&host, 2, 2).await;
         fleet.await_end_of(ProblemKind::PendingMigration).await;
-        assert_eq!(visits().await?, TASKS);
+        assert_eq!(fleet.visits(0).await, Some(vec![1; TASKS as usize]));
         let (_, overview) = send(0, "GET /v1/procedures", ADMIN, Value::Null).await;
         let row = &overview["migrations"][0];
         assert_eq!((&row["done"], &row["batches"]), (&json!(true), &json!(3)));
@@ -192,20 +192,18 @@ fn a_migration_waits_for_all_members_and_then_keeps_an_old_program_from_serving(
 #[test]
 fn the_timers_of_a_renamed_queue_are_reported_and_keep_their_times_when_they_move() {
     scenario(|host, fleet| async move {
-        let reminded = async || {
-            fleet
-                .group(0)
-                .collection(REMINDED)
-                .get(Read::Linearizable)
-                .await
+        let count = async |group: Group| group.collection(REMINDED).get(Read::Linearizable).await;
+        let reminded = async || fleet.on(0, count).await.unwrap();
+        let now = host.wall_time();
+        let push = async move |group: Group| {
+            let queue = group.collection(one::REMINDERS);
+            queue.push(0).await.unwrap();
+            for seconds in [15, 70] {
+                queue.push_after(1, secs(seconds)).await.unwrap();
+                queue.push_at(2, now + secs(seconds)).await.unwrap();
+            }
         };
-        let queue = fleet.group(0).collection(one::REMINDERS);
-        queue.push(0).await?;
-        for seconds in [30, 120] {
-            queue.push_after(1, secs(seconds)).await?;
-            queue.push_at(2, host.wall_time() + secs(seconds)).await?;
-        }
-        drop(queue);
+        fleet.on(0, push).await.unwrap();
         for index in 0..3 {
             fleet.deploy(&host, index, 2).await;
         }
@@ -217,7 +215,7 @@ fn the_timers_of_a_renamed_queue_are_reported_and_keep_their_times_when_they_mov
         sleep(secs(10)).await;
         assert_eq!(reminded().await?, 3);
         until(async || reminded().await.ok().filter(|count| *count == 5)).await;
-        assert!(host.elapsed() > secs(120));
+        assert!(host.elapsed() > secs(70));
         Ok(())
     });
 }
