@@ -37,7 +37,7 @@
 //! | [`proposal`] | client commands and their outcomes | 8; D 6.3 |
 //! | [`read`] | linearizable reads with ReadIndex | 8; D 6.4 |
 //! | [`disk`] | votes and acks after corruption or on a full disk | ours |
-//! | [`health`] | a member that has lost its state, or cannot trust its log | ours |
+//! | [`local_state`] | a member that has lost its state, or cannot trust its log | ours |
 //! | [`judgement`] | the leader's judgement of which members are stuck | ours |
 //! | [`takeover`] | the voters' replacement of a slow leader | ours |
 //! | [`peers`] | links, tunnels and announcements | ours |
@@ -72,8 +72,8 @@ mod dispatch;
 mod election;
 mod expiry;
 mod hard_state;
-pub(crate) mod health;
 mod judgement;
+pub(crate) mod local_state;
 mod log;
 pub(crate) mod membership;
 mod peers;
@@ -96,7 +96,7 @@ use self::{
     election::Election,
     expiry::Expiry,
     hard_state::HardStates,
-    health::Health,
+    local_state::LocalState,
     log::Log,
     membership::{OwnMembership, configurations::Configurations},
     peers::Peers,
@@ -189,7 +189,7 @@ pub(crate) struct Raft {
     peers: Peers,
     disk: Disk,
     compaction: Compaction,
-    health: Health,
+    local_state: LocalState,
     active_version: ActiveVersion,
 }
 
@@ -231,7 +231,7 @@ impl Raft {
             peers: Peers::default(),
             disk: Disk::new(start.vote_floor),
             compaction: Compaction::default(),
-            health: Health::default(),
+            local_state: LocalState::default(),
             active_version: ActiveVersion::new(start.versions),
         };
         raft.reset_election(now);
@@ -264,7 +264,7 @@ impl Raft {
 
     /// Runs the timers that have expired at `now`.
     pub(crate) fn tick(&mut self, now: Time, out: &mut Outbox) {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             return;
         }
         self.expire_requests(now, out);
@@ -286,7 +286,7 @@ impl Raft {
         reachable: impl Fn(Member) -> bool,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             return;
         }
         let Now { time: now, wall } = now;
@@ -306,7 +306,7 @@ impl Raft {
 
     /// Returns when [`Raft::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             return Time::NEVER;
         }
         let role = if let Some(quiescent) = self.quiescent() {
@@ -364,7 +364,7 @@ impl Raft {
 
     /// Checks the invariants of each part. They hold between any two inputs.
     pub(crate) fn check_invariants(&self) -> Result<(), BrokenInvariant> {
-        in_part("health-state", self.check_health())?;
+        in_part("health-state", self.check_local_state())?;
         in_part("election-state", self.check_election())?;
         in_part("stream-state", self.check_stream())?;
         in_part("leader-state", self.check_leader())?;

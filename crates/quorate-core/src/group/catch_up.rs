@@ -25,7 +25,7 @@ use crate::{
     id::{Member, PeerId, SessionId},
     limits,
     outbox::Outbox,
-    raft::{Raft, health::StatePresence},
+    raft::{Raft, local_state::StatePresence},
     random::Purpose,
     state_op::{Restored, StateOp},
     sync::{Arrival, Phase, Route, Session, SessionStart, SnapshotMeta},

@@ -181,7 +181,7 @@ impl Raft {
 
     /// Handles the disk becoming full, or having space again.
     pub(crate) fn on_space(&mut self, now: Time, enough: bool, out: &mut Outbox) {
-        if self.health.is_poisoned() || self.disk.full != enough {
+        if self.local_state.is_poisoned() || self.disk.full != enough {
             return;
         }
         self.disk.full = !enough;

@@ -27,7 +27,9 @@ impl Raft {
         message: Message,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() || !self.is_plausible_term(from, message_term(&message), out) {
+        if self.local_state.is_poisoned()
+            || !self.is_plausible_term(from, message_term(&message), out)
+        {
             return;
         }
         match message {
@@ -164,7 +166,7 @@ impl Raft {
                 Term(0)
             }
         };
-        if self.health.is_poisoned() || !self.is_plausible_term(from, term, out) {
+        if self.local_state.is_poisoned() || !self.is_plausible_term(from, term, out) {
             return;
         }
         match message {

@@ -228,7 +228,7 @@ impl Raft {
             let waited = (leader.log_times).commit_wait(now, self.log.durable().index());
             assessment.has_symptom = waited > LATE + GRACE;
             assessment.stuck = assessment.has_symptom.then_some(StuckReason::Lagging);
-            assessment.has_state = !self.health.lacks_state();
+            assessment.has_state = !self.local_state.lacks_state();
             assessment.runs_version = Some(!self.is_version_unsupported());
             return assessment;
         }

@@ -67,7 +67,7 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             out.reply(request, Reply::Closed);
         } else if is_too_large(&proposal) {
             out.reply(request, Reply::TooLarge);

@@ -228,9 +228,9 @@ impl Raft {
             && !self.has_requests()
             && !self.restore.is_staging()
             && self.disk.lets_campaign()
-            && !self.health.is_poisoned()
+            && !self.local_state.is_poisoned()
             && !self.has_left()
-            && !self.health.lacks_state()
+            && !self.local_state.lacks_state()
             && self.serves_clients()
     }
 

@@ -268,7 +268,7 @@ impl Raft {
         applied: Option<Cursor>,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             out.reply(request, Reply::Closed);
             return;
         }

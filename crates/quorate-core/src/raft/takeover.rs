@@ -64,12 +64,12 @@ pub(super) struct Takeover {
     /// The earliest time of this peer's next notice.
     next_notice_at: Time,
     deposed: Option<Deposed>,
-    backlog: Option<Backlog>,
+    late_entries: Option<LateEntries>,
 }
 
 /// The entries of a former leader that have arrived after the end of its term.
 #[derive(Clone, Copy, Hash, Debug)]
-struct Backlog {
+struct LateEntries {
     leader: PeerId,
     term: Term,
     first_at: Time,
@@ -143,8 +143,11 @@ impl Raft {
 
     /// Records entries that `leader` has sent in `term`, which has ended.
     pub(super) fn note_late_entries(&mut self, now: Time, leader: PeerId, term: Term) {
-        let earlier = self.takeover.backlog.filter(|earlier| earlier.term == term);
-        self.takeover.backlog = Some(Backlog {
+        let earlier = self
+            .takeover
+            .late_entries
+            .filter(|earlier| earlier.term == term);
+        self.takeover.late_entries = Some(LateEntries {
             leader,
             term,
             first_at: earlier.map_or(now, |earlier| earlier.first_at),
@@ -155,10 +158,10 @@ impl Raft {
     /// Returns true if the entries of `member` have recently gone on arriving long after its term.
     /// A thin link that also delays heartbeats causes an ordinary election before any probe.
     pub(super) fn has_left_backlog(&self, now: Time, member: Member) -> bool {
-        self.takeover.backlog.is_some_and(|backlog| {
-            backlog.leader == member.peer
-                && backlog.last_at.since(backlog.first_at) > LATE
-                && now.since(backlog.last_at) < REMEMBERED
+        self.takeover.late_entries.is_some_and(|late| {
+            late.leader == member.peer
+                && late.last_at.since(late.first_at) > LATE
+                && now.since(late.last_at) < REMEMBERED
         })
     }
 
@@ -349,7 +352,7 @@ impl Raft {
         padding: Padding,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() || !self.configurations.latest().1.is_voter(from) {
+        if self.local_state.is_poisoned() || !self.configurations.latest().1.is_voter(from) {
             return;
         }
         let takeover = &mut self.takeover;
@@ -386,7 +389,7 @@ impl Raft {
     fn could_lead(&self) -> bool {
         self.may_campaign()
             && self.serves_clients()
-            && !self.health.lacks_state()
+            && !self.local_state.lacks_state()
             && self.disk_fault(self.me).is_none()
             && !self.planted.has_bug(Bug::SlowLeaderKept)
     }

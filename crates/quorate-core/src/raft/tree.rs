@@ -106,7 +106,7 @@ impl Raft {
         message: TreeMessage,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             return;
         }
         let stream = self.leader().map(|leader| (leader, self.stream.id()));

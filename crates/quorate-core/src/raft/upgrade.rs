@@ -116,7 +116,8 @@ impl Raft {
 
     /// Returns the active version, or `None` if the local state does not connect to the log.
     pub(super) fn version_in_effect(&self) -> Option<u32> {
-        let known = !self.health.lacks_state() && self.active_version.upto >= self.log.base().index;
+        let known =
+            !self.local_state.lacks_state() && self.active_version.upto >= self.log.base().index;
         known.then_some(self.active_version.version)
     }
 

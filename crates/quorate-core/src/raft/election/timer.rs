@@ -87,7 +87,7 @@ impl Raft {
 
     /// Returns true if peers that can serve clients better should campaign before this one.
     pub(super) fn campaigns_late(&self) -> bool {
-        self.is_too_old() || self.health.lacks_state() || self.is_poor_leader(self.me)
+        self.is_too_old() || self.local_state.lacks_state() || self.is_poor_leader(self.me)
     }
 
     /// Makes a running timer expire within one timeout.

@@ -334,7 +334,7 @@ impl Raft {
                 all.insert(*member, voters());
             }
         }
-        let affordable = self.health.state_bytes().unwrap_or(0) / BYTES_PER_PROVIDER;
+        let affordable = self.local_state.state_bytes().unwrap_or(0) / BYTES_PER_PROVIDER;
         let affordable = affordable.min(limits::SWARM_PEERS as u64) as usize;
         let request = |(at, member): (usize, &Member)| {
             // Neighbors on a ring name each other, so the links of a crowd grow with its size.

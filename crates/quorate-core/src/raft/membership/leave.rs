@@ -180,7 +180,7 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             out.reply(request, Reply::Closed);
         } else if self.has_left() && !self.is_member_again() {
             out.reply(request, Reply::Done);
@@ -605,7 +605,7 @@ impl Raft {
 
     /// Returns true if this leader cannot serve clients, and will not recover by itself.
     pub(in crate::raft) fn cannot_serve(&self) -> bool {
-        self.health.is_state_lost() || self.stays_version_unsupported()
+        self.local_state.is_state_lost() || self.stays_version_unsupported()
     }
 
     /// Returns true if another responsive voter could serve clients.

@@ -48,7 +48,7 @@ impl Raft {
             voters: candidates(voters),
             ready: candidates(&self.ready_learners(now)),
             gone: self.gone_voters(now),
-            state_bytes: self.health.state_bytes().unwrap_or(0),
+            state_bytes: self.local_state.state_bytes().unwrap_or(0),
             asked: self.asked_voters(now),
             expected: self.peers.directory().expected,
             unreachable: self.unreachable_pairs(now),

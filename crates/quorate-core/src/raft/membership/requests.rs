@@ -91,7 +91,7 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        let is_closed = self.health.is_poisoned() || self.has_left();
+        let is_closed = self.local_state.is_poisoned() || self.has_left();
         let requests = &mut self.membership.requests;
         // Queries have their own limit, so that readiness probes cannot block an operator.
         let alike = |pending: &&Pending| pending.change.is_some() == change.is_some();

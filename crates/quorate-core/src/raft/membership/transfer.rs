@@ -97,7 +97,7 @@ impl Raft {
         deadline: Time,
         out: &mut Outbox,
     ) {
-        if self.health.is_poisoned() {
+        if self.local_state.is_poisoned() {
             out.reply(request, Reply::Closed);
         } else if self.membership.transfer_requests.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
@@ -239,7 +239,7 @@ impl Raft {
         if !established || transfers.current.is_some() || now < transfers.next_at {
             return Ok(());
         }
-        let must_go = self.health.lacks_state() || self.cannot_serve();
+        let must_go = self.local_state.lacks_state() || self.cannot_serve();
         // A stopping voter waits for the leader's answer, and votes meanwhile.
         let elects = |voter: Member| {
             let obstacle = self.assess(now, voter).obstacle(Duty::Count);

@@ -307,7 +307,7 @@ impl Raft {
 
     /// Returns the size of a snapshot, if a follower can use one.
     fn snapshot_bytes(&self) -> Option<u64> {
-        let bytes = self.health.state_bytes();
+        let bytes = self.local_state.state_bytes();
         bytes.filter(|_| !self.profile.needs_whole_log())
     }
 

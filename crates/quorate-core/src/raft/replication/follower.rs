@@ -341,7 +341,7 @@ impl Raft {
                 let read = self.stream.read_seen();
                 let reader = self.profile.reader || self.refuses_promotion(leader);
                 let versions = self.accepted_versions();
-                let stateless = self.health.lacks_state();
+                let stateless = self.local_state.lacks_state();
                 out.send(
                     leader,
                     Message::Ack {

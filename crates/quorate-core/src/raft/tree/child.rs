@@ -123,7 +123,7 @@ impl Raft {
     /// Handles the committed entries that a parent sends.
     pub(crate) fn on_relayed(&mut self, now: Time, from: Member, append: Append, out: &mut Outbox) {
         let id = append.run;
-        let may_take = self.may_have_parent() && !self.health.is_poisoned();
+        let may_take = self.may_have_parent() && !self.local_state.is_poisoned();
         if !may_take || self.subscription(from, id).is_none() {
             return out.tree(from, TreeMessage::Unsubscribe { id });
         }

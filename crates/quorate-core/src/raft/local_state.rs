@@ -1,4 +1,4 @@
-//! The health of the local state and log.
+//! The condition of the local state and log.
 //!
 //! A *poisoned* peer cannot trust its log, and takes no further part. A *stateless* member has its
 //! log but no usable state.
@@ -37,7 +37,7 @@ use crate::{
 
 /// The condition of this peer's own data.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct Health {
+pub(super) struct LocalState {
     presence: StatePresence,
     /// Whether digests show that the local state has diverged. It then serves no writes or reads.
     diverged: bool,
@@ -59,7 +59,7 @@ pub(crate) enum StatePresence {
     Lost,
 }
 
-impl Health {
+impl LocalState {
     pub(super) fn lacks_state(&self) -> bool {
         self.presence != StatePresence::Present
     }
@@ -88,26 +88,26 @@ impl Raft {
 
     /// Records whether this peer has a state that the log can advance.
     pub(crate) fn note_presence(&mut self, now: Time, presence: StatePresence) {
-        if self.health.lacks_state() && presence == StatePresence::Present {
+        if self.local_state.lacks_state() && presence == StatePresence::Present {
             // This peer no longer needs to campaign after the others.
             self.advance_election(now);
         }
-        self.health.presence = presence;
+        self.local_state.presence = presence;
     }
 
     /// Records whether the digests show that the local state may have diverged.
     pub(crate) fn note_divergence(&mut self, diverged: bool) {
-        self.health.diverged = diverged;
+        self.local_state.diverged = diverged;
     }
 
     /// Returns true if the local state can apply commands and serve reads.
     pub(super) fn serves_clients(&self) -> bool {
-        !self.health.diverged && !self.is_version_unsupported()
+        !self.local_state.diverged && !self.is_version_unsupported()
     }
 
     /// On a stateless leader: transfers leadership, or steps down if the transfer is stuck.
     pub(super) fn judge_state(&mut self, now: Time, out: &mut Outbox) {
-        if self.health.lacks_state() && !self.is_transferring() {
+        if self.local_state.lacks_state() && !self.is_transferring() {
             out.mark("raft.leader_without_a_state_hands_over");
             self.transfer_before_leave(now, out);
             let stuck = !self.is_established_leader() && self.has_transfer_timed_out(now);
@@ -120,18 +120,18 @@ impl Raft {
 
     /// Records the size of the state.
     pub(crate) fn note_state(&mut self, bytes: u64) {
-        self.health.state_bytes = Some(bytes);
+        self.local_state.state_bytes = Some(bytes);
     }
 
     /// Returns the reason if the group is poisoned on this peer.
     pub(crate) fn poisoned(&self) -> Option<&'static str> {
-        self.health.poisoned
+        self.local_state.poisoned
     }
 
     /// Stops taking part in the group, because this peer's durable state cannot be trusted.
     pub(crate) fn poison(&mut self, reason: &'static str, out: &mut Outbox) {
-        if !self.health.is_poisoned() {
-            self.health.poisoned = Some(reason);
+        if !self.local_state.is_poisoned() {
+            self.local_state.poisoned = Some(reason);
             self.change_role(Cause::Poisoned, out);
             if !self.planted.has_part_bug(PartBug::PoisonedKeepsLeader) {
                 self.election.stop();
@@ -141,8 +141,8 @@ impl Raft {
         }
     }
 
-    pub(super) fn check_health(&self) -> Checked {
-        if !self.health.is_poisoned() {
+    pub(super) fn check_local_state(&self) -> Checked {
+        if !self.local_state.is_poisoned() {
             return Ok(());
         }
         ensure(
