@@ -8,6 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_core::{GenesisId, Index};
+use quorate_env::unstable::Locked as _;
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -54,10 +55,7 @@ pub(crate) struct JournalGuard<'a> {
 impl Drop for JournalGuard<'_> {
     fn drop(&mut self) {
         let catalog = Arc::clone(&self.journal.view.catalog);
-        *self
-            .published
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = catalog;
+        *self.published.locked() = catalog;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     fmt, io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use object_store::{
     ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
     Result, path::Path,
 };
+use quorate_env::unstable::Locked as _;
 
 use crate::{config::StoreConfig, hash::Hash};
 
@@ -131,22 +132,18 @@ impl FaultyStore {
 
     /// Sets the faults of all later requests.
     pub fn set(&self, faults: Faults) {
-        self.state().faults = faults;
+        self.state.locked().faults = faults;
     }
 
     /// Returns the requests so far.
     pub fn counts(&self) -> Counts {
-        self.state().counts
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked().counts
     }
 
     /// Delays a request, and decides whether it fails.
     async fn admit(&self) -> Result<Faults> {
         let (faults, jitter, chance) = {
-            let mut state = self.state();
+            let mut state = self.state.locked();
             (state.faults, state.draw(), state.draw())
         };
         let delay = faults.latency + faults.jitter.mul_f64(jitter);
@@ -160,7 +157,7 @@ impl FaultyStore {
     }
 
     fn reply<T>(&self, faults: Faults, result: Result<T>) -> Result<T> {
-        match self.state().draw() < faults.lost_replies {
+        match self.state.locked().draw() < faults.lost_replies {
             true => Err(injected(io::ErrorKind::ConnectionReset)),
             false => result,
         }
@@ -171,7 +168,7 @@ impl FaultyStore {
         if faults.read_only || faults.deny_delete {
             return Err(injected(io::ErrorKind::PermissionDenied));
         }
-        self.state().counts.deletes += 1;
+        self.state.locked().counts.deletes += 1;
         let deleted = self.inner.delete(&path).await;
         self.reply(faults, deleted.map(|()| path))
     }
@@ -200,7 +197,7 @@ impl ObjectStore for FaultyStore {
     ) -> Result<PutResult> {
         let faults = self.admit().await?;
         {
-            let counts = &mut self.state().counts;
+            let counts = &mut self.state.locked().counts;
             if faults.read_only {
                 return Err(injected(io::ErrorKind::PermissionDenied));
             }
@@ -228,7 +225,7 @@ impl ObjectStore for FaultyStore {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         self.admit().await?;
-        self.state().counts.gets += 1;
+        self.state.locked().counts.gets += 1;
         self.inner.get_opts(path, options).await
     }
 
@@ -246,7 +243,7 @@ impl ObjectStore for FaultyStore {
         let (store, prefix) = (self.clone(), prefix.cloned());
         let listing = async move {
             let faults = store.admit().await?;
-            store.state().counts.lists += 1;
+            store.state.locked().counts.lists += 1;
             Ok::<_, Error>(match faults.empty_listings {
                 true => stream::empty().boxed(),
                 false => store.inner.list(prefix.as_ref()),
@@ -257,7 +254,7 @@ impl ObjectStore for FaultyStore {
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
         let faults = self.admit().await?;
-        self.state().counts.lists += 1;
+        self.state.locked().counts.lists += 1;
         let mut listing = self.inner.list_with_delimiter(prefix).await?;
         if faults.empty_listings {
             listing.objects.clear();

@@ -5,6 +5,7 @@ mod host;
 use std::{
     hash::{BuildHasher as _, RandomState},
     io,
+    sync::{Mutex, MutexGuard, PoisonError},
     time::SystemTime,
 };
 
@@ -65,5 +66,21 @@ pub fn check_disk() -> io::Result<()> {
     match host() {
         Some(host) if !host.can_write() => Err(io::ErrorKind::StorageFull.into()),
         _ => Ok(()),
+    }
+}
+
+/// Locks a mutex even if a thread has panicked while it held the lock.
+///
+/// Rejected alternative: `parking_lot`. Its mutex is not `RefUnwindSafe`, and released programs may
+/// pass our handles to `catch_unwind`.
+pub trait Locked<T> {
+    /// Waits for the lock.
+    fn locked(&self) -> MutexGuard<'_, T>;
+}
+
+impl<T> Locked<T> for Mutex<T> {
+    #[inline]
+    fn locked(&self) -> MutexGuard<'_, T> {
+        self.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

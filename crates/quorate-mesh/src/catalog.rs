@@ -35,6 +35,7 @@ use std::{
 };
 
 use quorate_core::{GroupId, NetworkId, PeerId};
+use quorate_env::unstable::Locked as _;
 use quorate_net::{
     Address,
     mesh::{MeshTransport, random},
@@ -52,10 +53,7 @@ pub use self::{
     filter::PeerFilter,
     snapshot::{CatalogSnapshot, PeerInfo},
 };
-use crate::{
-    limits::CATALOG_PEERS,
-    mesh::{MeshClosed, lock},
-};
+use crate::{limits::CATALOG_PEERS, mesh::MeshClosed};
 
 /// The peers of the mesh, with their tags and what they offer. Clones refer to the same catalog.
 ///
@@ -185,7 +183,7 @@ impl Catalog {
     }
 
     pub(crate) fn offer(&self, kind: OfferKind, name: &str) -> Result<Offer, RecordError> {
-        let mut offers = lock(&self.0.offers);
+        let mut offers = self.0.offers.locked();
         self.edit(|own| own.offers_mut(kind).insert(name.to_owned()))?;
         let key = (kind, name.to_owned());
         *offers.entry(key.clone()).or_default() += 1;
@@ -200,11 +198,11 @@ impl Catalog {
     }
 
     pub(crate) fn set_seed(&self, peer: PeerId, addresses: Option<Vec<Address>>) {
-        let mut seeds = lock(&self.0.seeds);
+        let mut seeds = self.0.seeds.locked();
         let before = seeds.remove(&peer);
         if let Some(addresses) = addresses.filter(|_| seeds.len() < CATALOG_PEERS) {
             if before.is_none_or(|before| addresses.iter().any(|it| !before.contains(it))) {
-                lock(&self.0.fresh_seeds).insert(peer);
+                self.0.fresh_seeds.locked().insert(peer);
             }
             seeds.insert(peer, addresses);
             self.0.changed.notify_one();
@@ -214,7 +212,7 @@ impl Catalog {
     /// Returns the addresses of `peer` from discovery and from its record, or `None` if neither
     /// knows the peer.
     pub(crate) fn addresses(&self, peer: PeerId) -> Option<Vec<Address>> {
-        let seed = lock(&self.0.seeds).get(&peer).cloned();
+        let seed = self.0.seeds.locked().get(&peer).cloned();
         let listed = self.get(peer).map(|info| info.addresses().to_vec());
         seed.into_iter()
             .chain(listed)
@@ -250,7 +248,7 @@ impl fmt::Debug for Catalog {
 
 impl Drop for Offer {
     fn drop(&mut self) {
-        let mut offers = lock(&self.catalog.0.offers);
+        let mut offers = self.catalog.0.offers.locked();
         if let Some(count @ 2..) = offers.get_mut(&self.key) {
             *count -= 1;
             return;

@@ -44,7 +44,7 @@ pub use self::{
 use crate::{
     Mesh,
     limits::{CALL_CONCURRENCY, CALL_TIMEOUT},
-    mesh::{Incoming, Service, lock},
+    mesh::{Incoming, Service},
 };
 
 /// The declaration of a function: its name, its request, reply and error types, and its defaults.

@@ -11,10 +11,11 @@ use std::{
     any::Any,
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use quorate_core::PeerId;
+use quorate_env::unstable::Locked as _;
 use quorate_net::mesh::{
     ConnectError, Connection, MeshTransport, Protocol, RecvStream, SendStream, UNAVAILABLE,
 };
@@ -182,7 +183,7 @@ impl Mesh {
 
     /// Returns the state of a service. The first call creates it and starts to accept its streams.
     pub(crate) fn service<S: Service>(&self) -> Arc<S> {
-        let mut services = lock(&self.0.services);
+        let mut services = self.0.services.locked();
         let known = services.get(&S::PROTOCOL).map(|it| Arc::clone(&it.state));
         if let Some(state) = known.and_then(|state| state.downcast().ok()) {
             return state;
@@ -227,7 +228,7 @@ impl Mesh {
         let (peer, protocol) = (connection.peer(), connection.protocol());
         while let Ok((send, recv)) = connection.accept_bi().await {
             let mut incoming = Incoming { peer, send, recv };
-            let accept = lock(&self.0.services).get(&protocol).map(|it| it.accept);
+            let accept = self.0.services.locked().get(&protocol).map(|it| it.accept);
             match accept {
                 Some(accept) => accept(&self, incoming),
                 None if protocol == Protocol::Catalog => {
@@ -262,12 +263,7 @@ impl Drop for StopOnDrop {
         inner.transport.stop();
         inner.pool.clear();
         // The services are dropped outside the lock, because their destructors may use the mesh.
-        let services = std::mem::take(&mut *lock(&inner.services));
+        let services = std::mem::take(&mut *inner.services.locked());
         drop(services);
     }
-}
-
-/// Locks a mutex whose value stays valid even if a holder has panicked.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

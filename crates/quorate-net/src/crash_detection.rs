@@ -26,10 +26,11 @@ use std::{
     collections::BTreeMap,
     io,
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use quorate_core::LinkId;
+use quorate_env::unstable::Locked as _;
 use tokio::{
     net::TcpStream,
     sync::{mpsc, watch},
@@ -73,7 +74,7 @@ struct Watched {
 
 impl Links {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LinkId, Watched>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

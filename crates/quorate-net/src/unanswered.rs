@@ -4,13 +4,10 @@
 //! that is probably there, and is wasted on one that has long been gone. A dial to such a peer
 //! therefore sends its packet once, and one more when it gives up.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use quorate_core::{PeerId, limits::PEERS};
+use quorate_env::unstable::Locked as _;
 use tokio::time::Instant;
 
 use crate::limits::DIAL_TIME;
@@ -41,7 +38,7 @@ struct Dials {
 impl Unanswered {
     /// Records the start of a dial. Returns true if the peer is absent.
     pub(crate) fn dial(&self, peer: PeerId) -> bool {
-        let Dials { first, streak } = &mut *self.dials();
+        let Dials { first, streak } = &mut *self.0.locked();
         if first.len() > 2 * PEERS {
             first.clear();
         }
@@ -55,7 +52,7 @@ impl Unanswered {
 
     /// Returns the time since the first unanswered dial to `peer`, or zero if there is none.
     pub(crate) fn silence(&self, peer: PeerId) -> Duration {
-        let since = self.dials().first.get(&peer).copied();
+        let since = self.0.locked().first.get(&peer).copied();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
@@ -66,13 +63,9 @@ impl Unanswered {
 
     /// Records a connection to or from `peer`.
     pub(crate) fn connected(&self, peer: PeerId) {
-        let mut dials = self.dials();
+        let mut dials = self.0.locked();
         dials.first.remove(&peer);
         dials.streak.clear();
-    }
-
-    fn dials(&self) -> MutexGuard<'_, Dials> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

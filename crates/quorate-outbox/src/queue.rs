@@ -4,11 +4,11 @@ use std::{
     collections::BTreeMap,
     fmt,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use bytes::Bytes;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use tokio::sync::{Notify, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, oneshot, watch};
 
 use crate::{
@@ -111,7 +111,7 @@ impl Queue {
         }
         let (reply, ids) = oneshot::channel();
         let is_first = {
-            let mut staged = lock(&self.0.staged);
+            let mut staged = self.0.staged.locked();
             staged.push(Push { writes, reply });
             staged.len() == 1
         };
@@ -124,7 +124,7 @@ impl Queue {
 
     fn flush(self) {
         let mut disk = self.disk();
-        let pushes = std::mem::take(&mut *lock(&self.0.staged));
+        let pushes = std::mem::take(&mut *self.0.staged.locked());
         let (mut change, mut bytes, outcomes) = {
             let state = self.state();
             (state.change(), state.bytes, state.decided.len())
@@ -289,7 +289,7 @@ impl Queue {
     pub async fn close(&self) {
         let queue = self.clone();
         let closing = blocking(move || {
-            *lock(&queue.0.disk) = Err(OutboxError::Closed);
+            *queue.0.disk.locked() = Err(OutboxError::Closed);
             queue.state().closed = Some(OutboxError::Closed);
             queue.0.changed.send_replace(());
             Ok(())
@@ -298,7 +298,7 @@ impl Queue {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.0.state)
+        self.0.state.locked()
     }
 
     /// Makes the change that `plan` describes durable, and then visible.
@@ -332,7 +332,7 @@ impl Queue {
 
     /// Locks the file. After a failure, first tries to open it again, and reads its content anew.
     fn disk(&self) -> MutexGuard<'_, Result<Disk>> {
-        let mut disk = lock(&self.0.disk);
+        let mut disk = self.0.disk.locked();
         if disk.as_ref().is_err_and(|it| *it != OutboxError::Closed) {
             *disk =
                 Disk::open(&self.0.path, self.device(), self.0.formats).map(|(disk, content)| {
@@ -419,10 +419,6 @@ fn size((label, payload): &(String, Bytes)) -> usize {
 
 fn random() -> Result<[u8; 16]> {
     env::random_bytes().map_err(|error| OutboxError::Invalid(format!("no random numbers: {error}")))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn blocking<T: Send + 'static>(

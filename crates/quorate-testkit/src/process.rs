@@ -14,12 +14,12 @@ use std::{
     io,
     pin::{Pin, pin},
     rc::Rc,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard},
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
-use quorate_env::unstable::Delivery;
+use quorate_env::unstable::{Delivery, Locked as _};
 use tokio::{
     runtime::{Builder, Runtime},
     task::{JoinHandle, LocalSet},
@@ -189,7 +189,7 @@ impl ClockWatch {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<(Instant, Waker)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 
@@ -212,7 +212,7 @@ struct Blocking {
 
 impl Blocking {
     fn lock(&self) -> MutexGuard<'_, Thread> {
-        self.thread.lock().unwrap_or_else(PoisonError::into_inner)
+        self.thread.locked()
     }
 
     fn set(&self, next: Thread) {

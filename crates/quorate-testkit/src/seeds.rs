@@ -8,11 +8,13 @@ use std::{
     ops::Range,
     panic::{self, AssertUnwindSafe},
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         mpsc::{self, RecvTimeoutError},
     },
     thread,
 };
+
+use quorate_env::unstable::Locked as _;
 
 use crate::limits::PROGRESS_TIME;
 
@@ -38,7 +40,7 @@ pub(crate) fn search<T: Send>(
         passed: 0,
         found: BTreeMap::new(),
     });
-    let search = || search.lock().unwrap_or_else(PoisonError::into_inner);
+    let search = || search.locked();
     let work = || loop {
         let Some(seed) = search().begin() else { return };
         let finding = panic::catch_unwind(AssertUnwindSafe(|| try_seed(seed)));

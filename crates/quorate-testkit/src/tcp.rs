@@ -5,11 +5,13 @@ use std::{
     io::{self, ErrorKind, Read as _},
     net::{IpAddr, Ipv4Addr, SocketAddr},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll, Waker},
 };
 
-use quorate_env::unstable::{Accepted, Channel as _, Listener, Priority, Process, Stream};
+use quorate_env::unstable::{
+    Accepted, Channel as _, Listener, Locked as _, Priority, Process, Stream,
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{mpsc, oneshot},
@@ -131,7 +133,7 @@ struct Incoming {
 
 impl Buffer {
     fn lock(&self) -> MutexGuard<'_, Incoming> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Ends the connection for the side that reads this buffer and writes to `outgoing`.

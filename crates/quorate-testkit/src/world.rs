@@ -10,12 +10,14 @@ use std::{
     fmt, io,
     net::{Ipv4Addr, SocketAddr},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, SystemTime},
 };
 
 use quorate_core::PeerId;
-use quorate_env::unstable::{self as env, Channel, Listener, Process, StateDigest, Status, Stream};
+use quorate_env::unstable::{
+    self as env, Channel, Listener, Locked as _, Process, StateDigest, Status, Stream,
+};
 use quorate_sim::{Rng, unstable::rng};
 use tokio::sync::Notify;
 
@@ -124,7 +126,7 @@ impl World {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Returns true if this thread may take the lock, which it holds if the kit itself panics.
@@ -260,7 +262,7 @@ impl Boot {
     }
 
     pub(crate) fn rng(&self) -> MutexGuard<'_, Rng> {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rng.locked()
     }
 
     pub(crate) fn add_work(&self, time: Duration) {

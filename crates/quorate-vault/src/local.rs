@@ -9,11 +9,11 @@ use std::{
     fs::{self, File},
     io::{self, ErrorKind},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
 use object_store::local::LocalFileSystem;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 
 use crate::{
     error::{Unusable, VaultError},
@@ -69,7 +69,7 @@ impl LocalDir {
     }
 
     pub(crate) fn set_lock(&self, lock: &Arc<DirLock>) {
-        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(lock);
+        *self.lock.locked() = Arc::downgrade(lock);
     }
 
     /// Runs `work` on a blocking thread. The directory stays locked until the work has ended, even
@@ -79,11 +79,7 @@ impl LocalDir {
         work: impl FnOnce(&Path) -> T + Send + 'static,
     ) -> T {
         let path = self.path.clone();
-        let lock = self
-            .lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .upgrade();
+        let lock = self.lock.locked().upgrade();
         unblock(move || {
             let _lock = lock;
             work(&path)

@@ -5,9 +5,10 @@
 //! arrives in time, measured on the challenger's own monotonic clock, the challenger takes the
 //! lease. The timing affects only availability: the journal's order fences the former holder.
 
-use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_core::{GenesisId, Index};
+use quorate_env::unstable::Locked as _;
 use tokio::time::Instant;
 
 use super::Writer;
@@ -173,7 +174,7 @@ impl Writer {
     }
 
     fn observe(&self, lease: &Lease) -> (Duration, bool) {
-        let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watch = self.watch.locked();
         (watch.silence(lease), watch.saw_renewal)
     }
 

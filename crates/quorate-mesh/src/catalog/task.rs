@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures::StreamExt as _;
 use quorate_core::PeerId;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_net::mesh::{
     MeshTransport,
     gossip::{Gossip, Input, Output, Timer},
@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     limits::{CATALOG_TICK, DEPARTURE_TIME, JOINS_PER_TICK, SESSION_INBOX},
-    mesh::{Incoming, lock},
+    mesh::Incoming,
 };
 
 /// With fewer neighbors than this, a peer also joins through peers that it hears from.
@@ -205,10 +205,10 @@ impl Task {
     fn join(&mut self, now: Instant) {
         let entries = self.replica.entries();
         let is_live = |peer: &PeerId| entries.get(peer).is_some_and(|it| it.is_live());
-        let seeds = lock(&self.catalog.0.seeds);
+        let seeds = self.catalog.0.seeds.locked();
         let mut candidates: BTreeSet<_> = seeds.keys().copied().filter(|it| !is_live(it)).collect();
         drop(seeds);
-        let fresh = std::mem::take(&mut *lock(&self.catalog.0.fresh_seeds));
+        let fresh = std::mem::take(&mut *self.catalog.0.fresh_seeds.locked());
         self.contacts.reset(fresh);
         let lost = entries
             .iter()

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use quorate_env::unstable::Locked as _;
 use quorate_net::mesh::{
     ConnectError, Protocol,
     gossip::{Gossip, Input, Output},
@@ -164,7 +165,7 @@ async fn a_partition_heals_over_quic() {
 async fn a_partition_heals_without_any_seed() {
     let fixture = Fixture::memory(4).await;
     for i in 0..4 {
-        lock(&fixture.mesh(i).catalog().0.seeds).clear();
+        fixture.mesh(i).catalog().0.seeds.locked().clear();
     }
     partition_heals(fixture, &[0, 1], &[2, 3]).await;
 }

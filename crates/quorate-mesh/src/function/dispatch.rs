@@ -12,6 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
@@ -21,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     CallContext, Functions,
     handler::{Registration, Results},
-    lock,
     message::{self, Answer, Call, FRAME, Fault, Refusal, ToCaller, ToHandler},
 };
 use crate::{
@@ -62,7 +62,7 @@ impl Dispatcher<'_> {
         let deadline = Instant::now() + Duration::from_micros(call.timeout_us).min(LONGEST_CALL);
         let queue = Duration::from_micros(call.queue_us).min(CALL_QUEUE_TIME);
         let _load = Load::add(&self.functions.load);
-        let handler = lock(&self.functions.handlers).get(call.function).cloned();
+        let handler = self.functions.handlers.locked().get(call.function).cloned();
         let Some(handler) = handler else {
             return self.end(refused(Refusal::NotOffered, ""), false).await;
         };

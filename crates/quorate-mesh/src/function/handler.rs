@@ -4,11 +4,12 @@ use std::{collections::btree_map::Entry, fmt, sync::Arc};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, StreamExt as _, stream::BoxStream};
+use quorate_env::unstable::Locked as _;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::{CallContext, Function, Functions, ServeError, lock};
+use super::{CallContext, Function, Functions, ServeError};
 use crate::{
     Mesh, PayloadError, PeerFilter,
     catalog::{Offer, OfferKind},
@@ -155,7 +156,7 @@ impl Handler {
     ) -> Result<Self, ServeError> {
         let functions = mesh.service::<Functions>();
         let registration = Arc::new(registration);
-        match lock(&functions.handlers).entry(name.to_owned()) {
+        match functions.handlers.locked().entry(name.to_owned()) {
             Entry::Occupied(_) => return Err(ServeError::Duplicate(name.to_owned())),
             Entry::Vacant(entry) => entry.insert(Arc::clone(&registration)),
         };
@@ -192,7 +193,7 @@ impl Drop for Handler {
     fn drop(&mut self) {
         self.registration.draining.cancel();
         self.registration.stopped.cancel();
-        lock(&self.functions.handlers).remove(&self.name);
+        self.functions.handlers.locked().remove(&self.name);
     }
 }
 

@@ -10,17 +10,14 @@ use std::{
 };
 
 use quorate_core::PeerId;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_net::mesh::{Connection, Protocol, RecvStream, SendStream};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
 };
 
-use super::{
-    lock,
-    selection::{self, Candidate, Link},
-};
+use super::selection::{self, Candidate, Link};
 use crate::{
     CatalogSnapshot, Mesh, PeerInfo,
     limits::{CALL_DIAL_WAIT, CALL_IDLE_STREAMS, CALL_LOAD_AGE, CALL_REDIAL, CONNECTION_IDLE},
@@ -75,7 +72,7 @@ impl Pool {
         let me = catalog.me().id();
         // Reading a round trip can lock the catalog, so it happens before the pool is locked.
         let rtts: Vec<_> = handlers.iter().map(|info| info.rtt()).collect();
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         if state.remotes.len() > catalog.len() {
             state.remotes.retain(|peer, _| catalog.get(*peer).is_some());
         }
@@ -113,7 +110,7 @@ impl Pool {
     /// Starts a dial to a candidate.
     pub(super) fn dial(self: &Arc<Self>, mesh: &Mesh, now: Instant, candidate: &Candidate) {
         let peer = candidate.peer;
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         let remote = state.remotes.entry(peer).or_default();
         remote.dial = Some(Link::Dialing(match remote.dial {
             Some(Link::Dialing(_)) => return,
@@ -127,7 +124,7 @@ impl Pool {
         mesh.spawn(async move {
             let result = dialer.connect(peer, Protocol::Functions).await;
             let is_connected = result.is_ok();
-            if let Some(remote) = lock(&pool.state).remote(peer, &identity) {
+            if let Some(remote) = pool.state.locked().remote(peer, &identity) {
                 let failed = Link::Failed(Instant::now() + CALL_REDIAL);
                 remote.dial = result.is_err().then_some(failed);
                 remote.connection = result.ok();
@@ -144,7 +141,7 @@ impl Pool {
         let mut seen = None;
         loop {
             sleep(CONNECTION_IDLE).await;
-            let mut state = lock(&self.state);
+            let mut state = self.state.locked();
             let Some(remote) = state.remote(peer, identity) else {
                 return;
             };
@@ -158,7 +155,7 @@ impl Pool {
 
     /// Starts an attempt, and returns an idle stream to the peer if there is one.
     pub(super) fn attempt(&self, peer: PeerId) -> (Attempt, Option<Channel>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         state.attempts += 1;
         let attempts = state.attempts;
         let remote = state.remotes.entry(peer).or_default();
@@ -169,7 +166,7 @@ impl Pool {
 
     /// Records the load in a call's last message, and keeps the stream for another call.
     pub(super) fn finish(&self, attempt: &Attempt, load: u32, channel: Option<Channel>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         let Some(remote) = state.remote(attempt.peer, &Arc::downgrade(&attempt.in_flight)) else {
             return;
         };
@@ -185,7 +182,7 @@ impl Pool {
 #[cfg(test)]
 impl Pool {
     pub(super) fn idle_streams(&self, peer: PeerId) -> usize {
-        let state = lock(&self.state);
+        let state = self.state.locked();
         state.remotes.get(&peer).map_or(0, |it| it.idle.len())
     }
 }

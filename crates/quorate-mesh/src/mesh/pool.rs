@@ -6,13 +6,14 @@
 use std::{collections::BTreeMap, sync::Arc, sync::Mutex};
 
 use quorate_core::PeerId;
+use quorate_env::unstable::Locked as _;
 use quorate_net::mesh::{ConnectError, Connection, Protocol};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
-use super::{Mesh, lock};
+use super::Mesh;
 use crate::{catalog::PeerInfo, limits::CONNECTION_IDLE};
 
 #[derive(Default)]
@@ -35,7 +36,7 @@ impl Pool {
     ) -> Result<Connection, ConnectError> {
         let instance = mesh.catalog().get(peer).as_ref().map(PeerInfo::instance);
         let mut dialed = {
-            let mut slots = lock(&self.0);
+            let mut slots = self.0.locked();
             if mesh.is_closed() {
                 return Err(ConnectError::Closed);
             }
@@ -57,7 +58,7 @@ impl Pool {
     pub(super) async fn close_idle(&self) {
         loop {
             sleep(CONNECTION_IDLE / 4).await;
-            lock(&self.0).retain(|_, slot| {
+            self.0.locked().retain(|_, slot| {
                 if matches!(&*slot.dialed.borrow(), Some(Ok(it)) if it.is_in_use()) {
                     slot.used_at = Instant::now();
                 }
@@ -67,7 +68,7 @@ impl Pool {
     }
 
     pub(super) fn clear(&self) {
-        lock(&self.0).clear();
+        self.0.locked().clear();
     }
 }
 

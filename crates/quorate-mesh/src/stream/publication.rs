@@ -7,6 +7,7 @@ use std::{
 };
 
 use quorate_core::PeerId;
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -17,7 +18,6 @@ use super::{send_queue::SendQueue, serve::Registration, until};
 use crate::{
     Catalog, PeerFilter, PeerInfo,
     limits::{DEPARTURE_TIME, STREAM_CONNECT_GRACE},
-    mesh::lock,
 };
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(super) struct Publication {
 
 impl Publication {
     pub(super) fn lock(&self) -> MutexGuard<'_, SendQueue> {
-        lock(&self.queue)
+        self.queue.locked()
     }
 
     /// Changes the queue and wakes the sessions and the handles.
@@ -84,11 +84,11 @@ impl Publication {
     /// or they may be dead, so the wait is limited and is not repeated for the same peers.
     pub(super) async fn wait_for_listed_consumers(&self) {
         let connected = until(&self.changed, || {
-            let is_complete = self.missing_consumers().is_subset(&lock(&self.absent));
+            let is_complete = self.missing_consumers().is_subset(&self.absent.locked());
             (is_complete || self.lock().is_finished()).then_some(())
         });
         if timeout(STREAM_CONNECT_GRACE, connected).await.is_err() {
-            *lock(&self.absent) = self.missing_consumers();
+            *self.absent.locked() = self.missing_consumers();
         }
     }
 

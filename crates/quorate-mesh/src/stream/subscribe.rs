@@ -11,6 +11,7 @@ use std::{
 
 use futures::task::AtomicWaker;
 use quorate_core::PeerId;
+use quorate_env::unstable::Locked as _;
 use quorate_net::mesh::{Protocol, RecvStream, SendStream};
 use tokio::{
     sync::{Notify, mpsc},
@@ -28,7 +29,7 @@ use super::{
         Violation,
     },
 };
-use crate::{Mesh, PeerFilter, catalog::Offer, limits::STREAM_PRODUCERS, mesh::lock};
+use crate::{Mesh, PeerFilter, catalog::Offer, limits::STREAM_PRODUCERS};
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
@@ -104,7 +105,7 @@ impl Subscriber {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.locked()
     }
 
     pub(super) fn has_ended(&self) -> bool {

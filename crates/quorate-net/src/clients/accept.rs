@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeSet, VecDeque},
     net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Instant,
 };
 
@@ -15,6 +15,7 @@ use iroh::{
     endpoint::{Connection, Incoming, VarInt},
     protocol::{IncomingFilter, IncomingFilterOutcome},
 };
+use quorate_env::unstable::Locked as _;
 use tokio::sync::mpsc;
 
 use super::{ALPN, Stream};
@@ -51,7 +52,7 @@ impl Transport {
     /// Starts to accept clients, until the queue is dropped. Returns `None` if a queue exists.
     #[doc(hidden)]
     pub fn accept_clients(&self) -> Option<mpsc::Receiver<Accepted>> {
-        let mut clients = lock(&self.clients().0);
+        let mut clients = self.clients().0.locked();
         if clients.server.as_ref().is_some_and(|it| !it.is_closed()) {
             return None;
         }
@@ -64,7 +65,7 @@ impl Transport {
 impl Slot {
     /// Passes a new connection to the server, or refuses it.
     pub(crate) fn admit(&self, connection: Connection) {
-        let mut clients = lock(&self.0);
+        let mut clients = self.0.locked();
         let Some(server) = clients.server.clone().filter(|it| !it.is_closed()) else {
             return close(&connection, "the peer does not serve clients by key");
         };
@@ -111,7 +112,7 @@ impl Accepted {
     /// # Errors
     /// The limit on authenticated connections, which is reached.
     pub fn authenticate(&self) -> Result<(), usize> {
-        let (id, mut clients) = (self.connection.stable_id(), lock(&self.slot.0));
+        let (id, mut clients) = (self.connection.stable_id(), self.slot.0.locked());
         if clients.authenticated.contains(&id) {
             return Ok(());
         }
@@ -135,7 +136,7 @@ impl Accepted {
 impl Drop for Accepted {
     fn drop(&mut self) {
         self.close("the peer is stopping");
-        let (id, mut clients) = (self.connection.stable_id(), lock(&self.slot.0));
+        let (id, mut clients) = (self.connection.stable_id(), self.slot.0.locked());
         if !clients.authenticated.remove(&id) {
             clients.unauthenticated.retain(|it| it.stable_id() != id);
         }
@@ -155,7 +156,9 @@ pub(crate) fn handshake_filter() -> IncomingFilter {
     Arc::new(move |incoming: &Incoming| {
         let offered = incoming.decrypt().and_then(|initial| initial.alpns());
         let is_client = offered.map(|all| all.map_while(Result::ok).any(|it| it == ALPN));
-        lock(&rates).admit(is_client, incoming.remote_addr_validated(), Instant::now())
+        rates
+            .locked()
+            .admit(is_client, incoming.remote_addr_validated(), Instant::now())
     })
 }
 
@@ -187,10 +190,6 @@ impl Rates {
 
 fn close(connection: &Connection, reason: &str) {
     connection.close(Closing::Aborted.number(), codes::clip(reason));
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -14,9 +14,10 @@ use iroh::{
     endpoint::{Connection, ConnectionError},
 };
 use quorate_core::PeerId;
+use quorate_env::unstable::Locked as _;
 use tokio::{runtime::Handle, sync::Mutex as AsyncMutex, time::timeout};
 
-use super::{ALPN, Stream, accept::lock};
+use super::{ALPN, Stream};
 use crate::{
     address::Address,
     causes::with_causes,
@@ -69,7 +70,7 @@ impl Drop for Bound {
 impl Dialer {
     /// Replaces the members. Open streams are not affected.
     pub fn set_members(&self, new: impl IntoIterator<Item = (PeerId, Vec<Address>)>) {
-        let mut members = lock(&self.members);
+        let mut members = self.members.locked();
         let mut old = std::mem::take(&mut *members);
         for (peer, addresses) in new {
             let kept = old.remove(&peer).unwrap_or_default();
@@ -83,7 +84,7 @@ impl Dialer {
     /// # Errors
     /// The cause, for people. The member has received nothing.
     pub async fn open(&self, peer: PeerId) -> Result<Stream, String> {
-        let member = lock(&self.members).get_mut(&peer).map(|member| {
+        let member = self.members.locked().get_mut(&peer).map(|member| {
             member.was_used = true;
             member.clone()
         });
@@ -110,13 +111,13 @@ impl Dialer {
     /// Returns true if the connection to `peer` is open.
     pub fn is_connected(&self, peer: PeerId) -> bool {
         let dialed = |it: &Member| it.dialed.try_lock().ok()?.clone();
-        let dialed = lock(&self.members).get(&peer).and_then(dialed);
+        let dialed = self.members.locked().get(&peer).and_then(dialed);
         dialed.is_some_and(|it| it.connection.close_reason().is_none())
     }
 
     /// Returns why the last connection to `peer` has closed, if it has.
     pub fn close_reason(&self, peer: PeerId) -> Option<String> {
-        let members = lock(&self.members);
+        let members = self.members.locked();
         let dialed = members.get(&peer)?.dialed.try_lock().ok()?.clone()?;
         dialed.connection.close_reason().map(describe)
     }
@@ -124,7 +125,7 @@ impl Dialer {
     /// Returns a connected member that has an open stream, or has had one since the last call.
     pub fn take_active(&self) -> Option<PeerId> {
         let mut active = None;
-        for (peer, member) in lock(&self.members).iter_mut() {
+        for (peer, member) in self.members.locked().iter_mut() {
             let was_used = std::mem::take(&mut member.was_used);
             let is_active = |it: &Arc<Dialed>| {
                 (was_used || Arc::strong_count(it) > 1) && it.connection.close_reason().is_none()
@@ -181,7 +182,7 @@ impl Dialer {
 
     fn options(&self) -> EndpointOptions {
         let (mut relays, mut listen) = (BTreeSet::new(), IpAddr::from(Ipv4Addr::LOCALHOST));
-        for address in lock(&self.members).values().flat_map(|it| &it.addresses) {
+        for address in self.members.locked().values().flat_map(|it| &it.addresses) {
             match address {
                 Address::Ip(ip) if ip.is_ipv4() && ip.ip().is_loopback() => continue,
                 Address::Ip(_) => {}

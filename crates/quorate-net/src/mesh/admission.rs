@@ -10,8 +10,7 @@ use quorate_core::{
     access::{Admission, Fingerprint, Secret},
     limits::SECRETS,
 };
-
-use super::registry::lock;
+use quorate_env::unstable::Locked as _;
 
 /// The reason for refusing a peer that no closed group admits.
 pub(super) const NOT_ADMITTED: &str =
@@ -27,19 +26,19 @@ pub(super) struct Admissions(Mutex<Vec<Admission>>);
 impl Admissions {
     pub(super) fn set(&self, mut admissions: Vec<Admission>) {
         admissions.retain(|it| it.policy.is_closed);
-        *lock(&self.0) = admissions;
+        *self.0.locked() = admissions;
     }
 
     /// Returns the secrets that this peer proves, and that it can verify.
     pub(super) fn secrets(&self) -> Vec<Secret> {
-        let admissions = lock(&self.0);
+        let admissions = self.0.locked();
         let secrets = admissions.iter().flat_map(Admission::named_secrets);
         secrets.take(PROOFS).collect()
     }
 
     /// Returns true if `peer`, which has proven the secrets `proven`, is admitted.
     pub(super) fn admits(&self, peer: PeerId, proven: &[Fingerprint]) -> bool {
-        let admissions = lock(&self.0);
+        let admissions = self.0.locked();
         let policies = || admissions.iter().map(|it| &it.policy);
         let is_revoked = policies().any(|it| it.revoked.contains_key(&peer));
         admissions.is_empty() || (!is_revoked && policies().any(|it| it.admits(peer, proven)))

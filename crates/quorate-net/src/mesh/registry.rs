@@ -3,12 +3,13 @@
 //! The transport owns this state and the state never refers to the transport, so there is no
 //! reference cycle that would keep the endpoint's port.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use quorate_core::{
     GroupId, GroupKey, NetworkId, PeerId,
     access::{Admission, Fingerprint},
 };
+use quorate_env::unstable::Locked as _;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
@@ -50,7 +51,7 @@ impl Slot {
         network: NetworkId,
         key: GroupKey,
     ) -> Result<(Arc<Registry>, mpsc::Receiver<Connection>), AlreadyJoined> {
-        let mut slot = lock(&self.registry);
+        let mut slot = self.registry.locked();
         if slot.as_ref().is_some_and(|it| !it.is_stopped()) {
             return Err(AlreadyJoined);
         }
@@ -70,7 +71,7 @@ impl Slot {
     }
 
     pub(super) fn get(&self) -> Option<Arc<Registry>> {
-        lock(&self.registry).clone().filter(|it| !it.is_stopped())
+        self.registry.locked().clone().filter(|it| !it.is_stopped())
     }
 
     /// Closes the connections to blocked peers.
@@ -103,7 +104,7 @@ impl Slot {
         let Some(registry) = self.get() else {
             return;
         };
-        for (connection, proven) in lock(&registry.connections).iter() {
+        for (connection, proven) in registry.connections.locked().iter() {
             let refused = |it: &Connection| !registry.admits(it.peer(), proven);
             if let Some(connection) = connection.upgrade().filter(refused) {
                 connection.close(NOT_ADMITTED);
@@ -163,7 +164,7 @@ impl Registry {
         blocked: &Blocked,
     ) -> Result<(), &'static str> {
         // The checks are under the lock, so a concurrent stop or block sees the connection.
-        let mut connections = lock(&self.connections);
+        let mut connections = self.connections.locked();
         connections.retain(|it| it.0.is_alive());
         let refusal = if self.is_stopped() {
             SHUT_DOWN
@@ -188,7 +189,7 @@ impl Registry {
 
     /// Returns the open connections.
     pub(super) fn open(&self) -> Vec<Connection> {
-        let connections = lock(&self.connections);
+        let connections = self.connections.locked();
         let alive = connections.iter().filter_map(|it| it.0.upgrade());
         alive.filter(|it| !it.is_closed()).collect()
     }
@@ -199,8 +200,4 @@ impl Registry {
             connection.close(SHUT_DOWN);
         }
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,7 +8,7 @@ use quorate_core::{
     GroupKey, NetworkId, PeerId,
     access::{Admission, Fingerprint},
 };
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
     connection::Kind,
     handshake::{self, NO_MESH},
     memory,
-    registry::{Registry, lock},
+    registry::Registry,
 };
 use crate::{
     address::Address,
@@ -101,7 +101,7 @@ impl MeshTransport {
     /// Returns a stream of this peer's addresses: the current list, and then every change. The
     /// stream is empty on an in-process network.
     pub fn watch_addresses(&self) -> BoxStream<'static, Vec<Address>> {
-        match &*lock(&self.transport) {
+        match &*self.transport.locked() {
             Some(AnyTransport::Endpoint(quic)) => quic.watch_addresses(),
             _ => stream::empty().boxed(),
         }
@@ -123,7 +123,7 @@ impl MeshTransport {
         addresses: Vec<Address>,
         protocol: Protocol,
     ) -> Result<Connection, ConnectError> {
-        let transport = lock(&self.transport).clone();
+        let transport = self.transport.locked().clone();
         let transport = transport.filter(|_| !self.is_stopped());
         let transport = transport.ok_or(ConnectError::Closed)?;
         let blocked = match &transport {
@@ -157,7 +157,7 @@ impl MeshTransport {
     /// Closes all mesh connections and releases the transport. Group links stay open.
     pub fn stop(&self) {
         self.registry.stop();
-        *lock(&self.transport) = None;
+        *self.transport.locked() = None;
     }
 
     /// Returns true once this side or the whole transport has stopped.

@@ -5,10 +5,10 @@ use std::{
     io::{self, Write as _},
     panic::resume_unwind,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use tokio::runtime::Handle;
 
 use super::{sync_all, sync_directory};
@@ -24,7 +24,7 @@ pub async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
     // A runtime that shuts down drops its queued jobs, but still waits for a caller in `block_on`.
     let work = Arc::new(Mutex::new(Some(work)));
     let run = move || {
-        let work = work.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let work = work.locked().take();
         work.expect("the work runs once")()
     };
     match runtime.spawn_blocking(run.clone()).await {

@@ -2,13 +2,14 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use futures::{Stream, stream};
 use quorate_backup::{Reader, StoreError};
 use quorate_core::{GroupId, Index};
+use quorate_env::unstable::Locked as _;
 use tokio::{
     runtime::Handle,
     task::JoinHandle,
@@ -193,7 +194,7 @@ impl Backup {
     }
 
     fn abort(&self) {
-        let mut attached = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attached = self.attached.locked();
         if attached.take().is_some() {
             self.task.abort();
             self.context.show_stopped();

@@ -18,9 +18,11 @@ mod world;
 use std::{
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     thread,
 };
+
+use quorate_env::unstable::Locked as _;
 
 use self::world::World;
 
@@ -63,7 +65,7 @@ fn run(seed: u64) -> Result<(), String> {
 #[test]
 fn random_faults_and_mistakes_keep_the_promises_of_a_backup() {
     let (seeds, failures) = (Mutex::new(seeds()), Mutex::new(Vec::new()));
-    let next = || seeds.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let next = || seeds.locked().next();
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {

@@ -10,11 +10,12 @@ use std::{
     collections::HashMap,
     fmt,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
 use bytes::Bytes;
 use quorate_core::Cursor;
+use quorate_env::unstable::Locked as _;
 use quorate_state::{Change, View, tree::Tree};
 use tokio::{runtime::Handle, sync::watch};
 
@@ -111,7 +112,7 @@ impl Replacement {
     }
 
     fn share(self: &Arc<Self>, prefixes: Prefixes, from: Bytes) -> Arc<Computed> {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.locked();
         let id = (prefixes.clone(), from.clone());
         if let Some(shared) = pending.get(&id).and_then(Weak::upgrade) {
             return shared;

@@ -18,12 +18,12 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, Weak,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_store::{FileError, FileOp, FileOpId, FileRequest, FileResult, segment_number};
 use quorate_vault::unstable::Modified;
 use tokio::{
@@ -116,7 +116,7 @@ impl Inventory {
 
     /// Checks the files if that is due or requested. Returns true if the check finds the log lost.
     pub(crate) fn update(&mut self) -> bool {
-        let requests = std::mem::take(&mut *self.watch.requests());
+        let requests = std::mem::take(&mut *self.watch.requests.locked());
         if !requests.is_empty() {
             self.check_log(usize::MAX);
             for reply in requests {
@@ -178,14 +178,14 @@ impl DirWatch {
 
     /// Makes the next [`Inventory::update`] check all segments, and reply whether the log is lost.
     pub(crate) fn request_check(&self, reply: oneshot::Sender<bool>) {
-        self.requests().push(reply);
+        self.requests.locked().push(reply);
     }
 
     /// Returns a signal for each time that files of a vault have come or gone. Dropping the signal
     /// ends the watch.
     pub(crate) fn watch_vault(&self, path: &Path) -> Arc<Notify> {
         let changed = Arc::default();
-        self.vaults().push_back(WatchedVault {
+        self.vaults.locked().push_back(WatchedVault {
             path: path.to_owned(),
             changed: Arc::downgrade(&changed),
             modified: None,
@@ -195,19 +195,11 @@ impl DirWatch {
     }
 
     fn check_vaults(&self) {
-        let count = self.vaults().len().min(INVENTORY_VAULTS);
+        let count = self.vaults.locked().len().min(INVENTORY_VAULTS);
         // Async tasks take the lock too, so it is not held while the disk works.
-        let mut due = Vec::from_iter(self.vaults().drain(..count));
+        let mut due = Vec::from_iter(self.vaults.locked().drain(..count));
         due.retain_mut(WatchedVault::check);
-        self.vaults().extend(due);
-    }
-
-    fn requests(&self) -> MutexGuard<'_, Vec<oneshot::Sender<bool>>> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn vaults(&self) -> MutexGuard<'_, VecDeque<WatchedVault>> {
-        self.vaults.lock().unwrap_or_else(PoisonError::into_inner)
+        self.vaults.locked().extend(due);
     }
 }
 

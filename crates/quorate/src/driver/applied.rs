@@ -1,8 +1,9 @@
 //! Stores how far each group is applied, off the driver task: at most once a second while that
 //! changes, and when the peer stops. The task of an idle peer waits without a timer.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::watch,
     task::{JoinHandle, spawn_blocking},
@@ -76,7 +77,7 @@ impl AppliedStore {
     /// Prevents further writes, as a crash would. Blocks while a write is in progress.
     pub(super) fn abandon(&self) {
         self.saver.abort();
-        *self.writer.lock() = None;
+        *self.writer.files.locked() = None;
     }
 }
 
@@ -86,7 +87,7 @@ impl Writer {
     async fn save(&self, records: Records, is_last: bool, has_failed: bool) -> bool {
         let writer = self.clone();
         let saving = spawn_blocking(move || {
-            let mut files = writer.lock();
+            let mut files = writer.files.locked();
             let save = |it: &mut AppliedFiles| it.save(&records, writer.clock.now());
             let saved = files.as_mut().map_or(Ok(()), save);
             files.take_if(|_| is_last);
@@ -97,9 +98,5 @@ impl Writer {
             tracing::warn!(target: "quorate::disk", %error, "cannot record the last known state");
         }
         saved.is_ok()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<AppliedFiles>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

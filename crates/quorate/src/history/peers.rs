@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use quorate_core::{
     Entries, GenesisId, Index, PeerId, Term,
     wire::{LogReply, LogRequest},
 };
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::{Notify, oneshot},
     time::{Instant, timeout},
@@ -202,7 +203,7 @@ impl Peers {
         let entered = self.group.shared.mailbox.enter(fetch);
         entered.map_err(|_| RecoveryError::Closed)?;
         let Some(answer) = unless_silent(limit, &arriving, answer).await else {
-            let mut silent = self.silent();
+            let mut silent = self.silent.locked();
             silent.retain(|_, since| since.elapsed() < SILENT_PEER);
             silent.insert(peer, Instant::now());
             return Ok(Err("did not answer in time"));
@@ -211,12 +212,8 @@ impl Peers {
     }
 
     fn is_silent(&self, peer: PeerId) -> bool {
-        let since = self.silent().get(&peer).copied();
+        let since = self.silent.locked().get(&peer).copied();
         since.is_some_and(|since| since.elapsed() < SILENT_PEER)
-    }
-
-    fn silent(&self) -> MutexGuard<'_, BTreeMap<PeerId, Instant>> {
-        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use quorate_core::{GroupId, NetworkId, PeerId, Time};
+use quorate_env::unstable::Locked as _;
 use quorate_state::Machine;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -67,13 +68,13 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn add_group(&self, group: &Arc<GroupShared>, machine: Weak<dyn Machine>) {
-        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.groups.locked();
         groups.push((Arc::downgrade(group), machine));
     }
 
     /// Returns the open groups with their state machines, the oldest first.
     pub(crate) fn groups(&self) -> Vec<(Arc<GroupShared>, Arc<dyn Machine>)> {
-        let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.groups.locked();
         let groups = groups.iter();
         let open = groups.filter_map(|(group, machine)| group.upgrade().zip(machine.upgrade()));
         open.collect()

@@ -8,12 +8,13 @@ use std::{
     io::ErrorKind,
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use quorate_core::{Cursor, Entries, Entry, GenesisId, Index, Term};
+use quorate_env::unstable::Locked as _;
 use quorate_store::unstable::{StoredEntries, StoredLog};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -103,7 +104,7 @@ impl EvictedLog {
     }
 
     fn readers(&self) -> MutexGuard<'_, Readers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, SystemTime},
 };
 
 use quorate_core::PeerId;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 
 use crate::base::clock::BootInstant;
 
@@ -93,7 +93,7 @@ impl Continued {
 impl AgreedClock {
     /// Returns the voters' clocks, if they disagreed in a recent measurement.
     pub(crate) fn dispute(&self) -> Option<Readings> {
-        let latest = self.latest();
+        let latest = self.latest.locked();
         let latest = latest
             .as_ref()
             .filter(|latest| latest.at.elapsed() < REFRESH)?;
@@ -102,7 +102,7 @@ impl AgreedClock {
 
     /// Returns `None` before the first measurement.
     pub(crate) fn continued(&self) -> Option<Continued> {
-        let latest = self.latest();
+        let latest = self.latest.locked();
         let latest = latest.as_ref()?;
         let age = latest.at.elapsed();
         let clocks = latest.readings.values().map(|time| *time + age);
@@ -115,16 +115,12 @@ impl AgreedClock {
     }
 
     pub(crate) fn store(&self, mut new: Measurement) {
-        let mut latest = self.latest();
+        let mut latest = self.latest.locked();
         if let (GroupTime::Disputed(estimate), Some(old)) = (&mut new.time, &*latest) {
             let between = old.at.elapsed().saturating_sub(new.at.elapsed());
             *estimate = old.time.after(between).estimate();
         }
         *latest = Some(new);
-    }
-
-    fn latest(&self) -> MutexGuard<'_, Option<Measurement>> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

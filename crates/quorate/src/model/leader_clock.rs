@@ -3,10 +3,11 @@
 //! A few more wrong clocks would change when tokens expire. The leader stamps registrations, keyed
 //! commands, access edits and markers, so the comparison needs no message of its own.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use quorate_core::{Body, Entry, StateOp, Term, Wall};
+use quorate_env::unstable::Locked as _;
 use tokio::time::Instant;
 
 use super::access::Confirmation;
@@ -31,13 +32,13 @@ impl LeaderClock {
         let stamp = current.find_map(stamp).filter(is_recent);
         if let Some(leader) = stamp.and_then(|it| DateTime::from_timestamp_millis(it.0 as i64)) {
             let sample = large(today() - leader).map(|_| (leader, Instant::now()));
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sample;
+            *self.0.locked() = sample;
         }
     }
 
     /// Returns how far this peer is ahead. A correction of its own clock counts at once.
     pub(crate) fn skew(&self) -> Option<TimeDelta> {
-        let (leader, at) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (leader, at) = (*self.0.locked())?;
         large(today() - leader - TimeDelta::from_std(at.elapsed()).ok()?)
     }
 }

@@ -8,13 +8,9 @@
 //! Rejected alternative: counting the bytes that the HTTP client takes. Eight parts fit into the
 //! send buffers at once, and then look silent for a minute at 1 Mbit/s.
 
-use std::{
-    collections::BTreeSet,
-    pin::pin,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, pin::pin, sync::Mutex, time::Duration};
 
+use quorate_env::unstable::Locked as _;
 use tokio::time::{Instant, timeout};
 
 use crate::{
@@ -45,7 +41,7 @@ impl Link {
 
     /// Records that a large download has received bytes, which may starve other requests.
     pub(super) fn mark_busy(&self) {
-        *self.busy.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.busy.locked() = Some(Instant::now());
     }
 
     /// Waits for the reply to a small request, or for the next chunk of a reply.
@@ -55,7 +51,7 @@ impl Link {
             if let Ok(received) = timeout(self.idle / CHECKS, &mut next).await {
                 return Ok(received);
             }
-            let busy = *self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+            let busy = *self.busy.locked();
             let is_starved = busy.is_some_and(|at| at.elapsed() < self.idle);
             let timeouts = if is_starved { STARVED_TIMEOUTS } else { 1 };
             let silence = began.elapsed();

@@ -4,11 +4,12 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
 use quorate_core::GroupId;
+use quorate_env::unstable::Locked as _;
 use quorate_net::{
     Address,
     rendezvous::{PeerRecord, Registration, Rendezvous},
@@ -94,7 +95,7 @@ impl OwnRecord {
 impl GuardWrite {
     /// Writes or removes the guard. Blocks.
     pub(in crate::driver) fn execute(self) {
-        let registration = lock(&self.registration);
+        let registration = self.registration.locked();
         let done = if self.is_needed {
             registration.remind(self.group, &self.directory)
         } else {
@@ -114,7 +115,7 @@ async fn write_changes(
         let mut delay = FIRST_RETRY;
         while let Some(registration) = registration.upgrade() {
             let record = changes.borrow_and_update().clone();
-            let Err(error) = unblock(move || lock(&registration).update(&record)).await else {
+            let Err(error) = unblock(move || registration.locked().update(&record)).await else {
                 break;
             };
             tracing::warn!(target: "quorate::net", %error, "cannot publish the new address");
@@ -124,8 +125,4 @@ async fn write_changes(
             delay = (delay * 2).min(LONGEST_RETRY);
         }
     }
-}
-
-fn lock(registration: &Mutex<Registration>) -> MutexGuard<'_, Registration> {
-    registration.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,14 +3,14 @@
 use std::{
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         mpsc::{self as std_mpsc, RecvTimeoutError},
     },
     thread,
     time::Duration,
 };
 
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_store::{FileOp, FileOpId, FileRequest, FileResult};
 use tokio::{
     sync::mpsc,
@@ -80,19 +80,15 @@ pub(super) struct Guards(Arc<Mutex<Vec<GuardWrite>>>);
 
 impl Guards {
     pub(super) fn push(&self, guard: GuardWrite) {
-        self.lock().push(guard);
+        self.0.locked().push(guard);
     }
 
     fn execute(&self) {
         // The driver takes the lock too, so it is not held while the disk works.
-        let pending = std::mem::take(&mut *self.lock());
+        let pending = std::mem::take(&mut *self.0.locked());
         for guard in pending {
             guard.execute();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<GuardWrite>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -24,13 +24,14 @@ use std::{
     path::{Path, PathBuf},
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use quorate_core::{Cursor, Digest, Entries, GenesisId, GroupId, Index};
+use quorate_env::unstable::Locked as _;
 use quorate_net::with_causes;
 use quorate_state::{Fork, Machine};
 use quorate_vault::{
@@ -119,7 +120,7 @@ struct Offered {
 impl ReplayContext {
     /// Adds a reader to the next replay.
     pub(super) fn enqueue(self: &Arc<Self>, reader: Reader) {
-        let mut queued = self.queued();
+        let mut queued = self.queued.locked();
         queued.push(reader);
         if queued.len() > 1 {
             return;
@@ -142,14 +143,14 @@ impl ReplayContext {
 
     /// Removes the queued readers whose subscribers have gone.
     pub(super) fn prune(&self) {
-        self.queued().retain(Reader::is_open);
+        self.queued.locked().retain(Reader::is_open);
     }
 
     /// Queues each of the stalled readers once it has taken the slice, or has found it dropped.
     fn retain(self: &Arc<Self>, Offered { slice, mut readers }: Offered) {
         let slice = Arc::new(slice);
         let (context, own) = (Arc::clone(self), Arc::downgrade(&slice));
-        let mut retained = self.retained();
+        let mut retained = self.retained.locked();
         if retained.len() == RETAINED_SLICES {
             retained.pop_front();
         }
@@ -160,7 +161,7 @@ impl ReplayContext {
                     context.enqueue(reader);
                 }
             }
-            (context.retained()).retain(|it| Arc::as_ptr(it) != own.as_ptr());
+            (context.retained.locked()).retain(|it| Arc::as_ptr(it) != own.as_ptr());
         });
     }
 
@@ -173,14 +174,6 @@ impl ReplayContext {
             true => RUNNING_REPLAYS as u32,
             false => 1,
         }
-    }
-
-    fn retained(&self) -> MutexGuard<'_, VecDeque<Arc<ChangesByPrefix>>> {
-        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn queued(&self) -> MutexGuard<'_, Vec<Reader>> {
-        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -223,7 +216,7 @@ impl ChangeReplay {
     async fn run(&mut self) -> Option<()> {
         let (slots, count) = (&self.context.slots, self.context.slots_per_replay());
         self.slot = Arc::clone(slots).acquire_many_owned(count).await.ok();
-        self.readers = mem::take(&mut self.context.queued());
+        self.readers = mem::take(&mut self.context.queued.locked());
         let genesis = self.readers.first()?.after.genesis;
         for other in (self.readers).extract_if(.., |it| it.after.genesis != genesis) {
             self.context.enqueue(other);
