@@ -357,16 +357,19 @@ fn the_route_is_described_and_its_refusals_lead_to_success() {
                 let mut fields = body.as_object().unwrap().keys();
                 assert!(fields.all(|field| described[field].is_object()), "{body}");
             }
-            let too_large = refusal(&url, "a".repeat(20_000)).await;
-            assert!(too_large.contains("send a smaller body"), "{too_large}");
+            let refused = async |name: &str| {
+                let mut request = ApiRequest::get("/v1/session", secs(5)).with_json(&name);
+                request.method = "POST".parse().unwrap();
+                match Endpoint::parse(&url).unwrap().exchange(request).await {
+                    Err(CallError::Status(answer)) => answer,
+                    _ => panic!("the attempt was not refused"),
+                }
+            };
+            let too_large: Value = refused(&"a".repeat(20_000)).await.json().unwrap();
+            assert_eq!(too_large["hint"], "send a smaller body");
 
             sleep(secs(10)).await;
-            let mut request = ApiRequest::get("/v1/session", secs(5)).with_json(&"bob");
-            request.method = "POST".parse().unwrap();
-            let answer = Endpoint::parse(&url).unwrap().exchange(request).await;
-            let Err(CallError::Status(answer)) = answer else {
-                panic!("the attempt was not limited");
-            };
+            let answer = refused("bob").await;
             let wait: u64 = answer.headers["retry-after"].to_str()?.parse()?;
             assert!((15..=20).contains(&wait), "{wait}");
             sleep(secs(wait)).await;
