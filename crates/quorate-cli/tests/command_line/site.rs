@@ -51,7 +51,7 @@ fn exchange(peer: &Up, host: &str, headers: &str) -> String {
 }
 
 fn has_problem(peer: &Up, cause: &str) -> bool {
-    let problems = peer.status()["problems"].to_string();
+    let problems = peer.status()["alarms"].to_string();
     problems.contains("refused_site") && problems.contains(cause)
 }
 
