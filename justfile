@@ -64,8 +64,8 @@ book:
 
 # Regenerate the pages that are made from program output
 reference:
-    QUORATE_WRITE_BOOK=1 cargo test --workspace --test cli book::
-    QUORATE_WRITE_BOOK=1 cargo test --workspace --test transcripts bank::
+    QUORATE_WRITE_BOOK=1 cargo test --workspace --test cli -- --include-ignored book::
+    QUORATE_WRITE_BOOK=1 cargo test --workspace --test transcripts -- --include-ignored bank::
 
 # Rebuild the web pages that the crates embed (needs Node.js)
 ui:
@@ -95,7 +95,7 @@ simulate *ARGS:
 
 # Kill and restart durable peers under load: `just torture CYCLES=1000`
 torture $QUORATE_TORTURE="CYCLES=25":
-    cargo test --release -p quorate-cli --test cli torture::restarts
+    cargo test --release -p quorate-cli --test cli -- --include-ignored torture::restarts
 
 # Plant each known bug and measure how many seeds it takes to find
 canaries *ARGS:

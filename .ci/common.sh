@@ -63,9 +63,23 @@ with_lints() {
   RUSTFLAGS="-D warnings --cfg tokio_unstable" RUSTC_WORKSPACE_WRAPPER=clippy-driver "$@"
 }
 
-# Runs `cargo test` on the build of .ci/run.
+# both_tiers ARGUMENT...: runs `cargo test` with the slow tests too, and fails if no test has passed.
+both_tiers() {
+  local log separator=(--)
+  if [[ " $* " == *" --no-run "* ]]; then
+    cargo test "$@"
+    return
+  fi
+  [[ " $* " != *" -- "* ]] || separator=()
+  log=$(mktemp)
+  cargo test "$@" "${separator[@]}" --include-ignored | tee "$log" || return
+  grep -q '^test result: ok\. [1-9]' "$log" || fail "no test matches: cargo test $*"
+  rm "$log"
+}
+
+# Runs tests of either tier on the build of .ci/run.
 debug_test() {
-  CARGO_INCREMENTAL=0 with_lints cargo test --locked --workspace --features networks "$@"
+  CARGO_INCREMENTAL=0 with_lints both_tiers --locked --workspace --features networks "$@"
 }
 
 # build_commit COMMIT: sets `built` to the commit's command, in that commit's release profile.

@@ -70,4 +70,4 @@ jobs:
       - run: cargo update
       - run: cargo build --workspace --all-features
       - run: target/debug/quorate demo
-      - run: cargo test --workspace --lib --test end_to_end
+      - run: cargo test --workspace --lib --test end_to_end -- --include-ignored

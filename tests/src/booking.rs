@@ -18,6 +18,7 @@ macro_rules! also_against_booking {
         mod booking {
             $(
                 #[test]
+                #[ignore = "slow"]
                 fn $test() {
                     $crate::with_booking(super::$test);
                 }

@@ -137,7 +137,7 @@ fn queues_are_bounded() {
 
 #[test]
 fn no_work_is_marked_unfinished() {
-    let mut violations = search(&rust_files(), &["todo!", "unimplemented!", "#[ignore"]);
+    let mut violations = search(&rust_files(), &["todo!", "unimplemented!"]);
     // The markers are split, so that this file does not match.
     let marks = [["TO", "DO"], ["FIX", "ME"], ["XX", "X"], ["HA", "CK"]].map(|part| part.concat());
     for file in files(|path| path.ends_with(".rs") || path.ends_with(".md")) {
@@ -148,8 +148,40 @@ fn no_work_is_marked_unfinished() {
         }
     }
     report(
-        "the code has no unfinished work and no ignored test",
+        "the code has no unfinished work",
         "finish the work, or remove it and document the limit in the book",
+        &violations,
+    );
+}
+
+#[test]
+fn a_test_is_ignored_only_as_slow() {
+    const MARKER: &str = "#[ignore = \"slow\"]";
+    const ALWAYS_SLOW: [&str; 5] = [
+        "torture",
+        "terminals",
+        "histories",
+        "compatibility/upgrade",
+        "compatibility/stored_",
+    ];
+    let mut violations = Vec::new();
+    for file in rust_files() {
+        let code = code_of(&file.text);
+        for at in occurrences(&code, "#[ignore") {
+            if !file.text[at..].starts_with(MARKER) {
+                violations.push(file.line(line_of(&code, at)));
+            }
+        }
+        let module = file.path.strip_prefix("crates/quorate-cli/tests/");
+        let is_slow = |module: &str| ALWAYS_SLOW.iter().any(|slow| module.starts_with(slow));
+        let tests = code.matches("#[test]").count() + code.matches("#[tokio::test").count();
+        if module.is_some_and(is_slow) && tests > file.text.matches(MARKER).count() {
+            violations.push(file.line(1));
+        }
+    }
+    report(
+        "slow tests have one marker, which `.ci/run` overrides",
+        &format!("write {MARKER}; every test in {ALWAYS_SLOW:?} needs it"),
         &violations,
     );
 }
