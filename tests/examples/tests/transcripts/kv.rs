@@ -53,11 +53,11 @@ fn the_bank_refuses_invalid_commands() {
     ask(&mut one, "open grace 20", "Ok(20)");
     ask(&mut one, "move ada grace 30", "Ok(70)");
     let mut two = start(MACHINE, &shown[3], place.path());
-    ask(&mut two, "balance grace", "Some(50)");
+    ask(&mut two, "balance grace", "grace has 50");
     ask(&mut two, "open ada 1", "Err(Exists)");
     ask(&mut one, "move ada grace 80", "Err(Balance(70))");
     ask(&mut one, "move ada alan 1", "NoAccount");
-    ask(&mut one, "sum", "Some(120)");
+    ask(&mut one, "sum", "the sum is 120");
     two.closes();
     two.ends_as(&shown[3]);
     one.closes();

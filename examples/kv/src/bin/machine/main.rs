@@ -5,6 +5,7 @@
 
 mod bank;
 
+use anyhow::Context as _;
 use quorate::prelude::*;
 
 use self::bank::{Bank, Command, Query};
@@ -46,9 +47,13 @@ async fn answer(bank: &Group<Bank>, line: &str) -> anyhow::Result<()> {
         }
         ["balance", owner] => {
             let query = Query::Balance(owner.to_owned());
-            println!("{:?}", bank.query(query, Read::Linearizable).await??);
+            let balance = bank.query(query, Read::Linearizable).await??;
+            println!("{owner} has {}", balance.context("no such account")?);
         }
-        ["sum"] => println!("{:?}", bank.query(Query::Sum, Read::Linearizable).await??),
+        ["sum"] => {
+            let sum = bank.query(Query::Sum, Read::Linearizable).await??;
+            println!("the sum is {}", sum.context("the sum is too large")?);
+        }
         _ => println!("open OWNER AMOUNT, move FROM TO AMOUNT, balance OWNER, sum"),
     }
     Ok(())
