@@ -17,7 +17,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::SystemTime,
@@ -28,7 +28,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_api::wire::{CollectionItem, CollectionPage, OperationResult, STORED_REPRESENTATION};
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_outbox::{Entry, Queue};
 use redb::ReadableTableMetadata as _;
 use serde_json::value::RawValue;
@@ -414,9 +414,7 @@ impl Follower {
     }
 
     pub(super) fn dismissed(&self) -> MutexGuard<'_, Vec<Arc<Entry>>> {
-        self.dismissed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.dismissed.locked()
     }
 
     pub(super) async fn close(&self) {

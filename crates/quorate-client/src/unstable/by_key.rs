@@ -8,12 +8,13 @@ use std::{
 
 use futures::future::BoxFuture;
 use quorate_api::{connection_string::ConnectionString, failure::Failure};
+use quorate_env::unstable::Locked as _;
 use quorate_net::{PeerId, clients::Dialer};
 use tokio::time::sleep;
 
 use crate::limits::{ANSWER_TIME, MEMBERS_POLL};
 
-use super::{call::ApiRequest, endpoint::Endpoint, selector::Endpoints, session::locked};
+use super::{call::ApiRequest, endpoint::Endpoint, selector::Endpoints};
 
 /// Receives the connection string after each change of the members.
 pub type OnChange = Box<dyn Fn(&ConnectionString) + Send + Sync>;
@@ -32,7 +33,7 @@ pub struct ByKey {
 // The token must not reach a log.
 impl fmt::Debug for ByKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ByKey({:?})", locked(&self.known).1)
+        write!(f, "ByKey({:?})", self.known.locked().1)
     }
 }
 
@@ -53,7 +54,7 @@ impl ByKey {
 
     /// Returns the string with the members that were learned last.
     pub fn string(&self) -> ConnectionString {
-        locked(&self.known).0.clone()
+        self.known.locked().0.clone()
     }
 
     /// Closes all connections, and waits up to a few seconds until the members know.
@@ -63,7 +64,7 @@ impl ByKey {
 
     /// Returns true if the set of members has changed.
     fn set(&self, string: ConnectionString) -> bool {
-        let mut known = locked(&self.known);
+        let mut known = self.known.locked();
         self.dialer.set_members(string.members.iter().map(|it| {
             // An address of an unknown kind is skipped, because another address may work.
             let addresses = it.1.iter().filter_map(|address| address.parse().ok());
@@ -110,7 +111,7 @@ impl ByKey {
 
 impl Endpoints for ByKey {
     fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
-        Ok(locked(&self.known).1.clone())
+        Ok(self.known.locked().1.clone())
     }
 
     fn are_named(&self) -> bool {

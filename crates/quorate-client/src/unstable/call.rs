@@ -6,7 +6,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ use hyper::{
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use quorate_api::{failure::Failure, text};
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
@@ -133,7 +133,7 @@ impl ApiRequest {
 
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.current().fmt(f)
+        self.current.locked().fmt(f)
     }
 }
 
@@ -188,18 +188,21 @@ impl Peer {
 
     /// Like [`Self::ask_once`], but the error says whether the peer may have seen the request.
     pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
-        let endpoint = self.current().clone();
+        let endpoint = self.current.locked().clone();
         endpoint.exchange(call).await
     }
 
     /// Returns true if the current endpoint [has closed](Endpoint::has_closed) its connection.
     pub fn has_closed(&self) -> bool {
-        self.current().has_closed()
+        self.current.locked().has_closed()
     }
 
     /// Returns the current endpoint and its history, if the peer was chosen among several.
     pub fn origin(&self) -> Option<(Endpoint, &str)> {
-        Some((self.current().clone(), &self.failover.as_ref()?.genesis))
+        Some((
+            self.current.locked().clone(),
+            &self.failover.as_ref()?.genesis,
+        ))
     }
 
     /// Moves to a random other peer, if that one is available. The usual choice prefers fast peers,
@@ -209,7 +212,7 @@ impl Peer {
             return;
         };
         let mut others = failover.endpoints.clone();
-        others.retain(|other| *other != *self.current());
+        others.retain(|other| *other != *self.current.locked());
         let Some(at) = (env::random() as usize).checked_rem(others.len()) else {
             return;
         };
@@ -222,7 +225,7 @@ impl Peer {
             .ok()
             .and_then(|survey| survey.replacement(&failover.genesis, true))
         {
-            self.current().clone_from(next);
+            self.current.locked().clone_from(next);
         }
     }
 
@@ -232,7 +235,7 @@ impl Peer {
         method: &Method,
         attempt: impl Fn(Endpoint) -> F,
     ) -> Result<T, CallError> {
-        let mut endpoint = self.current().clone();
+        let mut endpoint = self.current.locked().clone();
         let Some(failover) = &self.failover else {
             return attempt(endpoint).await;
         };
@@ -252,13 +255,9 @@ impl Peer {
             };
             let why = error.failure().message;
             (failover.notify)(&format!("note: {why}; trying {next}"));
-            self.current().clone_from(next);
+            self.current.locked().clone_from(next);
             endpoint = next.clone();
         }
-    }
-
-    fn current(&self) -> MutexGuard<'_, Endpoint> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -17,6 +17,7 @@ use quorate_api::{
     limits::TIMEOUT,
     wire::LeaseBody,
 };
+use quorate_env::unstable::Locked as _;
 use tokio::time::timeout;
 
 use crate::limits::{ANSWER_TIME, LOCK_GRACE, WATCH_RETRY};
@@ -25,7 +26,7 @@ use super::{
     answer::{Answer, foreign},
     call::ApiRequest,
     clock::BootInstant,
-    session::{Session, locked},
+    session::Session,
 };
 
 /// The least time that a peer gets for one request.
@@ -126,7 +127,7 @@ impl KeepAlive {
             self.renewed().wait(self.ttl / 4).await;
             let renewed = self.session.persist(&call, self.ttl + WATCH_RETRY).await;
             match renewed.and_then(|(answer, sent)| answer.judged().map(|_| sent)) {
-                Ok(sent) => *locked(&self.renewed) = sent,
+                Ok(sent) => *self.renewed.locked() = sent,
                 Err(failure) => return failure,
             }
         }
@@ -162,7 +163,7 @@ impl KeepAlive {
             () = renewed.wait(limit) => return Err(self.not_renewed(&self.session.problem())),
         };
         answer.judged()?;
-        *locked(&self.renewed) = sent;
+        *self.renewed.locked() = sent;
         Ok(())
     }
 
@@ -187,7 +188,7 @@ impl KeepAlive {
     }
 
     fn renewed(&self) -> BootInstant {
-        *locked(&self.renewed)
+        *self.renewed.locked()
     }
 
     fn not_renewed(&self, why: &str) -> Failure {

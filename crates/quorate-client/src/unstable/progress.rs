@@ -6,9 +6,8 @@ use std::{
     time::Duration,
 };
 
+use quorate_env::unstable::Locked as _;
 use tokio::time::{Instant, timeout_at};
-
-use super::session::locked;
 
 /// The time until which a request's transfer counts as progressing. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -41,11 +40,11 @@ impl Progress {
 
     /// Returns `None` if no transfer has made progress yet.
     pub(super) fn until(&self) -> Option<Instant> {
-        *locked(&self.0.until)
+        *self.0.until.locked()
     }
 
     pub(super) fn record(&self, until: Instant) {
-        *locked(&self.0.until) = Some(until);
+        *self.0.until.locked() = Some(until);
         for part in &self.0.parts {
             part.record(until);
         }

@@ -8,7 +8,7 @@
 //! checks the peer, so that the next call does not wait for the same hung peer.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use quorate_api::{
     failure::{Code, Failure},
     wire::StatusSummary,
 };
+use quorate_env::unstable::Locked as _;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep_until, timeout},
@@ -124,7 +125,7 @@ impl Session {
             let can_move = result.as_ref().is_err_and(has_stopped) && self.selector.has_choice();
             let failure = match result {
                 Ok(answer) => {
-                    *locked(&self.problem) = None;
+                    *self.problem.locked() = None;
                     self.selector.note_history(&answer);
                     attempt.finish();
                     return Ok((answer, sent));
@@ -143,7 +144,7 @@ impl Session {
             if let Some(numbers) = call.numbers.as_ref().filter(|_| is_error(&failure, "busy")) {
                 numbers.acknowledge();
             }
-            *locked(&self.problem) = Some(failure.message.clone());
+            *self.problem.locked() = Some(failure.message.clone());
             let has_progressed = call.progress.until() != progress;
             let next = if can_move {
                 retries.next_elsewhere(began, has_progressed)
@@ -198,7 +199,7 @@ impl Session {
         }
         match self.selector.peer_after(failed).await {
             Ok(next) if is_current() => {
-                *locked(&self.peer) = Arc::new(next);
+                *self.peer.locked() = Arc::new(next);
                 None
             }
             Err(failure) if self.selector.history.is_some() => {
@@ -260,12 +261,12 @@ impl Session {
     /// Says why requests do not get through.
     pub fn problem(&self) -> String {
         let silent = || format!("{} did not respond", self.peer());
-        let problem = locked(&self.problem).clone();
+        let problem = self.problem.locked().clone();
         problem.unwrap_or_else(silent)
     }
 
     pub(super) fn peer(&self) -> Arc<Peer> {
-        Arc::clone(&locked(&self.peer))
+        Arc::clone(&self.peer.locked())
     }
 }
 
@@ -317,8 +318,4 @@ pub(super) fn changed_nothing(error: &CallError) -> bool {
                 || answer.is_declined()
         }
     }
-}
-
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

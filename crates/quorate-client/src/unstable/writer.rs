@@ -22,7 +22,7 @@ use quorate_api::{
     failure::{Code, Failure},
     wire::{ClientBody, RegistrationBody, StatusSummary},
 };
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use serde::Deserialize;
 use tokio::{
     runtime::Handle,
@@ -35,7 +35,7 @@ use super::{
     answer::{Answer, foreign, is_error, refuses_token},
     call::ApiRequest,
     endpoint::CallError,
-    session::{Session, changed_nothing, is_temporary, locked},
+    session::{Session, changed_nothing, is_temporary},
 };
 
 pub use numbers::Numbers;
@@ -81,7 +81,7 @@ struct Registration {
 impl Registration {
     /// Returns the release, unless it is not this process's to send.
     fn release(&self) -> Option<impl Future<Output = ()> + use<>> {
-        let owner = locked(&self.owner).take();
+        let owner = self.owner.locked().take();
         let (session, _) = owner.filter(|(_, owner)| *owner == process::id())?;
         let call = ApiRequest {
             method: Method::DELETE,
@@ -231,7 +231,7 @@ impl Writer {
             match self.send(&call, deadline, may_be_applied).await {
                 Err(failure) if refuses_key(&failure) => {
                     // Another process may still be using this registration.
-                    locked(&key.registration.owner).take();
+                    key.registration.owner.locked().take();
                     let mut current = self.registration.lock().await;
                     current.take_if(|it| Arc::ptr_eq(it, &key.registration));
                     let is_last = match deadline {

@@ -21,6 +21,7 @@ use quorate::{
     health::{Problem, ProblemKind},
     unstable::problems::{ProblemSource, problem},
 };
+use quorate_env::unstable::Locked as _;
 
 use self::sink::Sink;
 use crate::base::limits::{AUDIT_BYTES, AUDIT_PIPE_RETRY, AUDIT_RETRY, AUDIT_STALL, SHUTDOWN_TIME};
@@ -149,7 +150,7 @@ impl Queue {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.locked()
     }
 
     fn write_until_closed(&self, sink: &mut Sink) {

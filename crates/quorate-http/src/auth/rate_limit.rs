@@ -7,11 +7,11 @@
 use std::{
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     net::IpAddr,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use tokio::time::{Instant, sleep};
 
 use crate::base::limits::{BARRIER_INTERVAL, FAILURE_BURST, FAILURE_INTERVAL, FAILURE_SLOTS};
@@ -81,7 +81,7 @@ impl AddressLimit {
         });
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((self.salt, network));
         let slot = &self.slots[hash as usize % FAILURE_SLOTS];
-        let mut restored = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut restored = slot.locked();
         let now = Instant::now();
         let used = restored.saturating_duration_since(now) + self.interval;
         let wait = used.saturating_sub(self.interval.saturating_mul(self.burst));

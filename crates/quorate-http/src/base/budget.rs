@@ -16,7 +16,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -25,6 +25,7 @@ use axum::{extract::Request, http::StatusCode};
 use bytes::Bytes;
 use quorate::unstable::{Memory, Pressure};
 use quorate_api::text::size;
+use quorate_env::unstable::Locked as _;
 use quorate_state::unstable::guard::Owner;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -124,7 +125,7 @@ impl Budget {
     }
 
     fn free_of(&self, owner: Option<Owner>) -> Arc<Semaphore> {
-        let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owners = self.owners.locked();
         owners
             .get(&owner)
             .and_then(Weak::upgrade)
@@ -215,7 +216,7 @@ impl Reservation {
     /// Changes the reservation to `bytes`. Returns false if that would have to wait.
     pub(crate) fn try_resize(&self, bytes: usize) -> bool {
         let wanted = self.budget.permits(bytes);
-        let mut held = self.held();
+        let mut held = self.held.locked();
         let kept = match held.take() {
             Some(Held::Permits(all)) => all.shrink(wanted).map(Held::Permits),
             Some(Held::Loan(mut loan)) => loan.resize(bytes).then_some(Held::Loan(loan)),
@@ -239,7 +240,7 @@ impl Reservation {
 
     /// Raises the reservation to at least `bytes` of spare memory, unless it has as many permits.
     fn try_grow(&self, bytes: usize, borrower: Borrower) -> bool {
-        match &mut *self.held() {
+        match &mut *self.held.locked() {
             Some(Held::Loan(loan)) => loan.resize(bytes.max(loan.bytes)),
             Some(Held::Permits(permits)) if permits.own.num_permits() >= bytes => true,
             held => self
@@ -281,7 +282,7 @@ impl Reservation {
         if self.try_grow(bytes, borrower) {
             return Ok(());
         }
-        let has = match &*self.held() {
+        let has = match &*self.held.locked() {
             Some(Held::Permits(permits)) => permits.own.num_permits(),
             _ => 0,
         };
@@ -301,7 +302,7 @@ impl Reservation {
             acquired = acquired => acquired.ok().flatten().ok_or_else(|| self.refusal())?,
             () = borrowed => return Ok(()),
         };
-        let mut held = self.held();
+        let mut held = self.held.locked();
         if let Some(Held::Permits(earlier)) = held.take() {
             permits.own.merge(earlier.own);
             permits.shared.merge(earlier.shared);
@@ -368,10 +369,6 @@ impl Reservation {
             "this peer has no spare memory, and is at its limit for large requests and responses: \
              {limit}, and {own} per token"
         ))
-    }
-
-    fn held(&self) -> MutexGuard<'_, Option<Held>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,11 +6,12 @@
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use quorate::unstable::Memory;
+use quorate_env::unstable::Locked as _;
 use tokio::sync::Notify;
 
 #[derive(Debug)]
@@ -53,7 +54,7 @@ impl Backlog {
 
     /// Counts `chunk` for as long as the result exists. `close` ends the connection that has it.
     pub(crate) fn track(self: &Arc<Self>, chunk: Bytes, close: &Arc<Notify>) -> Bytes {
-        let (mut chunks, region) = (self.chunks(), (chunk.as_ptr().addr(), chunk.len()));
+        let (mut chunks, region) = (self.chunks.locked(), (chunk.as_ptr().addr(), chunk.len()));
         if !chunks.users.contains_key(&region) {
             chunks.bytes += chunk.len();
         }
@@ -75,11 +76,7 @@ impl Backlog {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.chunks().bytes
-    }
-
-    fn chunks(&self) -> MutexGuard<'_, Chunks> {
-        self.chunks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.chunks.locked().bytes
     }
 }
 
@@ -103,7 +100,7 @@ impl AsRef<[u8]> for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        let mut chunks = self.backlog.chunks();
+        let mut chunks = self.backlog.chunks.locked();
         if let Some((region, _)) = chunks.unsent.remove(&self.number) {
             chunks.release(region);
         }
@@ -128,7 +125,7 @@ mod tests {
         unsent.push(backlog.track(event(), &new));
         assert!(is_closed(&old) && !is_closed(&sharing) && !is_closed(&new));
         drop(unsent);
-        let chunks = backlog.chunks();
+        let chunks = backlog.chunks.locked();
         assert!(chunks.bytes == 0 && chunks.unsent.is_empty() && chunks.users.is_empty());
     }
 }

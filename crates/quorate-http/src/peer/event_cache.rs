@@ -5,11 +5,12 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
 use bytes::Bytes;
 use quorate::Position;
+use quorate_env::unstable::Locked as _;
 
 /// Hands out the cache of the current watchers. The cache is freed when the last one goes.
 #[derive(Debug, Default)]
@@ -77,7 +78,7 @@ impl SharedEvents {
 
 impl EventCache {
     pub(crate) fn get(&self, id: &Id) -> Option<Encoded> {
-        let events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let events = self.0.locked();
         events.by_id.get(id).cloned()
     }
 
@@ -89,7 +90,7 @@ impl EventCache {
     ) -> Result<Encoded, E> {
         // The lock is held while encoding, because all watchers ask for an entry at the same time.
         // A program's own serializer may panic under it.
-        let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.0.locked();
         if let Some(cached) = events.by_id.get(&id) {
             return Ok(cached.clone());
         }

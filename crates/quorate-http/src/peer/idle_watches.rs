@@ -5,9 +5,10 @@
 
 use std::{
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::Notify,
     task::coop::consume_budget,
@@ -44,7 +45,7 @@ impl IdleWatches {
             tokio::spawn(Arc::clone(self).run(Arc::downgrade(peer)));
             Vec::new()
         };
-        (lock(&self.0).get_or_insert_with(start)).push(Arc::downgrade(&timer));
+        (self.0.locked().get_or_insert_with(start)).push(Arc::downgrade(&timer));
         timer
     }
 
@@ -53,19 +54,19 @@ impl IdleWatches {
             sleep(WATCH_CHECK).await;
             let is_healthy = (peer.upgrade())
                 .is_some_and(|it| it.check_participating().is_ok() && it.why().is_none());
-            let timers = lock(&self.0).as_mut().map(mem::take).unwrap_or_default();
+            let timers = self.0.locked().as_mut().map(mem::take).unwrap_or_default();
             let (now, mut open) = (Instant::now(), Vec::with_capacity(timers.len()));
             for weak in timers {
                 consume_budget().await;
                 let Some(timer) = weak.upgrade() else {
                     continue;
                 };
-                if !is_healthy || *lock(&timer.due) <= now || !(timer.is_admitted)() {
+                if !is_healthy || *timer.due.locked() <= now || !(timer.is_admitted)() {
                     timer.fired.notify_one();
                 }
                 open.push(weak);
             }
-            let mut timers = lock(&self.0);
+            let mut timers = self.0.locked();
             open.extend(timers.take().into_iter().flatten());
             if open.is_empty() {
                 return;
@@ -79,7 +80,7 @@ impl Timer {
     /// Waits for the first check at or after `due`, or for an earlier one that finds a problem.
     /// Cancel-safe.
     pub(crate) async fn wait(&self, due: Instant) {
-        *lock(&self.due) = due;
+        *self.due.locked() = due;
         self.fired.notified().await;
     }
 }
@@ -88,8 +89,4 @@ impl std::fmt::Debug for IdleWatches {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("IdleWatches").finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeMap,
     mem,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use quorate::{
     Cursor, Group, ItemExpiry, ReadError, Revision, Snapshot,
     unstable::{self, Inspect},
 };
+use quorate_env::unstable::Locked as _;
 use quorate_state::{
     View,
     collections::{self, Kind, MapView, Metadata, decode_value, lease},
@@ -94,7 +95,7 @@ impl KeyReads {
     ) -> Result<Found, ApiError> {
         let (round, index) = self.join([key], timeout);
         let outcome = round.wait(check).await?;
-        let slot = mem::take(&mut locked(&round.slots)[index]);
+        let slot = mem::take(&mut round.slots.locked()[index]);
         Ok(match slot.state {
             Some(state) => look_up(&state, &slot.key),
             None => outcome.map(|cursor| (cursor, slot.stored)),
@@ -111,7 +112,7 @@ impl KeyReads {
         let count = keys.len();
         let (round, first) = self.join(keys, timeout);
         let outcome = round.wait(check).await?;
-        let mut slots = locked(&round.slots);
+        let mut slots = round.slots.locked();
         let found = slots[first..][..count].iter_mut().map(|slot| {
             let is_small = slot.state.take().is_none();
             is_small.then(|| outcome.clone().map(|cursor| (cursor, slot.stored.take())))
@@ -125,9 +126,9 @@ impl KeyReads {
         keys: impl IntoIterator<Item = Vec<u8>>,
         timeout: Duration,
     ) -> (Arc<Round>, usize) {
-        let mut gathering = locked(&self.gathering);
+        let mut gathering = self.gathering.locked();
         let round = Arc::clone(gathering.entry(timeout).or_default());
-        let mut slots = locked(&round.slots);
+        let mut slots = round.slots.locked();
         let index = slots.len();
         slots.extend(keys.into_iter().map(|key| Slot {
             key,
@@ -159,7 +160,7 @@ impl KeyReads {
     }
 
     fn close(&self, round: &Arc<Round>, timeout: Duration) {
-        let mut gathering = locked(&self.gathering);
+        let mut gathering = self.gathering.locked();
         if gathering
             .get(&timeout)
             .is_some_and(|open| Arc::ptr_eq(open, round))
@@ -190,7 +191,7 @@ impl Round {
 impl Inspect for Round {
     fn inspect(&self, state: &Snapshot) {
         let map = MapView::new(View::new(unstable::tree(state)), KV);
-        for slot in &mut *locked(&self.slots) {
+        for slot in &mut *self.slots.locked() {
             let found = match map.as_ref().and_then(|map| map.entry(&slot.key)) {
                 Some((value, _)) if value.len() > ROUND_VALUE => None,
                 Some((value, metadata)) => {
@@ -239,8 +240,4 @@ fn decode(state: &Snapshot, key: &[u8], value: &[u8], metadata: Metadata) -> Fou
 fn absent(state: &Snapshot) -> Found {
     unstable::check_map(state, KV)?;
     Ok((state.cursor(), None))
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,7 +12,7 @@
 //! memory is under pressure.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -21,7 +21,7 @@ use quorate::{
     unstable::{Memory, Pressure},
 };
 use quorate_api::limits::LEAST_RATE;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_state::{Fork, unstable::weigh};
 use tokio::{
     sync::Notify,
@@ -202,13 +202,13 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
 
     /// Returns the weights of all snapshots, as last measured.
     pub(crate) fn bytes(&self) -> usize {
-        locked(&self.table).bytes()
+        self.table.locked().bytes()
     }
 
     /// Gives a response of `bytes` the time to arrive, in case it is a page of the snapshot at
     /// `position`.
     pub(crate) fn allow_transfer(&self, position: Position, bytes: u64) {
-        for entry in &mut locked(&self.table).entries {
+        for entry in &mut self.table.locked().entries {
             if let Holder::Listings(listings) = &mut entry.holder
                 && entry.position == position
             {
@@ -219,7 +219,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
     }
 
     fn get(&self, id: &[u8]) -> Option<(Position, S)> {
-        let entries = &mut locked(&self.table).entries;
+        let entries = &mut self.table.locked().entries;
         let entry = entries.iter_mut().find(|entry| entry.id.as_bytes() == id)?;
         let Holder::Listings(listings) = &mut entry.holder else {
             return None;
@@ -231,7 +231,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
     }
 
     fn insert_listing(&self, position: Position, snapshot: S) -> String {
-        let mut table = locked(&self.table);
+        let mut table = self.table.locked();
         for entry in &mut table.entries {
             if let Holder::Listings(listings) = &mut entry.holder
                 && entry.position == position
@@ -250,7 +250,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
     }
 
     fn insert_export(&self, position: Position, snapshot: S, close: Arc<Notify>) -> ExportPin<S> {
-        let mut table = locked(&self.table);
+        let mut table = self.table.locked();
         self.start_sweep(&mut table);
         ExportPin {
             table: Arc::clone(&self.table),
@@ -270,7 +270,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
         let _turn = self.weighing.lock().await;
         loop {
             let (id, successor, weighing) = {
-                let mut table = locked(&self.table);
+                let mut table = self.table.locked();
                 let Some([older, newer]) = table.unweighed() else {
                     if self.memory.fits(table.bytes(), self.limit)
                         && table.entries.len() <= PAGE_SNAPSHOTS
@@ -284,7 +284,7 @@ impl<S: Clone + Send + 'static> PageSnapshots<S> {
                 (older.id.clone(), newer.position, weighing)
             };
             let bytes = weighing.await;
-            let entries = &mut locked(&self.table).entries;
+            let entries = &mut self.table.locked().entries;
             if let Some(entry) = entries.iter_mut().find(|entry| entry.id == id) {
                 entry.weight = Some((bytes, successor));
             }
@@ -358,7 +358,8 @@ impl<S> Table<S> {
 
 impl<S> Drop for ExportPin<S> {
     fn drop(&mut self) {
-        locked(&self.table)
+        self.table
+            .locked()
             .entries
             .retain(|entry| entry.id != self.id);
     }
@@ -368,14 +369,10 @@ impl<S> Drop for ExportPin<S> {
 async fn sweep<S>(table: Weak<Mutex<Table<S>>>, memory: Arc<Memory>) {
     while table
         .upgrade()
-        .is_some_and(|table| locked(&table).expire(memory.pressure()))
+        .is_some_and(|table| table.locked().expire(memory.pressure()))
     {
         sleep(memory.next_check()).await;
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

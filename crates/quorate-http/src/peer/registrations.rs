@@ -7,12 +7,13 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
 use futures::future::BoxFuture;
 use quorate::{Client, ClientError, Group, unstable::register_client};
+use quorate_env::unstable::Locked as _;
 use quorate_state::unstable::guard::Owner;
 use tokio::time::Instant;
 
@@ -83,7 +84,7 @@ impl Registrations {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<(Registration, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

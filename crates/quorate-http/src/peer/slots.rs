@@ -2,9 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
+use quorate_env::unstable::Locked as _;
 use quorate_state::unstable::{guard::Owner, has_room};
 
 use crate::base::error::ApiError;
@@ -30,7 +31,7 @@ impl Slots {
 
     /// Takes a slot for `owner`, or fails with 429.
     pub(crate) fn take(self: &Arc<Self>, owner: Option<Owner>) -> Result<Slot, ApiError> {
-        let (total, owners) = &mut *self.taken();
+        let (total, owners) = &mut *self.taken.locked();
         let own = || owners.get(&owner).copied().unwrap_or(0);
         if !has_room(self.limit as u64, *total, own) {
             return Err(ApiError::at_limit(self.limit, self.what));
@@ -42,17 +43,13 @@ impl Slots {
 
     /// Returns the number of taken slots.
     pub(crate) fn len(&self) -> usize {
-        self.taken().0 as usize
-    }
-
-    fn taken(&self) -> MutexGuard<'_, (u64, BTreeMap<Option<Owner>, u64>)> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.taken.locked().0 as usize
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let (total, owners) = &mut *self.0.taken();
+        let (total, owners) = &mut *self.0.taken.locked();
         *total -= 1;
         match owners.get_mut(&self.1) {
             Some(own @ 2..) => *own -= 1,
@@ -72,6 +69,6 @@ mod tests {
         let taken = [1, 2, 3, 4].map(take_all);
         assert_eq!(taken.each_ref().map(Vec::len), [256, 32, 32, 0]);
         drop(taken);
-        assert_eq!(*slots.taken(), (0, BTreeMap::new()));
+        assert_eq!(*slots.taken.locked(), (0, BTreeMap::new()));
     }
 }

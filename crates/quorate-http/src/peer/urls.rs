@@ -6,10 +6,11 @@
 use std::{
     collections::VecDeque,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use quorate::{Address, mesh::PeerInfo};
+use quorate_env::unstable::Locked as _;
 use tokio::time::sleep;
 
 use crate::{
@@ -105,14 +106,14 @@ impl MemberOrigins {
             .map(|(_, host)| host.parse::<SocketAddr>());
         let is_local = matches!(address, Some(Ok(address)) if address.ip().is_loopback());
         if is_local && !self.contains(&origin) {
-            let mut origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut origins = self.0.locked();
             origins.push_front(origin);
             origins.truncate(MEMBER_ORIGINS);
         }
     }
 
     pub(crate) fn contains(&self, origin: &str) -> bool {
-        let origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let origins = self.0.locked();
         origins.contains(&origin.replace("://localhost:", "://127.0.0.1:"))
     }
 }

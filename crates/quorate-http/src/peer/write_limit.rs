@@ -4,12 +4,9 @@
 //! Tokens count by name, so a renewal resets nothing. The table holds only the names that have
 //! written within the last day.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
+use quorate_env::unstable::Locked as _;
 use quorate_state::collections::outbox::Device;
 use tokio::time::Instant;
 
@@ -93,7 +90,7 @@ impl WriteLimit {
     }
 
     fn with_usage<T>(&self, token: &str, change: impl FnOnce(&mut Usage, Instant) -> T) -> T {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.locked();
         let now = Instant::now();
         if now >= table.pruned + MINUTE {
             table.pruned = now;

@@ -12,15 +12,13 @@
 //! Each write is one log entry, so every request keeps its own cursor, outcome and deadline.
 //! Concurrent requests share a frame and an fsync through the driver's turn.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use futures::{FutureExt as _, TryFutureExt, future::Either};
 use quorate::{
     Client, ClientError, Committed, IdempotencyKey, Write, WriteError, unstable::guarded,
 };
+use quorate_env::unstable::Locked as _;
 use quorate_state::unstable::guard::Guard;
 use tokio::time::{Instant, timeout};
 
@@ -59,12 +57,6 @@ impl WriteOptions {
 pub(crate) struct Writer {
     own: Mutex<Option<Own>>,
     registering: tokio::sync::Mutex<()>,
-}
-
-impl Writer {
-    fn own(&self) -> MutexGuard<'_, Option<Own>> {
-        self.own.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[derive(Debug)]
@@ -142,7 +134,7 @@ impl App {
             Ok(done) => Ok(Some(done)),
             // The HTTP caller does not know this client, so report a retryable error instead.
             Err(WriteError::Expired { .. }) => {
-                self.writer.own().take();
+                self.writer.own.locked().take();
                 Err(ApiError::busy("this peer must register as a client again"))
             }
             Err(WriteError::Dropped { .. }) => Ok(None),
@@ -153,7 +145,7 @@ impl App {
     /// Returns this peer's own client, unless a new one must be registered.
     fn own_client(&self, now: Instant) -> Option<Client> {
         let genesis = quorate::unstable::applied(&self.group).genesis?;
-        let mut own = self.writer.own();
+        let mut own = self.writer.own.locked();
         let is_usable =
             |own: &&mut Own| own.client.id().genesis == genesis && now - own.used < OWN_CLIENT_IDLE;
         let own = own.as_mut().filter(is_usable)?;
@@ -170,7 +162,7 @@ impl App {
         loop {
             match Box::pin(self.registrations.register(&self.group, None, true)).await {
                 Ok(client) => {
-                    *self.writer.own() = Some(Own {
+                    *self.writer.own.locked() = Some(Own {
                         client: client.clone(),
                         used: Instant::now(),
                     });

@@ -5,7 +5,7 @@
 
 use std::{
     convert::Infallible,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use axum::{
@@ -14,6 +14,7 @@ use axum::{
 };
 use futures::FutureExt as _;
 use hyper::{Request, body::Incoming, service::service_fn};
+use quorate_env::unstable::Locked as _;
 use quorate_net::clients::{Accepted, Stream};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
@@ -95,16 +96,12 @@ impl KeyStream {
             let permit = Arc::clone(&self.client.streams).try_acquire_owned();
             drop(self.permit.set(permit.map_err(full)?));
         }
-        *self.client.caller() = Some(caller.clone());
+        *self.client.caller.locked() = Some(caller.clone());
         Ok(())
     }
 }
 
 impl Client {
-    fn caller(&self) -> MutexGuard<'_, Option<Caller>> {
-        self.caller.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn run(self: Arc<Self>) {
         // The first token may be in an entry that this peer has not applied. A peer that cannot
         // find out serves the connection, and answers as it does for any token that it cannot check.
@@ -130,7 +127,7 @@ impl Client {
                     None => break,
                 },
                 _ = checks.tick() => {
-                    if self.caller().as_ref().is_none_or(|it| it.check().is_err()) {
+                    if self.caller.locked().as_ref().is_none_or(|it| it.check().is_err()) {
                         self.connection.close("the peer has no valid token of this client");
                     } else if streams.is_empty() && used.elapsed() >= HEAD_TIME {
                         self.connection.close("the connection was idle");

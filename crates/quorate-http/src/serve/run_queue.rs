@@ -17,12 +17,13 @@ use std::{
     mem,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll, Wake, Waker, ready},
 };
 
+use quorate_env::unstable::Locked as _;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep_until},
@@ -122,7 +123,7 @@ impl RunQueue {
                 if mem::take(&mut is_first) || !task.has_place.load(Ordering::Acquire) {
                     return Poll::Pending;
                 }
-                let (began, shard) = (Instant::now(), task.shard());
+                let (began, shard) = (Instant::now(), task.shard.locked());
                 if let Some(end) = shard.paused_until.filter(|end| began < *end) {
                     ready!(pause.insert(Box::pin(sleep_until(end))).as_mut().poll(cx));
                 }
@@ -130,7 +131,7 @@ impl RunQueue {
                 task.is_woken.swap(false, Ordering::AcqRel);
                 pass_on(shard);
                 let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
-                let mut shard = task.shard();
+                let mut shard = task.shard.locked();
                 shard.record_poll(began, Instant::now());
                 admit_next(shard);
                 polled
@@ -141,10 +142,6 @@ impl RunQueue {
 }
 
 impl Task {
-    fn shard(&self) -> MutexGuard<'_, Shard> {
-        self.shard.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Gives the task a place. The lock keeps the task from ending meanwhile.
     fn schedule(&self, mut shard: MutexGuard<'_, Shard>) {
         shard.taken += 1;
@@ -163,7 +160,7 @@ impl Wake for Task {
         if self.is_woken.swap(true, Ordering::AcqRel) {
             return;
         }
-        let mut shard = self.shard();
+        let mut shard = self.shard.locked();
         if self.has_ended.load(Ordering::Relaxed) {
             return;
         }
@@ -176,7 +173,7 @@ impl Wake for Task {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let shard = self.0.shard();
+        let shard = self.0.shard.locked();
         self.0.is_woken.store(true, Ordering::Release);
         self.0.has_ended.store(true, Ordering::Relaxed);
         if self.0.has_place.swap(false, Ordering::AcqRel) {

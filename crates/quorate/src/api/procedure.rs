@@ -70,12 +70,13 @@ use std::{
     fmt,
     marker::PhantomData,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, SystemTime},
 };
 
+use quorate_env::unstable::Locked as _;
 use quorate_state::unstable::call::{Failure, RESULT_BYTES};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
@@ -210,7 +211,7 @@ impl Group {
     /// # Panics
     /// If the first call is outside a tokio runtime.
     pub fn procedures(&self) -> Procedures {
-        let mut slot = locked(&self.group_shared.procedures);
+        let mut slot = self.group_shared.procedures.locked();
         let existing = slot
             .as_ref()
             .and_then(|weak| weak.upgrade()?.downcast().ok());
@@ -262,7 +263,7 @@ impl Procedures {
             closure: self.closure("call", procedure.name, PROCEDURE_THREADS),
         };
         let name = procedure.name;
-        let mut all = locked(&self.0.offered);
+        let mut all = self.0.offered.locked();
         assert!(
             !all.contains_key(name),
             "two procedures have the name {name}: rename one"
@@ -305,7 +306,7 @@ impl Procedures {
         arguments: String,
         caller: Option<&str>,
     ) -> Result<Invocation, CallError> {
-        let offered = locked(&self.0.offered);
+        let offered = self.0.offered.locked();
         let Some(Offered { body, closure }) = offered.get(name) else {
             if self.0.group.group_shared.status.borrow().closed {
                 return Err(WriteError::Closed { value: () }.into());
@@ -385,7 +386,7 @@ fn encode_result<R: Serialize + DeserializeOwned>(result: &R) -> Result<String, 
 /// Withdraws the recorded deliveries of a closing network, so that its stop counts as no crash.
 pub(crate) async fn stop(shared: &Shared) {
     let of_group = |group: &GroupShared| {
-        let owner = locked(&group.procedures).as_ref()?.upgrade()?;
+        let owner = group.procedures.locked().as_ref()?.upgrade()?;
         owner.downcast::<Inner>().ok()
     };
     let all = Vec::from_iter(
@@ -399,10 +400,6 @@ pub(crate) async fn stop(shared: &Shared) {
         inner.is_stopping.closed()
     });
     drop(timeout(LEAVE_TIME, futures::future::join_all(withdrawals)).await);
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<A, R> Clone for Procedure<A, R> {

@@ -12,11 +12,11 @@
 //! There is no timer. The process is measured when somebody asks, as the driver does in its turns.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -135,7 +135,7 @@ impl Memory {
     }
 
     fn gauge(&self, now: Instant) -> MutexGuard<'_, Gauge> {
-        let mut gauge = self.gauge.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gauge = self.gauge.locked();
         if gauge.expires.is_none_or(|expires| expires <= now) {
             let limit = self
                 .limit

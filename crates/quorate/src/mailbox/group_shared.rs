@@ -7,11 +7,12 @@ use crate::model::{
     snapshot::Published, status::GroupStatus,
 };
 use quorate_core::{Cursor, GroupId};
+use quorate_env::unstable::Locked as _;
 use std::{
     any::Any,
     panic::AssertUnwindSafe,
     sync::{
-        Arc, MutexGuard, OnceLock, PoisonError, Weak,
+        Arc, MutexGuard, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU32},
     },
 };
@@ -109,9 +110,7 @@ impl GroupShared {
     }
 
     pub(crate) fn application(&self) -> MutexGuard<'_, Application> {
-        self.application
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.application.locked()
     }
 
     pub(crate) fn safeguards(&self) -> Safeguards {

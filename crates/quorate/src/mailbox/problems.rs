@@ -1,8 +1,9 @@
 //! The list of a group's problems, from what the driver and the other sources have published.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use chrono::TimeDelta;
+use quorate_env::unstable::Locked as _;
 
 use super::{group_shared::GroupShared, shared::Shared};
 use crate::model::{
@@ -16,13 +17,13 @@ pub(crate) struct ProblemSources(Mutex<Vec<Weak<dyn ProblemSource>>>);
 
 impl ProblemSources {
     pub(crate) fn add(&self, source: Arc<dyn ProblemSource>) {
-        let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.0.locked();
         sources.retain(|source| source.strong_count() > 0);
         sources.push(Arc::downgrade(&source));
     }
 
     fn live(&self) -> Vec<Arc<dyn ProblemSource>> {
-        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sources = self.0.locked();
         sources.iter().filter_map(Weak::upgrade).collect()
     }
 }

@@ -19,6 +19,7 @@ use quorate_api::{
     failure::{Code, Failure},
     limits::{BATCH_BODY, BATCH_OPERATIONS},
 };
+use quorate_env::unstable::Locked as _;
 use tokio::{
     runtime::{self, Handle},
     sync::{Notify, mpsc, oneshot},
@@ -28,7 +29,7 @@ use tokio::{
 
 use crate::{
     limits::{BATCH_PAUSE, BATCH_SLOTS, BATCH_WAIT},
-    unstable::{answer::Answer, call::ApiRequest, session::locked},
+    unstable::{answer::Answer, call::ApiRequest},
 };
 
 use super::{
@@ -100,7 +101,7 @@ pub(super) async fn send(
         Admission::Alone(slot) => slot,
         Admission::Queued(outcome) => match outcome.await {
             Ok(Outcome::Ended(result)) => return result,
-            Ok(Outcome::SendAlone) => Some(queue.occupy(&mut locked(&queue.state))),
+            Ok(Outcome::SendAlone) => Some(queue.occupy(&mut queue.state.locked())),
             Err(_) => {
                 let message = format!("the request to {endpoint} has ended with its runtime");
                 let failure = Failure::new(Code::Failed, message, "check the result, and retry");
@@ -149,7 +150,7 @@ impl Queue {
             silence: call.silence,
         };
         let now = Instant::now();
-        let mut state = locked(&self.state);
+        let mut state = self.state.locked();
         let is_busy = state.busy_until(now).is_some();
         let Some(window) = state.window_of(class) else {
             return Admission::Alone(None);
@@ -202,7 +203,7 @@ impl Queue {
     ) {
         loop {
             let changed = self.changed.notified();
-            let busy_until = locked(&self.state).busy_until(Instant::now());
+            let busy_until = self.state.locked().busy_until(Instant::now());
             match busy_until {
                 Some(until) if !joined.is_closed() => drop(timeout_at(until, changed).await),
                 _ => break,
@@ -212,7 +213,7 @@ impl Queue {
         yield_now().await;
         let mut close = || {
             // Under the lock, no operation is half-way into the channel.
-            let _state = locked(&self.state);
+            let _state = self.state.locked();
             joined.close();
             joined.len()
         };
@@ -231,7 +232,7 @@ impl Queue {
             }
             return;
         };
-        let _slot = self.occupy(&mut locked(&self.state));
+        let _slot = self.occupy(&mut self.state.locked());
         let operations = std::iter::from_fn(|| joined.try_recv().ok());
         let Some((mut batch, call)) = Batch::new(operations, class.timeout, class.silence) else {
             return;
@@ -248,7 +249,7 @@ impl Queue {
     }
 
     fn finish(&self, batch: Batch, ended: Result<Answer, CallError>) {
-        let (mut state, now) = (locked(&self.state), Instant::now());
+        let (mut state, now) = (self.state.locked(), Instant::now());
         let has_worked = state.served_at.is_some_and(|at| now < at + BATCH_PAUSE);
         match ended {
             _ if batch.is_served() => state.served_at = Some(now),
@@ -276,7 +277,7 @@ fn is_busy(answer: &Answer) -> bool {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut state = locked(&self.queue.state);
+        let mut state = self.queue.state.locked();
         state.open.retain(|(number, _)| *number != self.number);
         drop(state);
         self.queue.changed.notify_waiters();

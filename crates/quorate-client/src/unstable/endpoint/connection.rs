@@ -1,13 +1,10 @@
 //! HTTP connections that stay open for many requests.
 
-use std::{
-    fmt,
-    net::SocketAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt, net::SocketAddr, sync::Mutex};
 
 use hyper::StatusCode;
 use quorate_api::failure::Failure;
+use quorate_env::unstable::Locked as _;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
@@ -134,7 +131,7 @@ impl Pool {
         call: &ApiRequest,
         batch: Option<&mut Batch>,
     ) -> Result<Answer, CallError> {
-        let idle = self.idle().pop();
+        let idle = self.idle.locked().pop();
         // A connection that referred to its pool would keep the pool alive.
         let unpooled = || Endpoint {
             pool: None,
@@ -142,7 +139,7 @@ impl Pool {
         };
         let mut connection = idle.unwrap_or_else(|| Connection::new(unpooled()));
         let answer = connection.send(call, batch).await;
-        let mut idle = self.idle();
+        let mut idle = self.idle.locked();
         match &answer {
             Ok(_) if idle.len() < IDLE_CONNECTIONS => idle.push(connection),
             Ok(_) => {}
@@ -150,9 +147,5 @@ impl Pool {
             Err(_) => idle.clear(),
         }
         answer
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

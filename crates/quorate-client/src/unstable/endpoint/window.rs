@@ -8,12 +8,13 @@
 
 use std::{sync::Mutex, time::Duration};
 
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
 
-use crate::{limits::BATCH_WINDOW, unstable::session::locked};
+use crate::limits::BATCH_WINDOW;
 
 #[derive(Debug)]
 pub(super) struct Window {
@@ -57,13 +58,13 @@ impl Window {
     }
 
     pub(super) fn size(&self) -> usize {
-        let mut counts = locked(&self.counts);
+        let mut counts = self.counts.locked();
         counts.advance(self.period);
         BATCH_WINDOW + counts.served + counts.served_before
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.size() <= locked(&self.counts).open
+        self.size() <= self.counts.locked().open
     }
 
     /// Waits for room, in order, and then counts the `operations`. Gives up after `patience`, or
@@ -73,13 +74,13 @@ impl Window {
         patience: Duration,
         operations: impl FnOnce() -> usize,
     ) -> Option<Permit<'_>> {
-        let lost_batches = locked(&self.counts).lost_batches;
+        let lost_batches = self.counts.locked().lost_batches;
         let acquiring = async {
             let _first = self.first.lock().await;
-            while locked(&self.counts).lost_batches == lost_batches {
+            while self.counts.locked().lost_batches == lost_batches {
                 if !self.is_full() {
                     let operations = operations();
-                    locked(&self.counts).open += operations;
+                    self.counts.locked().open += operations;
                     return Some(Permit {
                         window: self,
                         operations,
@@ -106,19 +107,19 @@ impl Counts {
 
 impl Permit<'_> {
     pub(super) fn served(self) {
-        let mut counts = locked(&self.window.counts);
+        let mut counts = self.window.counts.locked();
         counts.advance(self.window.period);
         counts.served += self.operations;
     }
 
     pub(super) fn lost(self) {
-        locked(&self.window.counts).lost_batches += 1;
+        self.window.counts.locked().lost_batches += 1;
     }
 }
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        locked(&self.window.counts).open -= self.operations;
+        self.window.counts.locked().open -= self.operations;
         self.window.released.notify_one();
     }
 }

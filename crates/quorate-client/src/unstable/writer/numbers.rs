@@ -11,15 +11,13 @@ use std::{
 
 use hyper::Method;
 use quorate_api::wire::AcknowledgementBody;
+use quorate_env::unstable::Locked as _;
 use tokio::time::sleep;
 
 use super::CLIENTS;
 use crate::{
     limits::{ACKNOWLEDGE_BYTES, ACKNOWLEDGE_PAUSE, KEY_WINDOW},
-    unstable::{
-        call::ApiRequest,
-        session::{Session, locked},
-    },
+    unstable::{call::ApiRequest, session::Session},
 };
 
 /// The sequence numbers of one registration.
@@ -55,7 +53,7 @@ impl Numbers {
     /// Opens the next number, and returns it with the lowest open one. Returns `None` if the next
     /// number is outside the window.
     pub(super) fn open(&self) -> Option<(u64, u64)> {
-        let mut state = locked(&self.state);
+        let mut state = self.state.locked();
         let sequence = state.last + 1;
         let lowest_open = state.open.first().copied().unwrap_or(sequence);
         if sequence - lowest_open >= KEY_WINDOW {
@@ -68,7 +66,7 @@ impl Numbers {
 
     /// Closes a number whose response had `bytes`.
     pub(super) fn close(self: &Arc<Self>, sequence: u64, bytes: usize) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.locked();
         state.open.remove(&sequence);
         let sum = state.unacknowledged.unwrap_or(0) + bytes;
         state.unacknowledged = Some(sum);
@@ -81,7 +79,7 @@ impl Numbers {
 
     /// Acknowledges the closed numbers soon, unless the group knows them.
     pub(crate) fn acknowledge(self: &Arc<Self>) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.locked();
         state.is_due = state.unacknowledged.is_some();
         if state.is_due && state.task.strong_count() == 0 {
             let running = Arc::new(());
@@ -108,7 +106,7 @@ impl Numbers {
             let sent = session.persist(&call, timeout.saturating_mul(3)).await;
             if !sent.is_ok_and(|(answer, _)| answer.status.is_success()) {
                 // A write that is held back asks again.
-                locked(&self.state).unacknowledged.get_or_insert(0);
+                self.state.locked().unacknowledged.get_or_insert(0);
             }
             sleep(ACKNOWLEDGE_PAUSE).await;
         }
@@ -116,7 +114,7 @@ impl Numbers {
 
     /// Returns the next acknowledgement, or else ends the task.
     fn take_due(&self) -> Option<AcknowledgementBody> {
-        let mut state = locked(&self.state);
+        let mut state = self.state.locked();
         if !std::mem::take(&mut state.is_due) {
             state.task = Weak::new();
             return None;

@@ -5,13 +5,13 @@
 
 use std::{
     net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use axum::{http::StatusCode, response::Response};
 use chrono::{SecondsFormat, Utc};
 use quorate_api::{entry::text_or_base64, escape, text::line};
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use serde::Serialize;
 
 use super::Audit;
@@ -86,7 +86,7 @@ impl AuditSubject {
 
 impl Trail {
     fn lock(&self) -> MutexGuard<'_, Asked> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     pub(crate) fn set_action(&self, action: &'static str) {

@@ -1,6 +1,7 @@
 //! In these tests a snapshot is its index, and each entry overwrites one byte.
 
 use futures::FutureExt as _;
+use quorate_env::unstable::Locked as _;
 
 use super::*;
 
@@ -11,7 +12,7 @@ fn at(index: usize) -> Position {
 /// Enforces the limit, and returns the snapshots that remain.
 async fn trimmed(table: &PageSnapshots<usize>) -> Vec<usize> {
     table.trim(async |older, newer| newer - older).await;
-    let entries = &locked(&table.table).entries;
+    let entries = &table.table.locked().entries;
     entries.iter().map(|entry| entry.snapshot).collect()
 }
 
@@ -87,9 +88,9 @@ async fn pressure_ends_listings_before_exports() {
     let _export = table.insert_export(at(0), 0, Arc::clone(&close));
     table.insert_listing(at(1), 1);
     for _ in 0..2 {
-        locked(&table.table).expire(Pressure::High);
+        table.table.locked().expire(Pressure::High);
         assert_eq!(trimmed(&table).await, [0]);
     }
-    assert!(!locked(&table.table).expire(Pressure::Critical));
+    assert!(!table.table.locked().expire(Pressure::Critical));
     assert!(close.notified().now_or_never().is_some());
 }

@@ -12,7 +12,7 @@ use std::{
     mem,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     task::Poll,
@@ -35,6 +35,7 @@ use quorate_api::{
     batch::{self, MEDIA_TYPE},
     limits::{BATCH_OPERATIONS, TIMEOUT},
 };
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::mpsc,
     task::coop::unconstrained,
@@ -181,9 +182,9 @@ impl Runner {
         }
         let mut all = pin!(join(self.look_up(lookups), running.count()));
         poll_fn(|cx| {
-            self.slice().end = Instant::now() + BATCH_SLICE;
+            self.slice.locked().end = Instant::now() + BATCH_SLICE;
             let polled = all.as_mut().poll(cx);
-            self.send(mem::take(&mut self.slice().output).into());
+            self.send(mem::take(&mut self.slice.locked().output).into());
             polled
         })
         .await;
@@ -248,7 +249,7 @@ impl Runner {
             if is_read && self.sender.is_closed() {
                 return Poll::Ready(());
             }
-            if Instant::now() > self.slice().end {
+            if Instant::now() > self.slice.locked().end {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -299,7 +300,7 @@ impl Runner {
         if let Some(record) = record {
             record.finish_with(reply.status, reply.cursor.as_deref());
         }
-        let (mut digits, output) = (itoa::Buffer::new(), &mut self.slice().output);
+        let (mut digits, output) = (itoa::Buffer::new(), &mut self.slice.locked().output);
         if output.is_empty() {
             output.reserve(OUTPUT);
         }
@@ -334,7 +335,7 @@ impl Runner {
         if let Some(record) = record {
             record.finish(&response);
         }
-        let (status, output) = (response.status(), &mut self.slice().output);
+        let (status, output) = (response.status(), &mut self.slice.locked().output);
         batch::write_head(
             output,
             [&index.to_string(), status.as_str()],
@@ -359,10 +360,6 @@ impl Runner {
                     .try_send(self.batch.reservation.clone().attach(chunk)),
             );
         }
-    }
-
-    fn slice(&self) -> MutexGuard<'_, Slice> {
-        self.slice.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts the body of a response. Returns `None` for a read that has no room, or that would

@@ -12,10 +12,12 @@ use std::{
     collections::VecDeque,
     io::{self, Write},
     mem,
-    sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, mpsc},
+    sync::{Arc, Condvar, Mutex, OnceLock, PoisonError, mpsc},
     thread,
     time::Duration,
 };
+
+use quorate_env::unstable::Locked as _;
 
 /// Bytes of lines that may wait for stderr: a few thousand lines.
 const QUEUE_BYTES: usize = 256 << 10;
@@ -126,25 +128,26 @@ impl Queue {
         });
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn update(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.lock());
+        change(&mut self.state.locked());
         self.changed.notify_all();
     }
 
     fn wait_idle(&self, limit: Duration) {
         let is_busy = |state: &mut State| !state.is_idle();
-        drop(self.changed.wait_timeout_while(self.lock(), limit, is_busy));
+        drop(
+            self.changed
+                .wait_timeout_while(self.state.locked(), limit, is_busy),
+        );
     }
 
     fn write_to(&self, mut stream: impl Write) {
         let mut status: Option<String> = None;
         loop {
             let batch = {
-                let state = self.changed.wait_while(self.lock(), |it| it.is_idle());
+                let state = self
+                    .changed
+                    .wait_while(self.state.locked(), |it| it.is_idle());
                 let mut state = state.unwrap_or_else(PoisonError::into_inner);
                 let batch = mem::take(&mut *state);
                 state.is_writing = true;
@@ -201,7 +204,7 @@ mod tests {
         crate::base::output::log::use_stderr();
         let (queue, written) = queue();
         queue.push("first\n".to_owned());
-        while !queue.lock().is_writing {
+        while !queue.state.locked().is_writing {
             thread::yield_now();
         }
         let line = |number: usize| format!("{number:1023}\n");

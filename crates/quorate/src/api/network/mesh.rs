@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
+use quorate_env::unstable::Locked as _;
 use quorate_mesh::{
     JoinError, Mesh,
     host::{self, Profile},
@@ -116,7 +117,7 @@ impl MeshBuilder {
             &self.secret,
             self.profile,
         )?;
-        *inner.mesh.lock().unwrap_or_else(PoisonError::into_inner) = Some(mesh.clone());
+        *inner.mesh.locked() = Some(mesh.clone());
         let request = DiscoveryRequest::UseMesh(mesh.clone(), mesh_key(&self.secret));
         // A driver that is stopping also stops the transport, and with it the mesh.
         let entered = inner

@@ -1,6 +1,8 @@
 //! [`Observer`], through which a listener finds a peer that is built after it.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
+
+use quorate_env::unstable::Locked as _;
 
 use super::{Inner, Network, NetworkBuilder};
 use crate::api::group::Group;
@@ -17,16 +19,12 @@ impl Observer {
     }
 
     pub(super) fn set(&self, network: &Arc<Inner>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(network);
+        *self.0.locked() = Arc::downgrade(network);
     }
 
     /// Returns the network and its group with this label, once both exist.
     pub fn group(&self, label: &str) -> Option<(Network, Group<()>)> {
-        let inner = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .upgrade()?;
+        let inner = self.0.locked().upgrade()?;
         let mut groups = inner.shared.groups().into_iter();
         let (group, machine) = groups.find(|(group, _)| group.label == label)?;
         let group = Group::new(Arc::clone(&inner.shared), group, Arc::new(()), machine);

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_state::unstable::call::Failure;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Call, LOG, Procedures, contention::Contention, error::Failed, locked};
+use super::{Call, LOG, Procedures, contention::Contention, error::Failed};
 use crate::api::{
     application::{Doubt, doubt_about, typed_values},
     transaction::optimistic::{Attempt, CallCommit},
@@ -75,12 +75,12 @@ impl Procedures {
 impl Closure {
     /// Returns true if the next run will probably need a linearizable snapshot.
     pub(super) fn needs_read(&self) -> bool {
-        let statistics = locked(&self.statistics);
+        let statistics = self.statistics.locked();
         statistics.had_unchecked_reads || statistics.is_slow_reader
     }
 
     pub(super) fn record_run(&self, commit: &CallCommit, took: Duration) {
-        let mut statistics = locked(&self.statistics);
+        let mut statistics = self.statistics.locked();
         statistics.had_unchecked_reads = commit.has_unchecked_reads;
         statistics.is_slow_reader |= commit.has_unchecked_reads && took >= SLOW_READER;
     }

@@ -14,9 +14,9 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::Cursor;
+use quorate_env::unstable::Locked as _;
 use tokio::sync::OwnedMutexGuard;
 
-use super::locked;
 use crate::{
     api::{
         collection::{handle::Handle, source::NamedPart},
@@ -53,7 +53,7 @@ pub(super) struct Turn {
 impl Contention {
     /// Returns one of `parts` that has a queue.
     pub(super) fn find<'a>(&self, parts: &'a [NamedPart]) -> Option<&'a NamedPart> {
-        let queues = locked(&self.0);
+        let queues = self.0.locked();
         parts.iter().find(|part| {
             queues
                 .get(part)
@@ -71,7 +71,7 @@ impl Contention {
     }
 
     fn queue(&self, part: NamedPart) -> Arc<tokio::sync::Mutex<Queue>> {
-        let mut queues = locked(&self.0);
+        let mut queues = self.0.locked();
         if let Some(queue) = queues.get(&part).and_then(Weak::upgrade) {
             return queue;
         }

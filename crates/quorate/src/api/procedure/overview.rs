@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_env::unstable::Locked as _;
 use quorate_state::collections::{self, Kind, QueueView};
 use tokio::time::Instant;
 
@@ -14,7 +15,6 @@ use super::{
     closure::Closure,
     delivery::{Record, record_of},
     failed_jobs::FAILED,
-    locked,
     migration::{self, MigrationRow},
     problems::starving,
     schedule::{LAST_RUNS, last_run},
@@ -114,7 +114,7 @@ pub struct QueueRow {
 /// Returns the overview; O(collections).
 pub fn overview(procedures: &Procedures, state: &Snapshot) -> Overview {
     let monitor = &procedures.0.monitor;
-    let closures = locked(&monitor.closures).clone();
+    let closures = monitor.closures.locked().clone();
     let of_kind = |kind| closures.iter().filter(move |closure| closure.kind == kind);
     let names = |kind| BTreeSet::from_iter(of_kind(kind).map(|closure| closure.name.to_owned()));
     let (mut schedules, mut queues) = (names("schedule"), names("job"));
@@ -143,7 +143,7 @@ pub fn overview(procedures: &Procedures, state: &Snapshot) -> Overview {
 
 fn procedure_row(closure: &Closure) -> ProcedureRow {
     let is_starving = starving(closure).is_some();
-    let statistics = locked(&closure.statistics);
+    let statistics = closure.statistics.locked();
     ProcedureRow {
         name: closure.name.to_owned(),
         calls: statistics.calls,
@@ -174,7 +174,7 @@ impl Monitor {
         period: Duration,
         next: Option<(Option<u64>, Duration)>,
     ) {
-        let mut schedules = locked(&self.schedules);
+        let mut schedules = self.schedules.locked();
         let due = schedules.entry(name).or_insert(Due {
             period,
             last_run: None,
@@ -191,7 +191,7 @@ impl Monitor {
     }
 
     pub(super) fn schedule_row(&self, state: &Snapshot, name: &str) -> ScheduleRow {
-        let (schedules, last_run) = (locked(&self.schedules), last_run(state, name));
+        let (schedules, last_run) = (self.schedules.locked(), last_run(state, name));
         let due = schedules.get(name);
         let is_overdue = due.is_some_and(|due| {
             let tolerance = due.period.clamp(LATE, BACKGROUND_TIMEOUT);

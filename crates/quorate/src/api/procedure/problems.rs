@@ -7,7 +7,7 @@ use std::{
 };
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_state::collections::{QueueView, outbox::Device};
 use tokio::time::sleep;
 
@@ -15,7 +15,7 @@ use super::{
     Inner, Procedures,
     closure::Closure,
     delivery::{RECORDS, Record, record_of},
-    locked, migration,
+    migration,
     overview::{QueueRow, ScheduleRow, queue_row},
     subject::Subject,
     unhandled::IdleQueues,
@@ -44,7 +44,7 @@ const SUSPECTS: usize = 16;
 impl Procedures {
     /// Includes `closure` in the problems and the metrics. This peer now runs an application.
     pub(super) fn monitor(&self, closure: &Arc<Closure>) {
-        locked(&self.0.monitor.closures).push(Arc::clone(closure));
+        self.0.monitor.closures.locked().push(Arc::clone(closure));
         let group = &self.0.group;
         declare(&group.shared, &group.group_shared, |application| {
             application.is_running = true;
@@ -61,8 +61,12 @@ impl Procedures {
 
     /// Notes that this peer has declined the write of `device` that follows `decided` others.
     pub(crate) fn note_blocked(&self, device: Device, decided: u64, procedure: &str) {
-        let is_offered = locked(&self.0.offered).contains_key(procedure);
-        locked(&self.0.monitor.blocked_calls).note(device, decided, procedure, is_offered);
+        let is_offered = self.0.offered.locked().contains_key(procedure);
+        self.0
+            .monitor
+            .blocked_calls
+            .locked()
+            .note(device, decided, procedure, is_offered);
         self.start_monitor();
     }
 
@@ -74,7 +78,7 @@ impl Procedures {
             let Ok(state) = group.snapshot(Read::Local).await else {
                 continue;
             };
-            let closures = locked(&monitor.closures).clone();
+            let closures = monitor.closures.locked().clone();
             let mut problems = Vec::from_iter(
                 closures
                     .iter()
@@ -82,7 +86,7 @@ impl Procedures {
             );
             let orphans = scan.advance(&state);
             problems.extend(scan.suspects.iter().map(suspect));
-            problems.extend(locked(&monitor.blocked_calls).check(&state));
+            problems.extend(monitor.blocked_calls.locked().check(&state));
             problems.extend(migration::problem(&group.group_shared, &state));
             let is_outdated = migration::unknown(&group.group_shared, &state).is_some();
             monitor.is_outdated.store(is_outdated, Relaxed);
@@ -92,7 +96,7 @@ impl Procedures {
                 let own = Vec::from_iter(handlers.map(|closure| closure.name));
                 problems.extend(idle_queues.check(&state, to_millis(env::wall_time()), &own));
             }
-            *locked(&monitor.problems) = problems;
+            *monitor.problems.locked() = problems;
             let signed_out = sign_outs::requested(&state);
             drop(state);
             sign_outs::complete_all(&Handle::new(group, ""), &signed_out).await;
@@ -172,9 +176,11 @@ impl RecordScan {
 
 impl ProblemSource for Inner {
     fn report(&self, problems: &mut Vec<Problem>) {
-        problems.extend(locked(&self.monitor.problems).iter().cloned());
+        problems.extend(self.monitor.problems.locked().iter().cloned());
         problems.extend(
-            locked(&self.monitor.closures)
+            self.monitor
+                .closures
+                .locked()
                 .iter()
                 .filter_map(|closure| starving(closure)),
         );
@@ -203,7 +209,7 @@ pub(super) fn named(kind: ProblemKind, name: &str, message: String, next_step: S
 }
 
 pub(super) fn starving(closure: &Closure) -> Option<Problem> {
-    let (at, collection) = locked(&closure.statistics).starved.clone()?;
+    let (at, collection) = closure.statistics.locked().starved.clone()?;
     let Closure { kind, name, .. } = *closure;
     (at.elapsed() < STARVED).then(|| {
         named(

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_env::unstable::Locked as _;
 use quorate_state::unstable::call::Failure;
 use tokio::time::timeout;
 
@@ -14,7 +15,6 @@ use super::{
     closure::Invocation,
     delivery::{Delivery, End, Plan},
     error::Failed,
-    locked,
     run::unreadable,
     subject::Subject,
     target::Target,
@@ -58,7 +58,7 @@ impl Procedures {
         });
         // The wait must not shorten the run. If the device has given up, its retry gets the result.
         let done = self.run_detached(invocation, target, within).await?;
-        if let Some(delivery) = locked(&delivery).take() {
+        if let Some(delivery) = delivery.locked().take() {
             delivery.end(End::default());
         }
         Ok(done)

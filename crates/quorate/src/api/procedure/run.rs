@@ -16,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::Cursor;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_state::unstable::call::{self, Failure};
 use tokio::time::{Instant, timeout_at};
 
@@ -25,7 +25,7 @@ use super::{
     closure::{Closure, Invocation},
     contention::Turn,
     error::{CallError, result_of},
-    locked, migration,
+    migration,
     target::Target,
 };
 use crate::{
@@ -301,7 +301,7 @@ impl Run<'_> {
         let (closure, limit) = (&self.invocation.closure, self.last_attempt() - self.began);
         let why = match (&self.contended, self.awaited) {
             (Some(((collection, _), _)), _) => {
-                locked(&closure.statistics).starved =
+                closure.statistics.locked().starved =
                     Some((Instant::now(), Arc::clone(collection)));
                 format!("other writers kept changing {collection:?} for {limit:.1?}")
             }
@@ -328,7 +328,7 @@ impl Run<'_> {
 
     fn count(&self, done: Option<&Committed<Bytes>>) {
         let Closure { kind, name, .. } = *self.invocation.closure;
-        let mut statistics = locked(&self.invocation.closure.statistics);
+        let mut statistics = self.invocation.closure.statistics.locked();
         statistics.calls += 1;
         statistics.conflicts += self.conflicts;
         drop(statistics);

@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use futures::StreamExt as _;
 use quorate_core::Role;
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_state::collections::{
     self, Collections, Command, Kind, MapOp, Op, Raw, Refusal, decode_key, encode_key,
 };
@@ -21,7 +21,7 @@ use quorate_state::tree::ValueRef;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
-use super::{LOG, Procedures, locked, run::unreadable};
+use super::{LOG, Procedures, run::unreadable};
 use crate::{
     api::group_time::{from_millis, to_millis},
     api::{
@@ -161,7 +161,11 @@ pub(crate) fn start(queue: &Handle, state: &Snapshot) {
         Arc::new(Collections),
     );
     let procedures = group.procedures();
-    let earlier = locked(&procedures.0.timer_queues).insert(Arc::clone(&queue.name), true);
+    let earlier = procedures
+        .0
+        .timer_queues
+        .locked()
+        .insert(Arc::clone(&queue.name), true);
     if earlier.is_none() {
         procedures.spawn(procedures.clone().release_timers(Arc::clone(&queue.name)));
     }
@@ -176,7 +180,7 @@ impl Procedures {
             match self.release_next(queue).await {
                 Ok(true) => {}
                 Ok(false) => {
-                    let mut queues = locked(&self.0.timer_queues);
+                    let mut queues = self.0.timer_queues.locked();
                     if !queues.get_mut(queue).is_some_and(mem::take) {
                         queues.remove(queue);
                         return;

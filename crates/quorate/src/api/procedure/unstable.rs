@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_env::unstable::Locked as _;
 use quorate_state::unstable::guard::Guard;
 
 use super::{
     Procedures,
     error::{CallError, result_of},
-    locked,
     target::{Key, Target},
 };
 pub use super::{
@@ -55,7 +55,7 @@ pub const fn is_name(name: &str) -> bool {
 
 /// Returns the names of the offered procedures, in order.
 pub fn names(procedures: &Procedures) -> Vec<&'static str> {
-    locked(&procedures.0.offered).keys().copied().collect()
+    procedures.0.offered.locked().keys().copied().collect()
 }
 
 /// As [`Procedures::call`], with JSON as the arguments and the result.

@@ -17,13 +17,13 @@
 use std::{
     collections::BTreeMap,
     marker::PhantomData,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     time::Duration,
 };
 
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{Cursor, Index};
-use quorate_env::unstable as env;
+use quorate_env::unstable::{self as env, Locked as _};
 use quorate_state::{
     Change,
     collections::{self, Event, Kind},
@@ -290,5 +290,5 @@ fn key(handle: &Handle) -> Key {
 }
 
 fn lines() -> MutexGuard<'static, BTreeMap<Key, Weak<Line>>> {
-    LINES.lock().unwrap_or_else(PoisonError::into_inner)
+    LINES.locked()
 }
