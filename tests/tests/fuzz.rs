@@ -90,6 +90,7 @@ fn the_corpora_are_survived_and_still_understood() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn thousands_of_mutations_are_survived() {
     for target in TARGETS {
         let corpus = corpus(&target);

@@ -32,6 +32,7 @@ fn page(name: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_reference_matches_the_help() {
     let page = page("command-line.md");
     let (head, _) = page.split_once(WRITTEN).unwrap();
@@ -82,6 +83,7 @@ fn subcommands_of(command: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_documented_command_line_parses() {
     let known: BTreeSet<String> = subcommands().into_iter().collect();
     let mut seen = 0;

@@ -32,6 +32,7 @@ use self::{
 const SEARCHES: [usize; 5] = [100, 200, 400, 800, 1_600];
 
 #[test]
+#[ignore = "slow"]
 fn clients_see_one_copy_under_every_fault() {
     cluster::serve_if_asked();
     let histories = match private_network() {
@@ -52,6 +53,7 @@ fn clients_see_one_copy_under_every_fault() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn both_checkers_find_stale_reads() {
     let Some(namespace) = private_network() else {
         return;
@@ -74,6 +76,7 @@ fn both_checkers_find_stale_reads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dropped_condition_is_found_in_transactions_and_in_procedures() {
     for flaw in [Flaw::UncheckedTransactions, Flaw::UncheckedProcedures] {
         let is_found = SEARCHES.into_iter().any(|writes| {

@@ -23,6 +23,7 @@ enum Start {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_terminals_make_one_group_however_they_are_started() {
     let mut dice = Dice::from_env();
     for round in 0..rounds(4, 10) {

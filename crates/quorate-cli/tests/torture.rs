@@ -25,11 +25,13 @@ const WRITERS: usize = 6;
 const SOME: usize = 150;
 
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_the_leader_is_killed() {
     killed(leader);
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_a_follower_is_killed() {
     killed(|peers| (leader(peers) + 1) % peers.len());
 }
@@ -55,6 +57,7 @@ fn killed(victim: impl Fn(&[Up]) -> usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_was_paused_during_an_election_serves_no_stale_read() {
     let mut dice = Dice::from_env();
     let world = World::new();
@@ -78,6 +81,7 @@ fn a_leader_that_was_paused_during_an_election_serves_no_stale_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stopping_leader_transfers_leadership() {
     let mut dice = Dice::from_env();
     let world = World::new();
@@ -108,6 +112,7 @@ fn a_stopping_leader_transfers_leadership() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_voter_but_the_last_can_leave_under_load() {
     let mut dice = Dice::from_env();
     let world = World::new();

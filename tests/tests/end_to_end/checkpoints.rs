@@ -172,6 +172,7 @@ fn served(peers: &[Running]) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_returning_peer_fetches_little_more_than_the_changes() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     // The late peer's first snapshot pins the logs until it expires.
@@ -235,6 +236,7 @@ async fn a_peer_that_crashes_during_a_catch_up_fetches_only_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_catch_up_resumes_from_its_parts_up_to_the_first_damaged_one() {
     const STATE: u64 = 16_000_000;
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);

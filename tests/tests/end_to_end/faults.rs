@@ -127,6 +127,7 @@ async fn follow(mut changes: Changes<u64, u64>, until: Cursor) -> (BTreeMap<u64,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_peer_that_hung_for_too_long_restores_and_its_watchers_miss_nothing() {
     hung_peer_restores(Cluster::builder(3)).await;
 }

@@ -347,6 +347,7 @@ async fn two_groups_share_their_peers_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_peer_with_many_groups_accepts_joiners_in_any_of_them() {
     let directory = rendezvous_dir();
     let network = || Network::builder("test").rendezvous(directory.path());

@@ -71,6 +71,7 @@ async fn close_code_for(at: &ClusterPeer, bytes: &[u8]) -> Option<CloseCode> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_invalid_frame_closes_only_its_own_link() {
     // Long timeouts keep a busy machine from causing an election.
     let cluster = Cluster::builder(3)

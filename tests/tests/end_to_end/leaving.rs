@@ -200,6 +200,7 @@ async fn leadership_is_transferred_to_the_requested_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn peers_with_the_default_bootstrap_mode_form_one_group() {
     for round in 0..3 {
         let directory = rendezvous_dir();

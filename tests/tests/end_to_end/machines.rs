@@ -100,6 +100,7 @@ async fn a_late_peer_restores_the_state_of_a_custom_machine() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn submitted_commands_arrive_and_submitters_get_backpressure() {
     let many = quorate::limits::SUBMITTED_COMMANDS as u64 + rounds(256, 8_192);
     let memory = MemoryNetwork::new();

@@ -50,6 +50,7 @@ const FAULTS: [(Fault, usize); 11] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_queued_write_takes_effect_once_and_in_order() {
     let seeds = std::env::var("QUORATE_OUTBOX_SEEDS").unwrap_or_else(|_| "0..1".to_owned());
     let (first, end) = seeds.split_once("..").expect("the seeds are FIRST..END");

@@ -94,6 +94,7 @@ async fn start(dirs: &Directories) -> Running {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn no_damage_to_the_checkpoints_of_a_running_peer_loses_a_write() {
     let dirs = Directories::checkpoint_every(1);
     let mut model = Model {

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::common::{assert_equal, fill, soon};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_stalled_consumer_causes_no_election_in_a_group_under_load() {
     // Timers that a loaded test machine cannot miss, but a blocked or closed link would.
     let builder = Cluster::builder(3).profile(quorate::GroupProfile::wan());

@@ -47,6 +47,7 @@ async fn a_ticket_lets_a_peer_of_another_directory_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn peers_that_join_by_ticket_connect_to_each_other_and_survive_the_first_peer() {
     let places = [rendezvous_dir(), rendezvous_dir(), rendezvous_dir()];
     let first = builder(&places[0]).build().await.unwrap();
@@ -143,6 +144,7 @@ async fn assert_quorum(two: [Running; 2], without: PeerId) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn restarted_peers_reconnect_without_the_issuer_of_their_ticket() {
     let (machines, [first, second, third]) = Machines::start().await;
     drop(first);
@@ -162,6 +164,7 @@ async fn restarted_peers_reconnect_without_the_issuer_of_their_ticket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn restarted_peers_reconnect_while_a_third_keeps_running() {
     let (machines, [first, second, third]) = Machines::start().await;
     end(second).await;

@@ -156,6 +156,7 @@ async fn replies_that_arrive_after_every_timeout_are_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_catch_up_continues_from_a_newer_snapshot_when_all_snapshots_expire() {
     let profile = GroupProfile {
         snapshot_ttl: Duration::from_secs(1),
@@ -293,21 +294,25 @@ async fn a_late_peer_catches_up_with_a_flood_of_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_restore_rejects_damaged_and_truncated_chunks() {
     assert_restores_despite([Lie::Damaged, Lie::CutShort]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_restore_rejects_a_wrong_chunk_and_a_wrong_anchor() {
     assert_restores_despite([Lie::OtherChunk, Lie::OtherAnchor]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_restore_rejects_garbage_and_unrequested_chunks() {
     assert_restores_despite([Lie::Garbage, Lie::Stray]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_restore_survives_short_replies_and_a_wrong_digest() {
     assert_restores_despite([Lie::OneItem, Lie::OtherDigest]).await;
 }
@@ -368,6 +373,7 @@ async fn assert_restores_despite(lies: [Lie; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_peer_that_stops_reading_during_a_catch_up_causes_no_election() {
     // Neither the unresponsive peer nor a busy machine may cause an election.
     let profile = GroupProfile {

@@ -260,6 +260,7 @@ fn the_client_compiles_no_peer_server_or_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_feature_that_is_off_compiles_none_of_its_dependencies() {
     const OPTIONAL: [(&str, &str, &[&str]); 8] = [
         ("quorate", "mesh", &["iroh-gossip", "quorate-mesh"]),

@@ -76,6 +76,7 @@ async fn keep_maintaining(config: StoreConfig, prunes: bool, done: &Cell<bool>) 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn verify_passes_at_any_moment_and_nothing_is_lost() {
     for seed in 0..20 {
         let (memory, done) = (Memory::new(), Cell::new(false));

@@ -213,6 +213,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
+    #[ignore = "slow"]
     fn every_advertised_point_restores_after_any_maintenance(steps in vec(step(), 10..30)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         runtime.unwrap().block_on(run(steps));

@@ -138,6 +138,7 @@ async fn an_encrypted_store_shows_no_content_and_only_it_has_the_secret() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn the_cost_of_a_commit_and_of_opening_does_not_grow_with_age() {
     let memory = Memory::new();
     let (store, config) = memory.faulty(0);

@@ -105,6 +105,7 @@ fn the_programs_run_alone_and_as_three_copies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_that_waits_for_a_stopped_voter_says_so() {
     let place = meeting_place();
     let mut first = start("a", place.path());

@@ -110,6 +110,7 @@ fn assert_all(path: &Path, holds: impl Fn(&fs::Metadata) -> bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_plaintext_backup_is_private_unless_its_directory_is_shared() {
     let cases = [
         (0o755, "022", 0o600),

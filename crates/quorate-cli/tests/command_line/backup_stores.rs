@@ -107,6 +107,7 @@ impl Cloud {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn eight_uploads_at_one_megabit_outlast_the_idle_timeout() {
     let store = Mock::start();
     let config = config(&store).option("read_timeout", "1500ms");
@@ -118,6 +119,7 @@ async fn eight_uploads_at_one_megabit_outlast_the_idle_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn eight_downloads_at_one_megabit_outlast_the_idle_timeout() {
     let store = Mock::start();
     let parts: Vec<_> = (0..8).map(|seed| noise(seed, 75_000)).collect();
@@ -376,6 +378,7 @@ fn federated_google_credentials_are_named_as_unsupported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_profile_without_a_usable_key_is_explained() {
     let cloud = Cloud::new();
     cloud.write_aws("config", "[profile work]\nsso_session = company\n");

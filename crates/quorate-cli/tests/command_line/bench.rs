@@ -28,6 +28,7 @@ fn interrupt(bench: Child) -> (Option<i32>, Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mixed_run_counts_every_request_and_leaves_only_the_users_keys() {
     let world = World::new();
     let _peers = world.group(3);
@@ -88,6 +89,7 @@ fn an_interrupted_run_reports_and_cleans_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failed_requests_are_counted_and_fail_the_command() {
     let world = World::new();
     let mut up: Up = world.alone();

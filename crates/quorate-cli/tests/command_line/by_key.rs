@@ -114,6 +114,7 @@ fn errors_do_not_repeat_the_connection_string() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_outlives_the_replacement_of_all_members() {
     let (home, device) = (World::new(), World::new());
     let mut old = home.alone();

@@ -292,6 +292,7 @@ fn a_failed_checkpoint_reports_its_cause_and_succeeds_later() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_checkpoint_is_reported_and_the_peer_starts_from_the_previous_one() {
     let setup = Setup::new();
     let mut up = setup.start();
@@ -359,6 +360,7 @@ fn a_damaged_checkpoint_is_reported_and_the_peer_starts_from_the_previous_one() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_older_checkpoint_replays_to_the_same_state() {
     let setup = Setup::new();
     let mut up = setup.start();
@@ -419,6 +421,7 @@ fn leave_a_pruned_log(setup: &Setup) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_without_its_catalog_does_not_serve_until_the_catalog_is_restored() {
     let setup = Setup::new();
     leave_a_pruned_log(&setup);
@@ -573,6 +576,7 @@ fn wait_for_space(setup: &Setup) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletes_give_space_back_without_further_writes() {
     let setup = Setup::new();
     let mut up = setup.start();

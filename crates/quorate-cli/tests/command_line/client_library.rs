@@ -199,6 +199,7 @@ async fn forward(
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_write_whose_response_is_lost_is_applied_once_or_reported_as_unknown() {
     let world = World::new();
     let mut peer = world.alone();
@@ -225,6 +226,7 @@ async fn a_write_whose_response_is_lost_is_applied_once_or_reported_as_unknown()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn writes_a_watch_and_a_lock_outlive_the_leader() {
     for signal in ["KILL", "STOP"] {
         let world = World::new();

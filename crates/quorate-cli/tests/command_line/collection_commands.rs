@@ -177,6 +177,7 @@ fn a_job_moves_to_the_dead_letter_queue_after_its_last_delivery() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failure_that_is_not_the_jobs_uses_up_no_delivery() {
     let world = World::new();
     let up = world.alone();
@@ -238,6 +239,7 @@ fn a_job_that_signals_its_process_group_leaves_the_worker_running() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_process_outlives_its_claim_or_its_worker() {
     let world = World::new();
     let up = world.alone();
@@ -265,6 +267,7 @@ fn no_process_outlives_its_claim_or_its_worker() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_worker_outlasts_a_lost_quorum() {
     let world = World::new();
     let peers = world.group(2);

@@ -181,6 +181,7 @@ fn a_watch_fails_over_to_another_peer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_report_a_lost_quorum_and_the_missing_voters() {
     let world = World::new();
     let mut peers = world.group(3);

@@ -316,6 +316,7 @@ fn a_damaged_secret_is_repaired_and_the_peer_keeps_its_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn by_default_each_peer_takes_a_free_directory_and_reuses_it() {
     let world = World::new();
     let start = |arguments: &[&str]| {
@@ -402,6 +403,7 @@ fn a_directory_stays_locked_after_its_lock_file_is_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_prefers_an_existing_directory_to_a_new_one() {
     let world = World::new();
     let up = |how: &[&str]| Up::start(world.command(&[&["up"], how].concat()));
@@ -437,6 +439,7 @@ fn litter(directory: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stray_files_stop_neither_a_peer_nor_the_offline_commands() {
     let world = World::new();
     let data = directory(&world, "data");

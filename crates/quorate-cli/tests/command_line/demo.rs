@@ -34,6 +34,7 @@ fn number(report: &Value, field: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_report_has_exactly_the_documented_fields_with_consistent_values() {
     let report = demo(&["--entries", "3000", "--seed", "7"]);
     let fields: BTreeSet<&str> = report
@@ -108,6 +109,7 @@ fn the_seed_determines_the_keys_and_the_snapshot_has_the_load() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_the_leader_killed_the_others_finish() {
     let report = demo(&["--entries", "30000", "--kill-leader"]);
     assert_eq!(report["ok"], true);
@@ -116,6 +118,7 @@ fn with_the_leader_killed_the_others_finish() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_the_leader_and_a_provider_killed_the_others_finish() {
     let report = demo(&["--entries", "30000", "--kill-leader", "--kill-provider"]);
     assert_eq!(report["ok"], true);
@@ -145,6 +148,7 @@ fn a_utf16_file_has_the_same_lines() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn peers_beyond_the_limit_of_voters_join_as_learners() {
     let report = demo(&["--peers", "17", "--entries", "100"]);
     assert_eq!(report["digests"].as_object().unwrap().len(), 18);

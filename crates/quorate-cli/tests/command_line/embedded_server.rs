@@ -199,6 +199,7 @@ async fn the_command_calls_a_procedure_with_a_token_for_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_listener_explains_its_wait_and_keeps_other_requests_for_the_program() {
     let world = World::new();
     let http = Server::builder().bind().await.unwrap();

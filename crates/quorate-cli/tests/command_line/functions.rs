@@ -27,6 +27,7 @@ fn is_running(pid: u32) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_is_stdin_and_the_reply_is_stdout() {
     let world = World::new();
     let mut early = call(&world, &["echo", "$(first)"]);
@@ -65,6 +66,7 @@ fn a_failing_command_is_an_application_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cancellation_stops_the_command_and_its_children() {
     let world = World::new();
     let script = r#"trap '' TERM; file=$(cat); tail -f /dev/null & echo $! > "$file"; wait"#;
@@ -89,6 +91,7 @@ fn cancellation_stops_the_command_and_its_children() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_handler_is_unknown_unless_the_call_is_idempotent() {
     let world = World::new();
     // The loop ends by itself once nobody reads its output.

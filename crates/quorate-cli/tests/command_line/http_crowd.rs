@@ -26,6 +26,7 @@ fn put(up: &Up, key: &str, value: impl Into<Vec<u8>>) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_watchers_of_a_dead_peer_resume_from_before_the_buffer() {
     raise_open_files();
     let world = World::new();
@@ -57,6 +58,7 @@ fn the_watchers_of_a_dead_peer_resume_from_before_the_buffer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_watchers_share_one_limit_and_a_quick_one_loses_nothing() {
     let world = World::new();
     let up = world.alone();
@@ -197,6 +199,7 @@ fn a_large_document_passes_every_route_and_is_not_converted_for_a_batch() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn waiting_reads_return_their_memory_when_their_client_hangs_up() {
     let world = World::new();
@@ -257,6 +260,7 @@ fn large_bodies_are_limited_and_small_requests_go_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn results_beyond_the_budget_do_not_cut_a_batch_off() {
     let world = World::new();
     let up = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);

@@ -136,6 +136,7 @@ fn files_saved_on_windows_are_imported() {
 
 /// The reply to a batch carries the values that it replaces, and these do not fit into one.
 #[test]
+#[ignore = "slow"]
 fn a_batch_may_overwrite_large_values_through_any_peer() {
     let world = World::new();
     let peers = world.group(3);

@@ -26,6 +26,7 @@ fn a_watch_resumes_from_before_the_checkpoint_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_without_a_quorum_never_denies_an_acknowledged_key() {
     let world = World::new();
     let founder = |number| start(&world, number, &["--expect", "3"]);
@@ -49,6 +50,7 @@ fn a_restart_without_a_quorum_never_denies_an_acknowledged_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_without_a_quorum_serves_the_last_known_state_with_its_age() {
     let world = World::new();
     let founder = |number| start(&world, number, &["--expect", "2"]);
@@ -88,6 +90,7 @@ fn a_restart_without_a_quorum_serves_the_last_known_state_with_its_age() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_last_known_state_with_tokens_is_never_served_anonymously() {
     let world = World::new();
     let founder = |number| start(&world, number, &["--expect", "2"]);

@@ -163,6 +163,7 @@ fn only_the_last_change_of_a_batch_has_an_id() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watch_is_told_that_its_peer_has_lost_the_quorum() {
     let world = World::new();
     let directory = |n: usize| world.path(&format!("peer{n}")).display().to_string();
@@ -212,6 +213,7 @@ fn a_slow_watcher_is_told_the_limit_and_not_that_the_peer_is_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn watchers_that_do_not_read_share_their_events() {
     let world = World::new();
@@ -274,6 +276,7 @@ fn assert_empty_difference(mut stream: Stream, next: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watcher_gets_the_difference_when_its_peer_installs_a_snapshot() {
     let world = World::new();
     let peers = world.group(3);

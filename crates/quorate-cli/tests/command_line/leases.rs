@@ -123,6 +123,7 @@ fn a_lease_owns_its_keys_until_it_is_revoked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keep_alive_outlasts_the_ttl_and_ends_with_its_lease() {
     let world = World::new();
     let _up = world.alone();

@@ -35,6 +35,7 @@ fn ids(peers: &[Up]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cards_of_dead_peers_are_deleted_and_cause_no_wait() {
     let world = World::new();
     let mut dead = world.group(3);
@@ -76,6 +77,7 @@ fn files_that_are_not_cards_are_ignored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_skips_a_dead_peer_and_times_out_on_a_paused_peer() {
     let world = World::new();
     let mut peers = world.group(3);

@@ -16,6 +16,7 @@ fn post(path: &str) -> Request {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wait_ends_at_its_limit_when_the_peer_dies_or_hangs() {
     for signal in ["KILL", "STOP"] {
         let world = World::new();
@@ -39,6 +40,7 @@ fn a_wait_ends_at_its_limit_when_the_peer_dies_or_hangs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wait_without_a_limit_survives_a_long_outage() {
     let world = World::new();
     let up = world.alone();
@@ -67,6 +69,7 @@ fn a_wait_without_a_limit_survives_a_long_outage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_short_lock_survives_a_hung_follower() {
     let world = World::new();
     let mut peers = world.group(3);

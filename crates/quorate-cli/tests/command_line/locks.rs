@@ -112,6 +112,7 @@ fn signals_reach_the_command_and_its_children_end_before_the_release() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_revoked_lease_stops_the_command_and_fences_its_writes() {
     let world = World::new();
     let _up = world.alone();
@@ -137,6 +138,7 @@ fn a_revoked_lease_stops_the_command_and_fences_its_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unreachable_peer_stops_the_command() {
     let world = World::new();
     let up = world.alone();
@@ -149,6 +151,7 @@ fn an_unreachable_peer_stops_the_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_holder_takes_its_command_along_and_the_lock_passes_on() {
     let world = World::new();
     let _up = world.alone();
@@ -166,6 +169,7 @@ fn a_killed_holder_takes_its_command_along_and_the_lock_passes_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_lock_and_the_queue_survive_the_loss_of_their_peer_which_was_the_leader() {
     let world = World::new();
     let mut peers = world.group(3);

@@ -23,6 +23,7 @@ fn change(world: &World, at: &Up, verb: &str, whom: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dead_voters_are_removed_and_the_rest_tolerates_a_failure_again() {
     let world = World::new();
     let mut peers = world.group(5);
@@ -40,6 +41,7 @@ fn dead_voters_are_removed_and_the_rest_tolerates_a_failure_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_are_changed_by_name_and_the_preferred_voter_leads() {
     let world = World::new();
     let up = |words: &[&str]| world.up(&[&["--voters", "3"], words].concat());

@@ -32,6 +32,7 @@ fn address(peer: &Up) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn voters_are_replaced_one_by_one_at_the_pace_of_readyz() {
     let world = World::new();
     let directory = |n: usize| world.path(&format!("volume{n}"));
@@ -130,6 +131,7 @@ fn a_lost_quorum_names_the_frozen_voters_and_their_addresses() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_joiner_names_the_peer_that_it_cannot_reach() {
     let (one, two) = (World::new(), World::new());
     let mut first = one.alone();

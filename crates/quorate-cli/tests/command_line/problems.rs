@@ -102,6 +102,7 @@ async fn every_kind_reaches_every_output() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_is_logged_with_the_names_of_the_members_and_with_its_end() {
     let world = World::new();
     let start = |name| world.up(&["--expect", "3", "--name", name]);

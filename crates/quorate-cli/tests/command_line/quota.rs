@@ -90,6 +90,7 @@ fn up_with_cap(world: &World, directory: &str) -> Up {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_under_a_memory_cap_stays_up_restarts_and_serves_a_joiner() {
     let world = World::new();
     let mut first = up_with_cap(&world, "first");

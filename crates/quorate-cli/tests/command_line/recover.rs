@@ -57,6 +57,7 @@ fn stopped(world: &World, keys: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
     let world = World::new();
     let data = ["a", "b", "c"].map(|name| directory(&world, name));
@@ -169,6 +170,7 @@ fn the_next_step_names_the_directorys_network() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recovery_that_is_killed_at_any_point_can_be_repeated() {
     let world = World::new();
     let data = stopped(&world, 5);

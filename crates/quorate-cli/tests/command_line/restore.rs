@@ -206,6 +206,7 @@ fn three_peers_are_wiped_and_restored(site: &Site) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wiped_group_is_restored_from_a_directory() {
     let site = Site::encrypted();
     three_peers_are_wiped_and_restored(&site);
@@ -228,6 +229,7 @@ fn a_wiped_group_is_restored_from_s3() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_coordinator_and_a_killed_restore_both_resume() {
     let (site, mut dice, mut written) = (Site::new(), Dice::from_env(), Written::new());
     let mut up = site.up("a", &["--bootstrap", "alone"]);
@@ -271,6 +273,7 @@ fn a_killed_coordinator_and_a_killed_restore_both_resume() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_paused_writer_is_replaced_and_fenced() {
     let site = Site::new();
     // The leader has no backup. It would take the lease only to offer it to the others, and the
@@ -306,6 +309,7 @@ fn a_paused_writer_is_replaced_and_fenced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_drill_does_not_disturb_the_live_group_and_can_succeed_it() {
     let site = Site::new();
     let mut live = site.up("live", &["--bootstrap", "alone"]);

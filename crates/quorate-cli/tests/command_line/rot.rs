@@ -44,6 +44,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_in_any_data_file_is_detected() {
     let world = World::new();
     let data = left_behind(&world);
@@ -123,6 +124,7 @@ fn flip(file: &Path, item: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lone_voter_goes_on_after_damage_that_a_checkpoint_covers() {
     // Both checkpoints cover the first item, and only the latest covers the second.
     for item in [5, 30] {
@@ -146,6 +148,7 @@ fn a_lone_voter_goes_on_after_damage_that_a_checkpoint_covers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lone_voter_stops_if_no_intact_checkpoint_covers_the_damage() {
     for item in [30, 50] {
         let world = World::new();

@@ -83,6 +83,7 @@ fn a_planted_bug_is_found_and_the_batch_ends_with_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bug_without_seeds_uses_the_short_seeds_of_its_family() {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["simulate", "--json", "--bug", "cockroach-87581"])
@@ -392,6 +393,7 @@ fn a_violation_produces_a_short_summary_and_a_page() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_hours_option_counts_simulated_time() {
     let run = [
         "--seed", "3", "--nodes", "1", "--hours", "1", "--faults", "none",

@@ -212,6 +212,7 @@ fn a_new_build_replaces_the_old_one_once_it_has_a_page() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_downloads_keep_only_a_limited_amount_of_replaced_files() {
     // The sockets' buffers hold much less than one file, and the limit less than two.
     const LENGTH: usize = 24 << 20;

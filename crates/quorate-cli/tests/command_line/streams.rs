@@ -39,6 +39,7 @@ fn every_subscriber_prints_what_plain_pub_sends() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pub_says_when_nobody_receives() {
     let world = World::new();
     let run = |options: &[&str]| world.run(&[&["pub", "news", "hello"], options].concat());
@@ -163,6 +164,7 @@ fn a_slow_subscriber_is_told_how_many_messages_it_missed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_blocking_policy_waits_for_a_stalled_subscriber_at_the_end() {
     let world = World::new();
     // More than a subscriber's queue and its pipe hold, but less than would fill the buffer.

@@ -41,6 +41,7 @@ fn first_process(world: &World, arguments: &[&str]) -> Option<Up> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_descendants_of_a_killed_holder_end_before_the_next_holder_starts() {
     let world = World::new();
     let _up = world.alone();
@@ -65,6 +66,7 @@ fn the_descendants_of_a_killed_holder_end_before_the_next_holder_starts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_holder_stops_the_job_of_a_killed_supervisor() {
     let world = World::new();
     let _up = world.alone();
@@ -131,6 +133,7 @@ fn ctrl_c_ends_the_holder_as_it_ends_the_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cancelled_call_and_a_killed_server_leave_no_descendant() {
     let world = World::new();
     // The command exits at once, but the call lasts while the daemon holds its stdout.

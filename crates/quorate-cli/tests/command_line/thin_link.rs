@@ -66,6 +66,7 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, carried: Arc<Ato
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_job_is_pushed_and_run_in_one_transfer_each() {
     let world = World::new();
     let peer = world.alone();

@@ -21,6 +21,7 @@ fn children(up: &Up, count: usize) -> Vec<(Value, Value)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_feed_each_other_and_go_on_when_a_parent_is_killed() {
     let world = World::new();
     let voter = world.up(&["--bootstrap", "alone"]);

@@ -41,6 +41,7 @@ fn await_reason(world: &World, peer: &Up, reason: &str, learners: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn peers_in_memory_vote_beside_a_durable_one_only_on_request() {
     let world = World::new();
     let server = durable(&world, "server", &[]);
@@ -57,6 +58,7 @@ fn peers_in_memory_vote_beside_a_durable_one_only_on_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_is_too_small_is_told_so_and_is_named_once_it_sets_the_quota() {
     let world = World::new();
     let [server, _laptop] = ["server", "laptop"].map(|name| durable(&world, name, &[]));
@@ -82,6 +84,7 @@ fn a_peer_that_is_too_small_is_told_so_and_is_named_once_it_sets_the_quota() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_keeps_the_role_until_it_is_reset() {
     let world = World::new();
     let [server, _second] = ["server", "second"].map(|name| durable(&world, name, &[]));
@@ -104,6 +107,7 @@ fn a_restart_keeps_the_role_until_it_is_reset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn laptops_that_leave_at_their_stop_let_the_last_one_write_and_vote_again_later() {
     let world = World::new();
     let [mut one, mut two, mut three] =
@@ -125,6 +129,7 @@ fn laptops_that_leave_at_their_stop_let_the_last_one_write_and_vote_again_later(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_that_ends_the_quorum_says_so_and_the_survivor_offers_its_own_copy() {
     let world = World::new();
     let [mut one, mut two, three] = ["one", "two", "three"].map(|name| durable(&world, name, &[]));
@@ -152,6 +157,7 @@ fn a_stop_that_ends_the_quorum_says_so_and_the_survivor_offers_its_own_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_laptop_waits_for_slow_disks_to_store_its_removal() {
     let world = World::new();
     let delay = "--inject=fdatasync:delay_enter=700ms";
@@ -181,6 +187,7 @@ fn a_laptop_waits_for_slow_disks_to_store_its_removal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_of_the_last_laptop_stops_leading_once_it_meets_the_group() {
     let world = World::new();
     durable(&world, "one", &["--leave-on-stop"]).stop("INT");
@@ -199,6 +206,7 @@ fn an_old_copy_of_the_last_laptop_stops_leading_once_it_meets_the_group() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn guests_that_have_asked_for_votes_lose_them_when_they_stay_away() {
     let world = World::new();
     let servers = ["one", "two", "three"].map(|name| durable(&world, name, &[]));

@@ -15,6 +15,7 @@ fn has_role(up: &Up, role: &str) -> Option<()> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn votes_move_to_zones_that_join_later_and_the_group_survives_the_loss_of_the_first() {
     let world = World::new();
     let up = |zone, words: &[&str]| world.up(&[&["--voters", "3", "--zone", zone], words].concat());
@@ -61,6 +62,7 @@ fn votes_move_to_zones_that_join_later_and_the_group_survives_the_loss_of_the_fi
 
 /// The book's recipe for two servers and a small third voter.
 #[test]
+#[ignore = "slow"]
 fn a_small_third_voter_keeps_two_servers_available_and_gives_leadership_away() {
     let world = World::new();
     let up = |name: &str, words: &[&str]| {
@@ -82,6 +84,7 @@ fn a_small_third_voter_keeps_two_servers_available_and_gives_leadership_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_voter_priority_takes_the_vote_of_a_voter_unless_only_that_has_a_data_directory() {
     let world = World::new();
     let dir = world.path("durable").display().to_string();

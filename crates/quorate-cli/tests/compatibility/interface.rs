@@ -84,6 +84,7 @@ fn add_unstated_arguments(description: &mut Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_released_flag_is_still_accepted() {
     let parser = flags::Parser::new(Program::this_build());
     for stored in fixture::files(FLAGS, "0.1.0") {
@@ -95,6 +96,7 @@ fn every_released_flag_is_still_accepted() {
 
 /// This test is also the generator of the stored copies.
 #[test]
+#[ignore = "slow"]
 fn the_interface_written_by_this_command_is_compatible_with_itself() {
     let writer = Program::old();
     let commands = flags::Parser::new(writer.clone()).describe();

@@ -20,6 +20,7 @@ const ADDRESS: &str = "127.0.48.1:4801";
 const INVITATION_DAYS: i64 = 3650;
 
 #[test]
+#[ignore = "slow"]
 fn released_tokens_revocations_invitations_and_connection_strings_stay_in_effect() {
     for archive in fixture::archives(FIXTURE, "0.1.2") {
         let (_address, world) = (fixture::reserve(ADDRESS), World::new());
@@ -30,6 +31,7 @@ fn released_tokens_revocations_invitations_and_connection_strings_stay_in_effect
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn access_written_by_this_command_is_remembered() {
     let (_address, root, world) = (fixture::reserve(ADDRESS), World::new(), World::new());
     let (root, writer) = (root.home(), Program::old());

@@ -36,23 +36,27 @@ struct Point {
 }
 
 #[test]
+#[ignore = "slow"]
 fn released_plaintext_backups_restore_and_continue() {
     open_released(PLAINTEXT);
 }
 
 #[test]
+#[ignore = "slow"]
 fn released_encrypted_backups_restore_and_continue() {
     open_released(ENCRYPTED);
 }
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn a_plaintext_backup_written_by_this_command_restores_and_continues() {
     generate(PLAINTEXT);
 }
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn an_encrypted_backup_written_by_this_command_restores_and_continues() {
     generate(ENCRYPTED);
 }

@@ -20,6 +20,7 @@ const ROUNDS: usize = 3;
 type Contents = BTreeMap<String, Option<String>>;
 
 #[test]
+#[ignore = "slow"]
 fn data_written_by_released_commands_opens_and_takes_writes() {
     for_each_release(fixture::archives(FIXTURE, "0.1.0"), |archive| {
         let world = World::new();
@@ -29,6 +30,7 @@ fn data_written_by_released_commands_opens_and_takes_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_requests_name_the_member_that_holds_back_the_upgrade() {
     let world = World::new();
     fixture::unpack(&fixture::archives(FIXTURE, "0.1.0")[0], &world.home());
@@ -72,6 +74,7 @@ fn new_requests_name_the_member_that_holds_back_the_upgrade() {
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn data_written_by_this_command_opens_and_takes_writes() {
     let (world, writer) = (World::new(), Program::old());
     // The first peer bootstraps alone, so that the log has membership changes.

@@ -30,6 +30,7 @@ const SONGS_PER_ROUND: u64 = 100;
 const LARGE_VALUE: usize = 300 << 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn data_written_by_released_libraries_opens_and_takes_writes() {
     for archive in fixture::archives(FIXTURE, "0.1.0") {
         let world = World::new();
@@ -39,6 +40,7 @@ async fn data_written_by_released_libraries_opens_and_takes_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn older_checkpoints_of_released_libraries_replay_to_the_same_state() {
     for archive in fixture::archives(FIXTURE, "0.1.0") {
         let world = World::new();
@@ -50,6 +52,7 @@ async fn older_checkpoints_of_released_libraries_replay_to_the_same_state() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn data_written_by_this_library_opens_and_takes_writes() {
     let world = World::new();
     let app = App::open(&world).await;

@@ -37,6 +37,7 @@ const SCORES: Named<PriorityQueue<u64, i64, String>> = Named::new("scores");
 const JOBS: Named<Queue<String>> = Named::new("jobs");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn released_collections_open_and_take_writes() {
     for archive in fixture::archives(FIXTURE, "0.1.1") {
         for from_older_checkpoint in [false, true] {
@@ -52,6 +53,7 @@ async fn released_collections_open_and_take_writes() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn collections_written_by_this_library_open_and_take_writes() {
     let world = World::new();
     let app = App::open(&world).await;

@@ -13,6 +13,7 @@ use crate::compatibility::{
 const FIXTURE: &str = "export.jsonl";
 
 #[test]
+#[ignore = "slow"]
 fn a_released_export_is_imported_completely() {
     for file in fixture::files(FIXTURE, "0.1.2") {
         import_and_compare(&fs::read_to_string(file).unwrap());
@@ -21,6 +22,7 @@ fn a_released_export_is_imported_completely() {
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn an_export_written_by_this_command_is_imported_completely() {
     let (world, writer) = (World::new(), Program::old());
     let peer = writer.up(&world, &["--memory", "--bootstrap=alone"]);

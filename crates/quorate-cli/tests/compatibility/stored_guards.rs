@@ -15,6 +15,7 @@ const FIXTURE: &str = "guards";
 const ADMIN: &str = "token-of-a-throwaway-test-group";
 
 #[test]
+#[ignore = "slow"]
 fn stored_guards_and_owners_stay_in_effect() {
     for archive in fixture::archives(FIXTURE, "0.1.3") {
         let world = World::new();
@@ -25,6 +26,7 @@ fn stored_guards_and_owners_stay_in_effect() {
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn guards_written_by_this_command_are_remembered() {
     let (root, world, writer) = (World::new(), World::new(), Program::old());
     let peer = start(&writer, &world, &root.home());

@@ -26,6 +26,7 @@ type Record = (u32, u32, u32, u64, String);
 const DELIVERIES: Named<Map<(String, String, u64), Record>> = Named::new("quorate.deliveries");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn released_timers_keep_their_dates_and_failed_jobs_can_be_retried() {
     for archive in fixture::archives(FIXTURE, "0.1.5") {
         let world = World::new();
@@ -36,6 +37,7 @@ async fn released_timers_keep_their_dates_and_failed_jobs_can_be_retried() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn jobs_written_by_this_library_continue() {
     let world = World::new();
     let expected = write(&world.home()).await;

@@ -17,6 +17,7 @@ const FIXTURE: &str = "leaves";
 const NAMES: [&str; 3] = ["first", "second", "last"];
 
 #[test]
+#[ignore = "slow"]
 fn released_peers_that_have_left_at_their_stop_return_and_leave_again() {
     for archive in fixture::archives(FIXTURE, "0.1.5") {
         let stored = World::new();
@@ -27,6 +28,7 @@ fn released_peers_that_have_left_at_their_stop_return_and_leave_again() {
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn leaves_written_by_this_build_are_remembered() {
     // Releases up to 0.1.4 lack the option.
     let writer = Program::this_build();

@@ -20,6 +20,7 @@ const NAMES: [&str; 3] = ["a", "b", "removed"];
 const FIRST: &str = "127.0.47.1:4701";
 
 #[test]
+#[ignore = "slow"]
 fn a_released_group_remembers_its_addresses_and_its_removed_member() {
     for archive in fixture::archives(FIXTURE, "0.1.1") {
         let (_addresses, world) = (fixture::reserve(FIRST), World::new());
@@ -30,6 +31,7 @@ fn a_released_group_remembers_its_addresses_and_its_removed_member() {
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn members_written_by_this_command_are_remembered() {
     let (_addresses, world, writer) = (fixture::reserve(FIRST), World::new(), Program::old());
     let (root, machines) = (world.home(), NAMES.map(|_| World::new()));

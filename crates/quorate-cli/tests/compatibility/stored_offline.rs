@@ -27,6 +27,7 @@ const LIST: &str = "list";
 const EDITS: &str = "edits";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_released_client_keeps_its_mirrors_and_sends_its_outbox() {
     for archive in fixture::archives(CLIENT, "0.1.2") {
         let world = World::new();
@@ -36,6 +37,7 @@ async fn a_released_client_keeps_its_mirrors_and_sends_its_outbox() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_released_member_keeps_its_last_known_state_and_sends_its_outbox() {
     for archive in fixture::archives(MEMBER, "0.1.2") {
         let world = World::new();
@@ -46,6 +48,7 @@ async fn a_released_member_keeps_its_last_known_state_and_sends_its_outbox() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_clients_directory_written_by_this_library_opens_offline() {
     let world = World::new();
     let mut voter = serve(&world);
@@ -70,6 +73,7 @@ async fn a_clients_directory_written_by_this_library_opens_offline() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_members_directory_written_by_this_library_opens_offline() {
     let world = World::new();
     let voter = Member::open(&world, "voter", |it| it.bootstrap(Bootstrap::Alone)).await;

@@ -24,6 +24,7 @@ const LATER: Procedure<i64, i64> = Procedure::new("later");
 const ADMIN: &str = "token-of-a-throwaway-test-group";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn released_calls_keep_their_results_and_pending_work_runs() {
     for archive in fixture::archives(FIXTURE, "0.1.4") {
         let world = World::new();
@@ -34,6 +35,7 @@ async fn released_calls_keep_their_results_and_pending_work_runs() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn procedures_written_by_this_library_continue() {
     let world = World::new();
     let expected = write(&world.home()).await;

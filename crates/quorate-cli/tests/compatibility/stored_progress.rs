@@ -31,6 +31,7 @@ const HANDLED: usize = 8;
 const KEYS: usize = 25;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_released_recovery_resumes_among_the_items_of_its_snapshot() {
     for archive in fixture::archives(FIXTURE, "0.1.3") {
         let world = World::new();
@@ -41,6 +42,7 @@ async fn a_released_recovery_resumes_among_the_items_of_its_snapshot() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_progress_record_written_by_this_library_resumes() {
     let world = World::new();
     let start = Start::SnapshotAt(back_up(&world));

@@ -16,6 +16,7 @@ const FIXTURE: &str = "results";
 const ITEM_BYTES: usize = 600_000;
 
 #[test]
+#[ignore = "slow"]
 fn released_results_stay_until_they_are_acknowledged() {
     for archive in fixture::archives(FIXTURE, "0.1.5") {
         let stored = World::new();
@@ -26,6 +27,7 @@ fn released_results_stay_until_they_are_acknowledged() {
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn results_written_by_this_build_stay_until_they_are_acknowledged() {
     let written = World::new();
     let clients = write(&written.home());

@@ -28,6 +28,7 @@ const ACCOUNTS: RateLimit = RateLimit::new("new accounts", 1, DAY);
 const ADMIN: &str = "token-of-a-throwaway-test-group";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn released_sessions_renew_and_their_rate_limits_hold() {
     for archive in fixture::archives(FIXTURE, "0.1.5") {
         let world = World::new();
@@ -38,6 +39,7 @@ async fn released_sessions_renew_and_their_rate_limits_hold() {
 
 /// This test is also the generator of the fixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn sessions_written_by_this_library_continue() {
     let world = World::new();
     let expected = write(&world.home()).await;

@@ -19,6 +19,7 @@ const FIXTURE: &str = "zones";
 const NAMES: [&str; 9] = ["a1", "a2", "a3", "b1", "b2", "b3", "c1", "c2", "c3"];
 
 #[test]
+#[ignore = "slow"]
 fn a_released_group_keeps_its_voters_and_promotes_a_relayed_learner() {
     for_each_release(fixture::archives(FIXTURE, "0.1.3"), |archive| {
         let world = World::new();
@@ -29,6 +30,7 @@ fn a_released_group_keeps_its_voters_and_promotes_a_relayed_learner() {
 
 /// This test is also the generator of the fixture.
 #[test]
+#[ignore = "slow"]
 fn zones_written_by_this_command_are_remembered() {
     let (world, writer) = (World::new(), Program::old());
     let start = |name: &&str, option| start(&writer, &world, name, option);

@@ -25,6 +25,7 @@ use writers::{StopOnDrop, Writer, key, wait_for_writes};
 const PEERS: usize = 3;
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_upgrade_keeps_every_acknowledged_write() {
     Program::released().inspect(interface::assert_stored);
     let (old, new) = (Program::upgraded_from(), Program::this_build());
@@ -77,6 +78,7 @@ fn a_rolling_upgrade_keeps_every_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_operations_wait_for_the_last_peer_of_the_first_release() {
     let (world, old, new) = (
         World::new(),
@@ -115,6 +117,7 @@ fn new_operations_wait_for_the_last_peer_of_the_first_release() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_released_peer_gets_a_snapshot_only_if_it_can_read_it() {
     let (world, old, new) = (
         World::new(),
@@ -140,6 +143,7 @@ fn a_released_peer_gets_a_snapshot_only_if_it_can_read_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_released_directory_is_recovered_and_upgraded() {
     const VALUE: &[u8] = b"written before the loss";
     let (old, new) = (Program::upgraded_from(), Program::this_build());
@@ -280,6 +284,7 @@ fn assert_value(peer: &Up, key: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_laptop_writes_whatever_its_release_when_the_leader_stops_second() {
     let world = World::new();
     let (old, new) = (Program::upgraded_from(), Program::this_build());

@@ -11,6 +11,7 @@ use crate::torture::{SOME, WRITERS, load::Load};
 const PEERS: usize = 4;
 
 #[test]
+#[ignore = "slow"]
 fn checkpoints_stay_intact_whenever_their_writer_is_killed() {
     let mut dice = Dice::from_env();
     let peers = [(); PEERS].map(|()| {

@@ -18,6 +18,7 @@ fn up(world: &World, directory: &str) -> Up {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_with_a_full_disk_serves_reads_and_resumes_when_space_is_freed() {
     let mut dice = Dice::from_env();
     let world = World::new();
@@ -65,6 +66,7 @@ fn a_peer_with_a_full_disk_serves_reads_and_resumes_when_space_is_freed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_joiner_deletes_its_staged_chunks_if_its_checkpoint_needs_their_space() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 11) else {

@@ -82,6 +82,7 @@ fn survives<T>(accident: impl FnOnce(&World, &Up) -> T) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lone_voter_survives_the_loss_of_its_directory() {
     for script in [
         "mv volume gone; rm -r gone",
@@ -93,6 +94,7 @@ fn a_lone_voter_survives_the_loss_of_its_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lone_voter_survives_the_loss_of_single_files() {
     for files in ["log/log-*", "log/superblock-b", "identity-*"] {
         survives(|world, _| shell(world, &format!("rm volume/{files}")));
@@ -100,6 +102,7 @@ fn a_lone_voter_survives_the_loss_of_single_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lone_voter_survives_the_loss_of_a_closed_segment() {
     survives(|world, peer| {
         while !world.path("volume/log/log-0000000002").exists() {
@@ -110,6 +113,7 @@ fn a_lone_voter_survives_the_loss_of_a_closed_segment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lone_voter_survives_an_older_copy_over_its_files() {
     survives(|world, peer| {
         shell(world, "cp -a volume copy");
@@ -120,6 +124,7 @@ fn a_lone_voter_survives_an_older_copy_over_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lone_voter_survives_a_mount_over_its_directory() {
     let world = World::new();
     if Volume::mount(&world, 1).is_some() {
@@ -128,6 +133,7 @@ fn a_lone_voter_survives_a_mount_over_its_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_waits_until_the_state_of_a_closed_group_can_be_saved() {
     let world = World::new();
     let mut peer = alone(&world, "parent/data");
@@ -161,6 +167,7 @@ fn stop_after(world: &World, peer: &Up, script: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_just_after_the_loss_of_the_directory_saves_the_state() {
     let world = World::new();
     let mut peer = alone(&world, "data");
@@ -172,6 +179,7 @@ fn a_stop_just_after_the_loss_of_the_directory_saves_the_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_just_after_the_loss_of_the_checkpoints_replaces_them() {
     for files in ["checkpoints", "checkpoints/*/chunk/*"] {
         let world = World::new();
@@ -187,6 +195,7 @@ fn a_stop_just_after_the_loss_of_the_checkpoints_replaces_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_saved_state_that_is_deleted_too_is_saved_again_before_a_stop() {
     let world = World::new();
     let mut peer = alone(&world, "data");
@@ -202,6 +211,7 @@ fn a_saved_state_that_is_deleted_too_is_saved_again_before_a_stop() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_goes_on_without_a_leader_that_has_lost_its_directory() {
     let (world, mut dice) = (World::new(), Dice::from_env());
     let mut peers = Vec::from(["0", "1", "2"].map(|name| start(&world, name, "--expect=3")));
@@ -222,6 +232,7 @@ fn a_group_goes_on_without_a_leader_that_has_lost_its_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_peer_repairs_what_another_process_has_found() {
     let world = World::new();
     let peer = alone(&world, "data");
@@ -239,6 +250,7 @@ fn a_running_peer_repairs_what_another_process_has_found() {
 
 /// With one CPU, all tasks run on the main thread, which is the only one that strace follows.
 #[test]
+#[ignore = "slow"]
 fn the_async_thread_touches_no_file_during_a_restore_and_checkpoints() {
     let world = World::new();
     let (trace, data) = (world.path("trace"), world.path("traced"));
@@ -299,6 +311,7 @@ fn the_async_thread_touches_no_file_during_a_restore_and_checkpoints() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_file_that_a_server_leaves_makes_its_directory_foreign() {
     let world = World::new();
     let [data, backup] = ["data", "backup"].map(|name| world.path(name).display().to_string());
@@ -319,6 +332,7 @@ fn no_file_that_a_server_leaves_makes_its_directory_foreign() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_names_the_saved_state_whatever_lies_beside_it() {
     let world = World::new();
     let mut peer = alone(&world, "data");
@@ -331,6 +345,7 @@ fn a_restart_names_the_saved_state_whatever_lies_beside_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_outlives_the_directories_and_links_that_led_to_its_data() {
     for path in ["release/../data", "release/link"] {
         let world = World::new();

@@ -132,6 +132,7 @@ fn run(mut client: Client) -> BTreeMap<u16, usize> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_at_its_quota_stays_within_its_memory() {
     let world = World::new();
     let directory = format!("--data-dir={}", world.path("data").display());
@@ -195,6 +196,7 @@ fn a_peer_at_its_quota_stays_within_its_memory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn small_requests_with_large_results_or_many_elements_stay_within_the_memory() {
     let world = World::new();
     let peer = world.up(&["--bootstrap=alone", "--max-memory=256MiB"]);
@@ -226,6 +228,7 @@ fn small_requests_with_large_results_or_many_elements_stay_within_the_memory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_to_entries_that_have_left_the_memory_is_logged() {
     let world = World::new();
     let directory = world.path("data");

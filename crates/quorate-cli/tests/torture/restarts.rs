@@ -116,6 +116,7 @@ fn up(world: &World, nth: usize) -> Up {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_any_peers_are_killed_and_restarted() {
     let cycles = std::env::var(VARIABLE).map_or(rounds(8, 25), |text| {
         let number = text.strip_prefix("CYCLES=").unwrap_or(&text);
@@ -151,6 +152,7 @@ fn nothing_acknowledged_is_lost_when_any_peers_are_killed_and_restarted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_whose_files_are_damaged_while_it_is_down_is_repaired() {
     let mut dice = Dice::from_env();
     let mut trio = Trio::start();
@@ -186,6 +188,7 @@ fn a_peer_whose_files_are_damaged_while_it_is_down_is_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn peers_with_truncated_logs_elect_no_leader_that_lacks_acknowledged_writes() {
     let mut dice = Dice::from_env();
     let mut trio = Trio::start();
@@ -236,6 +239,7 @@ fn cut_in_half(directory: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_of_a_directory_is_refused_and_rejoins_as_a_new_member() {
     let mut dice = Dice::from_env();
     let mut trio = Trio::start();

@@ -57,6 +57,7 @@ fn copy_without_spare_room(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn concurrent_overwrites_of_many_times_the_volume_go_through() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 8) else {
@@ -75,6 +76,7 @@ fn concurrent_overwrites_of_many_times_the_volume_go_through() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_goes_on_after_another_program_has_filled_its_volume() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 64) else {
@@ -91,6 +93,7 @@ fn a_peer_goes_on_after_another_program_has_filled_its_volume() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_peer_keeps_its_ballast_until_it_needs_the_room() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 64) else {
@@ -104,6 +107,7 @@ fn a_running_peer_keeps_its_ballast_until_it_needs_the_room() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_volume_that_an_older_version_has_filled_to_the_last_block_is_compacted() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 24) else {

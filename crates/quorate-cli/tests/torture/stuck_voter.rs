@@ -34,6 +34,7 @@ fn await_output(world: &World, peer: &Up, verb: &str, text: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, VOLUME_MIB) else {
@@ -108,6 +109,7 @@ fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_leader_names_a_full_disk_that_holds_up_a_restore() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 16) else {

@@ -127,7 +127,7 @@ pub(crate) async fn discard(
     resolve(&app, request, false).await
 }
 
-/// Ends the pause of a schedule or a migration whose runs have failed, or have ended their processes.
+/// Ends the pause of a schedule or a migration whose runs have failed or crashed.
 #[utoipa::path(
     post, path = "/v1/jobs/resume", operation_id = "resume_schedule", tag = "procedures",
     params(parameter::Schedule, parameter::Timeout),

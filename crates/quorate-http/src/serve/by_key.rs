@@ -104,7 +104,8 @@ impl KeyStream {
 impl Client {
     async fn run(self: Arc<Self>) {
         // The first token may be in an entry that this peer has not applied. A peer that cannot
-        // find out serves the connection, and answers as it does for any token that it cannot check.
+        // find out serves the connection, and answers as it does for any token that it cannot
+        // check.
         let access = &self.peer.access;
         if !access.requires_tokens()
             && self.service.sync_tokens(access).await

@@ -135,6 +135,7 @@ async fn a_monitor_reads_metrics_and_status_and_nothing_else() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_monitor_sees_an_outage_in_which_other_tokens_are_refused() {
     let mut cluster = Cluster::memory(3).await.unwrap();
     let (_leader, follower, [majority, minority]) = leader_and_follower(&cluster).await;

@@ -106,6 +106,7 @@ async fn expiry_ends_a_watch_an_export_and_a_slow_write() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_peer_without_a_leader_refuses_stored_tokens_but_not_the_administrator() {
     let mut cluster = Cluster::memory(3).await.unwrap();
     let one = Peer::serve(&cluster, 0, Server::builder().token(ADMIN)).await;

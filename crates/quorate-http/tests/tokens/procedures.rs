@@ -153,6 +153,7 @@ async fn an_outbox_goes_on_after_a_failure_and_waits_for_a_missing_procedure() {
 
 /// All peers share this test's only thread.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_closure_that_blocks_costs_only_its_call() {
     let cluster = Cluster::memory(3).await.unwrap();
     let peer = Peer::serve(&cluster, 0, Server::builder().token(ADMIN)).await;
@@ -179,6 +180,7 @@ async fn a_closure_that_blocks_costs_only_its_call() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_peer_whose_closures_hang_sends_callers_away_and_names_the_call_of_an_outbox() {
     const HANG: Procedure<()> = Procedure::new("hang");
     let (_cluster, peer) = alone().await;

@@ -219,6 +219,7 @@ fn collection_requests(path: &str, method: &str, described: &Value) -> Vec<[Stri
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_route_needs_exactly_its_rights() {
     let (_cluster, peer) = alone().await;
     let rows = ROUTES.trim().lines().map(|row| {

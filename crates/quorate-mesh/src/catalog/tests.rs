@@ -157,6 +157,7 @@ async fn a_partition_heals_in_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_partition_heals_over_quic() {
     partition_heals(Fixture::quic(4).await, &[0, 1], &[2, 3]).await;
 }

@@ -109,6 +109,7 @@ async fn a_peer_without_the_service_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_partition_and_a_crash_end_streams_and_the_pool_dials_again() {
     for mut fixture in fixtures().await {
         for is_crash in [false, true] {

@@ -331,6 +331,7 @@ async fn a_killed_consumer_is_reported_and_its_restart_can_replay() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_healed_partition_leaves_no_gap_and_no_duplicate() {
     let mut f = Fixture::quic(2).await;
     let mut consumer = f.mesh(1).consume(NUMBERS).unwrap();

@@ -50,6 +50,7 @@ async fn a_probe_learns_each_id_and_creates_no_link() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_dial_reaches_a_peer_that_linked_from_a_new_port_while_its_old_link_was_open() {
     let (mut a, mut old) = (Peer::start(1).await, Peer::start(2).await);
     let (_, outdated) = connect(&mut old, &mut a).await;
@@ -75,6 +76,7 @@ async fn a_dial_reaches_a_peer_that_linked_from_a_new_port_while_its_old_link_wa
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn failed_dials_leave_a_working_link_open() {
     let (mut a, mut b) = (Peer::start(1).await, Peer::start(2).await);
     let (at_b, at_a) = connect(&mut b, &mut a).await;

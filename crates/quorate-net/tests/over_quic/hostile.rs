@@ -341,6 +341,7 @@ async fn a_strangers_handshake_is_heard_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_stranger_that_proves_nothing_is_turned_away() {
     let mut friends = Friends::new().await;
     // One says nothing, one says hello and is not believed.

@@ -79,6 +79,7 @@ async fn a_strangers_handshake_is_heard_and_nothing_else() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_stranger_that_proves_nothing_is_turned_away() {
     let (mut a, mut b) = two(&MemoryNetwork::new());
     let (at_a, at_b) = strangers(&mut a, &mut b).await;

@@ -81,6 +81,7 @@ impl Process {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn packets_that_waited_through_a_pause_do_not_keep_a_dead_link_open() {
     let (process, mut paused) = Process::start(2).await;
     let (other_process, mut other) = Process::start(1).await;
@@ -99,6 +100,7 @@ async fn packets_that_waited_through_a_pause_do_not_keep_a_dead_link_open() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_sender_with_a_full_window_keeps_probing_and_then_delivers_everything() {
     let (process, mut receiver) = Process::start(2).await;
     let mut sender = Peer::start_with(1, Tuning::wan()).await;

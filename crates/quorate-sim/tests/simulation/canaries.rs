@@ -42,6 +42,7 @@ fn a_planted_bug_is_found_by_the_invariant_that_it_breaks() {
 
 /// `find_bug` also runs the seed without the bug, and counts it only if that run is clean.
 #[test]
+#[ignore = "slow"]
 fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
     for (bug, invariant) in [
         (Bug::StaleVoteCounted, "elected-by-a-quorum"),

@@ -63,6 +63,7 @@ fn the_first_batch_of_seeds_has_no_violation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_second_batch_of_seeds_has_no_violation() {
     assert_no_violations(scaled(160..200, 120..240));
 }

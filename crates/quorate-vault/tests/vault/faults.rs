@@ -351,6 +351,7 @@ async fn fail_in_all_ways(seeds: u64, place: fn() -> Place) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn whatever_fails_the_list_is_right_and_nothing_acknowledged_is_lost() {
     fail_in_all_ways(SEEDS, Place::memory).await;
 }

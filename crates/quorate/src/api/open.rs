@@ -256,8 +256,8 @@ impl<M> GroupBuilder<M> {
         self
     }
 
-    /// Declares that the values in `collection` have lost `field` on purpose, so that dropping it is
-    /// no problem. Write a nested field with dots, as the problem `dropped_field` does.
+    /// Declares that the values in `collection` have lost `field` on purpose, so that dropping it
+    /// is no problem. Write a nested field with dots, as the problem `dropped_field` does.
     pub fn removed_field(mut self, collection: &str, field: &str) -> Self {
         self.application.removed.insert(Field {
             collection: collection.to_owned(),

@@ -24,7 +24,7 @@
 //!
 //! | Timer | Module | Length |
 //! |---|---|---|
-//! | timeout of a call | `run` | the caller's; of a job or a schedule, `BACKGROUND_TIMEOUT` (80 s) |
+//! | timeout of a call | `run` | the caller's, or else `BACKGROUND_TIMEOUT` (80 s) |
 //! | extension after a discarded run | `run` | four times that run, in all at most the timeout |
 //! | wait for a peer that is not ready | `run` | a quarter of the timeout |
 //! | last attempt | `run` | until a quarter of the timeout is left for its commit |

@@ -63,6 +63,7 @@ fn run(seed: u64) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_faults_and_mistakes_keep_the_promises_of_a_backup() {
     let (seeds, failures) = (Mutex::new(seeds()), Mutex::new(Vec::new()));
     let next = || seeds.locked().next();

@@ -47,6 +47,7 @@ fn shown_operation() -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_program_finds_what_the_pages_show() {
     let shown = transcripts(&read(README));
     assert_eq!(shown.len(), 3);

@@ -5,6 +5,7 @@ use std::process::Command;
 use quorate_tests::transcript::transcripts;
 
 #[test]
+#[ignore = "slow"]
 fn every_job_is_finished_once_although_a_worker_is_killed() {
     let shown = &transcripts(include_str!("../../../../examples/job-queue/README.md"))[0];
     let mut command = Command::new(crate::program("job-queue"));

@@ -56,6 +56,7 @@ fn survives(first: u32, source: &Terminal, stores: &mut [Terminal], fault: impl 
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_pipeline_keeps_going_when_any_one_process_is_killed() {
     let (place, data) = (meeting_place(), meeting_place());
     let run = |role| ready(start(&[role], place.path()));

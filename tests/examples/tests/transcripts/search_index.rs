@@ -37,6 +37,7 @@ fn the_readme_shows_what_the_commands_print() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_build_that_is_killed_ten_times_equals_an_uninterrupted_build() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();

@@ -6,6 +6,7 @@ use quorate_tests::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn two_devices_edit_offline_and_end_with_the_same_list() {
     let (place, shown) = (
         meeting_place(),

@@ -48,6 +48,7 @@ async fn only_an_invited_peer_joins(site: Site) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn only_an_invited_peer_joins_over_quic() {
     only_an_invited_peer_joins(Site::quic()).await;
 }

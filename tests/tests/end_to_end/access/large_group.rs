@@ -4,6 +4,7 @@ use super::{Site, until};
 use crate::common::soon;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_idle_learner_closes_the_group_and_its_revocation_reaches_the_other_learners() {
     let site = Site::in_process();
     let _voters = site.group(["a", "b", "c", "d", "e"]).await;

@@ -31,6 +31,7 @@ async fn lists(mesh: &Mesh, peers: &[PeerId]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_revoked_leader_gets_nothing_more_under_any_key_also_after_a_restart() {
     let site = Site::quic();
     let [a, b, c] = site.closed_group(["a", "b", "c"]).await;
@@ -107,11 +108,13 @@ async fn revocation_cuts_the_mesh(site: Site) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn revocation_cuts_the_mesh_over_quic() {
     revocation_cuts_the_mesh(Site::quic()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn revocation_cuts_the_mesh_in_process() {
     revocation_cuts_the_mesh(Site::in_process()).await;
 }

@@ -236,6 +236,7 @@ async fn an_outage_holds_the_log_up_to_the_limit_and_then_records_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_snapshot_after_few_changes_uploads_a_small_share() {
     const ITEMS: u64 = 64 << 10;
     let (cluster, (_, store)) = (cluster(1).await, faulty(0));

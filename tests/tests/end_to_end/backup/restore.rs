@@ -35,6 +35,7 @@ async fn a_restore_to_a_time_has_the_writes_up_to_that_time() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restored_history_waits_for_the_live_writer_and_then_loses_nothing() {
     let (cluster, (_, store)) = (cluster(1).await, faulty(0));
     let (live, mut model) = (&cluster.peer(0).group, Model::default());

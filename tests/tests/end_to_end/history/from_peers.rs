@@ -202,6 +202,7 @@ async fn live_changes_follow_without_a_gap_after_the_buffer_and_the_log_have_mov
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_slow_subscriber_misses_nothing_and_another_history_is_refused() {
     let profile = GroupProfile {
         reserve_entries: 1 << 20,

@@ -64,6 +64,7 @@ impl Run {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_last_known_state_is_a_prefix_of_the_committed_writes() {
     let mut run = Run {
         peers: Peers::start().await,

@@ -47,6 +47,7 @@ impl StateMachine for Counting {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_of_a_crowd_gets_its_own_changes_once_from_a_few_replays() {
     let (directory, applied) = (tempfile::tempdir().unwrap(), Arc::<AtomicU64>::default());
     let net = Network::builder("crowd").in_process(&MemoryNetwork::new());

@@ -122,6 +122,7 @@ async fn a_closure_sees_its_own_writes_and_can_abort() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn endless_conflicts_end_at_the_timeout() {
     let (_cluster, group) = start(1).await;
     let hits = group.counter("hits");

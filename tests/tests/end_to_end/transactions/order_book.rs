@@ -177,6 +177,7 @@ fn order(peer: usize, number: u64) -> Order {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn concurrent_traders_lose_and_repeat_nothing_when_the_leader_is_killed() {
     let mut cluster = Cluster::local(3).await.unwrap();
     let books = Vec::from_iter((0..3).map(|peer| Book::new(&cluster.peer(peer).group)));

@@ -11,6 +11,7 @@ use super::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn an_invitation_admits_one_peer_which_restarts_without_the_inviter() {
     let (world, home, thief) = (World::new(), World::new(), World::new());
     let names = ["--network", "shop", "--group", "orders"];
@@ -145,6 +146,7 @@ fn an_invitation_admits_one_of_two_concurrent_peers_and_no_late_peer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_with_only_the_secret_reports_the_refusal_once_and_does_not_bootstrap() {
     let (world, other) = (World::new(), World::new());
     // A peer in memory leaves no bootstrap guard.

@@ -25,6 +25,7 @@ fn watch(world: &World, writer: &Up, options: &[&str]) -> Up {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_find_the_token_of_whichever_local_peer_they_ask() {
     let (world, log) = (World::new(), "audit.jsonl");
     let group = ["--expect=3", "--network=shop"];

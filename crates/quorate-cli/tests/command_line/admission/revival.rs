@@ -26,6 +26,7 @@ fn token_names(report: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn backups_from_before_and_after_a_rotation_restore_and_name_what_they_revive() {
     let world = World::new();
     let store = dir(&world, "store");

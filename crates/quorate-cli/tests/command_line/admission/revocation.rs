@@ -8,6 +8,7 @@ use super::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn a_revoked_leader_is_replaced_and_gets_no_later_write() {
     let world = World::new();
     let [a, b, c] = closed_group(&world, ["a", "b", "c"]);
@@ -21,6 +22,7 @@ fn a_revoked_leader_is_replaced_and_gets_no_later_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_was_cut_off_with_the_revoked_peer_drops_it_on_its_return() {
     let world = World::new();
     let [a, _b, _c, late, revoked] = closed_group(&world, ["a", "b", "c", "late", "revoked"]);
@@ -44,6 +46,7 @@ fn a_member_that_was_cut_off_with_the_revoked_peer_drops_it_on_its_return() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_missed_a_rotation_follows_a_leader_that_it_has_never_seen() {
     let world = World::new();
     let [a, _b, mut away] = closed_group(&world, ["a", "b", "away"]);

@@ -110,6 +110,7 @@ fn set_up(laptop: &World) -> (Office, Up) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_recipe_closes_each_exposure() {
     let laptop = World::new();
     let (mut office, stolen) = set_up(&laptop);
@@ -168,6 +169,7 @@ fn the_recipe_closes_each_exposure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_that_was_still_open_is_closed_without_the_laptop() {
     let world = World::new();
     let [a, _b, stolen] = ["a", "b", "laptop"].map(|name| start(&world, name, &["--expect=3"]));

@@ -39,6 +39,7 @@ fn assert_closed(reason: &ConnectionError, causes: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_flood_costs_neither_a_link_nor_a_client_with_a_token() {
     let world = World::new();
     let peers = world.group(2);

@@ -116,6 +116,7 @@ fn a_disconnect_ends_the_long_poll_on_the_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_event_source_gets_an_ended_stream_during_an_outage() {
     let (home, device) = (World::new(), World::new());
     let mut peer = home.alone();

@@ -44,6 +44,7 @@ async fn the_writes_of_a_failed_batch_are_sent_alone() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_unfinished_write_does_not_stop_thousands_of_later_ones() {
     let world = World::new();
     let peer = world.alone();

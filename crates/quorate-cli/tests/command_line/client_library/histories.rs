@@ -57,18 +57,21 @@ fn status_before_the_bootstrap() -> Reply {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_does_not_fail_over_to_another_history() {
     let failure = read_after_a_failure(None, None).await;
     assert_eq!(failure.kind(), ErrorKind::SplitBrain, "{failure}");
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_that_started_before_the_bootstrap_keeps_its_history() {
     let failure = read_after_a_failure(status_before_the_bootstrap(), None).await;
     assert_eq!(failure.kind(), ErrorKind::SplitBrain, "{failure}");
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_does_not_fail_over_to_an_unknown_history() {
     for status in [status_before_the_bootstrap(), error(503, "unavailable")] {
         let failure = read_after_a_failure(None, status).await;

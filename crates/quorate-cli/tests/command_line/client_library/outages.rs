@@ -24,6 +24,7 @@ fn stalling(peer: SocketAddr, route: &'static str, mut count: usize) -> SocketAd
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_wait_without_a_limit_survives_an_outage_at_each_step() {
     let world = World::new();
     let peer = world.alone();

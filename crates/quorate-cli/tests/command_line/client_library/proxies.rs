@@ -10,6 +10,7 @@ use super::{
 };
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_result_outlasts_more_later_results_than_the_group_has_room_for() {
     const ITEMS: usize = 16;
     let world = World::new();

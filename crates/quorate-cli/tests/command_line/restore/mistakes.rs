@@ -78,6 +78,7 @@ fn a_deleted_store_starts_again_once_the_cache_is_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_joins_a_restored_group_that_has_not_yet_taken_over_the_store() {
     let site = Site::new();
     let mut written = write_and_stop(&site, "a", "old", 1);

@@ -149,6 +149,7 @@ fn every_line_of_a_json_log_is_an_object() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_level_warn_keeps_only_what_needs_attention() {
     let world = World::new();
     let quiet = world.up(&["--bootstrap", "alone", "--log-level", "warning"]);

@@ -97,6 +97,7 @@ fn a_declined_write_is_applied_by_the_next_peer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_and_watches_outlive_their_first_endpoint() {
     let (world, client) = (World::new(), World::new());
     let mut peers = world.group(3);

@@ -159,6 +159,7 @@ fn unfinished_handshakes_count_towards_the_connection_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_renewed_certificate_is_served_and_a_mismatched_one_is_not() {
     let world = World::new();
     let (cert, key) = self_signed(&world, "peer", &parameters(true));

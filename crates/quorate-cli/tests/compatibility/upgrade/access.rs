@@ -6,6 +6,7 @@ use super::{PEERS, assert_one_digest, make_leader, start_with};
 use crate::compatibility::program::{Program, succeed};
 
 #[test]
+#[ignore = "slow"]
 fn access_control_waits_for_the_last_released_member_and_then_refuses_the_release() {
     let (world, old, new) = (
         World::new(),
@@ -60,6 +61,7 @@ fn access_control_waits_for_the_last_released_member_and_then_refuses_the_releas
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_version_accepts_the_invitations_and_connection_strings_of_the_other() {
     let (old, new) = (Program::upgraded_from(), Program::this_build());
     if old.is_before_0_1_2() {

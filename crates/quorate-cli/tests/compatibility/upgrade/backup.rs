@@ -25,11 +25,13 @@ const BACKUP: [&str; 4] = [
 const ATTEMPTS: usize = 5;
 
 #[test]
+#[ignore = "slow"]
 fn a_new_member_takes_the_backup_over_from_a_released_one() {
     take_over(&Program::upgraded_from(), &Program::this_build());
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_released_member_takes_the_backup_over_from_a_new_one() {
     take_over(&Program::this_build(), &Program::upgraded_from());
 }

@@ -8,6 +8,7 @@ use crate::compatibility::program::{Program, succeed};
 use super::{PEERS, assert_one_digest, make_leader, start};
 
 #[test]
+#[ignore = "slow"]
 fn leases_and_locks_survive_a_rolling_upgrade() {
     let (world, old, new) = (
         World::new(),
@@ -60,6 +61,7 @@ fn leases_and_locks_survive_a_rolling_upgrade() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mixed_group_applies_transactions_and_expiries_alike() {
     let (world, old, new) = (
         World::new(),

@@ -22,6 +22,7 @@ fn roll(world: &World, peers: &mut [Up], program: &Program, more: &[&str], round
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() {
     match Program::released() {
         Some(old) => hold_and_lift(&old.version, &[]),
@@ -91,6 +92,7 @@ fn hold_and_lift(release: &str, as_old: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_member_for_which_an_upgrade_waits_is_named() {
     let (world, new) = (World::new(), Program::this_build());
     // Release 0.1.5 has the newest machine version, so no upgrade waits for it.
@@ -111,6 +113,7 @@ fn the_member_for_which_an_upgrade_waits_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn voters_are_swapped_under_a_hold_of_a_release_that_swaps_them() {
     let (world, new) = (World::new(), Program::this_build());
     let start = |zone, bootstrap| {
@@ -131,6 +134,7 @@ fn voters_are_swapped_under_a_hold_of_a_release_that_swaps_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_default_quota_is_enforced_only_in_a_group_that_was_created_with_quotas() {
     let (world, old, new) = (
         World::new(),

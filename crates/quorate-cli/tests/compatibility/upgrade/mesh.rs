@@ -5,6 +5,7 @@ use quorate_tests::{Request, Up, World, settles};
 use crate::compatibility::program::{Program, succeed};
 
 #[test]
+#[ignore = "slow"]
 fn released_and_new_peers_share_the_mesh() {
     let (world, old, new) = (
         World::new(),

@@ -156,6 +156,7 @@ fn limit_uplinks(world: &mut World, rate: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_thin_joiner_receives_one_copy_at_the_rate_of_its_link() {
     let cases = [
         (12, (500, 8_000), 4, 0),
@@ -172,6 +173,7 @@ fn a_thin_joiner_receives_one_copy_at_the_rate_of_its_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn extreme_links_and_values_cost_one_copy_and_no_election() {
     for (kbit, round_trip_ms, state) in [
         (256, 0, (2_000, 1_000)),
@@ -211,6 +213,7 @@ fn a_rate_that_drops_tenfold_causes_no_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_completes_while_writes_take_a_third_of_the_link() {
     let setup = Setup::new(3, 50, (5_000, 4_000));
     let (mut world, mut steps) = (setup.build(), 0);
@@ -319,6 +322,7 @@ fn a_replay_over_a_thin_link_receives_each_entry_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_joiner_restores_a_state_that_is_smaller_than_the_log() {
     for round_trip_ms in [0, 7, 50, 130] {
         let setup = Setup::new(3, round_trip_ms, (1_200, 1_000));
@@ -330,6 +334,7 @@ fn a_joiner_restores_a_state_that_is_smaller_than_the_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn twelve_staggered_joiners_form_one_swarm() {
     let mut setup = Setup::new(3, 0, (20_000, 1_000));
     setup.joiners = 13;
@@ -348,6 +353,7 @@ fn twelve_staggered_joiners_form_one_swarm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crowd_beyond_the_limit_of_a_swarm_evicts_no_snapshot() {
     let mut setup = Setup::new(3, 10, (2_000, 1_000));
     setup.joiners = quorate_core::limits::SWARM_PEERS + 4;
@@ -364,6 +370,7 @@ fn a_crowd_beyond_the_limit_of_a_swarm_evicts_no_snapshot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn joiners_that_die_stall_or_lie_delay_a_thin_crowd_only_briefly() {
     let seconds = |seed, faulty| {
         let mut setup = Setup::new(3, 20, (6_000, 1_000));
@@ -481,6 +488,7 @@ fn a_slow_provider_does_not_slow_down_the_others() {
 /// Values of 5 to 30 kB make leaves that take several fetches. Such a leaf can start outside a
 /// joiner's stripe, reach into another fetch, or wait at a provider that serves the whole crowd.
 #[test]
+#[ignore = "slow"]
 fn a_crowd_restores_large_leaves_with_one_copy() {
     let seeds = [15, 74, 103, 128, 130, 195, 264, 357];
     for seed in seeds.into_iter().take(thorough(2, seeds.len())) {

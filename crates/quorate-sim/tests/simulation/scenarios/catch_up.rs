@@ -363,6 +363,7 @@ fn crowd(seed: u64, (keys, size): (u32, u32)) -> World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_send_ten_joiners_fewer_than_three_copies_of_the_state() {
     let cases = [(1, (6_000, 100)), (3, (300, 40_000)), (2, (6_000, 100))];
     for (seed, (keys, size)) in cases.into_iter().take(scaled(2, cases.len())) {

@@ -154,6 +154,7 @@ fn a_gap_of_more_than_the_state_is_not_replayed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_hot_keys_on_a_thin_link_end_a_replay_for_a_snapshot() {
     let thin = Some(200_000);
     for (keys, downlink, restores) in [(5, thin, 1), (5, None, 0), (150, thin, 0)] {

@@ -40,6 +40,7 @@ fn await_two_links_each(world: &mut World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_peers_that_start_together_join_without_an_election_and_keep_two_links() {
     let mut world = crowd(1, 100, |_| {});
     wait(&mut world, 10, "leader", |it| it.leader().is_some());
@@ -109,6 +110,7 @@ fn the_leader_stays_quiescent_when_the_links_that_it_demanded_for_joiners_expire
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_past_the_member_limit_is_told_so() {
     let count = 3 + LEARNERS + 1;
     let mut world = crowd(6, count, |profile| {

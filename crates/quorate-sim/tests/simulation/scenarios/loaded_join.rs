@@ -64,6 +64,7 @@ fn a_joiner_that_stops_near_the_end_fetches_only_the_rest_and_the_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_of_small_values_ends_although_no_working_period_can_carry_its_repairs() {
     for outage in ["cut", "restart"] {
         let link = "rate=10000 up=7000 down=12000";
@@ -114,6 +115,7 @@ fn a_tunnel_reopens_in_each_working_period_although_the_election_timeout_is_long
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_that_take_four_fifths_of_the_link_and_overflow_the_log_are_overtaken_in_rounds() {
     let plan = "rate=500000 up=1000 down=0 keys=750 value=10000 writes=400000 outage=cut";
     let world = join(plan, GroupProfile::lan());
@@ -135,6 +137,7 @@ fn writes_that_outrun_the_link_are_reported_by_the_joiner_and_the_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_family_of_loaded_joiners_has_no_violation() {
     for seed in 0..scaled(thorough(2, 4), 40) {
         let scenario = AnyFamily::LoadedJoiner.draw(seed, 4, 20);

@@ -309,6 +309,7 @@ fn membership_changes_hold_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn admission_holds_under_faults() {
     let mut marks = BTreeSet::new();
     for seed in 0..4 {

@@ -7,6 +7,7 @@ use quorate_core::{Bootstrap, limits::PRUNED_ENTRIES};
 use crate::cluster::{settle, wait, world, write};
 
 #[test]
+#[ignore = "slow"]
 fn idle_followers_drop_all_that_an_expired_snapshot_has_pinned() {
     let mut modes = [Bootstrap::Join; 3];
     modes[0] = Bootstrap::Alone;

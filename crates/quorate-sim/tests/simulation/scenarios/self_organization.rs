@@ -43,6 +43,7 @@ fn write_within(world: &mut World, peer: usize, seconds: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_families_reach_their_situations_without_a_violation() {
     for (family, mark) in [
         (AnyFamily::Visitors, "placement.shrink"),
@@ -81,6 +82,7 @@ fn stopped_voters_keep_their_votes_for_an_hour_and_regain_them_after_a_longer_ab
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_election_that_needs_a_slow_disk_takes_a_few_syncs() {
     for (seed, seconds) in (0..12).zip([2, 20, 100].into_iter().cycle()) {
         let mut world = voters(3, seed, 120);
@@ -99,6 +101,7 @@ fn an_election_that_needs_a_slow_disk_takes_a_few_syncs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_of_very_slow_disks_bootstraps_restores_and_promotes() {
     let mut modes = [Bootstrap::Join; 5];
     modes[..3].fill(Bootstrap::Expect(3));

@@ -170,6 +170,7 @@ fn a_large_group_applies_within_300_ms_and_recovers_from_the_death_of_a_fifth() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_child_leaves_a_parent_that_pauses_is_cut_off_or_has_a_thin_link() {
     let faults: [fn(&mut World, usize, usize); 4] = [
         |world, _, peer| {

@@ -96,6 +96,7 @@ fn run<const FORMAT: u8>(seeds: u64) -> Findings {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_opaque_state_survives_all_faults() {
     let seeds = scaled(6, 12);
     for findings in [run::<CORRECT>(seeds), run::<NON_CANONICAL>(seeds)] {

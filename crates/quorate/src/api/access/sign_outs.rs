@@ -1,8 +1,9 @@
 //! Ending all sessions of a user, also from a transaction.
 //!
 //! No command of the collections reaches the access records. A transaction therefore stores a
-//! *request* in [`SIGN_OUTS`], and its peer revokes the tokens before it reports the commit. If that
-//! peer dies, any other completes the request: within seconds, and before the user's next sign-in.
+//! *request* in [`SIGN_OUTS`], and its peer revokes the tokens before it reports the commit. If
+//! that peer dies, any other completes the request: within seconds, and before the user's next
+//! sign-in.
 //!
 //! A completed request stays for a while. A sign-in compares it before and after its check, because
 //! that check may have accepted the old password.

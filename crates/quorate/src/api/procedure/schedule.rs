@@ -266,7 +266,8 @@ pub(super) fn last_run(state: &Snapshot, name: &str) -> Option<u64> {
     state.get::<String, u64>(LAST_RUNS.name(), name).ok()?
 }
 
-/// Ends the backoff of a schedule or a migration. The outcome is false if its last run has not failed.
+/// Ends the backoff of a schedule or a migration. The outcome is false if its last run has not
+/// failed.
 pub fn resume_schedule(group: &Group, name: &str) -> Write<(), bool> {
     let subjects = || [Subject::schedule(name), Subject::migration(name)];
     let record = group.collection(RECORDS).remove_many(subjects());

@@ -76,8 +76,8 @@ pub(super) fn timer_queues(state: &Snapshot) -> BTreeSet<String> {
 }
 
 impl IdleQueues {
-    /// Returns the problems. `now` is in milliseconds since the Unix epoch, and `own` has the queues
-    /// that this peer handles.
+    /// Returns the problems. `now` is in milliseconds since the Unix epoch, and `own` has the
+    /// queues that this peer handles.
     pub(super) fn check(&mut self, state: &Snapshot, now: u64, own: &[&str]) -> Vec<Problem> {
         let mut before = std::mem::take(&mut self.0);
         for name in timer_queues(state) {

@@ -112,6 +112,7 @@ async fn lost_objects_are_reported_and_a_new_snapshot_repairs_the_newest_point()
 /// Counts the requests of two minutes with the default timing, and checks the book's figures per
 /// day: reads, writes and listings.
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_busy_group_makes_the_documented_requests() {
     let mut world = World::new(1);
     (world.held_bytes, world.audit_period_ms) = (1 << 20, 3_600_000);

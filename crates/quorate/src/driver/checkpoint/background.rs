@@ -5,9 +5,9 @@
 //! on Linux.
 //!
 //! Priority is not enough when the log shares the disk: writeback made writers wait ten times as
-//! long. So while a group takes writes, its checkpoint runs in slices that are shorter than a write,
-//! and only one peer's checkpoint runs at once. An idle group is not throttled. Throttling also ends
-//! once a checkpoint has taken 30 seconds, because the log grows until it is done.
+//! long. So while a group takes writes, its checkpoint runs in slices that are shorter than a
+//! write, and only one peer's checkpoint runs at once. An idle group is not throttled. Throttling
+//! also ends once a checkpoint has taken 30 seconds, because the log grows until it is done.
 //!
 //! A slow checkpoint costs memory, because writes copy what its fork still holds. A checkpoint that
 //! has become *urgent* for that reason goes on unthrottled, on a thread with the normal priority.

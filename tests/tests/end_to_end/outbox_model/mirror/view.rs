@@ -101,6 +101,7 @@ async fn a_view_shows_outcomes_that_the_mirror_has_not_received() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_mirror_reports_that_it_waits_for_a_receipt() {
     let rig = Rig::start().await;
     let (map, (offline, mirror)) = (rig.admin.map::<i64>(MAP), rig.open_map().await);

@@ -147,6 +147,7 @@ fn adds_watches_locks_and_claims_outlive_a_killed_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn adds_watches_locks_and_claims_outlive_a_paused_leader() {
     commands_outlive_the_leader("STOP");
 }

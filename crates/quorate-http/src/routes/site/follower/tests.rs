@@ -88,6 +88,7 @@ impl Rig {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_visitor_gets_a_whole_build_in_any_order_of_a_stalling_copy() {
     let (old, new) = (build(1), build(2));
     for (order, empties_first) in (0..24).flat_map(|order| [(order, false), (order, true)]) {

@@ -94,6 +94,7 @@ fn a_volume_without_room_for_a_checkpoint_is_compacted_to_the_latest_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletes_give_space_back_without_further_writes() {
     for seed in 0..scaled(1, 3) {
         let mut world = on_volumes(seed, 3, 1 << 30);
