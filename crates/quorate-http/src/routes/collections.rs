@@ -9,7 +9,7 @@ pub(crate) mod describe;
 pub(crate) mod devices;
 pub(crate) mod export;
 pub(crate) mod expose;
-mod format;
+pub(crate) mod format;
 mod items;
 pub(crate) mod outbox;
 mod outcome;

@@ -8,13 +8,17 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use quorate::{Read, Snapshot, unstable::procedure};
+use quorate::{
+    CollectionKind, Read, Snapshot, View,
+    unstable::{procedure, tree},
+};
 use quorate_api::wire::{
     FailedJobBody, FailedJobsBody, JobQueueBody, MigrationBody, ProcedureBody, ProceduresBody,
     ResolvedBody, ScheduleBody,
 };
+use quorate_state::collections::kind_of;
 
-use super::collections::arguments::check_name;
+use super::collections::{arguments::check_name, format::wrong_kind};
 use crate::{
     auth::caller::Caller,
     base::{error::ApiError, parameter, params::Params},
@@ -215,6 +219,13 @@ pub(crate) async fn refuse(
     if !procedure::is_name(&name) {
         return Err(ApiError::invalid_procedure());
     }
+    if procedure::names(&app.group.procedures()).contains(&&*name) {
+        let why = format!("this peer offers {name:?}, so its calls would still run");
+        return Err(ApiError::malformed(
+            why,
+            "take the name from `quorate status`",
+        ));
+    }
     Caller::of(&request).note(None, Some(name.as_bytes()));
     let refusal = procedure::refuse_calls(&app.group, &name);
     let done = app.write(refusal, options).await?;
@@ -235,6 +246,12 @@ async fn take_jobs(
     let queue = required(params, "queue")?;
     Caller::of(&request).note(None, Some(queue.as_bytes()));
     let state = app.read(Read::Linearizable, options.timeout).await?;
+    for name in [Some(&*queue), to].into_iter().flatten() {
+        let kind = kind_of(View::new(tree(&state)), name);
+        if let Some(other) = kind.filter(|kind| *kind != CollectionKind::Queue) {
+            return Err(wrong_kind(Some(name), other));
+        }
+    }
     let (write, count) = procedure::move_jobs(&app.group, &state, &queue, to);
     let mut cursor = state.cursor();
     drop(state);

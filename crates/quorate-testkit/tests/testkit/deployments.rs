@@ -1,7 +1,7 @@
 //! Two versions of a task board, and the hosts that run either.
 //!
 //! Version 2 adds a field, an argument, a procedure, a grant and a migration, and renames the
-//! queue of reminders.
+//! queue of reminders. Its chores have another type.
 
 mod rolling;
 mod rules;
@@ -61,6 +61,7 @@ mod one {
             Ok(())
         });
         procedures.on_job(REMINDERS, |tx, _, _| remind(tx));
+        procedures.on_job(Named::<Queue<u64>>::new("chores"), |tx, _, _| remind(tx));
     }
 }
 
@@ -96,6 +97,9 @@ mod two {
             Ok(task.and_then(|task| task.due))
         });
         procedures.on_job(Named::<Queue<u64>>::new("alerts"), |tx, _, _| remind(tx));
+        procedures.on_job(Named::<Queue<(u64, u64)>>::new("chores"), |tx, _, _| {
+            remind(tx)
+        });
         procedures.migrate("visit", |tx, _, first: Option<u64>| {
             let (board, visits) = (tx.collection(BOARD), tx.collection(VISITS));
             let rest = KeyRange::all().at_least(&first.unwrap_or(0));

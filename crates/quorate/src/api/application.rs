@@ -9,8 +9,6 @@
 //! Rejected alternative: carrying unknown fields through a write, as protobuf does. The old code
 //! would then keep fields whose meaning depends on those that it has just changed.
 
-pub(crate) mod fields;
-pub(crate) mod typed_values;
 pub mod unstable;
 
 use std::sync::Arc;
@@ -82,8 +80,13 @@ pub(crate) fn collections(shared: &Arc<Shared>, group: &Arc<GroupShared>) -> Gro
 
 /// Describes a member that runs a newer version than this peer, or that may do so.
 ///
-/// Asks the leader only about a member that this peer has not heard lately. Cancel-safe.
-pub(crate) async fn newer_member(shared: &Arc<Shared>, group: &GroupShared) -> Option<String> {
+/// Asks the leader only about a member that this peer has not heard lately. If `risks_data`, a peer
+/// that has just started also waits for the members that are down. Cancel-safe.
+pub(crate) async fn newer_member(
+    shared: &Arc<Shared>,
+    group: &GroupShared,
+    risks_data: bool,
+) -> Option<String> {
     let own = group.application().version.clone();
     let (programs, names) = {
         let status = group.status.borrow();
@@ -99,9 +102,9 @@ pub(crate) async fn newer_member(shared: &Arc<Shared>, group: &GroupShared) -> O
             _ => continue,
         };
         let text = format!("member {} {runs}", names.describe(member.peer));
-        let counts = member
-            .absent_since
-            .is_none_or(|since| member.version().is_some() && since.elapsed() < NEWER_MEMBER_GRACE);
+        let has_grace = risks_data || member.version().is_some();
+        let counts = (member.absent_since)
+            .is_none_or(|since| has_grace && since.elapsed() < NEWER_MEMBER_GRACE);
         if counts {
             return Some(text);
         }
@@ -121,14 +124,18 @@ pub(crate) async fn newer_member(shared: &Arc<Shared>, group: &GroupShared) -> O
 
 /// Fails if a newer member should run the attempt. Cancel-safe.
 pub(crate) async fn admit(handle: &Handle, doubt: &Doubt) -> Result<(), WriteError<()>> {
-    let Some(member) = newer_member(&handle.shared, &handle.group_shared).await else {
+    let risks_data = matches!(doubt, Doubt::Drops(_));
+    let Some(member) = newer_member(&handle.shared, &handle.group_shared, risks_data).await else {
         return Ok(());
     };
     let what = match doubt {
         Doubt::Drops(fields) => {
-            let describe = |field: &Field| format!("{:?} in {:?}", field.path, field.collection);
+            let describe = |Field { collection, path }: &Field| match path.as_str() {
+                "" => format!("a value in {collection:?} that does not decode"),
+                path => format!("the field {path:?} in {collection:?}"),
+            };
             let fields = Vec::from_iter(fields.iter().map(describe));
-            format!("the write would drop the field {}", fields.join(" and "))
+            format!("the write would drop {}", fields.join(" and "))
         }
         Doubt::Undecodable(why) => why.clone(),
     };
@@ -149,7 +156,8 @@ pub(crate) fn doubt_about(group: &GroupShared, mut fields: Vec<Field>) -> Option
 pub(crate) fn report(group: &GroupShared, doubt: Option<Doubt>) {
     if let Some(Doubt::Drops(fields)) = doubt {
         let mut application = group.application();
-        for field in fields {
+        // Replacing a value that does not decode is the way to get rid of it.
+        for field in fields.into_iter().filter(|field| !field.path.is_empty()) {
             application.note_dropped(field);
         }
     }

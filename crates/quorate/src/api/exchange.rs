@@ -23,7 +23,7 @@ use super::{
     transaction::retry::{Plan, TransactError, Verdict},
     write::{Rejected, Write},
 };
-use crate::{api::application::fields::unknown_fields, model::application::Field};
+use crate::model::application::{Field, fields::unknown_fields};
 use crate::{mailbox::shared::Shared, model::query::ReadError};
 
 /// The outcome of [`crate::Map::compare_exchange`] and [`crate::Cell::compare_exchange`].

@@ -8,7 +8,7 @@ use std::{future::Future, marker::PhantomData, sync::Arc, time::Duration};
 use bytes::Bytes;
 use quorate_state::collections::{
     Command, Key, Kind, Lookup, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw, Refusal,
-    decode_value, encode_key, encode_lookup, encode_value,
+    encode_key, encode_lookup, encode_value,
     lease::{Expiry, LeaseId},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -31,6 +31,7 @@ use super::{
 };
 use crate::{
     limits::BATCH_ITEMS,
+    model::application::typed_values,
     model::{
         changes::{Changes, Since},
         query::{Answer, Query, ReadError, undecodable},
@@ -313,7 +314,7 @@ where
             query,
             |answer| match answer {
                 Answer::Value(value) => value
-                    .map(|value| decode_value(&value))
+                    .map(|value| typed_values::decode(&value))
                     .transpose()
                     .map_err(undecodable),
                 other => Err(mismatch(&other)),

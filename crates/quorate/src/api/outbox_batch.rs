@@ -265,7 +265,7 @@ impl Group {
             let state = self.snapshot(Read::Local).timeout(within / 4).await;
             let is_refused = state.is_ok_and(|state| is_refused(&state, name));
             if !is_refused
-                || newer_member(&self.shared, &self.group_shared)
+                || newer_member(&self.shared, &self.group_shared, false)
                     .await
                     .is_some()
             {

@@ -1,5 +1,8 @@
 //! The application of this peer and of the other members, and the order of their versions.
 
+pub(crate) mod fields;
+pub(crate) mod typed_values;
+
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},

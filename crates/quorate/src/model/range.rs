@@ -8,7 +8,7 @@ use std::{fmt, marker::PhantomData, sync::Arc};
 
 use quorate_core::Cursor;
 use quorate_state::{
-    collections::{Key, Lookup, RawRange, decode_key, decode_value, encode_lookup},
+    collections::{Key, Lookup, RawRange, decode_key, encode_lookup},
     tree::ValueRef,
 };
 use serde::de::DeserializeOwned;
@@ -18,6 +18,7 @@ use super::{
     snapshot::Snapshot,
 };
 use crate::limits::PAGE_BYTES;
+use crate::model::application::typed_values;
 
 /// A range of keys and the direction in which to read it.
 ///
@@ -278,7 +279,7 @@ fn take<'a, K: Key, V: DeserializeOwned>(
         if items.len() == limit || (bytes > PAGE_BYTES as u64 && !items.is_empty()) {
             return (items, Some(key.to_vec()));
         }
-        let value = decode_value(&value.to_bytes()).map_err(undecodable);
+        let value = typed_values::decode(&value.to_bytes()).map_err(undecodable);
         items.push(typed_key(key).and_then(|key| Ok((key, value?))));
     }
     (items, None)

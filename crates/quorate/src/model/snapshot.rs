@@ -13,7 +13,7 @@ use std::{
 use quorate_core::Cursor;
 use quorate_state::{
     View,
-    collections::{self, Key, Kind, Lookup, MapView, Refusal, decode_value, encode_lookup},
+    collections::{self, Key, Kind, Lookup, MapView, Refusal, encode_lookup},
     tree::Tree,
 };
 use serde::de::DeserializeOwned;
@@ -22,6 +22,7 @@ use super::{
     query::{Answer, Query, ReadError, undecodable},
     range::{Bounds, KeyRange, Page},
 };
+use crate::model::application::typed_values;
 
 /// An immutable snapshot of a group's whole state at one cursor. Cloning is O(1).
 ///
@@ -99,7 +100,7 @@ impl Snapshot {
     {
         self.map(map)
             .and_then(|map| map.get(&encode_lookup(key)))
-            .map(|value| decode_value(&value.to_bytes()))
+            .map(|value| typed_values::decode(&value.to_bytes()))
             .transpose()
             .map_err(undecodable)
     }

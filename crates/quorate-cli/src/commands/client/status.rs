@@ -225,7 +225,10 @@ fn survival(status: &StatusBody) -> String {
 fn failover(status: &StatusBody) -> Option<&'static str> {
     Some(match status.crash_detection.as_deref()? {
         "connection" => "at once if the leader's process ends; otherwise after an election timeout",
-        _ => "after an election timeout: too few voters reach the leader's --crash-port over TCP",
+        _ => {
+            "after an election timeout: some voters run an earlier release, or do not reach the \
+             leader's --crash-port over TCP"
+        }
     })
 }
 

@@ -49,7 +49,7 @@ pub(super) fn recorded(holds_json: bool) -> Codec {
     }
 }
 
-pub(super) fn wrong_kind(name: Option<&str>, found: Kind) -> ApiError {
+pub(crate) fn wrong_kind(name: Option<&str>, found: Kind) -> ApiError {
     let name = name.map_or_else(|| "a name".to_owned(), |name| format!("the name {name:?}"));
     ApiError::new(
         StatusCode::CONFLICT,

@@ -1,6 +1,6 @@
 //! Each rule for two versions, in the situation that needs it.
 
-use quorate::{Read, WriteError, health::ProblemKind, prelude::*};
+use quorate::{KeyRange, Read, WriteError, health::ProblemKind, prelude::*};
 use quorate_client::{
     offline::Offline,
     sign_in::request_token,
@@ -68,7 +68,17 @@ async fn transact_as_old(old: Group) {
         let task = tx.write(board.remove(0))?.unwrap();
         tx.write(old.map("archive").insert(0_u64, task))
     });
-    for error in [moved.await.err(), board.update(0, |task| task).await.err()] {
+    let paged = old.transact(|tx| {
+        for (id, task) in tx.view(&board)?.page(&KeyRange::all(), 1)?.items {
+            tx.defer((board.remove(id), old.map("archive").insert(id, task)));
+        }
+        Ok(())
+    });
+    for error in [
+        moved.await.err(),
+        paged.await.err(),
+        board.update(0, |task| task).await.err(),
+    ] {
         let error = error.unwrap();
         assert!(matches!(
             error,
@@ -113,6 +123,12 @@ fn an_old_peer_declines_what_it_does_not_understand_until_the_rollback() {
             .await?;
         assert_eq!(due(&fleet, 0).await, Some(7));
         assert_eq!(fleet.problem(ProblemKind::DroppedField).await, None);
+
+        // A peer that restarts while the newer one does has never heard of that version.
+        host.inject(Fault::crash("peer-0"), secs(8));
+        fleet.deploy(&host, 1, 1).await;
+        assert_eq!(edit(1, json!({"id": 0})).await.0, 503);
+        until(async || fleet.visits(0).await).await;
 
         fleet.deploy(&host, 0, 1).await;
         assert_eq!(edit(1, json!({"id": 0, "due": 7})).await.0, 400);
@@ -238,6 +254,33 @@ fn an_operator_refuses_the_calls_that_block_an_outbox() {
             .to_string();
         assert!(refusal.contains("no member offers"), "{refusal}");
         fleet.await_end_of(ProblemKind::BlockedCall).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn an_old_peer_leaves_undecodable_values_and_jobs_to_the_newer_one() {
+    scenario(|host, fleet| async move {
+        let leader = host.leader().unwrap();
+        let newer = usize::from(leader == "peer-0");
+        fleet.deploy(&host, newer, 2).await;
+        let store = async |group: Group| {
+            let (board, chores) = (group.map("tasks"), group.queue("chores"));
+            board
+                .insert(0_u64, Cbor(json!("a new variant")))
+                .await
+                .unwrap();
+            for _ in 0..5 {
+                chores.push_after((1_u64, 2_u64), secs(1)).await.unwrap();
+            }
+        };
+        fleet.on(newer, store).await.unwrap();
+        let body = json!({"key": 0, "value": {"edits": 1}});
+        let (status, _) = send(2, "POST /v1/collections/map/tasks/insert", ADMIN, body).await;
+        assert_eq!(status, 503);
+        sleep(secs(10)).await;
+        let count = async |group: Group| group.collection(REMINDED).get(Read::Linearizable).await;
+        assert_eq!(fleet.on(newer, count).await.unwrap()?, 5);
         Ok(())
     });
 }

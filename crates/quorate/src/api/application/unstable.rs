@@ -3,12 +3,12 @@
 use quorate_core::PeerId;
 use quorate_state::collections::Op;
 
-pub use super::fields::unknown_fields;
-use super::{doubt_about, typed_values::displaced};
+use super::doubt_about;
+pub use crate::model::application::fields::unknown_fields;
 use crate::{
     api::{collection::handle::Handle, group::Group, write::WriteError},
     model::{
-        application::{Field, compare},
+        application::{Field, compare, typed_values::displaced},
         snapshot::Snapshot,
     },
 };
@@ -28,7 +28,7 @@ pub fn versions<M>(group: &Group<M>) -> Vec<(PeerId, String)> {
 
 /// Describes a member that runs a newer version than this peer, or that may do so. Cancel-safe.
 pub async fn newer_member<M>(group: &Group<M>) -> Option<String> {
-    super::newer_member(&group.shared, &group.group_shared).await
+    super::newer_member(&group.shared, &group.group_shared, false).await
 }
 
 /// Returns true if this peer knows of a newer member. Does no I/O.

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use quorate_state::{
     collections::{
-        Key, KeyWriter, Lookup, MapOutcome, OpOutcome, Raw, decode_key, decode_value, encode_key,
-        encode_lookup, encode_value,
+        Key, KeyWriter, Lookup, MapOutcome, OpOutcome, Raw, decode_key, encode_key, encode_lookup,
+        encode_value,
     },
     tree::ValueRef,
     value::encode_checked,
@@ -13,11 +13,13 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     api::{
-        application::typed_values,
         exchange::Exchange,
         write::{Rejected, Undecoded, single},
     },
-    model::query::{ReadError, undecodable},
+    model::{
+        application::typed_values,
+        query::{ReadError, undecodable},
+    },
 };
 
 /// Stored bytes do not decode as a handle's types.
@@ -79,8 +81,7 @@ pub(crate) fn key<K: Key>(bytes: &[u8]) -> Result<K, Mistyped> {
 }
 
 pub(crate) fn value<V: DeserializeOwned>(bytes: &[u8]) -> Result<V, Mistyped> {
-    typed_values::note_decoded::<V>(bytes);
-    decode_value(bytes).map_err(|error| Mistyped(error.to_string()))
+    typed_values::decode(bytes).map_err(|error| Mistyped(error.to_string()))
 }
 
 pub(crate) fn stored<V: DeserializeOwned>(stored: ValueRef<'_>) -> Result<V, ReadError> {

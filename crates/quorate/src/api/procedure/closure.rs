@@ -16,10 +16,11 @@ use tokio::{
 
 use super::{Call, LOG, Procedures, contention::Contention, error::Failed};
 use crate::api::{
-    application::{Doubt, doubt_about, typed_values},
+    application::{Doubt, doubt_about},
     transaction::optimistic::{Attempt, CallCommit},
     write::WriteError,
 };
+use crate::model::application::typed_values;
 
 /// The time from which a repeated run costs more than a linearizable read before every call.
 const SLOW_READER: Duration = Duration::from_millis(50);
@@ -40,6 +41,8 @@ pub(super) struct Statistics {
     pub(super) conflicts: u64,
     /// When other writers last made a call give up, and the collection that they changed.
     pub(super) starved: Option<(Instant, Arc<str>)>,
+    /// When this peer last left a run to a newer member.
+    pub(super) declined_at: Option<Instant>,
     had_unchecked_reads: bool,
     is_slow_reader: bool,
 }

@@ -27,6 +27,7 @@ use super::{
     delivery::{End, Plan, RECORDS, Record, record_of},
     error::{CallError, Failed},
     failed_jobs::FAILED,
+    locked,
     run::unreadable,
     subject::Subject,
     unhandled::HANDLED,
@@ -46,6 +47,10 @@ use crate::{
     },
     mailbox::request::WriteClass,
 };
+
+/// How long a peer takes no work of a kind after it has declined some. The other old peers may each
+/// take that work twice before a newer one gets it.
+const DECLINED_PAUSE: Duration = Duration::from_secs(20);
 
 /// A job that this peer has claimed.
 struct Job {
@@ -96,6 +101,7 @@ impl Procedures {
             if held.len() >= HELD_JOBS {
                 held.join_next().await;
             }
+            self.may_serve(&closure).await;
             let claim = self.claim(closure.name).await;
             if *self.0.is_stopping.borrow() {
                 break;
@@ -121,7 +127,6 @@ impl Procedures {
         let mut failures = 0;
         loop {
             self.upgraded(queue).await;
-            self.may_serve().await;
             match Claim::next_encoded(Handle::new(&self.0.group, queue), JOB_TTL).await {
                 Ok(claim) => return claim,
                 Err(WriteError::Closed { .. }) => {}
@@ -132,9 +137,14 @@ impl Procedures {
         }
     }
 
-    /// Waits while a migration that this program lacks keeps it from serving.
-    pub(super) async fn may_serve(&self) {
-        while self.0.monitor.is_outdated.load(Relaxed) {
+    /// Waits while a migration that this program lacks keeps it from serving. Also waits after a
+    /// declined run, because this peer might otherwise always take the work before a newer one.
+    pub(super) async fn may_serve(&self, closure: &Closure) {
+        let has_declined = || {
+            let declined_at = locked(&closure.statistics).declined_at;
+            declined_at.is_some_and(|at| at.elapsed() < DECLINED_PAUSE)
+        };
+        while self.0.monitor.is_outdated.load(Relaxed) || has_declined() {
             sleep(FAILURE_BACKOFF.start).await;
         }
     }
@@ -244,11 +254,14 @@ impl Job {
         // An outage or a full quota is not the job's fault.
         let is_outage = matches!(error, CallError::Write(_));
         record.failures = record.failures.saturating_add((!is_outage).into());
+        let is_declined = matches!(error, CallError::Write(WriteError::Outdated { .. }));
         let error = error.to_string();
         if !is_outage && record.failures >= LAST_DELIVERY {
             return self.set_aside(record, error).await;
         }
-        let delay = if is_outage {
+        let delay = if is_declined {
+            FAILURE_BACKOFF.start
+        } else if is_outage {
             backoff(delivery).min(JOB_TTL)
         } else {
             backoff(record.failures)

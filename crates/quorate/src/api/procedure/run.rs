@@ -160,7 +160,9 @@ impl Run<'_> {
         let is_migration = self.invocation.closure.kind == migration::KIND;
         let doubt = commit.doubt.filter(|_| !is_migration);
         if let Some(doubt) = &doubt {
-            application::admit(&self.handle, doubt).await?;
+            let admitted = application::admit(&self.handle, doubt).await;
+            let statistics = &self.invocation.closure.statistics;
+            admitted.inspect_err(|_| locked(statistics).declined_at = Some(Instant::now()))?;
         }
         let own = self.turn.as_ref().and_then(Turn::request);
         give_way(&self.handle, &commit.command, own, self.last_attempt()).await;

@@ -126,7 +126,7 @@ impl Schedule {
     async fn repeat(mut self) {
         self.procedures.upgraded(self.closure.name).await;
         loop {
-            self.procedures.may_serve().await;
+            self.procedures.may_serve(&self.closure).await;
             let wait = self
                 .step()
                 .await

@@ -26,10 +26,7 @@ use super::{
 };
 use crate::{
     api::{
-        application::{
-            Doubt,
-            typed_values::{self, TypedValues},
-        },
+        application::Doubt,
         collection::{
             Collection, Named,
             handle::Handle,
@@ -39,7 +36,14 @@ use crate::{
         write::{Rejected, Undecoded, Write, WriteError},
     },
     limits::{COMMAND, OUTBOX_OVERHEAD},
-    model::{application::Field, query::ReadError, snapshot::Snapshot},
+    model::{
+        application::{
+            Field,
+            typed_values::{self, TypedValues},
+        },
+        query::ReadError,
+        snapshot::Snapshot,
+    },
 };
 
 /// One run of the closure of [`Group::transact`], or of a [procedure](crate::procedure).

@@ -3,28 +3,24 @@
 //! The value is decoded and encoded again, and the CBOR within both encodings is compared. A list
 //! of the fields that serde has ignored would miss those in flattened structs and tagged enums.
 
+use quorate_state::value::{decode_value, encode_value};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Returns the paths of the fields in `stored` that `V` does not keep. A value that does not decode
-/// has none. Costs one decoding and one encoding.
-#[cfg(feature = "cbor")]
+/// Returns the paths of the fields in `stored` that `V` does not keep. The empty path stands for a
+/// whole value that does not decode. Costs one decoding and one encoding.
 pub fn unknown_fields<V: Serialize + DeserializeOwned>(stored: &[u8]) -> Vec<String> {
-    let compare = || {
-        let (value, before) = cbor::decode::<V>(stored)?;
-        let encoded = quorate_state::value::encode_value(&value).ok()?;
-        if encoded == stored {
-            return None;
-        }
-        let (_, after) = cbor::decode::<V>(&encoded)?;
-        Some(cbor::missing(&before, &after))
+    let Ok(value) = decode_value::<V>(stored) else {
+        return vec![String::new()];
     };
-    compare().unwrap_or_default()
-}
-
-/// Only `Cbor` stores the names of fields. Any other value with a further field does not decode.
-#[cfg(not(feature = "cbor"))]
-pub fn unknown_fields<V: Serialize + DeserializeOwned>(_: &[u8]) -> Vec<String> {
-    Vec::new()
+    match encode_value(&value) {
+        // Only `Cbor` stores the names of fields.
+        #[cfg(feature = "cbor")]
+        Ok(encoded) if encoded != stored => {
+            let both = cbor::strings::<V>(stored).zip(cbor::strings::<V>(&encoded));
+            both.map_or_else(Vec::new, |(before, after)| cbor::missing(&before, &after))
+        }
+        _ => Vec::new(),
+    }
 }
 
 #[cfg(feature = "cbor")]
@@ -66,12 +62,13 @@ mod cbor {
         }
     }
 
-    pub(super) fn decode<V: DeserializeOwned>(bytes: &[u8]) -> Option<(V, Vec<&[u8]>)> {
+    pub(super) fn strings<V: DeserializeOwned>(bytes: &[u8]) -> Option<Vec<&[u8]>> {
         let mut input = postcard::Deserializer::from_flavor(Strings {
             input: Slice::new(bytes),
             taken: Vec::new(),
         });
-        Some((V::deserialize(&mut input).ok()?, input.finalize().ok()?))
+        V::deserialize(&mut input).ok()?;
+        input.finalize().ok()
     }
 
     /// Compares the strings that have changed. A hash map may have reordered the others.
@@ -147,7 +144,7 @@ mod cbor {
 mod tests {
     use std::collections::HashMap;
 
-    use quorate_state::{Cbor, value::encode_value};
+    use quorate_state::Cbor;
     use serde::Deserialize;
     use serde_json::{Value, json};
 
@@ -174,6 +171,7 @@ mod tests {
     #[test]
     fn a_field_is_found_at_any_depth() {
         assert_eq!(unknown(json!({"title": "a", "done": false})), ["done"]);
+        assert_eq!(unknown(json!("no task")), [""]);
         let step = json!({"kind": "Call", "phone": "1", "hour": 9});
         assert_eq!(
             unknown(json!({"title": "a", "steps": [step]})),
@@ -187,7 +185,6 @@ mod tests {
             json!({"title": "a"}),
             json!({"name": "a"}),
             json!({"title": "a", "due": null}),
-            json!("no task"),
         ] {
             assert_eq!(unknown(stored.clone()), [""; 0], "{stored}");
         }

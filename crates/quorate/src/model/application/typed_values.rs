@@ -19,6 +19,7 @@ use quorate_state::{
         CellOp, CellView, End, ListOp, ListView, MapOp, MapView, Op, PriorityQueueOp,
         PriorityQueueView, QueueOp, QueueView, Raw,
     },
+    value::{ValueError, decode_value},
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -59,12 +60,14 @@ pub(crate) fn record<T>(closure: impl FnOnce() -> T) -> (T, TypedValues) {
     (result, RUNNING.take().unwrap_or_default())
 }
 
-pub(crate) fn note_decoded<V>(bytes: &[u8]) {
+/// Decodes a stored value. Every read of a collection's values goes through this function.
+pub(crate) fn decode<V: DeserializeOwned>(bytes: &[u8]) -> Result<V, ValueError> {
     RUNNING.with_borrow_mut(|running| {
         if let Some(values) = running.as_mut().filter(|it| it.types.len() < TYPED_VALUES) {
             values.types.insert(hash(bytes), type_name::<V>());
         }
     });
+    decode_value(bytes)
 }
 
 pub(crate) fn note_encoded<V: Serialize + DeserializeOwned>(bytes: &[u8]) {
