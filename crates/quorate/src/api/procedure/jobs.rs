@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_env::unstable::Locked as _;
 use quorate_state::collections::QueueView;
 use quorate_state::unstable::call::{self, Failure};
 use serde::{Serialize, de::DeserializeOwned};
@@ -27,7 +28,6 @@ use super::{
     delivery::{End, Plan, RECORDS, Record, record_of},
     error::{CallError, Failed},
     failed_jobs::FAILED,
-    locked,
     run::unreadable,
     subject::Subject,
     unhandled::HANDLED,
@@ -141,7 +141,7 @@ impl Procedures {
     /// declined run, because this peer might otherwise always take the work before a newer one.
     pub(super) async fn may_serve(&self, closure: &Closure) {
         let has_declined = || {
-            let declined_at = locked(&closure.statistics).declined_at;
+            let declined_at = closure.statistics.locked().declined_at;
             declined_at.is_some_and(|at| at.elapsed() < DECLINED_PAUSE)
         };
         while self.0.monitor.is_outdated.load(Relaxed) || has_declined() {

@@ -162,7 +162,7 @@ impl Run<'_> {
         if let Some(doubt) = &doubt {
             let admitted = application::admit(&self.handle, doubt).await;
             let statistics = &self.invocation.closure.statistics;
-            admitted.inspect_err(|_| locked(statistics).declined_at = Some(Instant::now()))?;
+            admitted.inspect_err(|_| statistics.locked().declined_at = Some(Instant::now()))?;
         }
         let own = self.turn.as_ref().and_then(Turn::request);
         give_way(&self.handle, &commit.command, own, self.last_attempt()).await;
