@@ -83,6 +83,7 @@ export interface components {
         };
         MemberBody: {
             address?: string | null;
+            application_version?: string | null;
             asked: boolean;
             counts: string;
             idle?: boolean;
@@ -139,6 +140,7 @@ export interface components {
             commit: number;
             conflict?: string | null;
             conflict_peers?: string[];
+            crash_detection?: string | null;
             critical_zones?: string[];
             digest_mismatch?: string | null;
             digests_compared?: null | components["schemas"]["CursorBody"];
