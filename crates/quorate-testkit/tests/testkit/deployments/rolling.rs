@@ -43,7 +43,7 @@ impl Run {
 
     /// Sets the new field of one task, lets others rewrite the task, and reads the field again.
     async fn own_task(self, host: Host) -> Result {
-        let (client, id) = (client(&host, ADMIN), host.index() as u64);
+        let (mut client, id) = (client(&host, ADMIN), host.index() as u64);
         let mut due = 0;
         while !self.is_over.get() {
             sleep(millis(300)).await;
@@ -51,10 +51,11 @@ impl Run {
             let began = host.elapsed();
             let edit = client.call_procedure::<()>("edit", json!({"id": id, "due": due}));
             if edit.await.is_err() {
+                client = one_peer(&host);
                 continue;
             }
-            // A new client takes any peer, and the old one has found a host with version 2.
-            rewrite(&crate::common::client(&host, ADMIN), id).await;
+            // The first client has found a host with version 2, and stays there.
+            rewrite(&one_peer(&host), id).await;
             let Ok(stored) = client.call_procedure::<Option<u64>>("due", id).await else {
                 continue;
             };
@@ -112,6 +113,13 @@ impl Run {
         assert!(self.mixed_checks.get() > 0);
         Ok(())
     }
+}
+
+/// Returns a client that cannot leave a random peer.
+fn one_peer(host: &Host) -> Client {
+    let url = host.urls("peer", 80).swap_remove(host.random(3) as usize);
+    let builder = Client::builder().addresses([url]).token(ADMIN);
+    builder.timeout(millis(500)).build().unwrap()
 }
 
 /// Writes a task back through a procedure, and through its typed route.
