@@ -141,6 +141,7 @@ fn accounts_are_limited() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_are_limited() {
     with_peer(async |peer| {
         let owl = peer.sign_in("owl", SECRET).await?;

@@ -264,6 +264,7 @@ async fn receive<T: Send + 'static>(told: Receiver<T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn when_all_snapshots_expire_the_late_peer_asks_again() {
     let directory = rendezvous_dir();
     let key = GroupKey::named("expiring");

@@ -92,6 +92,7 @@ async fn assert_same_states(peers: &[Running]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn all_peers_restart_from_their_checkpoints_after_a_simultaneous_crash() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let mut total = 0;

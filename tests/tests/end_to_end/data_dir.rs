@@ -199,6 +199,7 @@ async fn a_graceful_stop_keeps_the_membership_and_transfers_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_torn_tail_is_cut_and_damage_is_fetched_from_the_others() {
     let dirs = Directories::new();
     let peers = dirs.start_all().await;

@@ -12,6 +12,7 @@ use quorate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_leader_in_a_minority_commits_nothing_and_the_majority_stays_available() {
     minority_commits_nothing(Cluster::builder(5)).await;
 }

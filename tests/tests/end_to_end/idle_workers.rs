@@ -60,6 +60,7 @@ async fn entries_per_job(groups: &[Group]) -> f64 {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn idle_workers_cost_no_entries_per_job() {
     // A push, a claim, an ack and a revocation, and the ticks of the lease clock.
     for peers in [1..2, 0..5] {

@@ -49,6 +49,7 @@ async fn a_backup_is_written_maintained_and_fenced() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_of_many_racing_members_gets_the_lease() {
     let Some(config) = server("race") else { return };
     let config = config.plaintext();

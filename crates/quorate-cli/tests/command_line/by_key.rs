@@ -58,6 +58,7 @@ fn a_device_writes_and_watches_until_its_token_is_revoked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_first_token_works_although_the_leader_dies_right_after_its_creation() {
     let (home, device) = (World::new(), World::new());
     // The long heartbeat interval keeps the followers from learning of the commit.

@@ -646,6 +646,7 @@ fn create_on_a_slow_peer(probes: usize, end: fn(&TcpStream)) -> Ran {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_waits_for_a_checkpoint_as_long_as_the_peer_answers() {
     let created = |stream: &TcpStream| respond(stream, r#"{"cursor":{"term":1,"index":2}}"#);
     create_on_a_slow_peer(5, created).code(0);

@@ -55,7 +55,7 @@ fn one_voter_of_three_without_it_leaves_the_group_to_its_timeouts() {
     await_detection(&peers, "timeout");
     let status = world.run(&["status"]).code(0).out;
     assert!(
-        status.contains("after an election timeout: too few"),
+        status.contains("after an election timeout: some voters"),
         "{status}"
     );
     peers[0].kill();

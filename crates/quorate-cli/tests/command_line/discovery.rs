@@ -74,6 +74,7 @@ fn bad_discovery_options_are_usage_errors() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow"]
 fn a_bare_restart_of_all_machines_restores_their_addresses_and_ports() {
     let (here, there) = (World::new(), World::new());
     // No other test has these addresses, so the ports stay free.

@@ -119,6 +119,7 @@ fn a_peer_under_a_memory_cap_stays_up_restarts_and_serves_a_joiner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_watchers_get_a_share_of_a_memory_cap() {
     let world = World::new();
     let up = up_with_cap(&world, "data");

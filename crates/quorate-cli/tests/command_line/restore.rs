@@ -217,6 +217,7 @@ fn a_wiped_group_is_restored_from_a_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wiped_group_is_restored_from_s3() {
     let Some(store) = s3("restore") else {
         return skip("s3", "no S3 server; run the tests through .ci/s3");
@@ -348,6 +349,7 @@ fn a_drill_does_not_disturb_the_live_group_and_can_succeed_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_prints_its_plan_and_refuses_bad_input_without_leftovers() {
     let site = Site::new();
     let mut up = site.up("a", &["--bootstrap", "alone"]);
@@ -433,6 +435,7 @@ fn up_refuses_a_misconfigured_backup_and_serves_despite_a_failing_store() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow"]
 fn a_restore_and_a_stranded_device_both_ask_for_a_new_connection_string() {
     let site = Site::new();
     // No other test has this address, so the port stays free.

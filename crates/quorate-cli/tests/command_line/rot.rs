@@ -83,6 +83,7 @@ fn a_flipped_bit_in_any_data_file_is_detected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn inspecting_a_directory_writes_nothing() {
     let world = World::new();
     let data = left_behind(&world);

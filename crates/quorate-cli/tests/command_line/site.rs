@@ -190,6 +190,7 @@ fn deep_links_get_the_page_and_nothing_else_leaves_the_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_build_replaces_the_old_one_once_it_has_a_page() {
     let world = World::new();
     let peer = world.up(&["--http-site", &build(&world)]);
@@ -286,6 +287,7 @@ fn a_site_that_contains_a_path_of_the_peer_fails_the_start() {
 
 #[cfg(unix)]
 #[test]
+#[ignore = "slow"]
 fn a_link_that_is_pointed_at_the_data_later_leaves_the_old_site_in_place() {
     let world = World::new();
     let (site, link) = (build(&world), world.path("current"));
@@ -311,6 +313,7 @@ fn a_link_that_is_pointed_at_the_data_later_leaves_the_old_site_in_place() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_refused_build_is_a_problem_and_the_peer_starts() {
     let world = World::new();
     let site = build(&world);

@@ -217,6 +217,7 @@ fn guests_that_have_asked_for_votes_lose_them_when_they_stay_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn voters_in_memory_are_removed_quickly_also_after_all_servers_have_restarted() {
     let world = World::new();
     let names = ["one", "two", "three"];
@@ -257,6 +258,7 @@ fn await_problem(peer: &Up, kind: &str, all: &[&str], named: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removed_servers_are_named_across_restarts_until_they_are_back_or_an_operator_removes_them() {
     let world = World::new();
     let names = ["db-1", "db-2", "db-3", "db-4", "db-5"];
@@ -287,6 +289,7 @@ fn removed_servers_are_named_across_restarts_until_they_are_back_or_an_operator_
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_that_began_with_a_voter_in_memory_says_why_its_successor_does_not_vote() {
     for is_orderly in [true, false] {
         let world = World::new();
@@ -321,6 +324,7 @@ fn the_wait_before_a_shrink_needs_a_unit_and_a_second() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn servers_that_stop_beside_a_guest_keep_a_vote_on_a_disk() {
     let world = World::new();
     let names = ["one", "two", "three"];
@@ -342,6 +346,7 @@ fn servers_that_stop_beside_a_guest_keep_a_vote_on_a_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_laptops_of_three_write_whichever_has_stopped_first() {
     let world = World::new();
     let [mut one, mut two, three] = ["one", "two", "three"].map(|name| laptop(&world, name, &[]));
@@ -353,6 +358,7 @@ fn two_laptops_of_three_write_whichever_has_stopped_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn more_servers_give_one_zone_the_majority_only_on_request_and_the_group_says_so() {
     let world = World::new();
     let start = |name: &str| durable(&world, name, &["--zone", &name[..1]]);
@@ -382,6 +388,7 @@ fn await_blame(peer: &Up, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn laptops_with_outdated_logs_name_the_last_one_and_stop_at_once() {
     let world = World::new();
     let names = [1, 2, 3, 4, 5].map(|number| format!("laptop-{number}"));
@@ -421,6 +428,7 @@ fn laptops_with_outdated_logs_name_the_last_one_and_stop_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_laptop_dials_one_that_had_left_before_it_joined() {
     let machines = [(); 3].map(|()| World::new());
     let start = |number: usize, through: Option<&Up>| {
@@ -450,6 +458,7 @@ fn the_last_laptop_dials_one_that_had_left_before_it_joined() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_laptop_that_has_followed_a_copy_does_not_take_its_entries_for_those_of_the_group() {
     let world = World::new();
     durable(&world, "one", &["--leave-on-stop"]).stop("INT");

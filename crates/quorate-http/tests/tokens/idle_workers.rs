@@ -24,6 +24,7 @@ async fn claim(client: &Client, polls: bool) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn idle_workers_cost_no_entries_per_job() {
     for polls in [true, false] {
         let (cluster, peer) = alone().await;

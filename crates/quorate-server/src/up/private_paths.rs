@@ -233,7 +233,7 @@ mod tests {
     /// The placeholders of values that are never a path. Do not add one that can be: use `FILE`,
     /// `DIR` or `@FILE` for that.
     const NO_PATH: &str = "ADDRESS DURATION FORMAT HEADER HOST:PORT INVITATION KEY=VALUE LEVEL \
-        MODE N NAME ORIGIN POLICY PORT PROFILE RELEASE SIZE TICKET default dht dns";
+        MODE N NAME ORIGIN POLICY PORT PROFILE RELEASE SIZE TICKET default dht dns off";
 
     #[test]
     fn every_option_either_takes_no_path_or_has_its_path_checked() {

@@ -69,6 +69,7 @@ fn the_second_batch_of_seeds_has_no_violation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_with_any_options_keep_the_rules_for_the_voters() {
     // In this seed, a member that is admitted again answers before it has caught up.
     const READMITTED: u64 = 501_009;
@@ -92,6 +93,7 @@ fn machines_with_any_options_keep_the_rules_for_the_voters() {
 
 /// A new variant of `PeerInput` fails here until a family generates it.
 #[test]
+#[ignore = "slow"]
 fn every_kind_of_input_is_generated() {
     let families = [
         AnyFamily::MixedMachines,

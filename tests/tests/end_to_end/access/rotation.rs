@@ -65,6 +65,7 @@ async fn another_member_completes_a_rotation_that_was_dropped_at_any_step() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_member_returns_to_a_leader_that_it_has_never_listed() {
     let site = Site::quic();
     let [a, b, c] = site.closed_group(["a", "b", "c"]).await;

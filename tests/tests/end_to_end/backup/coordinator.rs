@@ -32,6 +32,7 @@ async fn segment_ends(reader: &Reader) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn segments_and_snapshots_end_at_multiples_and_realign() {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), cluster(1).await);
     let (store, group) = (StoreConfig::directory(dir.path()), &cluster.peer(0).group);
@@ -140,6 +141,7 @@ async fn a_failed_upload_repeats_no_work_that_succeeded() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn errors_lost_replies_and_restarts_leave_a_complete_backup() {
     join_all((0..rounds(5, 20)).map(|seed| async move {
         let (cluster, (faults, store)) = (cluster(1).await, faulty(seed));

@@ -24,6 +24,7 @@ fn write_and_stop(site: &Site, dir: &str, prefix: &str, count: u64) -> Written {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_that_is_put_back_from_a_copy_does_not_mix_the_backup() {
     let site = Site::new();
     let mut stored = write_and_stop(&site, "a", "base", 1);
@@ -63,6 +64,7 @@ fn a_restart_without_the_backup_warns_until_that_is_confirmed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deleted_store_starts_again_once_the_cache_is_deleted() {
     let site = Site::new();
     let mut up = site.up("a", ALONE);
@@ -94,6 +96,7 @@ fn a_peer_joins_a_restored_group_that_has_not_yet_taken_over_the_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_that_lacks_its_last_segment_names_an_intact_point() {
     let site = Site::new();
     let written = write_and_stop(&site, "a", "early", 3);

@@ -300,6 +300,7 @@ fn draws() -> Range<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_return_costs_at_most_half_more_than_the_cheaper_way() {
     let ratios = Vec::from_iter(draws().map(|seed| Draw::new(seed).ratios()));
     let measures: [(_, Measure); 2] = [

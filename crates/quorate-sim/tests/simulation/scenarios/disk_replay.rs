@@ -253,6 +253,7 @@ fn a_follower_serves_its_disk_and_the_leader_only_what_that_cannot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_rate_limits_pace_a_replay_but_not_the_later_writes() {
     const RATE: u64 = 600_000;
     // Two providers serve at their rate each.

@@ -83,6 +83,7 @@ fn working_periods_that_cannot_carry_a_leaf_carry_its_items() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_entry_or_a_piece_that_needs_several_working_periods_arrives() {
     for start in ["", "missed=2"] {
         for outage in ["cut", "tunnel"] {

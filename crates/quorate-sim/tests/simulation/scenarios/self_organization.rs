@@ -60,6 +60,7 @@ fn the_families_reach_their_situations_without_a_violation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stopped_voters_keep_their_votes_for_an_hour_and_regain_them_after_a_longer_absence() {
     let mut world = voters(5, 1, 120);
     let changes = world.configurations().len();

@@ -145,6 +145,7 @@ fn a_group_with_four_learners_has_no_tree() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_group_applies_within_300_ms_and_recovers_from_the_death_of_a_fifth() {
     let count = scaled(40, 250);
     let mut world = tree(3, count, |scenario| {

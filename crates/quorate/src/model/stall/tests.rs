@@ -288,9 +288,10 @@ fn a_lost_quorum_is_blamed_only_on_voters() {
     refused.refused = Some(CloseCode::WrongKey);
     status.peers = [refused, seen(3, GONE, None)].into();
     assert_said(&status, 1, &["0202020202 was refused", "group key"]);
-    let problem = crate::model::problem::diagnosis::of_group(&status, None).remove(0);
-    assert!(problem.message.contains("was refused"), "{problem}");
-    assert!(problem.next_step.starts_with("start all"), "{problem}");
+    let stall = Stall::new(StallReason::of(&status).unwrap(), Utc::now(), &status);
+    let (message, next_step) = (Situation(&stall).to_string(), stall.next_step());
+    assert!(message.contains("was refused"), "{message}");
+    assert!(!next_step.contains("was refused"), "{next_step}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use quorate_http::Server;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::rig::{EVERYTHING, MAP, Rig, text};
+use super::rig::{EVERYTHING, MAP, Rig};
 use crate::common::{eventually, soon};
 
 #[derive(Serialize, Deserialize)]
@@ -64,8 +64,10 @@ async fn a_deployment_of_the_same_types_reloads_nothing() {
     let rig = Rig::start().await;
     let counts = || Server::builder().expose(Named::<Map<String, i64>>::new(MAP));
     let _first = rig.deploy(counts()).await;
+    rig.fill("k", 1_100).await;
     let (_offline, mirror) = rig.open_map().await;
     soon(mirror.sync()).await.unwrap();
+    assert!(rig.has_read_second_page());
     let _second = rig.deploy(counts()).await;
     rig.block(None);
     rig.group
@@ -73,8 +75,8 @@ async fn a_deployment_of_the_same_types_reloads_nothing() {
         .insert("a".to_owned(), 1)
         .await
         .unwrap();
-    eventually(async || (text(&mirror.stored().unwrap()) == "a=1").then_some(())).await;
-    assert!(!rig.has_reloaded());
+    eventually(async || mirror.stored().unwrap().get("a").unwrap()).await;
+    assert!(!rig.has_read_second_page());
 }
 
 #[tokio::test]

@@ -165,6 +165,12 @@ impl Rig {
         self.requests.borrow().iter().any(is_load)
     }
 
+    /// Returns true if the device has listed a second page. A `sync` may list the first one.
+    pub(super) fn has_read_second_page(&self) -> bool {
+        let is_second = |it: &String| it.contains("/list?") && it.contains("start=");
+        self.requests.borrow().iter().any(is_second)
+    }
+
     /// Sets `count` keys of [`MAP`], from `PREFIX0000`, to 0.
     pub(super) async fn fill(&self, prefix: &str, count: usize) {
         let map = self.admin.map::<i64>(MAP);
