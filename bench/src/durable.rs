@@ -19,7 +19,7 @@ use quorate::{Bootstrap, CheckpointPolicy, Group, GroupKey, Map, Network};
 
 use crate::{
     cluster::{self, Entries},
-    sample::{median, micros, millis},
+    sample::{median, micros},
     write,
 };
 
