@@ -90,6 +90,12 @@ impl LoadedJoin {
         payload + payload / PAYLOAD_PER_HEADER_BYTE
     }
 
+    /// Returns the bytes per second that the writes take if each frame carries many entries.
+    pub(crate) fn batched_writes(&self) -> u64 {
+        let entry = u64::from(self.value) + KEY_BYTES + BATCHED_ENTRY_HEADER;
+        self.writes * entry / self.entry_bytes()
+    }
+
     /// Returns the time that a working period may need before its first chunk.
     pub(crate) fn setup_time(&self, scenario: &Scenario) -> Duration {
         let round_trip = Duration::from_nanos(scenario.network.delay.high * 2);
@@ -129,6 +135,9 @@ pub(crate) const KEY_BYTES: u64 = 16;
 
 /// The bytes of the frame and the packet that carry a single entry, and of its commit notice.
 const ENTRY_HEADER: u64 = 270;
+
+/// The bytes around the payload of an entry that shares its frame with many others.
+const BATCHED_ENTRY_HEADER: u64 = 48;
 
 /// A full packet has one byte of header for this many bytes of payload.
 const PAYLOAD_PER_HEADER_BYTE: u64 = 23;

@@ -219,6 +219,12 @@ impl World {
         // A rate can be measured only over several entries.
         let average = trial.plan.average_rate(Duration::ZERO).max(1);
         allowed += Duration::from_secs(MEASURED_ENTRIES * trial.plan.entry_bytes() / average);
+        // A peer that lags gets many entries in one frame, so small writes can fit the link after
+        // all. The peer then has nothing to report, and must catch up instead.
+        let batched = trial.plan.batched_writes();
+        if batched * 5 <= average * 4 {
+            allowed += Duration::from_secs(2 * trial.plan.missing_bytes() / (average - batched));
+        }
         let joiner = trial.joiner;
         let is_reported = |world: &Self| {
             let leader = world.leader().and_then(|leader| world.view(leader));
