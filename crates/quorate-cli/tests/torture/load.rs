@@ -24,7 +24,7 @@ use std::{
 };
 
 use data_encoding::BASE64;
-use quorate_tests::{Dice, PATIENCE, Request, Response, settles};
+use quorate_tests::{Dice, PATIENCE, Request, Response, pause, settles};
 use serde_json::{Value, json};
 
 /// The running writers.
@@ -50,6 +50,8 @@ pub(crate) struct Written {
 struct Shared {
     addresses: Mutex<Vec<SocketAddr>>,
     stop: AtomicBool,
+    /// Whether the test waits for writes, which then follow each other without a pause.
+    is_awaited: AtomicBool,
     /// The time and the peer of each acknowledgement.
     acknowledged: Mutex<Vec<(Instant, SocketAddr)>>,
     news: Condvar,
@@ -70,6 +72,9 @@ struct Writer {
 
 /// The key of the shared counter.
 const TOGETHER: &str = "together";
+
+/// A writer's pause between two rounds, which leaves the processor to the peers and to other tests.
+const PAUSE: Duration = Duration::from_millis(20);
 
 impl Load {
     /// Starts writers that send to the peers at `addresses`.
@@ -104,6 +109,7 @@ impl Load {
         let began = Instant::now();
         let mut acknowledged = self.shared.acknowledged.lock().unwrap();
         let wanted = acknowledged.len() + more;
+        self.shared.is_awaited.store(true, Ordering::Relaxed);
         while acknowledged.len() < wanted {
             let stopped = self.writers.iter().any(JoinHandle::is_finished);
             assert!(!stopped, "a writer saw something wrong");
@@ -116,6 +122,7 @@ impl Load {
             );
             acknowledged = self.shared.news.wait_timeout(acknowledged, left).unwrap().0;
         }
+        self.shared.is_awaited.store(false, Ordering::Relaxed);
     }
 
     /// Returns the longest time after `since` in which peers other than `gone` acknowledged
@@ -195,6 +202,9 @@ impl Writer {
             self.count_alone(n);
             self.count_together();
             self.read_again(n);
+            if !self.shared.is_awaited.load(Ordering::Relaxed) {
+                pause(PAUSE);
+            }
         }
         self.written
     }

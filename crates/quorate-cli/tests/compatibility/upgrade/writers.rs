@@ -14,6 +14,9 @@ use quorate_tests::{Request, eventually, pause};
 /// How many writes each running peer must acknowledge in each phase of the upgrade.
 const WRITES_PER_PHASE: usize = 10;
 
+/// The least time between two writes. Without it, the writers would take all of the processor.
+const LEAST_INTERVAL: Duration = Duration::from_millis(5);
+
 /// Waits until every running peer has acknowledged more writes.
 pub(super) fn wait_for_writes(writers: &[Writer]) {
     let running = writers.iter().filter(|writer| writer.peer().is_some());
@@ -58,7 +61,7 @@ impl Writer {
             match self.peer().and_then(|peer| put.send(peer)) {
                 Some(response) if response.status == 200 => {
                     self.acknowledged.fetch_add(1, Ordering::Relaxed);
-                    pause(self.interval);
+                    pause(self.interval.max(LEAST_INTERVAL));
                 }
                 // Back off while the peer is stopped or has no leader.
                 _ => pause(Duration::from_millis(20)),
