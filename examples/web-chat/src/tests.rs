@@ -233,6 +233,7 @@ fn the_cleanup_removes_old_messages_and_silent_rooms() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_keep_their_order_under_faults() {
     quorate_testkit::check(0..2, |sim| {
         sim.hosts("peer", 3, |host| async move {

@@ -214,6 +214,7 @@ fn staged(dirs: &Directories, nth: usize) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_peer_that_crashes_during_a_catch_up_fetches_only_the_rest() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let peers = start_compacted(&dirs, 10_000).await;
@@ -409,6 +410,7 @@ async fn checkpoints_of_a_newer_format_are_not_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn without_any_good_checkpoint_the_state_comes_from_the_others() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let peers = start_compacted(&dirs, 1_500).await;

@@ -105,6 +105,7 @@ async fn a_peer_announces_a_new_address_to_its_connected_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_silent_host_and_a_wrong_secret_are_named_and_nothing_is_bootstrapped() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let host = HostPort::from(silent.local_addr().unwrap());

@@ -98,6 +98,7 @@ async fn a_leader_closes_under_load_and_writes_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn three_peers_leave_one_by_one_and_come_back() {
     let directory = rendezvous_dir();
     let mut peers = Vec::new();

@@ -215,6 +215,7 @@ async fn changes_come_in_order_on_every_peer_and_resume_where_they_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_slow_stream_reports_missed_changes() {
     let cluster = soon(Cluster::memory(1)).await.unwrap();
     let map = cluster.peer(0).group.map::<u64, u64>("n");

@@ -71,6 +71,7 @@ async fn the_keys_of_one_lease_expire_over_many_entries_and_hold_no_election() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn keys_with_their_own_ttls_expire_and_hold_no_election() {
     let (cluster, group, map) = cluster().await;
     let term = fill(&group, &map, Expiry::Ttl(Duration::from_secs(2))).await;

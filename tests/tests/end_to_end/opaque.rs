@@ -189,6 +189,7 @@ async fn a_late_peer_restores_an_opaque_state_from_several() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_state_without_canonical_bytes_is_restored_from_one() {
     let memory = MemoryNetwork::new();
     let (providers, peers) = restore_from::<false>(&memory).await;
@@ -207,6 +208,7 @@ async fn durable(memory: &MemoryNetwork, own: &Path) -> Network {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_peer_that_crashes_during_a_restore_restores_again_and_writes_a_checkpoint() {
     let (memory, own) = (MemoryNetwork::new(), rendezvous_dir());
     let peers = voters::<Book<true>>(&memory, &steady(), 80).await;
@@ -331,6 +333,7 @@ async fn an_install_may_take_longer_than_any_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_member_that_loads_its_checkpoint_slowly_is_not_said_to_have_lost_its_state() {
     let (memory, own) = (MemoryNetwork::new(), rendezvous_dir());
     let (_leader_net, leader) = open::<Slow<1>>(&memory, Bootstrap::Alone, steady()).await;

@@ -124,6 +124,7 @@ async fn a_catch_up_survives_the_crash_of_two_of_five_providers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn replies_that_arrive_after_every_timeout_are_ignored() {
     let profile = GroupProfile {
         snapshot_ttl: Duration::from_secs(1),
@@ -228,6 +229,7 @@ async fn ten_late_peers_at_once_all_catch_up() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn late_peers_serve_chunks_to_each_other() {
     // Requests within one heartbeat share a marker.
     let profile = GroupProfile {

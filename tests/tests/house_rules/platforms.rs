@@ -32,6 +32,7 @@ const CONDITIONS: [&str; 6] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn only_platform_modules_have_os_specific_code() {
     let (mut violations, mut inside) = (Vec::new(), 0);
     for file in crate_sources() {

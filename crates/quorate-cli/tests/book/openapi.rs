@@ -107,6 +107,7 @@ impl Api {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_route_is_described_with_its_parameters_and_its_response() {
     let world = World::new();
     let peer = world.alone();

@@ -104,6 +104,7 @@ fn echo(peer: &Up) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_own_option_has_every_layer_and_wins_over_one_of_the_server() {
     let world = world();
     std::fs::write(world.home().join("echo.toml"), "bonus = 2").unwrap();

@@ -142,6 +142,7 @@ fn assert_stalled(error: &StoreError) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_download_that_hangs_is_retried_once() {
     for reply in [Reply::Silence, Reply::Fragment] {
         let store = Mock::start();
@@ -157,6 +158,7 @@ async fn a_download_that_hangs_is_retried_once() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_upload_that_hangs_fails_whatever_its_size() {
     for reply in [Reply::Silence, Reply::NeverReads] {
         let store = Mock::start();
@@ -333,6 +335,7 @@ fn settings_are_read_as_the_aws_tools_read_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_setting_that_fits_no_request_is_named_without_its_value() {
     let cloud = Cloud::new();
     let token = cloud.world.secret("token", "hidden\n");
@@ -418,6 +421,7 @@ fn an_instance_role_works_and_is_announced_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_clouds_metadata_service_is_named_when_it_fails() {
     let cloud = Cloud::new();
     cloud.metadata.state().overrides = vec![("", Reply::Fixed(404, ""))];

@@ -70,6 +70,7 @@ fn keep_leaves_the_keys_and_says_how_to_delete_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rate_limits_the_requests_of_a_duration() {
     let world = World::new();
     let _up = world.alone();

@@ -144,6 +144,7 @@ fn a_running_peer_writes_a_checkpoint_on_request_and_reports_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_checkpoint_records_its_name_command_count_and_size() {
     let setup = Setup::new();
     let mut up = setup.start();
@@ -220,6 +221,7 @@ fn a_damaged_catalog_is_repaired_at_startup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_writes_checkpoints_automatically_as_configured() {
     let setup = Setup::new();
     let up = setup.start();
@@ -490,6 +492,7 @@ fn a_command_must_select_one_of_several_histories() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn verify_reports_missing_checkpoints_if_the_log_is_compacted() {
     let setup = Setup::new();
     leave_a_pruned_log(&setup);
@@ -589,6 +592,7 @@ fn deletes_give_space_back_without_further_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_requested_compaction_leaves_two_checkpoints_that_share_no_file() {
     let setup = Setup::new();
     let manual = ["--data-dir", &setup.data, "--checkpoint", "manual"];

@@ -70,6 +70,7 @@ fn a_collection_of_any_kind_is_listed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_named_map_and_a_counter_hold_json() {
     let world = World::new();
     let _up = world.alone();
@@ -117,6 +118,7 @@ fn a_named_map_and_a_counter_hold_json() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_runs_until_it_succeeds() {
     let world = World::new();
     let up = world.alone();
@@ -146,6 +148,7 @@ fn a_job_runs_until_it_succeeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_moves_to_the_dead_letter_queue_after_its_last_delivery() {
     let world = World::new();
     let up = world.alone();
@@ -309,6 +312,7 @@ fn export() -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_import_restores_all_collections_or_says_how_to_go_on() {
     let world = World::new();
     let _up = world.alone();

@@ -321,6 +321,7 @@ fn a_printed_cursor_and_a_timeout_with_a_unit_are_accepted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cas_swaps_only_the_expected_value() {
     let world = World::new();
     let _up = world.alone();

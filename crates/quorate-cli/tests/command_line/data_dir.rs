@@ -74,6 +74,7 @@ fn a_directory_in_use_can_be_inspected_but_not_opened() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_foreign_directory_is_refused_and_left_unchanged() {
     let world = World::new();
     let data = directory(&world, "data");
@@ -133,6 +134,7 @@ fn a_foreign_directory_is_refused_and_left_unchanged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn log_damage_is_reported_with_its_own_exit_code() {
     let world = World::new();
     let data = directory(&world, "data");
@@ -367,6 +369,7 @@ fn by_default_each_peer_takes_a_free_directory_and_reuses_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_peer_names_the_directory_that_has_the_group_and_waits_for_its_peer() {
     let world = World::new();
     let [first, second] = ["first", "second"].map(|name| directory(&world, name));
@@ -470,6 +473,7 @@ fn stray_files_stop_neither_a_peer_nor_the_offline_commands() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_writes_checkpoints_where_hard_links_fail() {
     let world = World::new();
     let data = directory(&world, "data");

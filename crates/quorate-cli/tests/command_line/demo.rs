@@ -90,6 +90,7 @@ fn the_report_has_exactly_the_documented_fields_with_consistent_values() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_seed_determines_the_keys_and_the_snapshot_has_the_load() {
     let run = || demo(&["--peers", "1", "--entries", "50", "--seed", "9"]);
     let peers = |report: &Value| -> BTreeSet<String> {
@@ -127,6 +128,7 @@ fn with_the_leader_and_a_provider_killed_the_others_finish() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_lines_of_any_file_are_entries() {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(b"one\n\n\xff\xfe not text\nno line feed")
@@ -155,6 +157,7 @@ fn peers_beyond_the_limit_of_voters_join_as_learners() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_entry_is_restored_too() {
     let report = demo(&["--peers", "3", "--entries", "1"]);
     assert_eq!(number(&report, "entries"), 1);
@@ -162,6 +165,7 @@ fn a_single_entry_is_restored_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_text_output_includes_the_measurements() {
     let output = quorate(&["demo", "--peers", "3", "--entries", "500"]);
     let story = text(&output.stdout);

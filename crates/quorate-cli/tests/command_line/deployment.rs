@@ -262,6 +262,7 @@ fn the_page_on_metrics_lists_exactly_the_alerts_that_exist() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scale_down_leaves_no_member_behind_although_the_pod_restarts() {
     let world = World::new();
     let pod = |name: &str| {

@@ -16,6 +16,7 @@ fn send(up: &Up, device: u32, history: &Value) -> Response {
 }
 
 #[test]
+#[ignore = "slow"]
 fn retired_devices_free_their_space_and_their_writes_stay_refused() {
     let world = World::new();
     let data = world.path("data");

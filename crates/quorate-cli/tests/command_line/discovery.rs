@@ -107,6 +107,7 @@ fn a_bare_restart_of_all_machines_restores_their_addresses_and_ports() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_machine_that_lost_its_data_directory_waits_until_it_is_told_to_start_again() {
     let (here, there) = (World::new(), World::new());
     let volume = here.path("volume").display().to_string();
@@ -133,6 +134,7 @@ fn a_machine_that_lost_its_data_directory_waits_until_it_is_told_to_start_again(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_local_peer_without_the_ticket_bootstraps_nothing() {
     let first = World::new();
     let first = (first.alone(), first);

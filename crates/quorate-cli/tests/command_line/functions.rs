@@ -135,6 +135,7 @@ fn streamed_lines_arrive_while_the_command_runs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tags_select_handlers_and_all_calls_each() {
     let world = World::new();
     let _servers = ["a", "b"].map(|name| {

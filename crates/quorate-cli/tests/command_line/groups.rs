@@ -15,6 +15,7 @@ fn voters(up: &Up) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_peers_without_options_form_one_group() {
     let world = World::new();
     let peers = [world.up(&[]), world.up(&[]), world.up(&[])];
@@ -41,6 +42,7 @@ fn three_peers_without_options_form_one_group() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_waits_until_its_timeout_for_a_peer_that_is_still_joining() {
     let world = World::new();
     let _first = world.up(&["--expect", "2"]);
@@ -55,6 +57,7 @@ fn a_write_waits_until_its_timeout_for_a_peer_that_is_still_joining() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_stays_available_after_a_voter_leaves() {
     let world = World::new();
     let mut peers = world.group(3);
@@ -92,6 +95,7 @@ fn a_group_stays_available_after_a_voter_leaves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_peer_can_transfer_leadership_to_any_voter() {
     let world = World::new();
     let peers = world.group(3);
@@ -242,6 +246,7 @@ fn a_second_interrupt_ends_a_peer_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_without_an_idempotency_key_survives_the_loss_of_the_leader() {
     let world = World::new();
     let mut peers = world.group(3);

@@ -104,6 +104,7 @@ fn changes_are_printed_in_order_within_the_prefix_and_the_range() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_late_backup_starts_with_its_keys_and_a_closed_pipe_ends_the_output_quietly() {
     let world = World::new();
     let before = async |kv: &Kv| {

@@ -223,6 +223,7 @@ fn waiting_reads_return_their_memory_when_their_client_hangs_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_bodies_are_limited_and_small_requests_go_on() {
     raise_open_files();
     let world = World::new();

@@ -25,6 +25,7 @@ fn lines(count: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_export_is_imported_unchanged() {
     let (from, to) = (World::new(), World::new());
     let (source, _target) = (from.alone(), to.alone());

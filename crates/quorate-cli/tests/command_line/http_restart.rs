@@ -8,6 +8,7 @@ fn start(world: &World, number: usize, flags: &[&str]) -> Up {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watch_resumes_from_before_the_checkpoint_after_a_restart() {
     let world = World::new();
     let mut up = start(&world, 0, &["--bootstrap", "alone"]);

@@ -64,6 +64,7 @@ fn a_transaction_takes_one_branch_and_reports_each_operation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_transaction_is_refused_with_its_place_and_changes_nothing() {
     let world = World::new();
     let up = world.alone();

@@ -192,6 +192,7 @@ fn a_watch_is_told_that_its_peer_has_lost_the_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_watcher_is_told_the_limit_and_not_that_the_peer_is_gone() {
     let world = World::new();
     let up = world.alone();

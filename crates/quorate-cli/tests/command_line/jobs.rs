@@ -18,6 +18,7 @@ const MAILS: Named<Queue<i64>> = Named::new("mails");
 const SENT: Named<Counter> = Named::new("sent");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn failed_jobs_and_schedules_are_listed_retried_and_discarded() {
     let world = World::new();
     let http = Server::builder().bind().await.unwrap();

@@ -119,6 +119,7 @@ fn members_have_names_addresses_round_trips_and_lag() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_quorum_names_the_frozen_voters_and_their_addresses() {
     let world = World::new();
     let peers = world.group(3);

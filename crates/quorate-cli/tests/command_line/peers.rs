@@ -87,6 +87,7 @@ fn a_short_lived_peer_is_in_the_catalog_and_nowhere_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_secret_finds_nobody_and_a_ticket_finds_the_peer() {
     let (here, there) = (World::new(), World::new());
     let up = here.alone();

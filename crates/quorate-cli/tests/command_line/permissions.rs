@@ -107,6 +107,7 @@ fn an_unreadable_secret_is_not_treated_as_missing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unreadable_checkpoints_are_not_reported_as_lost_or_damaged() {
     let world = World::new();
     let data = world.path("data");

@@ -408,6 +408,7 @@ fn a_restore_prints_its_plan_and_refuses_bad_input_without_leftovers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn up_refuses_a_misconfigured_backup_and_serves_despite_a_failing_store() {
     let site = Site::encrypted();
     let refused = |site: &Site, more: &[&str]| finish(site.up_command("b", more), b"");

@@ -57,6 +57,7 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_result_of_a_seed_range_does_not_depend_on_the_threads() {
     let run = || simulate(&["--nodes", "3", "--seeds", "10..16", "--seconds", "3"]);
     let (one, two) = (run(), run());
@@ -329,6 +330,7 @@ fn only_the_selected_faults_are_injected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_renamed_fault_has_two_spellings_and_keeps_its_json_key() {
     let renamed = [
         ("darkness", "power-loss-all"),

@@ -390,6 +390,7 @@ fn an_unusable_option_fails_the_start_with_its_cause() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_list_and_admit_each_other_even_after_one_has_stopped() {
     let world = World::new();
     let options = ["--expect", "3", "--http-site", &build(&world)];

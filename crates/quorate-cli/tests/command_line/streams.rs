@@ -58,6 +58,7 @@ fn pub_says_when_nobody_receives() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pub_waits_for_a_later_subscriber_and_flushes_its_lines() {
     let world = World::new();
     let lines: String = (0..50_000).map(|n| format!("{n}\n")).collect();

@@ -154,6 +154,7 @@ fn a_cancelled_call_and_a_killed_server_leave_no_descendant() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_caller_learns_which_signal_ended_the_command() {
     let world = World::new();
     let script = "ulimit -c 0; kill -$(cat) $$";

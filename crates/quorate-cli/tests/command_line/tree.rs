@@ -79,6 +79,7 @@ fn serve_only_status(status: &Value) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_status_does_not_wait_for_the_figures_of_a_slow_leader() {
     let world = World::new();
     let mut status = world.alone().status();

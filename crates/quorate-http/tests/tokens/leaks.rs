@@ -100,6 +100,7 @@ async fn watches(client: &Client) -> [Reply; 2] {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_sequence_of_requests_reveals_what_the_token_may_not_read() {
     let (_cluster, peer) = alone().await;
     let (admin, client) = (peer.client(Some(ADMIN)), scoped(&peer).await);

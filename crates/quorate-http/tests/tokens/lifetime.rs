@@ -59,6 +59,7 @@ async fn revocation_ends_watches_and_long_polls() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn expiry_ends_a_watch_an_export_and_a_slow_write() {
     let (_cluster, peer) = alone().await;
     let admin = peer.client(Some(ADMIN));

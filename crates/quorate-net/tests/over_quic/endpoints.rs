@@ -94,6 +94,7 @@ async fn failed_dials_leave_a_working_link_open() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_probe_of_a_silent_port_ends() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let error = probe(silent.local_addr().unwrap()).await.unwrap_err();

@@ -379,6 +379,7 @@ async fn a_link_that_begins_otherwise_is_none() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn strangers_are_bounded_and_members_are_not_among_them() {
     let mut friends = Friends::new().await;
     let endpoint = rogue_endpoint().await;

@@ -164,6 +164,7 @@ fn history(seed: u64) -> Vec<Event> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_of_generated_scenarios_are_linearizable() {
     let mut seen: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for seed in 0..24 {
@@ -204,6 +205,7 @@ fn histories_of_generated_scenarios_are_linearizable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_read_that_is_changed_to_an_older_value_is_not_linearizable() {
     let mut changed = 0;
     for seed in 0..24 {

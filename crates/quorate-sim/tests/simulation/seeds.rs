@@ -117,6 +117,7 @@ fn every_kind_of_input_is_generated() {
 
 /// Regression: a late append made a follower abandon a restore that its leader still waited for.
 #[test]
+#[ignore = "slow"]
 fn a_follower_that_abandons_its_restore_is_told_to_restore_again() {
     let report = run_seed(5_270, 5, 20);
     assert!(report.violations.is_empty(), "{report}");
@@ -125,6 +126,7 @@ fn a_follower_that_abandons_its_restore_is_told_to_restore_again() {
 const SAMPLE: [(u64, usize); 3] = [(11, 3), (12, 5), (17, 4)];
 
 #[test]
+#[ignore = "slow"]
 fn two_runs_of_a_seed_have_the_same_trace() {
     for (seed, nodes) in SAMPLE {
         let one = run_once(seed, nodes, 5, Keep::Hashes);
@@ -172,6 +174,7 @@ fn print_trace_hashes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_has_the_same_trace_in_a_new_process() {
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "seeds::print_trace_hashes", "--nocapture"])

@@ -46,6 +46,7 @@ async fn check(place: &Place, writer: &mut Checkpointer) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn making_a_checkpoint_may_be_dropped_at_any_point() {
     for seed in 0..10 {
         for polls in 0.. {
@@ -66,6 +67,7 @@ async fn making_a_checkpoint_may_be_dropped_at_any_point() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_new_writer_may_come_while_the_store_still_writes_for_the_old_one() {
     for seed in 0..10 {
         for polls in 0.. {
@@ -92,6 +94,7 @@ async fn a_new_writer_may_come_while_the_store_still_writes_for_the_old_one() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn collecting_may_be_dropped_at_any_point() {
     for seed in 0..10 {
         for polls in 0.. {

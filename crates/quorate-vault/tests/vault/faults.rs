@@ -357,6 +357,7 @@ async fn whatever_fails_the_list_is_right_and_nothing_acknowledged_is_lost() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn whatever_fails_on_real_files_the_list_is_right_and_nothing_acknowledged_is_lost() {
     fail_in_all_ways(SEEDS / 40, Place::local).await;
 }

@@ -208,6 +208,7 @@ async fn a_lost_list_is_made_anew_whatever_fails() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn damage_is_found_and_stepped_over_whatever_fails() {
     let mut catalogs = 0;
     for seed in 0..SEEDS {

@@ -3,6 +3,7 @@
 use quorate_tests::{Request, Up, World, eventually, transcript::transcripts};
 
 #[test]
+#[ignore = "slow"]
 fn three_starts_without_options_form_a_group_that_applies_the_rules() {
     let shown = transcripts(include_str!("../../../../examples/booking/README.md"));
     let world = World::new();

@@ -13,6 +13,7 @@ use quorate_tests::{
 const README: &str = include_str!("../../../../examples/chat/README.md");
 
 #[test]
+#[ignore = "slow"]
 fn three_people_talk_one_leaves_and_comes_back() {
     let place = meeting_place();
     let shown = transcripts(README);

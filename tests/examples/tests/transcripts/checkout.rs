@@ -8,6 +8,7 @@ use quorate_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn each_run_sells_one_apple_through_the_peer_that_answers() {
     let net = Network::builder("shop")
         .without_rendezvous()

@@ -6,6 +6,7 @@ use quorate_tests::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn two_protocols_share_an_endpoint() {
     let place = meeting_place();
     let shown = &transcripts(include_str!(

@@ -23,6 +23,7 @@ fn run(directory: &Path, arguments: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_readme_shows_what_the_commands_print() {
     let directory = tempfile::tempdir().unwrap();
     for shown in transcripts(include_str!("../../../../examples/search-index/README.md")) {

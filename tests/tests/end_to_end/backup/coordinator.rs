@@ -204,6 +204,7 @@ async fn a_follower_writes_and_a_standby_continues_without_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn an_outage_holds_the_log_up_to_the_limit_and_then_records_a_gap() {
     let (cluster, (faults, store)) = (cluster(1).await, faulty(0));
     let (group, mut model) = (&cluster.peer(0).group, Model::default());

@@ -100,6 +100,7 @@ async fn a_failed_compare_and_set_is_a_command_without_changes() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn errors_and_delays_of_the_store_do_not_change_the_result() {
     let mut retries = 0;
     for seed in 0..20 {

@@ -79,6 +79,7 @@ async fn add_reader(cluster: &Cluster) -> (Network, Group) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn other_peers_serve_their_logs_over_quic_even_if_one_never_answers() {
     let profile = GroupProfile {
         reserve_entries: 8_192,

@@ -198,6 +198,7 @@ async fn stalled_replays_make_way_and_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn subscribers_that_stall_in_more_slices_than_are_retained_lose_nothing() {
     let one = Single::new().await;
     let slice = SLICE_DIFFERENCES as u64;

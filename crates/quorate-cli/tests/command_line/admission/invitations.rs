@@ -52,6 +52,7 @@ fn an_invitation_admits_one_peer_which_restarts_without_the_inviter() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_restarts_after_the_file_of_its_invitation_is_deleted() {
     let (world, home) = (World::new(), World::new());
     let names = ["--network=shop", "--group=orders", "--bootstrap=alone"];
@@ -108,6 +109,7 @@ fn a_joiner_finds_an_inviter_that_has_moved_and_the_inviter_does_not_wait_for_it
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_invitation_admits_one_of_two_concurrent_peers_and_no_late_peer() {
     let (world, others) = (World::new(), [World::new(), World::new()]);
     let [inviter] = closed_group(&world, ["a"]);

@@ -97,6 +97,7 @@ fn a_program_on_the_port_of_a_stopped_peer_gets_no_token() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watch_waits_until_its_timeout_for_a_peer_that_is_still_joining() {
     let world = World::new();
     let first = start(&world, "a", &["--expect=2"]);

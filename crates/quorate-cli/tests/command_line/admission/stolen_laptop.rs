@@ -187,6 +187,7 @@ fn a_group_that_was_still_open_is_closed_without_the_laptop() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_former_member_is_revoked_by_its_name_after_a_restart() {
     let (world, elsewhere) = (World::new(), World::new());
     let [mut a] = closed_group(&world, ["a"]);

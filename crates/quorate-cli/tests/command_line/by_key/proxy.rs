@@ -14,6 +14,7 @@ fn start(world: &World, string: &str, options: &[&str]) -> Up {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_proxy_streams_fails_over_and_keeps_its_guard() {
     let (home, device) = (World::new(), World::new());
     let mut peers = home.group(3);

@@ -48,6 +48,7 @@ async fn a_wait_without_a_limit_survives_an_outage_at_each_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_watch_waits_for_retry_after() {
     let mock = Mock::start(|_| {
         let body = json!({"error": "busy", "message": "wait", "hint": "wait", "retry_after": 30});

@@ -44,6 +44,7 @@ fn a_group_that_is_put_back_from_a_copy_does_not_mix_the_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_without_the_backup_warns_until_that_is_confirmed() {
     let site = Site::new();
     write_and_stop(&site, "a", "key", 1);

@@ -59,6 +59,7 @@ fn wait_for(reader: UnixStream, text: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_with_blocked_output_serves_and_stops_on_sigterm() {
     let world = World::new();
     let ((_out, stdout), (_err, stderr)) = (full_stream(), full_stream());

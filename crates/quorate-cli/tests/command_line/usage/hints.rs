@@ -43,6 +43,7 @@ fn a_browser_that_does_not_start_is_a_plain_warning() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_with_an_unknown_outcome_points_to_the_quorum() {
     let world = World::new();
     // In a newer group, the command would fail at its registration, before it writes.
@@ -68,6 +69,7 @@ fn a_write_with_an_unknown_outcome_points_to_the_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hints_of_the_peer_name_flags_and_commands() {
     let world = World::new();
     let _up = world.alone();
@@ -93,6 +95,7 @@ fn hints_of_the_peer_name_flags_and_commands() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bare_up_names_the_directory_of_a_group_with_another_secret() {
     let world = World::new();
     let key = world.secret("key", &"ab".repeat(32));

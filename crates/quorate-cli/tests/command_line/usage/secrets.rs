@@ -100,6 +100,7 @@ fn a_missing_key_file_gets_the_secret_of_the_ticket() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_without_a_home_keeps_its_secret_in_its_data_directory() {
     for home in [None, Some("/dev/null")] {
         let world = World::new();

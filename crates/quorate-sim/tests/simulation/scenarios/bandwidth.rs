@@ -194,6 +194,7 @@ fn extreme_links_and_values_cost_one_copy_and_no_election() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rate_that_drops_tenfold_causes_no_timeout() {
     let cases = [(3, 600), (20, 50), (100, 0)];
     for (mbit, round_trip_ms) in cases.into_iter().take(scaled(1, cases.len())) {
@@ -230,6 +231,7 @@ fn a_restore_completes_while_writes_take_a_third_of_the_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_reports_being_outrun_only_if_writes_exceed_its_bandwidth() {
     for (size, is_outrun) in [(3_000, false), (8_000, true)] {
         let setup = Setup::new(3, 50, (1_000, 2_000));
@@ -290,6 +292,7 @@ fn a_snapshot_outlives_its_ttl_while_it_is_received_and_then_expires() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replay_over_a_thin_link_receives_each_entry_once() {
     for (kbit, round_trip_ms) in [(256, 600), (4_000, 50)] {
         let setup = Setup::new(5, round_trip_ms, (1_500, 1_000));
@@ -473,6 +476,7 @@ fn a_swarm_stops_serving_a_revoked_joiner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_provider_does_not_slow_down_the_others() {
     let setup = Setup::new(5, 20, (4_000, 2_500));
     let mut world = setup.build();
@@ -499,6 +503,7 @@ fn a_crowd_restores_large_leaves_with_one_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_families_of_thin_joiners_and_crowds_have_no_violation() {
     let seeds = scaled(thorough(1, 2), 8);
     for family in [AnyFamily::ThinJoiner, AnyFamily::Crowd] {

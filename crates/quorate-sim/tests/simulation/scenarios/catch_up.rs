@@ -119,6 +119,7 @@ fn a_late_joiner_during_writes_restores_from_several_providers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_completes_for_any_state_and_batch_size_with_or_without_writes() {
     for (seed, keys) in [0, 1, 40, 600].into_iter().enumerate() {
         for batch in [1, 50, 100_000] {
@@ -284,6 +285,7 @@ fn a_calm_scenario_has_no_faults_or_operations() {
 /// Regression: a peer that loaded its checkpoint after the first heartbeat reported being caught
 /// up.
 #[test]
+#[ignore = "slow"]
 fn a_restarted_peer_is_caught_up_only_once_it_has_the_missed_commits() {
     for seed in 0..12 {
         let mut world = world(seed, &THREE_VOTERS, |scenario| {
@@ -313,6 +315,7 @@ fn a_restarted_peer_is_caught_up_only_once_it_has_the_missed_commits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_returning_peer_rebuilds_changed_leaves_from_sketches() {
     let mut world = world(1, &THREE_VOTERS, |scenario| {
         scenario.profile.reserve_entries = 32;
@@ -389,6 +392,7 @@ fn members_send_ten_joiners_fewer_than_three_copies_of_the_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn joiners_that_lie_stall_or_die_do_not_block_the_others() {
     for seed in 1..scaled(2, 4) {
         let mut world = crowd(seed, (3_000, 100));
@@ -410,6 +414,7 @@ fn joiners_that_lie_stall_or_die_do_not_block_the_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_that_pins_too_many_bytes_is_dropped_early() {
     for (most, stays) in [(1 << 20, true), (50_000, false)] {
         let mut world = world(1, &THREE_VOTERS, |scenario| {

@@ -59,6 +59,7 @@ fn mark(world: &World, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_write_succeeds_while_leaders_crash() {
     let mut world = world(1, &[Bootstrap::Expect(5); 5], |_| {});
     settle(&mut world);

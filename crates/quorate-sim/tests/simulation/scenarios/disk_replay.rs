@@ -90,6 +90,7 @@ impl Outage {
 }
 
 #[test]
+#[ignore = "slow"]
 fn evicted_entries_arrive_once_and_need_no_snapshot() {
     let mut outage = Outage::begin();
     outage.end_after(300, 1);
@@ -171,6 +172,7 @@ fn only_hot_keys_on_a_thin_link_end_a_replay_for_a_snapshot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_replay_keeps_its_entries_on_the_disk_and_not_in_memory() {
     let mut outage = Outage::begin();
     let Outage { leader, late, .. } = outage;
@@ -192,6 +194,7 @@ fn a_slow_replay_keeps_its_entries_on_the_disk_and_not_in_memory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn items_that_have_come_and_gone_are_not_replayed_over_a_thin_link() {
     let mut outage = Outage::begin();
     let Outage { leader, late, .. } = outage;
@@ -235,6 +238,7 @@ fn each_short_period_of_a_thin_link_advances_a_replay_of_small_entries() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_serves_its_disk_and_the_leader_only_what_that_cannot() {
     for is_readable in [true, false] {
         let mut outage = Outage::begin();

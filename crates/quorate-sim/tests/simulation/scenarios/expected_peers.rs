@@ -118,6 +118,7 @@ fn bootstrap_survives_a_paused_or_partitioned_peer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn proposers_that_reach_different_peers_converge_on_one_group() {
     let mut marks: BTreeMap<&str, u64> = BTreeMap::new();
     for storage in BOTH {

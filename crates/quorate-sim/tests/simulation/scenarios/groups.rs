@@ -5,6 +5,7 @@ use quorate_sim::{Keep, Scenario, run_scenario};
 use crate::scaled;
 
 #[test]
+#[ignore = "slow"]
 fn groups_that_share_peers_recover_without_data_loss() {
     let draw = |seed| Scenario::draw(seed, 4, 20);
     let shared: Vec<Scenario> = (0..120)

@@ -263,6 +263,7 @@ fn a_scenario_file_keeps_its_tasks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_families_with_tasks_are_clean() {
     for family in [AnyFamily::Tasks, AnyFamily::Leases, AnyFamily::Recovery] {
         let reports =

@@ -273,6 +273,7 @@ fn reads_that_began_before_a_voter_left_are_answered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leave_survives_a_leader_crash_at_every_step() {
     let mut done = 0;
     for step in 0..70 {

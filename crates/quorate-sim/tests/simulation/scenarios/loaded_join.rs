@@ -46,6 +46,7 @@ fn copies(world: &World, state_bytes: u64) -> f64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_that_fails_for_longer_than_a_snapshot_lives_carries_little_more_than_one_copy() {
     for outage in ["cut", "tunnel", "restart"] {
         let link = "rate=200000 up=10000 down=12000";

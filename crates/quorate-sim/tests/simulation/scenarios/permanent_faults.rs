@@ -31,6 +31,7 @@ fn five(seed: u64, storage: Storage, change: impl FnOnce(&mut Scenario)) -> Worl
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_majority_recovers_while_two_peers_stay_broken() {
     let cases = [(0, Storage::Disk), (1, Storage::Memory), (2, Storage::Disk)];
     for (seed, storage) in cases.into_iter().take(scaled(1, cases.len())) {

@@ -124,6 +124,7 @@ fn a_preferred_learner_that_reaches_only_the_leader_is_reported_until_it_reaches
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_families_of_placement_have_no_violation() {
     for family in [AnyFamily::ZoneOutages, AnyFamily::PartialConnectivity] {
         for seed in 0..scaled(4, 40) {

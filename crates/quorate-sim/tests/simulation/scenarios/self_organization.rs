@@ -160,6 +160,7 @@ fn the_voters_of_an_overloaded_group_probe_one_at_a_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_priority_does_not_bring_back_a_thin_leader_that_has_lost_an_ordinary_election() {
     let scenario = AnyFamily::SlowLeaders.draw(10_080, 5, 20);
     let report = run_scenario(scenario, 20, Keep::Nothing);

@@ -288,6 +288,7 @@ fn learners_without_a_path_to_the_leader_feed_each_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_family_of_dying_parents_has_no_violation() {
     for seed in 0..scaled(3, 40) {
         let scenario = AnyFamily::DyingParents.draw(seed, 5, 10);

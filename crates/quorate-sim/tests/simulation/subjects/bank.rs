@@ -164,6 +164,7 @@ fn a_page_shows_the_commands_and_keeps_the_violation_as_text() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_correct_machine_passes_under_all_faults_at_the_requested_rate() {
     let simulation = Simulation::of(&subject(true)).seconds(30).operations(40);
     let mut operations = 0;

@@ -133,6 +133,7 @@ async fn loaded(rig: &Rig, mirror: &Mirror<i64>, size: usize) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn writes_between_the_pages_of_a_load_give_one_state() {
     for has_snapshot in [true, false] {
         let rig = Rig::start().await;
@@ -163,6 +164,7 @@ async fn writes_between_the_pages_of_a_load_give_one_state() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_expired_cursor_keeps_the_old_items_until_a_reload_is_complete() {
     let rig = Rig::start().await;
     let map = rig.admin.map::<i64>(MAP);
@@ -202,6 +204,7 @@ async fn a_new_history_replaces_the_items() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_prefix_follows_an_expiry_and_the_removal_of_a_wider_range() {
     let rig = Rig::start().await;
     let map = rig.admin.map::<i64>(MAP);

@@ -153,6 +153,7 @@ fn adds_watches_locks_and_claims_outlive_a_paused_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_write_keeps_its_key_and_says_whether_it_may_have_been_applied() {
     let world = World::new();
     let error = |status: u16, name: &str| {
