@@ -183,13 +183,17 @@ impl Admission {
     /// Adopts the secrets of `other`, and its policy if that is newer. Revisions of two histories
     /// cannot be compared, so another history's policy must be `is_current`. Returns true if
     /// anything has changed.
-    pub(crate) fn merge(&mut self, other: Self, is_current: bool) -> bool {
+    pub(crate) fn merge(&mut self, mut other: Self, is_current: bool) -> bool {
         let is_newer = match (self.genesis, other.genesis) {
             (_, None) => false,
             (own, genesis) if own == genesis => other.policy.revision > self.policy.revision,
             (own, _) => is_current || own.is_none(),
         };
         if is_newer {
+            // Within a history, only the policy for a joiner loses all revoked keys.
+            if self.genesis == other.genesis && other.policy.revoked.is_empty() {
+                other.policy.revoked = std::mem::take(&mut self.policy.revoked);
+            }
             (self.genesis, self.policy) = (other.genesis, other.policy);
         }
         let before = self.secrets.clone();
@@ -249,6 +253,17 @@ mod tests {
         assert!(own.merge(admission(1, 6, &[]), false));
         assert!(own.merge(admission(2, 1, &[]), true));
         assert_eq!(own, admission(2, 1, &[]));
+    }
+
+    #[test]
+    fn a_peer_that_joins_again_still_knows_the_revoked_keys() {
+        let revoked = BTreeMap::from([(PeerId([9; 32]), Index(7))]);
+        let (mut own, mut inviter) = (admission(1, 5, &[]), admission(1, 8, &[]));
+        (own.policy.revoked, inviter.policy.revoked) = (revoked.clone(), revoked.clone());
+        assert!(own.merge(inviter.for_joiner(std::iter::empty()), true));
+        assert_eq!((own.policy.revision, &own.policy.revoked), (7, &revoked));
+        assert!(own.merge(admission(2, 1, &[]), true));
+        assert!(own.policy.revoked.is_empty());
     }
 
     #[test]

@@ -312,7 +312,8 @@ fn membership_changes_hold_under_faults() {
 #[ignore = "slow"]
 fn admission_holds_under_faults() {
     let mut marks = BTreeSet::new();
-    for seed in 0..4 {
+    // In the last seed, a peer that knows of a revocation redeems an invitation.
+    for seed in (0..4).chain([9_000_192]) {
         let scenario = AnyFamily::Access.draw(seed, SHORT.0, SHORT.1);
         let report = run_scenario(
             scenario,
