@@ -32,6 +32,9 @@ const STABLE_AGE: Duration = Duration::from_secs(10);
 /// and the test finds a connection that one has dropped.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 
+/// The time between the kernel's repetitions of that test. Linux would wait 75 s, nine times.
+const KEEP_ALIVE_RETRY: Duration = Duration::from_secs(2);
+
 /// The pause before a link without a direct path is looked at again.
 const PATH_PAUSE: Duration = Duration::from_secs(1);
 
@@ -176,6 +179,7 @@ impl Connection {
 
 fn kept_alive(stream: TcpStream) -> TcpStream {
     let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE);
+    let keep_alive = keep_alive.with_interval(KEEP_ALIVE_RETRY);
     // The connection also works without the option.
     drop(SockRef::from(&stream).set_tcp_keepalive(&keep_alive));
     stream

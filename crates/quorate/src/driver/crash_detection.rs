@@ -104,8 +104,8 @@ impl CrashDetection {
     /// would notice that leader's crash are a quorum, if the group can outlive its leader.
     pub(super) fn follow(&mut self, view: &GroupView<'_>) -> Option<bool> {
         let (leader, configuration) = (view.leader?, view.configuration);
-        let mut announcement = self.announcements.get_mut(&leader.peer);
-        if let (Some(known), Some(detector)) = (&mut announcement, &self.detector)
+        let announcement = self.announcements.get_mut(&leader.peer);
+        if let (Some(known), Some(detector)) = (announcement, &self.detector)
             && !known.is_watched
             && configuration.is_voter(view.me)
         {
@@ -115,14 +115,25 @@ impl CrashDetection {
         if !configuration.quorum(|voter| voter != leader) {
             return None;
         }
-        let notices = |voter: Member| match &announcement {
-            _ if leader == view.me => self.connected.values().any(|it| *it == prefix(voter.peer)),
-            Some(known) => known.connected.contains(&prefix(voter.peer)),
-            None => false,
-        };
+        let me = view.me.peer;
+        let notices = |voter: Member| self.has_connection(me, leader.peer, voter.peer);
         let is_linked = || self.links.values().any(|peer| *peer == leader.peer);
-        let is_known = leader == view.me || announcement.is_some() || is_linked();
+        let is_known =
+            leader == view.me || self.announcements.contains_key(&leader.peer) || is_linked();
         is_known.then(|| configuration.quorum(notices))
+    }
+
+    /// Returns true if the leader has a connection with the voter, and the voter does not deny it.
+    /// Behind a firewall, one end of a connection can outlive the other.
+    fn has_connection(&self, me: PeerId, leader: PeerId, voter: PeerId) -> bool {
+        let holds = |peer: PeerId, other: PeerId| {
+            if peer == me {
+                return Some(self.connected.values().any(|it| *it == prefix(other)));
+            }
+            let known = self.announcements.get(&peer)?;
+            Some(known.connected.contains(&prefix(other)))
+        };
+        holds(leader, voter) == Some(true) && holds(voter, leader) != Some(false)
     }
 
     pub(super) async fn close(&mut self) {
@@ -181,4 +192,33 @@ pub(super) fn is_frame(lane: Lane, frame: &[u8]) -> bool {
 
 fn prefix(peer: PeerId) -> Prefix {
     std::array::from_fn(|at| peer.0[at])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_counts_only_while_neither_end_denies_it() {
+        let [leader, voter, third] = [1, 2, 3].map(|number| PeerId([number; 32]));
+        for me in [leader, voter, third] {
+            for (at_leader, at_voter) in [(true, true), (true, false), (false, true)] {
+                let mut detection = CrashDetection::default();
+                let ends = [(leader, voter, at_leader), (voter, leader, at_voter)];
+                for (number, (peer, other, is_connected)) in (0..).zip(ends) {
+                    let link = LinkId(number);
+                    if peer == me {
+                        detection.on_authenticated(link, other);
+                        detection.on_connection(link, is_connected);
+                    } else {
+                        let mut frame = vec![0; 6];
+                        frame.extend(is_connected.then(|| prefix(other)).into_iter().flatten());
+                        detection.on_frame(link, peer, &frame);
+                    }
+                }
+                let is_claimed = detection.has_connection(me, leader, voter);
+                assert_eq!(is_claimed, at_leader && at_voter, "{me}");
+            }
+        }
+    }
 }
