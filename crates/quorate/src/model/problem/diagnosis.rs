@@ -206,7 +206,7 @@ fn removed_voters(status: &GroupStatus) -> Option<Problem> {
     Some(found.about(peers, status))
 }
 
-/// Reports a group that began with voters in memory, whose successors get no vote.
+/// Reports a group that is smaller than at its bootstrap, beside learners in memory.
 fn unused_learners(status: &GroupStatus) -> Option<Problem> {
     let peers = &status.voting.unused;
     let had_spare = matches!(status.form, Bootstrap::Expect(voters) if voters >= SPARE_VOTERS);
@@ -217,11 +217,11 @@ fn unused_learners(status: &GroupStatus) -> Option<Problem> {
     let found = problem(
         Kind::RemovedVoter,
         format!(
-            "the group has fewer voters than it began with, because a peer without a data \
+            "the group has fewer voters than it began with, and a learner without a data \
              directory gets no vote: {names}"
         ),
-        "give it a data directory. Or start a member with `--voters 3`, if a write may be \
-         acknowledged while it is on one disk",
+        "start a further peer with a data directory. Or start a member with `--voters 3`, if a \
+         write may be acknowledged while it is on one disk",
     );
     Some(found.about(peers, status))
 }
