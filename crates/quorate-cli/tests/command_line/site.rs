@@ -309,7 +309,41 @@ fn a_link_that_is_pointed_at_the_data_later_leaves_the_old_site_in_place() {
 
     peer.stop("TERM");
     let peer = world.up(&options);
-    assert_eq!(get(&peer, "/data/identity", &[]).error(503), "no_site");
+    assert_eq!(get(&peer, "/data/identity", &[]).body, PAGE.as_bytes());
+    assert!(has_problem(&peer, "inside the site"));
+}
+
+#[test]
+fn the_previous_build_outlasts_a_restart_during_and_after_a_copy() {
+    const NEXT: &str = "assets/index-C2yr_8Uw.js";
+    let world = World::new();
+    let (site, data) = (build(&world), world.path("data").display().to_string());
+    let options = ["--http-site", &site, "--data-dir", &data];
+    let mut peer = world.up(&options);
+    let old_script = get(&peer, &format!("/{SCRIPT}"), &[]).body;
+    eventually("the build is stored", || {
+        world.path("data/site-cache").exists().then_some(())
+    });
+    peer.kill();
+
+    let page = format!(r#"<script src="/{NEXT}"></script>"#);
+    fs::remove_file(world.path("dist").join(SCRIPT)).unwrap();
+    fs::write(world.path("dist/index.html"), &page).unwrap();
+    let mut peer = world.up(&options);
+    eventually("the refusal", || {
+        has_problem(&peer, "old files").then_some(())
+    });
+    assert_eq!(get(&peer, "/", &[]).body, PAGE.as_bytes());
+    peer.kill();
+
+    fs::write(world.path("dist").join(NEXT), "console.log(2);\n").unwrap();
+    for _ in 0..2 {
+        let mut peer = world.up(&options);
+        assert_eq!(get(&peer, "/", &[]).body, page.as_bytes());
+        assert_eq!(get(&peer, &format!("/{SCRIPT}"), &[]).body, old_script);
+        assert!(!has_problem(&peer, ""));
+        peer.kill();
+    }
 }
 
 #[test]

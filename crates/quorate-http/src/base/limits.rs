@@ -305,6 +305,9 @@ pub(crate) const SITE_ENTRIES: usize = 20_000;
 /// Bytes of earlier builds' assets, which open pages may still load. They hold many builds' code.
 pub(crate) const RETIRED_SITE_BYTES: usize = 32 << 20;
 
+/// Bytes of the list of files in a site's cache: 400 for each entry, served or retired.
+pub(crate) const SITE_CACHE_INDEX: u64 = 16 << 20;
+
 /// The time between two scans of a site's directory.
 pub(crate) const SITE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -35,7 +35,7 @@ pub(crate) enum PublicRoute {
     File(HeaderValue, Bytes),
     Handler(Box<dyn Fn(Request, Option<IpAddr>) -> Responding + Send + Sync>),
     Session(Box<Sessions>),
-    Site(Site),
+    Site(Box<Site>),
 }
 
 impl PublicRoutes {
@@ -57,7 +57,7 @@ impl PublicRoutes {
     pub(crate) fn with_site(site: Option<Site>) -> Self {
         Self {
             by_path: BTreeMap::new(),
-            site: site.map(PublicRoute::Site),
+            site: site.map(Box::new).map(PublicRoute::Site),
         }
     }
 

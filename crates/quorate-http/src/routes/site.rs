@@ -5,6 +5,7 @@
 //! replaces the files when the directory has a new build.
 
 mod backend;
+mod cache;
 pub(crate) mod files;
 mod follower;
 mod listing;
@@ -16,7 +17,7 @@ use std::{
     io,
     panic::RefUnwindSafe,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 use axum::{
@@ -28,6 +29,7 @@ use axum::{
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use quorate::{platform::unstable::unblock, unstable::problems::ProblemSource};
+use quorate_env::unstable::Locked as _;
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -36,10 +38,14 @@ use tower_http::services::ServeDir;
 
 use self::{
     backend::InMemory,
+    cache::Cache,
     files::{File, Files, INDEX},
     follower::{Current, Follower, Served},
 };
-use crate::base::{error::ApiError, limits::CHALLENGE_WAIT};
+use crate::base::{
+    error::ApiError,
+    limits::{CHALLENGE_WAIT, SITE_QUIET},
+};
 
 /// The headers that describe one file, and that a program therefore cannot set for all.
 const OWN_HEADERS: [HeaderName; 7] = [
@@ -74,6 +80,8 @@ pub trait SiteGuard: Debug + Send + Sync + RefUnwindSafe {
 
 pub(crate) struct Site {
     current: Arc<Current>,
+    /// The follower of a directory, until the server starts.
+    follower: Mutex<Option<Follower>>,
     headers: HeaderMap,
     lan_name: Option<String>,
 }
@@ -131,20 +139,22 @@ impl SiteOptions {
             let (name, value) = parse_header(name, value)?;
             headers.append(name, value);
         }
-        let current = match self.directory {
+        let (served, follower) = match self.directory {
             Some(directory) => {
                 let now = Instant::now();
                 let follower = unblock(move || Follower::new(directory, self.guard, now));
-                follower.await.spawn()
+                let follower = follower.await;
+                (follower.served(), Some(follower))
             }
             None => {
                 let files = unblock(move || Files::of(self.files)).await;
                 let files = files.map_err(|refusal| format!("the site is unusable: {refusal}"))?;
-                Arc::new(Current(watch::Sender::new(Served::of_program(files))))
+                (Served::of_program(files), None)
             }
         };
         Ok(Some(Site {
-            current,
+            current: Arc::new(Current(watch::Sender::new(served))),
+            follower: Mutex::new(follower),
             headers,
             lan_name: self.lan_name,
         }))
@@ -168,6 +178,22 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), St
 }
 
 impl Site {
+    /// Starts to follow the directory. The peer must have locked its data directory.
+    pub(crate) fn start(&self, data_directory: Option<&Path>) {
+        let cache = data_directory.map(Cache::new);
+        let current = Arc::clone(&self.current);
+        (current.0).send_modify(|served| served.is_starting = cache.is_some());
+        if let Some(follower) = self.follower.locked().take() {
+            tokio::spawn(follower.run(cache, Arc::downgrade(&current)));
+        } else if let Some(cache) = cache {
+            let files = Arc::clone(&current.0.borrow().files);
+            tokio::spawn(async move {
+                let served = unblock(move || Served::resumed(&files, cache)).await;
+                current.0.send_replace(served);
+            });
+        }
+    }
+
     pub(crate) fn problem_source(&self) -> Arc<dyn ProblemSource> {
         self.current.clone()
     }
@@ -212,8 +238,10 @@ impl Site {
 
     /// Returns the present files. A challenge may have been written since the last scan.
     async fn served_for(&self, name: &str) -> Served {
+        let mut scans = self.current.0.subscribe();
+        let started = scans.wait_for(|served| !served.is_starting);
+        drop(timeout(SITE_QUIET, started).await);
         if name.starts_with(names::CHALLENGES) {
-            let mut scans = self.current.0.subscribe();
             let found = scans.wait_for(|served| served.files.get(name).is_some());
             drop(timeout(CHALLENGE_WAIT, found).await);
         }

@@ -544,6 +544,12 @@ impl Listener {
         let mut guard = with_local_token(self.guard, network);
         let audit = guard.audit.as_deref().map(Audit::problem_source);
         let tls = self.tls.as_ref().map(Tls::problem_source);
+        if let Some(site) = self.public.site() {
+            let found = network
+                .recovery()
+                .filter(|_| !quorate_env::unstable::is_simulated());
+            site.start(found.map(|found| &*found.path));
+        }
         let site = self.public.site().map(Site::problem_source);
         for source in audit.into_iter().chain(tls).chain(site) {
             add_source(group, source);

@@ -12,7 +12,7 @@ pub(super) const KEY: &str = "key";
 
 /// A final `*` stands for any text. The tests compare this list with the book's, and with the
 /// directory of a real server.
-const NAMES: [&str; 26] = [
+const NAMES: [&str; 27] = [
     "access",
     "admin-token",
     "admin-token.tmp",
@@ -36,6 +36,7 @@ const NAMES: [&str; 26] = [
     "retired",
     "role",
     "roster",
+    "site-cache",
     "staging",
     "unfinished",
     "upgrade-hold*",

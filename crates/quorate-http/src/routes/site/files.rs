@@ -28,7 +28,7 @@ pub(super) const INDEX: &str = "index.html";
 pub(crate) const RESERVED: [&str; 5] = ["v1", "ui", "metrics", "healthz", "readyz"];
 
 /// The files by their paths, which have no leading slash.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Files {
     by_name: BTreeMap<String, File>,
     /// The assets that only earlier builds had, each with the number of builds since.
@@ -71,6 +71,33 @@ impl Files {
                 .insert(name.to_owned(), File::new(name, bytes));
         }
         files.finish()
+    }
+
+    /// Takes the result of [`Self::by_age`]. Blocks.
+    pub(super) fn with_ages(given: Vec<(String, u32, File)>) -> Result<Self, Refusal> {
+        let mut files = Self::default();
+        for (name, age, file) in given {
+            match age {
+                0 => drop(files.by_name.insert(name, file)),
+                _ => drop(files.retired.insert(name, (age, file))),
+            }
+        }
+        files.missing = references::missing(&files);
+        files.finish()
+    }
+
+    /// Returns all files, each with the number of builds since its last one.
+    pub(super) fn by_age(&self) -> impl Iterator<Item = (&String, u32, &File)> {
+        let own = self.by_name.iter().map(|(name, file)| (name, 0, file));
+        let retired = self.retired.iter();
+        own.chain(retired.map(|(name, (age, file))| (name, *age, file)))
+    }
+
+    /// Returns this build with the assets that only `old` has.
+    pub(super) fn after(&self, old: &Self) -> Self {
+        let mut files = self.clone();
+        files.retire(old);
+        files
     }
 
     /// Reads the listed files, apart from those that `old` has unchanged. Blocks.
@@ -133,10 +160,9 @@ impl Files {
 
     /// Keeps the assets that only `old` has: the newest first, and code before pictures.
     fn retire(&mut self, old: &Self) {
-        let last = old.by_name.iter().map(|(name, file)| (1, name, file));
-        let earlier = old.retired.iter();
-        let earlier = earlier.map(|(name, (age, file))| (age.saturating_add(1), name, file));
-        let mut gone = Vec::from_iter(last.chain(earlier));
+        let aged = old.by_age();
+        let aged = aged.map(|(name, age, file)| (age.saturating_add(1), name, file));
+        let mut gone = Vec::from_iter(aged);
         gone.retain(|(_, name, _)| names::is_asset(name) && !self.by_name.contains_key(*name));
         gone.sort_by_key(|(age, name, _)| (*age, !names::is_code(name)));
         let mut room = RETIRED_SITE_BYTES;
@@ -169,8 +195,7 @@ impl Files {
     }
 
     fn contents(&self) -> impl Iterator<Item = &Arc<Bytes>> {
-        let retired = self.retired.values().map(|(_, file)| file);
-        let files = self.by_name.values().chain(retired);
+        let files = self.by_age().map(|(_, _, file)| file);
         let contents =
             files.flat_map(|file| file.gzip.iter().chain(&file.brotli).chain([&file.plain]));
         contents.map(|content| &content.bytes)
@@ -191,7 +216,7 @@ fn decompresses_to(gzip: &[u8], plain: &[u8]) -> bool {
 }
 
 impl File {
-    fn new(name: &str, bytes: Bytes) -> Self {
+    pub(super) fn new(name: &str, bytes: Bytes) -> Self {
         let mut gzip = Vec::new();
         let is_smaller = names::is_compressible(name)
             && GzEncoder::new(&bytes[..], Compression::default())

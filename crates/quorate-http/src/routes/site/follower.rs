@@ -25,7 +25,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Refusal, SiteGuard, files::Files, listing::Listing, names};
+use super::{Refusal, SiteGuard, cache::Cache, files::Files, listing::Listing, names};
 use crate::base::limits::{
     COPY_BLOCK, IMMUTABLE_AFTER, REPLACED_SITE_BYTES, SITE_CHANGING, SITE_QUIET,
     SITE_QUIET_IN_DOUBT, SITE_SCAN_INTERVAL,
@@ -41,6 +41,8 @@ pub(super) struct Served {
     /// The last time at which the directory had exactly these files.
     confirmed: Option<SystemTime>,
     refusal: Option<Refusal>,
+    /// Whether the files of the last process are being read. Requests wait for that.
+    pub(super) is_starting: bool,
 }
 
 pub(super) struct Follower {
@@ -56,6 +58,7 @@ pub(super) struct Follower {
     judge_at: Option<Instant>,
     /// The replaced files that are being downloaded, oldest first.
     replaced: VecDeque<Arc<Bytes>>,
+    cache: Option<Cache>,
 }
 
 impl Served {
@@ -64,6 +67,13 @@ impl Served {
             files: Arc::new(files),
             ..Self::default()
         }
+    }
+
+    /// Adds the assets of the program's previous version to those of a program. Blocks.
+    pub(super) fn resumed(files: &Files, mut cache: Cache) -> Self {
+        let files = files.after(&cache.load(files).unwrap_or_default());
+        cache.save(&files);
+        Self::of_program(files)
     }
 
     /// Returns true if a copy may have stopped in the middle of this file.
@@ -96,7 +106,7 @@ impl ProblemSource for Current {
 }
 
 impl Follower {
-    /// Serves the directory as it is, because there is no earlier build to prefer. Blocks.
+    /// Serves the directory as it is, because no earlier build is known yet. Blocks.
     pub(super) fn new(directory: PathBuf, guard: Option<Arc<dyn SiteGuard>>, now: Instant) -> Self {
         let mut follower = Self {
             seen: Listing::of(&directory, guard.as_deref()),
@@ -107,33 +117,70 @@ impl Follower {
             quiet_at: now,
             judge_at: None,
             replaced: VecDeque::new(),
+            cache: None,
         };
         follower.judge(now, env::wall_time());
         follower
     }
 
-    /// Scans the directory in the background, until the result is dropped.
-    pub(super) fn spawn(mut self) -> Arc<Current> {
-        let current = Arc::new(Current(watch::Sender::new(self.served.clone())));
-        let shared = Arc::downgrade(&current);
-        tokio::spawn(async move {
-            loop {
-                sleep(SITE_SCAN_INTERVAL).await;
-                let (now, time) = (Instant::now(), env::wall_time());
-                // Requests never wait for this, so a hung disk blocks only one thread.
-                self = unblock(move || {
-                    self.scan(now, time);
-                    self
-                })
-                .await;
-                let Some(current) = Weak::upgrade(&shared) else {
-                    return;
-                };
-                current.0.send_replace(self.served.clone());
-                self.drop_replaced();
-            }
-        });
-        current
+    pub(super) fn served(&self) -> Served {
+        self.served.clone()
+    }
+
+    /// Scans the directory in the background, until `current` is dropped.
+    pub(super) async fn run(mut self, mut cache: Option<Cache>, current: Weak<Current>) {
+        loop {
+            let (now, time, unread) = (Instant::now(), env::wall_time(), cache.take());
+            // Only the first requests wait for this, so a hung disk blocks only one thread.
+            self = unblock(move || {
+                match unread {
+                    Some(cache) => self.resume(cache, now, time),
+                    None => self.scan(now, time),
+                }
+                self
+            })
+            .await;
+            let Some(current) = Weak::upgrade(&current) else {
+                return;
+            };
+            current.0.send_replace(self.served());
+            drop(current);
+            self.drop_replaced();
+            sleep(SITE_SCAN_INTERVAL).await;
+        }
+    }
+
+    /// Goes on from the build that the last process has served. Blocks.
+    fn resume(&mut self, mut cache: Cache, now: Instant, time: SystemTime) {
+        let files = Arc::clone(&self.served.files);
+        let Some(old) = cache.load(&files) else {
+            self.cache = Some(cache);
+            return self.save();
+        };
+        self.cache = Some(cache);
+        let is_complete = matches!(completeness(&files, &old), Completeness::Complete);
+        if self.served.confirmed.is_some() && is_complete {
+            self.served.files = Arc::new(files.after(&old));
+            self.save();
+        } else {
+            self.served = Served {
+                files: Arc::new(old),
+                confirmed: Some(time),
+                ..Served::default()
+            };
+            self.judge(now, time);
+        }
+    }
+
+    /// Stores the served build if it is whole. Blocks.
+    fn save(&mut self) {
+        if let Some(cache) = self
+            .cache
+            .as_mut()
+            .filter(|_| self.served.refusal.is_none())
+        {
+            cache.save(&self.served.files);
+        }
     }
 
     fn list(&self) -> Result<Listing, Refusal> {
@@ -211,6 +258,7 @@ impl Follower {
             Some(refusal) => self.report("is served, but incomplete", refusal),
             None => self.served.refusal = None,
         }
+        self.save();
     }
 
     fn refuse(&mut self, refusal: Refusal) {
