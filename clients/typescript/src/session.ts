@@ -90,6 +90,12 @@ export function userOf(token = ""): string | undefined {
   return /^qt_\w+\.(.+)$/.exec(token)?.[1];
 }
 
+/** As `userOf`, but a later owner of a removed user's name has `/NUMBER` after it. */
+export function ownerOf(token = ""): string | undefined {
+  const owner = /^qt_[^_.]+_(\w+)\./.exec(token)?.[1];
+  return owner ? `${userOf(token)}/${owner}` : userOf(token);
+}
+
 const left = (deadline: number) => Math.max(deadline - performance.now(), OVERTIME);
 
 /** A client's connection to whichever peer of its group is available. */
@@ -179,7 +185,7 @@ export class Session {
 
   /** Replaces the token. The next write registers anew, and the previous registration expires. */
   setToken(token: string): void {
-    if (this.#copies > 0 && userOf(token) !== this.user) {
+    if (this.#copies > 0 && ownerOf(token) !== ownerOf(this.#credentials.token)) {
       throw invalid("the token is another user's: close this user's Live, and then open a new one");
     }
     if (token !== this.#credentials.token) this.#credentials = { token };
@@ -190,7 +196,7 @@ export class Session {
   bindUser(closed: AbortSignal, storage?: string): string | undefined {
     this.#copies += 1;
     onAbort(closed, () => (this.#copies -= 1));
-    const { user } = this;
+    const user = ownerOf(this.#credentials.token);
     return storage && user ? `${storage}/user/${user}` : storage;
   }
 

@@ -80,6 +80,23 @@ test("the next user of a browser gets none of the last one's writes", async (con
   assert.deepEqual(pending(await signIn(account, peer, "qt_four.ann.lee")), []);
 });
 
+test("a later owner of a removed user's name gets none of that user's writes", async (context) => {
+  const peer = await Peer.start(context);
+  const account = open(context, peer);
+  await (await signIn(account, peer, "qt_one.ann_lee")).call("post", "private");
+  assert.throws(() => account.get().client!.setToken("qt_two_5f.ann_lee"), /another user's/);
+  const later = await signIn(account, peer, "qt_two_5f.ann_lee");
+  assert.equal(account.get().user, "ann_lee");
+  assert.deepEqual(pending(later), []);
+  await revokes(peer, "qt_one.ann_lee");
+  await later.call("post", "own");
+  assert.deepEqual(pending(await signIn(account, peer, "qt_three_5f.ann_lee")), ["own"]);
+  await revokes(peer, "qt_two_5f.ann_lee");
+  const databases = (await indexedDB.databases()).map(({ name }) => name);
+  assert.ok(databases.includes(`${context.name}/user/ann_lee/5f`));
+  assert.ok(!databases.includes(`${context.name}/user/ann_lee`));
+});
+
 test("a sign-in goes on at another peer after its deadline, with one nonce", async (context) => {
   const peers = [await Peer.start(context), await Peer.start(context)];
   const urls = peers.map((peer) => peer.url);

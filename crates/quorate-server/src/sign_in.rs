@@ -106,7 +106,7 @@ impl<M: Send + Sync + 'static> SignIn<M> {
     ///
     /// `grants` returns the user's 1 to 64 grants. It runs again at each renewal, so a change
     /// reaches the signed-in pages, and a refusal ends their sessions. To end them at once, call
-    /// [`quorate::Attempt::end_sessions`].
+    /// [`quorate::Attempt::remove_user`].
     pub fn new<C, U, G>(
         check: impl Fn(Context<M>, Visitor, C) -> U + Send + Sync + 'static,
         grants: impl Fn(Context<M>, String) -> G + Send + Sync + 'static,

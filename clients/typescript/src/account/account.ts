@@ -9,7 +9,7 @@ import { Source } from "../live/store.js";
 import type { LiveOptions, Store } from "../live/types.js";
 import { readLocal, writeLocal } from "../local.js";
 import { check, milliseconds } from "../options.js";
-import { Session, userOf } from "../session.js";
+import { ownerOf, Session, userOf } from "../session.js";
 import { onAbort, within } from "../time.js";
 import { Renewer } from "./renewer.js";
 import { path, renew, signIn, signOut } from "./requests.js";
@@ -155,8 +155,7 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
       return;
     }
     this.#store(undefined);
-    const database = `${this.#options.storage}/user/${userOf(token)}`;
-    const erased = options.erase && this.#key ? erase(database, this.#timeoutMs) : undefined;
+    const erased = options.erase ? this.#erase(token) : undefined;
     const revoked = this.#revoke(token).catch((error: unknown) => {
       throw reportAs("unavailable", "signed out, but the token is valid until it expires", error);
     });
@@ -168,6 +167,10 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
     this.#use(undefined);
     this.#closed.abort(invalid("this Account is closed; create a new one"));
     void this.#visitor?.close();
+  }
+
+  async #erase(token: string): Promise<void> {
+    if (this.#key) await erase(`${this.#options.storage}/user/${ownerOf(token)}`, this.#timeoutMs);
   }
 
   #requestToken(credentials: unknown): Promise<string> {
@@ -227,19 +230,22 @@ export class Account<Api = unknown> implements Store<AccountState<Api>> {
   #use(token?: string): void {
     if (token === this.#token || this.#closed.signal.aborted) return;
     const old = this.get();
-    const user = userOf(token);
+    const [user, previous] = [userOf(token), this.#token];
+    const isSameOwner = ownerOf(token) === ownerOf(previous);
     this.#token = token;
     if (!token) this.#signOuts += 1;
     this.#discoverAsVisitor();
     this.#renewer?.stop();
     this.#renewer = undefined;
     let { client } = old;
-    if (token && client && user === old.user) {
+    if (token && client && isSameOwner) {
       client.setToken(token);
       this.#state.update({ expired: false, error: old.live ? undefined : old.error });
     } else {
       old.live?.close();
       void client?.close();
+      // The name's last owner was removed, and will not return for the data.
+      if (previous && user === old.user) this.#erase(previous).catch(() => {});
       const { timeoutMs, discover } = this.#options;
       client = token ? new Client<Api>(this.#addresses, { token, timeoutMs, discover }) : undefined;
       this.#state.update({ ...SIGNED_OUT, user, client });

@@ -483,8 +483,13 @@ fn accounts() -> App {
     app.on_open(|group| {
         let remove = Procedure::new("remove");
         group.procedures().add(remove, |tx, _, user: String| {
-            tx.end_sessions(&user);
+            tx.remove_user(&user);
             tx.defer(tx.collection(REMOVED).insert(user));
+            Ok(())
+        });
+        let register = Procedure::new("register");
+        group.procedures().add(register, |tx, _, user: String| {
+            tx.defer(tx.collection(REMOVED).remove(user));
             Ok(())
         });
     })
@@ -522,6 +527,35 @@ fn a_procedure_and_an_operator_end_all_sessions_of_one_user() {
             sleep(secs(10)).await;
             assert_eq!(statuses().await, [401, 401, 200, 401].map(Some));
             assert_eq!(session(&url, "PUT", &again).await, Some(200));
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn the_tokens_of_a_name_differ_after_each_removal_and_not_after_a_sign_out() {
+    check(0..1, |sim| {
+        account_peers(sim);
+        sim.client("page", |host| async move {
+            let (admin, url) = ready(&host).await;
+            let owner = async || {
+                let token = request_token(&url, "ann").await.unwrap();
+                assert_eq!(session(&url, "PUT", &token).await, Some(200));
+                let start = token.strip_suffix(".ann").unwrap();
+                start.split('_').nth(2).map(str::to_owned)
+            };
+            let mut owners = vec![owner().await];
+            for _ in 0..2 {
+                admin.call_procedure::<()>("remove", "ann").await?;
+                admin.call_procedure::<()>("register", "ann").await?;
+                let later = owner().await;
+                assert!(later.is_some() && !owners.contains(&later), "{later:?}");
+                let ended = send(&url, "DELETE", "/v1/access/sessions/ann", ADMIN).await;
+                assert_eq!(ended.unwrap().1["count"], 1);
+                assert_eq!(owner().await, later);
+                owners.push(later);
+            }
+            assert_eq!(owners[0], None);
             Ok(())
         });
     });

@@ -33,6 +33,8 @@ use crate::{
 const SIGN_OUTS: Named<Map<(u8, String), u64>> = Named::new("quorate.sign-outs");
 const REQUESTED: u8 = 0;
 const COMPLETED: u8 = 1;
+/// A user was removed. The key has a hash of the name, and stays.
+const REMOVED: u8 = 2;
 
 /// How long a completed request stays. A sign-in takes less.
 const COMPLETED_TTL: Duration = Duration::from_secs(5 * 60);
@@ -40,14 +42,27 @@ const COMPLETED_TTL: Duration = Duration::from_secs(5 * 60);
 impl Attempt {
     /// Ends all sessions of `user` if the transaction commits. The user must then sign in again.
     ///
-    /// Call it when you change a user's password, and when you remove a user. The sessions have
-    /// ended when the transaction returns, or a few seconds after a failure of its peer. A later
-    /// sign-in under that name always finds them ended. Costs two further writes.
+    /// Call it when you change a user's password. The sessions have ended when the transaction
+    /// returns, or a few seconds after a failure of its peer. A later sign-in under that name
+    /// always finds them ended. Costs two further writes.
     pub fn end_sessions(&mut self, user: &str) {
         // No session has any other name, and a long one would be no valid key.
         if users::is_name(user) {
             self.defer(request(&self.collection(SIGN_OUTS), user));
             self.signed_out.push(user.to_owned());
+        }
+    }
+
+    /// As [`Self::end_sessions`], for a user whom the transaction removes.
+    ///
+    /// Whoever signs in under that name later is another user to every page, and gets none of the
+    /// rows and pending writes that a browser has stored. A record of about 60 bytes stays in the
+    /// state. It has a hash of the name.
+    pub fn remove_user(&mut self, user: &str) {
+        if users::is_name(user) {
+            let key = (REMOVED, hashed(user));
+            self.defer(self.collection(SIGN_OUTS).insert(key, env::random()));
+            self.end_sessions(user);
         }
     }
 }
@@ -128,6 +143,16 @@ fn stored(state: &Snapshot, stage: u8, user: &str) -> Option<u64> {
 pub(super) fn latest(access: &Access, state: &Snapshot, user: &str) -> Option<u64> {
     access.collections()?;
     stored(state, REQUESTED, user).or_else(|| stored(state, COMPLETED, user))
+}
+
+/// Returns a number that tells the owners of a name apart, unless the name has had only one.
+pub(super) fn owner(access: &Access, state: &Snapshot, user: &str) -> Option<u64> {
+    access.collections()?;
+    stored(state, REMOVED, &hashed(user))
+}
+
+fn hashed(user: &str) -> String {
+    blake3::hash(user.as_bytes()).to_hex()[..32].to_owned()
 }
 
 /// Returns some users whose requests are not completed.

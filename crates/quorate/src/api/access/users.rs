@@ -3,6 +3,9 @@
 //! Such a token is called `user.USER.SLOT`, and its text ends in `.USER`, so that a page knows its
 //! user without a network. A renewal changes the record and keeps the text. A lost response, or
 //! several tabs that renew at once, therefore cannot leave a page with a dead token.
+//!
+//! If the name has had an earlier owner, the text ends in `_OWNER.USER`. `OWNER` is a number, by
+//! which a page keeps the stored data of the two apart.
 
 use std::time::Duration;
 
@@ -68,7 +71,8 @@ pub fn user_of(token_name: &str) -> Option<&str> {
 /// first.
 ///
 /// If the user has a valid token that was created with the same `nonce`, returns that one. A
-/// sign-in whose responses get lost therefore takes one slot.
+/// sign-in whose responses get lost therefore takes one slot. Call [`Before::is_signed_out`] before
+/// and after, which brings the local state up to date.
 ///
 /// # Errors
 /// See [`AccessError`].
@@ -80,6 +84,12 @@ pub async fn create(
     limits: Limits,
 ) -> Result<String, AccessError> {
     let nonce = nonce.map_or_else(entropy, hash);
+    let state = access.read(Read::Local).await?;
+    let ending = match sign_outs::owner(access, &state, user) {
+        Some(owner) => format!("_{owner:x}.{user}"),
+        None => format!(".{user}"),
+    };
+    drop(state);
     // Concurrent sign-ins of one user can choose the same slot, and one of them gets it.
     for _ in 0..SLOTS {
         access.sync().await?;
@@ -87,7 +97,7 @@ pub async fn create(
         let records = access.view().records.clone();
         let slots = slots(&records, user, limits.per_user);
         let valid = slots.iter().filter(|slot| slot.free_at() > now);
-        let mut texts = valid.filter_map(|slot| Some(text(slot.token.as_ref()?, user, &nonce)));
+        let mut texts = valid.filter_map(|slot| Some(text(slot.token.as_ref()?, &ending, &nonce)));
         if let Some(text) = texts.find(|text| records.token(&hash(text.as_bytes())).is_some()) {
             return Ok(text);
         }
@@ -102,7 +112,7 @@ pub async fn create(
         }
         let life = (now, Some(limits.expiry(now, now)));
         let token = Token::new(&slot.name, grants.clone(), life, entropy());
-        let text = text(&token, user, &nonce);
+        let text = text(&token, &ending, &nonce);
         let change = Change::CreateTokenBelow(hash(text.as_bytes()), token, limits.total);
         match access.edit(&change).await {
             Err(AccessError::Refused(Refusal::TokenExists)) => {}
@@ -114,9 +124,9 @@ pub async fn create(
 
 /// Derives a token's text. The record's random key keeps a weak nonce from giving a weak token, and
 /// a repeated nonce from reviving a revoked one.
-fn text(token: &Token, user: &str, nonce: &[u8; 32]) -> String {
+fn text(token: &Token, ending: &str, nonce: &[u8; 32]) -> String {
     let halves = [0, 1].map(|half| token.tag(&[b"token text".as_slice(), &[half], nonce].concat()));
-    format!("{}.{user}", text_of(halves.as_flattened()))
+    text_of(halves.as_flattened()) + ending
 }
 
 /// The name of one of a user's tokens, and its present record.
