@@ -201,7 +201,7 @@ pub(crate) async fn drop_jobs(
 
 /// Refuses the queued calls of a procedure that no member offers, so that their outboxes go on.
 ///
-/// This lasts for 30 days. A peer that offers the procedure still runs its calls.
+/// This lasts for 30 days, or until a member offers the procedure again.
 #[utoipa::path(
     post, path = "/v1/jobs/refuse", operation_id = "refuse_calls", tag = "procedures",
     params(

@@ -50,6 +50,7 @@ mod one {
     }
 
     pub(super) const BOARD: Named<Map<u64, Cbor<Task>>> = Named::new("tasks");
+    pub(super) const DRAFTS: Named<List<Cbor<Task>>> = Named::new("drafts");
     pub(super) const REMINDERS: Named<Queue<u64>> = Named::new("reminders");
 
     pub(super) fn offer(procedures: &Procedures) {
@@ -82,6 +83,7 @@ mod two {
     }
 
     pub(super) const BOARD: Named<Map<u64, Cbor<Task>>> = Named::new("tasks");
+    pub(super) const DRAFTS: Named<List<Cbor<Task>>> = Named::new("drafts");
 
     pub(super) fn offer(procedures: &Procedures) {
         procedures.add(Procedure::new("edit"), |tx, _, Edit { id, due }| {
@@ -131,8 +133,10 @@ fn app(version: u32) -> App {
         .version(&version.to_string())
         .sign_in(SignIn::new(check, grants));
     match version {
-        1 => (app.expose(one::BOARD)).on_open(|group| one::offer(&group.procedures())),
-        _ => (app.expose(two::BOARD)).on_open(|group| two::offer(&group.procedures())),
+        1 => (app.expose(one::BOARD).expose(one::DRAFTS))
+            .on_open(|group| one::offer(&group.procedures())),
+        _ => (app.expose(two::BOARD).expose(two::DRAFTS))
+            .on_open(|group| two::offer(&group.procedures())),
     }
 }
 

@@ -9,6 +9,7 @@
 //! Rejected alternative: carrying unknown fields through a write, as protobuf does. The old code
 //! would then keep fields whose meaning depends on those that it has just changed.
 
+pub(crate) mod dropped_fields;
 pub mod unstable;
 
 use std::sync::Arc;
@@ -76,6 +77,17 @@ pub(crate) fn collections(shared: &Arc<Shared>, group: &Arc<GroupShared>) -> Gro
         Arc::clone(&machine),
         machine,
     )
+}
+
+/// Describes a member that has announced a newer version than this peer's, even if it is absent.
+pub(crate) fn announced_newer(group: &GroupShared) -> Option<String> {
+    let own = group.application().version.clone();
+    let status = group.status.borrow();
+    status.programs.others().iter().find_map(|member| {
+        let version = member.version().filter(|it| compare(it, &own).is_gt())?;
+        let name = status.names.describe(member.peer);
+        Some(format!("member {name} has {}", describe(version)))
+    })
 }
 
 /// Describes a member that runs a newer version than this peer, or that may do so.

@@ -7,6 +7,7 @@ use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use quorate_core::{
@@ -34,6 +35,8 @@ pub(crate) struct Application {
     pub(crate) removed: BTreeSet<Field>,
     /// The other fields that it has dropped, each with the last time.
     dropped: BTreeMap<Field, Instant>,
+    /// The dropped fields that the state has records of, which include those of earlier starts.
+    pub(crate) recorded: BTreeSet<Field>,
 }
 
 /// A field of the values in a collection.
@@ -94,20 +97,30 @@ impl Application {
         }
     }
 
-    pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
+    /// Returns the fields that this process has dropped, each with the time that is left to report
+    /// it.
+    pub(crate) fn dropped(&self) -> impl Iterator<Item = (&Field, Duration)> {
         let dropped = self.dropped.iter();
-        let recent = dropped.filter(|(_, at)| at.elapsed() < DROPPED_FIELD_TIME);
-        recent.map(|(Field { collection, path }, _)| Problem {
-            cause: format!("{collection} {path}"),
-            ..problem(
-                ProblemKind::DroppedField,
-                format!(
-                    "this peer has replaced values in {collection:?} without their field \
+        dropped
+            .filter_map(|(field, at)| Some((field, DROPPED_FIELD_TIME.checked_sub(at.elapsed())?)))
+    }
+
+    pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
+        let mut fields = BTreeSet::from_iter(self.recorded.difference(&self.removed));
+        fields.extend(self.dropped().map(|(field, _)| field));
+        fields
+            .into_iter()
+            .map(|Field { collection, path }| Problem {
+                cause: format!("{collection} {path}"),
+                ..problem(
+                    ProblemKind::DroppedField,
+                    format!(
+                        "this peer has replaced values in {collection:?} without their field \
                      {path:?}, which its program does not know"
-                ),
-                "deploy a version that has the field, or declare it with `removed_field`",
-            )
-        })
+                    ),
+                    "deploy a version that has the field, or declare it with `removed_field`",
+                )
+            })
     }
 }
 

@@ -151,6 +151,7 @@ impl<'a> Branch<'a> {
         for planned in &self.steps {
             let Step { operation, input } = planned.step;
             let codec = app.outcome_codec(input, outcomes.get(planned.check)?).await;
+            let codec = app.whole_values(codec);
             let outcome = outcomes.get(planned.operation)?;
             let result = outcome::result(operation.returns, input, &codec, outcome, caller);
             results.push(result?);

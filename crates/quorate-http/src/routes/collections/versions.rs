@@ -57,8 +57,9 @@ impl App {
         application::check_data(&self.group, state).map_err(|error| self.write_error(&error))
     }
 
-    /// Returns the codec for the result of a `get`. The client may write that value back through
-    /// a newer member, so it needs the fields that this peer does not know.
+    /// Returns the codec for the result of an operation, such as `get` or `pop`. The client may
+    /// write that value back through a newer member, so it needs the fields that this peer does not
+    /// know.
     pub(super) fn whole_values(&self, mut codec: Codec) -> Codec {
         if codec.format == Format::Typed && self.is_outdated() {
             codec.value.decode = codec.value.decode_whole;

@@ -135,6 +135,33 @@ fn an_old_peer_declines_what_it_does_not_understand_until_the_rollback() {
         assert_eq!(edit(1, json!({"id": 0})).await.0, 200);
         let problem = fleet.problem(ProblemKind::DroppedField).await.unwrap();
         assert!(problem.contains("\"tasks\"") && problem.contains("\"due\""));
+
+        // The problem outlasts a restart, and ends with a version that has the field.
+        sleep(secs(5)).await;
+        fleet.deploy(&host, 1, 1).await;
+        assert_eq!(
+            fleet.await_problem(ProblemKind::DroppedField).await,
+            problem
+        );
+        fleet.deploy(&host, 1, 2).await;
+        sleep(secs(5)).await;
+        assert_eq!(fleet.problem(ProblemKind::DroppedField).await, None);
+        Ok(())
+    });
+}
+
+#[test]
+fn an_old_peer_returns_a_removed_value_with_its_unknown_fields() {
+    scenario(|host, fleet| async move {
+        fleet.deploy(&host, 0, 2).await;
+        let (route, whole) = (
+            "POST /v1/collections/list/drafts",
+            json!({"edits": 1, "due": 7}),
+        );
+        let push = json!({"value": whole});
+        assert_eq!(send(0, &format!("{route}/push"), ADMIN, push).await.0, 200);
+        let (_, popped) = send(1, &format!("{route}/pop"), ADMIN, json!({})).await;
+        assert_eq!(popped["result"]["value"], whole, "{popped}");
         Ok(())
     });
 }
@@ -254,6 +281,15 @@ fn an_operator_refuses_the_calls_that_block_an_outbox() {
             .to_string();
         assert!(refusal.contains("no member offers"), "{refusal}");
         fleet.await_end_of(ProblemKind::BlockedCall).await;
+
+        // The next deployment ends the refusal, so a call outlasts the absence of the newer peer.
+        fleet.deploy(&host, 0, 2).await;
+        sleep(secs(5)).await;
+        host.inject(Fault::crash("peer-0"), secs(60));
+        let waiting = outbox.push_call("", "due", 0).await?;
+        fleet.await_problem(ProblemKind::BlockedCall).await;
+        outbox.wait(waiting).await?;
+        assert_eq!(outbox.call_result::<Option<u64>>(waiting)?, None);
         Ok(())
     });
 }

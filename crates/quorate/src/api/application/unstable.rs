@@ -8,7 +8,7 @@ pub use crate::model::application::fields::unknown_fields;
 use crate::{
     api::{collection::handle::Handle, group::Group, write::WriteError},
     model::{
-        application::{Field, compare, typed_values::displaced},
+        application::{Field, typed_values::displaced},
         snapshot::Snapshot,
     },
 };
@@ -33,14 +33,7 @@ pub async fn newer_member<M>(group: &Group<M>) -> Option<String> {
 
 /// Returns true if this peer knows of a newer member. Does no I/O.
 pub fn is_outdated<M>(group: &Group<M>) -> bool {
-    let own = group.group_shared.application().version.clone();
-    let status = group.group_shared.status.borrow();
-    let mut versions = status
-        .programs
-        .others()
-        .iter()
-        .filter_map(|it| it.version());
-    versions.any(|version| compare(version, &own).is_gt())
+    super::announced_newer(&group.group_shared).is_some()
 }
 
 /// Checks that this peer's program knows every migration in `state`.

@@ -18,11 +18,14 @@ use super::{
     migration,
     overview::{QueueRow, ScheduleRow, queue_row},
     subject::Subject,
-    unhandled::IdleQueues,
+    unhandled::{self, IdleQueues},
 };
 use crate::{
     api::{
-        access::sign_outs, application::declare, collection::handle::Handle, group_time::to_millis,
+        access::sign_outs,
+        application::{self, declare, dropped_fields},
+        collection::handle::Handle,
+        group_time::to_millis,
         read::Read,
     },
     limits::{CRASHES, MOVED_JOBS},
@@ -86,7 +89,9 @@ impl Procedures {
             );
             let orphans = scan.advance(&state);
             problems.extend(scan.suspects.iter().map(suspect));
-            problems.extend(monitor.blocked_calls.locked().check(&state));
+            let newer = application::announced_newer(&group.group_shared);
+            let blocked_calls = &monitor.blocked_calls;
+            problems.extend(blocked_calls.locked().check(&state, newer.as_deref()));
             problems.extend(migration::problem(&group.group_shared, &state));
             let is_outdated = migration::unknown(&group.group_shared, &state).is_some();
             monitor.is_outdated.store(is_outdated, Relaxed);
@@ -98,7 +103,13 @@ impl Procedures {
             }
             *monitor.problems.locked() = problems;
             let signed_out = sign_outs::requested(&state);
+            let mut refused =
+                Vec::from_iter(self.0.offered.locked().keys().map(|it| it.to_string()));
+            refused.retain(|procedure| unhandled::is_refused(&state, procedure));
+            let dropped = dropped_fields::reconcile(group, &state);
             drop(state);
+            unhandled::end_refusals(group, refused).await;
+            dropped_fields::store(group, dropped).await;
             sign_outs::complete_all(&Handle::new(group, ""), &signed_out).await;
             if !orphans.is_empty() {
                 drop(group.collection(RECORDS).remove_many(orphans).await);

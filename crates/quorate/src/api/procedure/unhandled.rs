@@ -139,8 +139,9 @@ impl BlockedCalls {
         }
     }
 
-    /// Forgets the outboxes that have gone on, and returns one problem for each procedure.
-    pub(super) fn check(&mut self, state: &Snapshot) -> Vec<Problem> {
+    /// Forgets the outboxes that have gone on, and returns one problem for each procedure. `newer`
+    /// describes a member with a newer version, which may be absent.
+    pub(super) fn check(&mut self, state: &Snapshot, newer: Option<&str>) -> Vec<Problem> {
         self.0.retain(|device, blocked| {
             position(state.state(), device).sequence <= blocked.decided
                 && blocked.last.elapsed() < BLOCKED_TIME
@@ -157,6 +158,11 @@ impl BlockedCalls {
             let (why, next_step) = if is_offered {
                 let next_step = "finish the deployment, or give the devices a newer member";
                 ("is too new for this peer", next_step.to_owned())
+            } else if let Some(newer) = newer {
+                let next_step = format!(
+                    "{newer}: let the devices reach it, or remove it if it is gone for good"
+                );
+                ("this peer does not offer", next_step)
             } else {
                 let next_step = format!(
                     "deploy a version with that procedure, or refuse those calls for good with \
@@ -184,6 +190,16 @@ pub fn refuse_calls(group: &Group, procedure: &str) -> Write<(), ()> {
     let refused = group.collection(REFUSED);
     let write = refused.insert_with_ttl(procedure.to_owned(), (), REFUSED_TTL);
     (write.without_input().map_outcome(drop)).class(WriteClass::Bookkeeping)
+}
+
+/// Ends the refusal of procedures that this peer offers again. Their calls must then wait for it
+/// while it is away.
+pub(super) async fn end_refusals(group: &Group, procedures: Vec<String>) {
+    if !procedures.is_empty() {
+        let write = group.collection(REFUSED).remove_many(procedures);
+        // After a failure, the next check repeats the write.
+        drop(write.class(WriteClass::Bookkeeping).await);
+    }
 }
 
 /// Moves one page of the unclaimed jobs and timers of `from` to the queue `to`, or else removes it.

@@ -17,7 +17,15 @@ pub fn unknown_fields<V: Serialize + DeserializeOwned>(stored: &[u8]) -> Vec<Str
         #[cfg(feature = "cbor")]
         Ok(encoded) if encoded != stored => {
             let both = cbor::strings::<V>(stored).zip(cbor::strings::<V>(&encoded));
-            both.map_or_else(Vec::new, |(before, after)| cbor::missing(&before, &after))
+            let is_ignored = |text: &str| {
+                let other = decode_value::<V>(&cbor::with_other_text(stored, text));
+                let other = other.ok().and_then(|other| encode_value(&other).ok());
+                // A type that only normalizes a text, as by trimming it, keeps the new one.
+                other.is_some_and(|other| cbor::marks(&other) == cbor::marks(&encoded))
+            };
+            both.map_or_else(Vec::new, |(before, after)| {
+                cbor::missing(&before, &after, &is_ignored)
+            })
         }
         _ => Vec::new(),
     }
@@ -71,39 +79,90 @@ mod cbor {
         input.finalize().ok()
     }
 
+    /// Says whether the type takes any other text in place of this one.
+    type IsIgnored<'a> = &'a dyn Fn(&str) -> bool;
+
+    const MARK: u8 = b'?';
+
+    /// Counts the bytes that [`with_other_text`] may have written.
+    pub(super) fn marks(bytes: &[u8]) -> usize {
+        bytes.iter().filter(|byte| **byte == MARK).count()
+    }
+
+    /// Returns `stored` with a text of equal length, which no variant has, in place of `text`.
+    pub(super) fn with_other_text(stored: &[u8], text: &str) -> Vec<u8> {
+        let (mut pattern, mut changed) = (Vec::new(), stored.to_vec());
+        if ciborium::into_writer(text, &mut pattern).is_ok() {
+            for (at, window) in stored.windows(pattern.len()).enumerate() {
+                if window == pattern {
+                    let end = at + pattern.len();
+                    changed[end - text.len()..end].fill(MARK);
+                }
+            }
+        }
+        changed
+    }
+
     /// Compares the strings that have changed. A hash map may have reordered the others.
-    pub(super) fn missing(before: &[&[u8]], after: &[&[u8]]) -> Vec<String> {
+    pub(super) fn missing(
+        before: &[&[u8]],
+        after: &[&[u8]],
+        is_ignored: IsIgnored<'_>,
+    ) -> Vec<String> {
         let changed = |strings: &[&[u8]], others: &[&[u8]]| {
             let others = BTreeSet::from_iter(others);
             let own = strings.iter().filter(|string| !others.contains(string));
             Vec::from_iter(own.map(|string| ciborium::from_reader::<Value, _>(*string).ok()))
         };
-        let mut paths = BTreeSet::new();
+        let mut lost = Lost::default();
         let partners = changed(after, before);
         let changed = changed(before, after);
         if changed.len() != partners.len() {
             // Some string has become equal to another one, so only the positions tell.
-            return missing_by_position(before, after);
+            return missing_by_position(before, after, is_ignored);
         }
         for (old, new) in changed.into_iter().zip(partners) {
             if let (Some(old), Some(new)) = (old, new) {
-                walk(&old, &new, "", &mut paths);
+                walk(&old, &new, "", &mut lost);
             }
         }
-        paths.into_iter().collect()
+        let variants = lost.texts.into_iter().filter(|(_, text)| is_ignored(text));
+        lost.paths
+            .extend(variants.map(|(path, text)| join(&path, &text)));
+        lost.paths.into_iter().collect()
     }
 
-    fn missing_by_position(before: &[&[u8]], after: &[&[u8]]) -> Vec<String> {
+    /// What a value has lost in its decoding.
+    #[derive(Default)]
+    struct Lost {
+        paths: BTreeSet<String>,
+        /// The texts that have changed, after their paths. Such a text is an alias of a variant, or
+        /// an unknown variant that `serde(other)` has taken.
+        texts: BTreeSet<(String, String)>,
+    }
+
+    fn join(path: &str, name: &str) -> String {
+        match path {
+            "" => name.to_owned(),
+            outer => format!("{outer}.{name}"),
+        }
+    }
+
+    fn missing_by_position(
+        before: &[&[u8]],
+        after: &[&[u8]],
+        is_ignored: IsIgnored<'_>,
+    ) -> Vec<String> {
         let pairs = before.iter().zip(after);
-        let paths = pairs.flat_map(|(old, new)| missing(&[old], &[new]));
+        let paths = pairs.flat_map(|(old, new)| missing(&[old], &[new], is_ignored));
         BTreeSet::from_iter(paths).into_iter().collect()
     }
 
-    fn walk(old: &Value, new: &Value, path: &str, paths: &mut BTreeSet<String>) {
+    fn walk(old: &Value, new: &Value, path: &str, lost: &mut Lost) {
         match (old, new) {
             (Value::Array(old), Value::Array(new)) => {
                 for (old, new) in old.iter().zip(new) {
-                    walk(old, new, path, paths);
+                    walk(old, new, path, lost);
                 }
             }
             (Value::Map(old), Value::Map(new)) => {
@@ -114,17 +173,19 @@ mod cbor {
                 let added = new.iter().filter(|(name, _)| !old.contains_key(*name));
                 let added = Vec::from_iter(added.map(|(_, value)| *value));
                 for (name, value) in &old {
-                    let path = match path {
-                        "" => name.clone(),
-                        outer => format!("{outer}.{name}"),
-                    };
+                    let path = join(path, name);
                     match new.get(name) {
-                        Some(kept) => walk(value, kept, &path, paths),
+                        Some(kept) => walk(value, kept, &path, lost),
                         None if value.is_null() || added.contains(value) => {}
-                        None if paths.len() < DROPPED_FIELDS => drop(paths.insert(path)),
+                        None if lost.paths.len() < DROPPED_FIELDS => drop(lost.paths.insert(path)),
                         None => {}
                     }
                 }
+            }
+            (Value::Text(old), Value::Text(new))
+                if old != new && lost.texts.len() < DROPPED_FIELDS =>
+            {
+                lost.texts.insert((path.to_owned(), old.clone()));
             }
             _ => {}
         }
@@ -188,6 +249,27 @@ mod tests {
         ] {
             assert_eq!(unknown(stored.clone()), [""; 0], "{stored}");
         }
+    }
+
+    #[test]
+    fn a_variant_is_lost_in_a_catch_all_and_kept_by_an_alias() {
+        #[derive(Serialize, Deserialize)]
+        enum Lenient {
+            Open,
+            #[serde(other)]
+            Other,
+        }
+        #[derive(Serialize, Deserialize)]
+        enum Renamed {
+            #[serde(alias = "Paused")]
+            Waiting,
+        }
+        let stored = |state: &str| encode_value(&Cbor(json!({"state": state}))).unwrap();
+        let lenient = unknown_fields::<Cbor<HashMap<String, Lenient>>>;
+        assert_eq!(lenient(&stored("Paused")), ["state.Paused"]);
+        assert_eq!(lenient(&stored("Open")), [""; 0]);
+        let renamed = unknown_fields::<Cbor<HashMap<String, Renamed>>>;
+        assert_eq!(renamed(&stored("Paused")), [""; 0]);
     }
 
     #[test]
