@@ -50,7 +50,7 @@ impl Cache {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => {
                 let path = self.path.display();
-                tracing::warn!(target: "quorate::http", "ignoring the old build in {path}: {error}");
+                tracing::warn!(target: "quorate::http", "ignoring {path}: {error}");
             }
         }
         None
