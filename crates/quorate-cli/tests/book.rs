@@ -250,6 +250,9 @@ fn the_quick_start_can_be_followed() {
         // The status has a version row only after the upgrade, which a read does not wait for.
         let is_upgraded = || peer.status()["version"].as_u64().filter(|it| *it > 1);
         eventually("the upgrade", is_upgraded);
+        // It has a failover row once the group has three voters.
+        let has_grown = || (peer.status()["crash_detection"] == "connection").then_some(());
+        eventually("three voters with crash detection", has_grown);
     }
     // The peer's output has the lines that the page shows.
     let shown = block(&page, "peer  ");
