@@ -89,7 +89,8 @@ async fn serve_twice(arguments: &str) -> ExitCode {
 
 fn program(world: &World, arguments: &str) -> Command {
     let thread = std::thread::current();
-    let test = ["--exact", thread.name().unwrap(), "--nocapture"];
+    let name = thread.name().unwrap();
+    let test = ["--exact", name, "--nocapture", "--include-ignored"];
     let mut command = world.command_of(env::current_exe().unwrap(), &test);
     command.env(ARGUMENTS, arguments).current_dir(world.home());
     command
