@@ -81,6 +81,13 @@ pub enum Event {
         /// The reason, as a message for users.
         reason: String,
     },
+    /// A dial has failed.
+    DialFailed {
+        /// The peer that was dialed.
+        peer: PeerId,
+        /// The reason, as a message for users.
+        error: String,
+    },
     /// The process at the other end of a link seems to have ended. Only a driver that has started
     /// crash detection gets this event, which has no stable API.
     #[doc(hidden)]
@@ -89,13 +96,6 @@ pub enum Event {
     /// API.
     #[doc(hidden)]
     CrashDetection { link: LinkId, is_connected: bool },
-    /// A dial has failed.
-    DialFailed {
-        /// The peer that was dialed.
-        peer: PeerId,
-        /// The reason, as a message for users.
-        error: String,
-    },
 }
 
 /// The receiving end of a transport's events.
