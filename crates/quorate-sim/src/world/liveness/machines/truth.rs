@@ -33,6 +33,9 @@ const NOTICE: Duration = Duration::from_secs(1);
 /// The same beside a thin link, whose long round trips lengthen the leader's timeouts.
 const SLOW_NOTICE: Duration = Duration::from_secs(4);
 
+/// The time for which a peer keeps its estimate of a round trip after the link has improved.
+const ROUND_TRIP_HOLD: Duration = Duration::from_secs(10);
+
 /// The time in which a leader notices that a machine is well again.
 const RECOVERY: Duration = Duration::from_secs(3);
 
@@ -178,7 +181,7 @@ impl World {
 
     fn notice(&self) -> Duration {
         let thin_at = self.machines.observed.thin_at;
-        if thin_at.is_some_and(|at| self.now() - at < SLOW_NOTICE * 2) {
+        if thin_at.is_some_and(|at| self.now() - at < ROUND_TRIP_HOLD + SLOW_NOTICE) {
             SLOW_NOTICE
         } else {
             NOTICE
