@@ -10,8 +10,9 @@ use quorate_sim::unstable::{VoterBounds, search_voters};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Machines, zones and troubled voters.
-const SOAK: [[u8; 3]; 2] = [[6, 0, 6], [6, 3, 2]];
+/// Machines, zones and troubled voters. With zones, each further machine leaves time for less
+/// trouble.
+const SOAK: [[u8; 3]; 4] = [[6, 0, 6], [4, 3, 4], [5, 3, 2], [6, 3, 1]];
 
 fn main() -> ExitCode {
     let numbers = std::env::args().skip(1).map(|word| word.parse().ok());
