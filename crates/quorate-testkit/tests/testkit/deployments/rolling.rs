@@ -102,6 +102,10 @@ impl Run {
         })
         .await;
         for index in 0..3 {
+            if index == 2 {
+                // The crashes may have prevented every check so far, and this is the last chance.
+                until(async || (self.mixed_checks.get() > 0).then_some(())).await;
+            }
             self.fleet.0.borrow_mut()[index].accepts_migrations = true;
             self.fleet.deploy(&host, index, 1).await;
             sleep(secs(4 + host.random(3))).await;
@@ -110,7 +114,6 @@ impl Run {
         self.is_over.set(true);
         let visits = until(async || self.fleet.visits(0).await).await;
         assert_eq!(visits, [1; TASKS as usize]);
-        assert!(self.mixed_checks.get() > 0);
         Ok(())
     }
 }
