@@ -69,7 +69,7 @@ enum JobCommand {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Refuse the queued calls of a procedure that no member offers, for the next 30 days.
+    /// Refuse the queued calls of a procedure that no member offers, for up to 30 days.
     Refuse {
         /// The name of the procedure.
         procedure: String,
