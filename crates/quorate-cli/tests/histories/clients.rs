@@ -26,13 +26,15 @@ use tokio::{
 };
 
 use super::{
+    cluster::PEERS,
     lists::Lists,
     record::{End, Record},
     registers::{LANES, Registers},
 };
 
-/// A call's timeout. Some faults outlast it, so that outcomes stay unknown.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Each client's timeout in seconds. Faults outlast the short ones, so that outcomes stay unknown.
+/// So does every write on a busy machine, where only the long ones let the test go on.
+const TIMEOUTS: [u64; PEERS] = [2, 8, 16, 4, 2];
 
 /// The time between the starts of two bursts, which leaves CPU time to the peers.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -116,7 +118,8 @@ impl Clients {
         };
         let mut workers = Vec::new();
         for (number, peer) in peers.iter().enumerate() {
-            let client = client(&[*peer, peers[(number + 1) % peers.len()]], TIMEOUT);
+            let timeout = Duration::from_secs(TIMEOUTS[number]);
+            let client = client(&[*peer, peers[(number + 1) % peers.len()]], timeout);
             let first_burst = Instant::now() + dice.time(PERIOD / 10);
             for lane in 0..LANES + LIST_WORKERS {
                 let worker = worker(&client, *peer, flaw, dice);
