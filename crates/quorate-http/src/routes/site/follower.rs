@@ -7,7 +7,7 @@
 //! every existing deployment would stop working.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     path::PathBuf,
     sync::{Arc, Weak},
     time::SystemTime,
@@ -304,6 +304,7 @@ fn completeness(new: &Files, old: &Files) -> Completeness {
         }
         verdict = Completeness::InDoubt;
     }
+    let endings = endings(old);
     for name in new
         .listing
         .entries
@@ -319,11 +320,37 @@ fn completeness(new: &Files, old: &Files) -> Completeness {
             let cause = format!("it has only the first {} bytes of {name:?}", bytes.len());
             return Completeness::Incomplete(Refusal::new(cause, COPY_AGAIN));
         }
-        if is_beginning || (bytes.len() as u64).is_multiple_of(COPY_BLOCK) {
+        let ending = bundled_kind(name).and_then(|kind| *endings.get(kind)?);
+        let ends_early = ending.is_some_and(|ending| bytes.last() != Some(&ending));
+        if is_beginning || ends_early || (bytes.len() as u64).is_multiple_of(COPY_BLOCK) {
             verdict = Completeness::InDoubt;
         }
     }
     verdict
+}
+
+/// Returns the last byte that all bundled files of a kind share, such as a line break. A bundler
+/// ends its files alike, whereas a copy over a network can stall after any byte.
+fn endings(files: &Files) -> BTreeMap<&str, Option<u8>> {
+    let mut endings = BTreeMap::new();
+    for name in files.listing.entries.keys() {
+        let (Some(kind), Some(file)) = (bundled_kind(name), files.get(name)) else {
+            continue;
+        };
+        let last = file.plain.bytes.last().copied();
+        let last = last.filter(|byte| b"\n;}".contains(byte));
+        let ending = endings.entry(kind).or_insert(last);
+        if *ending != last {
+            *ending = None;
+        }
+    }
+    endings
+}
+
+/// Returns the extension of a script or a style that a bundler has written.
+fn bundled_kind(name: &str) -> Option<&str> {
+    let (_, extension) = name.rsplit_once('.')?;
+    (names::is_code(name) && names::has_hash(name) && extension != "wasm").then_some(extension)
 }
 
 const COPY_AGAIN: &str = "let the copy end, or copy the whole build again";

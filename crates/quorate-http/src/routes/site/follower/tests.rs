@@ -144,6 +144,30 @@ fn a_build_that_only_looks_unfinished_is_served_later() {
 }
 
 #[test]
+fn a_new_script_that_ends_unlike_the_served_ones_may_be_cut_off() {
+    let ended = |number, ending: &str| {
+        let files = build(number).into_iter();
+        Build::from_iter(files.map(|(name, text)| (name, text + ending)))
+    };
+    let (old, new) = (ended(1, "\n"), ended(2, "\n"));
+    let mut rig = Rig::new(&old);
+    new.iter().for_each(|(name, text)| rig.write(name, text));
+    let (name, text) = &new[2];
+    rig.write(name, &text[..1234]);
+    rig.wait(20);
+    assert!(rig.serves(&old));
+    rig.write(name, text);
+    rig.wait(2);
+    assert!(rig.serves(&new));
+
+    // Another bundler only has to wait.
+    let other = ended(3, ";");
+    other.iter().for_each(|(name, text)| rig.write(name, text));
+    rig.wait(30);
+    assert!(rig.serves(&other));
+}
+
+#[test]
 fn a_start_serves_what_there_is_and_reports_the_rest() {
     let whole = build(1);
     for (count, effect) in [(0, "get no page"), (2, "served, but incomplete")] {
