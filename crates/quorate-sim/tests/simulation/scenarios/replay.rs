@@ -112,6 +112,8 @@ fn a_silent_provider_costs_one_timeout() {
 fn a_delegated_replay_survives_a_leader_crash() {
     for seed in 0..scaled(1, 4) {
         let (mut world, late, _) = gap(seed, 600);
+        // Without a limit, the replay can end between two looks at the marks.
+        world.set_bandwidth(late, None, Some(2_000_000));
         wait(&mut world, 10, "referral", |world| {
             world.marks().contains_key("referral.sent")
         });
