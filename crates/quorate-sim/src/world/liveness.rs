@@ -237,6 +237,13 @@ impl World {
             if action.is_read() {
                 refused.retain(|(peer, _)| !self.stays_too_old(*peer));
             }
+            // A leader appends no command that it cannot apply.
+            for side in self.sides().into_values() {
+                if side.iter().all(|peer| self.stays_too_old(*peer)) {
+                    self.mark("liveness: no peer of a history runs its version");
+                    refused.retain(|(peer, _)| !side.contains(peer));
+                }
+            }
             for (peer, told) in refused {
                 let what = if action.is_read() { "read" } else { "write" };
                 let healed = self.healed_scope();

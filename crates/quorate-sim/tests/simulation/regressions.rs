@@ -34,6 +34,10 @@ const MARKS: &[(&str, &str)] = &[
         "no-voter-is-left-to-tell-of-a-dissolve",
         "liveness: a member of a dissolved history reports it",
     ),
+    (
+        "only-voter-is-too-old",
+        "liveness: no peer of a history runs its version",
+    ),
     // No mark is specific to this one. The last test shows that it still meets its bug.
     ("quorum-of-two", "event: leader changed"),
 ];
