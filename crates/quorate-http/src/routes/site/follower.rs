@@ -349,7 +349,7 @@ fn endings(files: &Files) -> BTreeMap<&str, Option<u8>> {
 
 /// Returns the extension of a script or a style that a bundler has written.
 fn bundled_kind(name: &str) -> Option<&str> {
-    let (_, extension) = name.rsplit_once('.')?;
+    let extension = names::extension(name);
     (names::is_code(name) && names::has_hash(name) && extension != "wasm").then_some(extension)
 }
 
