@@ -1,5 +1,6 @@
 //! The functions that Quorate's other crates call.
 
+mod file_lock;
 mod host;
 
 use std::{
@@ -9,6 +10,7 @@ use std::{
     time::SystemTime,
 };
 
+pub use file_lock::FileLock;
 #[cfg(feature = "sim")]
 pub use host::set_host;
 pub use host::{

@@ -38,6 +38,7 @@ use std::{
 };
 
 use quorate_core::{GroupId, NetworkId, PeerId};
+use quorate_env::unstable::FileLock;
 
 pub use bootstrap_guard::BootstrapGuard;
 pub use record::PeerRecord;
@@ -63,7 +64,7 @@ pub struct Rendezvous {
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock"]
 pub struct BootstrapLock {
-    _file: File,
+    _file: FileLock,
 }
 
 /// A running peer in the rendezvous directory.
@@ -327,7 +328,7 @@ impl Rendezvous {
         }
     }
 
-    fn sweep_lock(&self) -> Result<File, RendezvousError> {
+    fn sweep_lock(&self) -> Result<FileLock, RendezvousError> {
         let path = self.dir.join(".sweep");
         let file = open_lock(&path)?;
         file.lock().map_err(failed("lock", &path))?;
@@ -414,13 +415,13 @@ fn check(path: &Path) -> Result<(), RendezvousError> {
     Ok(())
 }
 
-fn open_lock(path: &Path) -> Result<File, RendezvousError> {
+fn open_lock(path: &Path) -> Result<FileLock, RendezvousError> {
     let options = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(false)
         .open(path);
-    options.map_err(failed("open", path))
+    options.map(FileLock::from).map_err(failed("open", path))
 }
 
 fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RendezvousError {

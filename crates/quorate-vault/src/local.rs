@@ -6,14 +6,14 @@
 //! object's.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, Weak},
 };
 
 use object_store::local::LocalFileSystem;
-use quorate_env::unstable::{self as env, Locked as _};
+use quorate_env::unstable::{self as env, FileLock, Locked as _};
 
 use crate::{
     error::{Unusable, VaultError},
@@ -122,7 +122,7 @@ pub fn make_directory(dir: &Path) -> Result<(), VaultError> {
 /// The exclusive write lock on a directory, released on drop.
 #[derive(Debug)]
 pub(crate) struct DirLock {
-    file: File,
+    file: FileLock,
 }
 
 impl DirLock {

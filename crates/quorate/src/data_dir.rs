@@ -64,6 +64,7 @@ use std::{
 };
 
 use quorate_core::{Cursor, GroupId, PeerId};
+use quorate_env::unstable::FileLock;
 use quorate_store::{LogGap, Opened, StoreOptions, recover_with_checkpoints, superblock};
 use tokio::{runtime::Handle, time::Instant};
 
@@ -263,18 +264,8 @@ pub(crate) struct RecoveredLog {
 /// The exclusive lock on a data directory. Dropping it unlocks the directory.
 #[derive(Debug)]
 pub(crate) struct DirLock {
-    file: File,
-    log: Option<File>,
-}
-
-impl Drop for DirLock {
-    fn drop(&mut self) {
-        // Closing is not enough: a child that another thread is starting shares the files until it
-        // runs its program.
-        for file in self.log.iter().chain([&self.file]) {
-            file.unlock().unwrap_or_default();
-        }
-    }
+    _file: FileLock,
+    _log: Option<FileLock>,
 }
 
 impl DataDir {
@@ -400,7 +391,7 @@ impl DataDir {
         mut options: StoreOptions,
         runtime: &Handle,
     ) -> Result<RecoveredLog, DataDirError> {
-        self.lock.log = lock_log(&self.path)?;
+        self.lock._log = lock_log(&self.path)?;
         let path = self.path.join(LOG);
         let files = RealFiles::new(path.clone());
         let mut files = files.map_err(|error| DataDirError::io(&path, "open", error))?;
@@ -582,12 +573,12 @@ where
 
 /// Also locks the log's directory, where the OS supports that. Users delete `lock` files that look
 /// stale, and two peers would corrupt a shared log. Windows refuses to delete a locked file.
-fn lock_log(path: &Path) -> Result<Option<File>, DataDirError> {
+fn lock_log(path: &Path) -> Result<Option<FileLock>, DataDirError> {
     let Ok(log) = File::open(path.join(LOG)) else {
         return Ok(None);
     };
     match log.try_lock() {
-        Ok(()) => Ok(Some(log)),
+        Ok(()) => Ok(Some(log.into())),
         Err(TryLockError::WouldBlock) => Err(DataDirError::Locked {
             path: path.to_owned(),
             holder: None,
@@ -600,25 +591,14 @@ fn lock_log(path: &Path) -> Result<Option<File>, DataDirError> {
 fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
     let name = path.join(LOCK);
     match platform::lock(&name, how) {
-        Ok(file) => Ok(DirLock { file, log: None }),
+        Ok(file) => Ok(DirLock {
+            _file: file,
+            _log: None,
+        }),
         Err(LockError::Held(holder)) => Err(DataDirError::Locked {
             path: path.to_owned(),
             holder,
         }),
         Err(LockError::Io(doing, error)) => Err(DataDirError::io(&name, doing, error)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_dropped_lock_is_free_although_a_child_has_inherited_its_file() {
-        let directory = tempfile::tempdir().unwrap();
-        let lock = try_lock(directory.path(), "").unwrap();
-        let _inherited = lock.file.try_clone().unwrap();
-        drop(lock);
-        try_lock(directory.path(), "").unwrap();
     }
 }

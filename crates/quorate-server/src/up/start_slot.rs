@@ -15,7 +15,7 @@ use std::{
 };
 
 use quorate::{Group, LinkState, rendezvous, unstable::rendezvous_directory};
-use quorate_env::unstable::is_simulated;
+use quorate_env::unstable::{FileLock, is_simulated};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout},
@@ -86,7 +86,7 @@ impl StartSlot {
     }
 }
 
-async fn wait_for_lock(directory: &Path) -> Option<File> {
+async fn wait_for_lock(directory: &Path) -> Option<FileLock> {
     let began = Instant::now();
     let mut is_explained = false;
     while began.elapsed() < LONGEST_WAIT {
@@ -105,7 +105,7 @@ async fn wait_for_lock(directory: &Path) -> Option<File> {
     None
 }
 
-fn try_lock(directory: &Path) -> io::Result<Option<File>> {
+fn try_lock(directory: &Path) -> io::Result<Option<FileLock>> {
     for slot in 0..SLOTS {
         let path = directory.join(format!(".start-{slot}"));
         let file = File::options()
@@ -114,7 +114,7 @@ fn try_lock(directory: &Path) -> io::Result<Option<File>> {
             .truncate(false)
             .open(path)?;
         match file.try_lock() {
-            Ok(()) => return Ok(Some(file)),
+            Ok(()) => return Ok(Some(file.into())),
             Err(TryLockError::WouldBlock) => {}
             Err(TryLockError::Error(error)) => return Err(error),
         }

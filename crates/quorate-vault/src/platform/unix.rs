@@ -111,7 +111,7 @@ pub(super) fn open_locked(
 
 /// Returns true if a process holds the [lock](super::lock) on a file.
 pub fn is_locked(path: &Path) -> bool {
-    let file = File::open(path);
+    let file = File::open(path).map(env::FileLock::from);
     file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 

@@ -21,6 +21,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_env::unstable::FileLock;
+
 use crate::{
     backup::error::RestoreError,
     data_dir::{UNFINISHED, stray::is_stray},
@@ -37,7 +39,7 @@ pub(super) struct Staging {
     path: PathBuf,
     /// Whether this attempt created `dir`.
     is_new: bool,
-    lock: File,
+    lock: FileLock,
 }
 
 /// Checks that `dir` has nothing but the files of an interrupted restore.
@@ -62,7 +64,7 @@ impl Staging {
         let (is_new, path) = (!dir.exists(), dir.join(UNFINISHED));
         create_private(&path.join("downloads")).map_err(at(&path))?;
         let lock = match lock_staging(&path) {
-            Ok(lock) => lock,
+            Ok(lock) => lock.into(),
             Err(TryLockError::WouldBlock) => return Err(RestoreError::Locked { path: dir.into() }),
             Err(TryLockError::Error(error)) => return Err(at(&path)(error)),
         };
