@@ -269,6 +269,15 @@ impl Source {
         }
     }
 
+    /// Returns true if this provider's answers wait in a queue that the leader's do not. Its own
+    /// link is then the bottleneck, and not the one that all answers share.
+    pub(super) fn is_slower_than(&self, leader: &Self) -> bool {
+        let has_answered = self.typical > 0 && leader.typical > 0;
+        has_answered
+            && window::has_queued(self.response_time(), self.round_trip)
+            && self.typical > leader.typical.saturating_mul(LEADER_WEIGHT)
+    }
+
     /// Returns the estimated nanoseconds until the provider would answer a fetch after `fetches`
     /// others, times `weight`. A provider that was never asked costs nothing.
     pub(super) fn cost(&self, now: Time, fetches: u64, weight: u64) -> u64 {

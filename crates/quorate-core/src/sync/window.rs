@@ -65,6 +65,11 @@ pub(super) fn target(round_trip: Duration) -> Duration {
     round_trip * 2 + QUEUE_DELAY
 }
 
+/// Returns true if an answer from a provider at this distance has waited in a queue.
+pub(super) fn has_queued(took: Duration, round_trip: Duration) -> bool {
+    took >= (round_trip + target(round_trip)) / 2
+}
+
 impl Default for Window {
     fn default() -> Self {
         Self {
@@ -133,7 +138,7 @@ impl Window {
             old => toward(old, rate),
         };
         let mut wanted = toward(size, scale(rate, nanos(target), NANOS));
-        if sample.was_used && sample.took < (round_trip + target) / 2 {
+        if sample.was_used && !has_queued(sample.took, round_trip) {
             wanted = wanted.max(size + sample.bytes);
         }
         // A token bucket passes its first bytes at once, so one answer may triple its own share at

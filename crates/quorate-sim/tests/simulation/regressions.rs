@@ -23,6 +23,10 @@ const MARKS: &[(&str, &str)] = &[
         "transactions: equal revision in another history",
     ),
     (
+        "large-entries-on-a-thin-link",
+        "liveness: a join under load",
+    ),
+    (
         "left-after-everything-was-mended",
         "operator: left after the faults ended",
     ),

@@ -14,6 +14,7 @@ use crate::{
     id::Member,
     outage::OutageTimer,
     outbox::Outbox,
+    profile::GroupProfile,
     raft::Raft,
     time::Time,
 };
@@ -24,6 +25,9 @@ const BRIEF_LAG: Duration = Duration::from_millis(250);
 
 /// The time that a restore is taken to cost such a follower, which acknowledges nothing meanwhile.
 const INTERRUPTION: Duration = Duration::from_millis(500);
+
+/// The entries that a follower receives at once, however thin its link is.
+const ARRIVING_ENTRIES: u64 = 2;
 
 /// The age at which an estimate of a difference is renewed.
 const ESTIMATE_AGE: Duration = Duration::from_millis(250);
@@ -78,11 +82,12 @@ pub(super) struct WantedEstimate {
 }
 
 impl Replay {
-    fn measurement(&self, now: Time) -> Replayed {
+    fn measurement(&self, now: Time, arriving: u64) -> Replayed {
         let is_quick = |(at, _): &(Time, u64)| at.since(self.since) < BRIEF_LAG;
         let (since, before) = self.first.filter(is_quick).unwrap_or((self.since, 0));
         Replayed {
             bytes: self.bytes - before,
+            arriving,
             took: now.since(since),
             is_outrun: now.since(self.peak.1) < BRIEF_LAG,
         }
@@ -103,6 +108,11 @@ impl Backlog {
     /// Returns the first index that the replay still needs.
     pub(super) fn needs(&self) -> Option<Index> {
         self.replay.map(|replay| replay.matched.next())
+    }
+
+    /// Records that the follower is getting closer, which postpones [`Self::expire`].
+    pub(super) fn on_progress(&mut self, now: Time, profile: &GroupProfile) {
+        (self.outages).on_contact(now, profile.election_max, profile.snapshot_ttl);
     }
 
     /// Stops keeping entries for a follower that has stood still for `grace` longer than its
@@ -154,8 +164,7 @@ impl Raft {
         // A follower that only answers heartbeats, as with a hung disk, must not keep the log.
         let has_advanced = backlog.replay.is_none_or(|replay| replay.matched < matched);
         if is_restoring || (replays && has_advanced) {
-            let profile = &self.profile;
-            (backlog.outages).on_contact(now, profile.election_max, profile.snapshot_ttl);
+            backlog.on_progress(now, &self.profile);
         }
         match backlog.stage {
             Stage::Restoring { upto, since } if replays && matched >= upto => {
@@ -225,11 +234,12 @@ impl Raft {
             known.bytes + earlier + self.gap_bytes(known.upto.max(matched))
         });
         let replay = backlog.and_then(|backlog| backlog.replay);
+        let arriving = self.arriving_bytes(member, matched);
         let costs = Costs {
             gap,
             state,
             difference,
-            replayed: replay.map(|replay| replay.measurement(now)),
+            replayed: replay.map(|replay| replay.measurement(now, arriving)),
             round_trip: self.timeouts.round_trip_to(member),
             least_restore,
         };
@@ -299,6 +309,14 @@ impl Raft {
             .profile_of(member)
             .filter(|profile| profile.is_default_limit);
         (profile.and_then(|profile| profile.max_state_bytes)).is_some_and(|limit| state > limit)
+    }
+
+    /// Returns the bytes of the entries after `matched` that `member` may be receiving now.
+    fn arriving_bytes(&self, member: Member, matched: Index) -> u64 {
+        let in_flight = self.role.progress(member).map_or(0, |it| it.in_flight().1);
+        let last = Index(matched.0 + ARRIVING_ENTRIES).min(self.log.last().index);
+        self.stored_bytes_between(matched, last)
+            .min(in_flight as u64)
     }
 
     fn backlog(&self, member: Member) -> Option<&Backlog> {

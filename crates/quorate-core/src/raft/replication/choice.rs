@@ -19,11 +19,16 @@ use crate::catch_up::Way;
 /// something too. With their packets' headers they take 1 MiB.
 pub(super) const ALWAYS_REPLAYED: u64 = 896 << 10;
 
-/// The bytes that a snapshot must save, because a change of the way loses the entries in flight.
+/// The least bytes that a snapshot must save, because a change of the way loses the entries in
+/// flight.
 pub(super) const SNAPSHOT_OVERHEAD: u64 = 512 << 10;
 
 /// The time that a marker, its offers and an install take without any data.
 const MARKER_MICROS: u64 = 100_000;
+
+/// The time by which a snapshot that saves bytes may be slower. A replay has requested megabytes
+/// before it shows that one of its providers has a thin link.
+const NEGLIGIBLE_MICROS: u64 = 100_000;
 
 /// Bytes of state per second that a follower compares and writes to a checkpoint.
 const RESTORE_RATE: u64 = 100 << 20;
@@ -60,7 +65,10 @@ pub(super) struct Costs {
 /// The progress of a replay.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replayed {
+    /// The bytes that the follower has acknowledged.
     pub(super) bytes: u64,
+    /// The bytes of the entries that may have arrived almost whole, without an ack.
+    pub(super) arriving: u64,
     pub(super) took: Duration,
     /// Whether the group has lately written faster than the replay runs.
     pub(super) is_outrun: bool,
@@ -75,14 +83,16 @@ impl Costs {
             return Way::Replay;
         }
         let difference = self.difference.unwrap_or(u64::MAX).min(self.state);
-        let saves_bytes = self.gap > clearly_more(difference) + SNAPSHOT_OVERHEAD;
+        let arriving = self.replayed.map_or(0, |replayed| replayed.arriving);
+        let overhead = SNAPSHOT_OVERHEAD.max(arriving);
+        let saves_bytes = self.gap > clearly_more(difference) + overhead;
         let wastes_bytes = difference > self.gap + self.gap / 8;
 
         let rate = self.rate();
         let on_link = |bytes| rate.map_or(0, |rate| micros(bytes, rate));
         let replay = on_link(self.gap).max(micros(self.gap, APPLY_RATE));
         let restore = micros(self.state, RESTORE_RATE);
-        let snapshot = on_link(difference + SNAPSHOT_OVERHEAD).saturating_add(restore);
+        let snapshot = on_link(difference + overhead).saturating_add(restore);
         let is_cheaper = match self.least_restore {
             Some(least) => {
                 let snapshot = snapshot.max(least.as_micros() as u64);
@@ -91,7 +101,7 @@ impl Costs {
                     (self.replayed).is_some_and(|it| it.is_outrun && it.bytes < difference / 2);
                 rate.is_some() && !is_early && saves_bytes && replay > clearly_more(snapshot)
             }
-            None if saves_bytes => snapshot <= clearly_more(replay),
+            None if saves_bytes => snapshot <= clearly_more(replay) + NEGLIGIBLE_MICROS,
             None if self.gap > self.state => replay > clearly_more(snapshot),
             None => !wastes_bytes && replay > clearly_more(snapshot) + MARKER_MICROS,
         };
@@ -102,16 +112,21 @@ impl Costs {
         }
     }
 
-    /// Returns the replay's bytes per second, once it has run for long enough. A measurement may
-    /// take a quarter of the time that a wrong choice of the snapshot would cost.
+    /// Returns the most bytes per second that the replay may have, once it has run for long enough.
+    /// A measurement may take a quarter of the time that a wrong snapshot would cost.
     fn rate(&self) -> Option<u64> {
-        let Replayed { bytes, took, .. } = self.replayed?;
+        let Replayed {
+            bytes,
+            arriving,
+            took,
+            ..
+        } = self.replayed?;
         let restore = Duration::from_micros(micros(self.state, RESTORE_RATE));
         let (shortest, longest) = MEASUREMENT;
         // The first answer may wait for a disk, which says nothing about the link.
         let least = if bytes == 0 { longest } else { shortest };
         let measurement = (restore / 4).clamp(least, longest);
-        let rate = u128::from(bytes) * 1_000_000 / took.as_micros().max(1);
+        let rate = u128::from(bytes + arriving) * 1_000_000 / took.as_micros().max(1);
         let start = (self.round_trip * FIRST_ROUND_TRIPS).min(LONGEST_START);
         let is_measured = took >= measurement + start;
         is_measured.then(|| u64::try_from(rate).unwrap_or(u64::MAX))
@@ -143,6 +158,7 @@ mod tests {
             difference,
             replayed: rate.map(|rate| Replayed {
                 bytes: 2 * rate,
+                arriving: 0,
                 took,
                 is_outrun: false,
             }),
@@ -163,12 +179,21 @@ mod tests {
             ("most keys", 40 * MB, 48 * MB, Some(40 * MB), None, Snapshot),
             ("opaque", 30 * MB, 48 * MB, None, thin, Replay),
             ("hot keys", 30 * MB, 48 * MB, Some(MB), None, Snapshot),
+            ("hot, small state", 2 * MB, 6 * MB, Some(0), fast, Snapshot),
             ("hot, unmeasured", 9 * MB, 260 * MB, Some(MB), None, Replay),
             ("hot, thin link", 9 * MB, 260 * MB, Some(MB), thin, Snapshot),
             ("hot, fast link", 9 * MB, 260 * MB, Some(MB), fast, Replay),
         ] {
             assert_eq!(costs(gap, state, difference, rate).choose(), way, "{what}");
         }
+    }
+
+    #[test]
+    fn a_replay_has_not_stalled_while_large_entries_may_be_arriving() {
+        let mut costs = costs(5 * MB, 4 * MB, Some(2 * MB), Some(0));
+        costs.least_restore = Some(Duration::from_secs(60));
+        costs.replayed.as_mut().unwrap().arriving = MB;
+        assert_eq!(costs.choose(), Way::Replay);
     }
 
     #[test]

@@ -211,10 +211,14 @@ impl Raft {
         next.or(able.next()).or(own)
     }
 
-    /// On the leader: postpones the timeout of a follower's delegated appends.
+    /// On the leader: postpones the timeout of a follower's delegated appends, and the expiry of
+    /// its replay. One large entry may take longer than either.
     pub(crate) fn on_replaying(&mut self, now: Time, from: Member) {
         if let Some(progress) = self.role.progress_mut(from) {
             progress.on_replaying(now);
+            if let Some(backlog) = &mut progress.backlog {
+                backlog.on_progress(now, &self.profile);
+            }
         }
     }
 

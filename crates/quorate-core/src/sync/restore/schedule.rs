@@ -3,7 +3,8 @@
 //! The session's [`Window`](crate::sync::window::Window) limits the bytes in flight. Each request
 //! goes to the provider that should answer it soonest, judging by its response time and its load.
 //! The leader counts as slower than it is, because it must order writes. So does any full provider
-//! for ranks that the swarm can supply. The leader has only one fetch in flight while others work.
+//! for ranks that the swarm can supply. The leader has only one fetch in flight while another
+//! provider works whose own link is not the bottleneck.
 //!
 //! A voter sends chunks on the thread that also handles entries. While the group takes writes, its
 //! bytes in flight are therefore [bounded by the path](voter_bytes). That slows a join within one
@@ -480,7 +481,9 @@ fn free<'s>(
     let is_suspect = |load: &Load<'_>| load.source.has_missed_within(now, around.fetch_timeout);
     let works = |load: &Load<'_>| load.source.is_open(now) && !load.is_late(now);
     let helps = |it: &Load<'_>| it.is_full && !leads(it) && works(it) && it.source.missed() == 0;
-    let has_help = loads.iter().any(helps);
+    let leader = loads.iter().find(|load| leads(load));
+    let is_slow = |load: &Load<'_>| leader.is_some_and(|it| load.source.is_slower_than(it.source));
+    let has_help = loads.iter().any(|load| helps(load) && !is_slow(load));
     let mut free: Vec<_> = (0_u64..)
         .zip(loads)
         .filter(|(_, load)| {

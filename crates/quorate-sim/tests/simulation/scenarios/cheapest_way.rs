@@ -42,6 +42,9 @@ const BATCH_BYTES: u32 = 1 << 20;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
+/// Rare draws, in which a replay and a restore must spare a provider that has a thin uplink.
+const THIN_PROVIDER: [u64; 2] = [253, 271];
+
 /// How the peer comes to be behind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Cause {
@@ -290,19 +293,20 @@ fn retries(world: &World) -> u32 {
     count.map_or(0, |count| *count as u32)
 }
 
-fn draws() -> Range<u64> {
+fn draws() -> Vec<u64> {
     let Some(text) = std::env::var_os("QUORATE_DRAWS") else {
-        return 0..scaled(thorough(8, 24), 100);
+        let end = scaled(thorough(8, 24), 100);
+        return (0..end).chain(THIN_PROVIDER).collect();
     };
     let text = text.to_string_lossy();
     let (first, end) = text.split_once("..").expect("QUORATE_DRAWS is FIRST..END");
-    first.parse().expect("a first draw")..end.parse().expect("an end")
+    (first.parse().expect("a first draw")..end.parse().expect("an end")).collect()
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_return_costs_at_most_half_more_than_the_cheaper_way() {
-    let ratios = Vec::from_iter(draws().map(|seed| Draw::new(seed).ratios()));
+    let ratios = Vec::from_iter(draws().into_iter().map(|seed| Draw::new(seed).ratios()));
     let measures: [(_, Measure); 2] = [
         ("time", |ratio| ratio.seconds),
         ("bytes", |ratio| ratio.bytes),
