@@ -292,8 +292,13 @@ impl Replay {
         (self.fetches.iter()).filter(|fetch| fetch.state == FetchState::Waiting)
     }
 
+    /// Returns the number of fetches that a source owes. The appends grow quickly, so one that is
+    /// larger than the source's earlier answers counts as several.
     fn load(&self, member: Member) -> u64 {
-        self.waiting().filter(|fetch| fetch.from == member).count() as u64
+        let owed = || self.waiting().filter(|fetch| fetch.from == member);
+        let bytes = owed().map(|fetch| fetch.expected).sum();
+        let by_size = (self.sources.get(member)).map_or(0, |source| source.fetches_for(bytes));
+        by_size.max(owed().count() as u64)
     }
 
     fn asked_bytes(&self) -> u64 {

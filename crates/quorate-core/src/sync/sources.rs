@@ -278,6 +278,12 @@ impl Source {
             && self.typical > leader.typical.saturating_mul(LEADER_WEIGHT)
     }
 
+    /// Returns how many fetches of the provider's recent size have `bytes`, once it has answered.
+    pub(super) fn fetches_for(&self, bytes: u64) -> u64 {
+        let usual = u128::from(self.rate) * u128::from(self.typical) / 1_000_000_000;
+        u128::from(bytes).checked_div(usual).unwrap_or(0) as u64
+    }
+
     /// Returns the estimated nanoseconds until the provider would answer a fetch after `fetches`
     /// others, times `weight`. A provider that was never asked costs nothing.
     pub(super) fn cost(&self, now: Time, fetches: u64, weight: u64) -> u64 {

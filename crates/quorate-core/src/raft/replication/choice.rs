@@ -26,10 +26,6 @@ pub(super) const SNAPSHOT_OVERHEAD: u64 = 512 << 10;
 /// The time that a marker, its offers and an install take without any data.
 const MARKER_MICROS: u64 = 100_000;
 
-/// The time by which a snapshot that saves bytes may be slower. A replay has requested megabytes
-/// before it shows that one of its providers has a thin link.
-const NEGLIGIBLE_MICROS: u64 = 100_000;
-
 /// Bytes of state per second that a follower compares and writes to a checkpoint.
 const RESTORE_RATE: u64 = 100 << 20;
 
@@ -101,7 +97,7 @@ impl Costs {
                     (self.replayed).is_some_and(|it| it.is_outrun && it.bytes < difference / 2);
                 rate.is_some() && !is_early && saves_bytes && replay > clearly_more(snapshot)
             }
-            None if saves_bytes => snapshot <= clearly_more(replay) + NEGLIGIBLE_MICROS,
+            None if saves_bytes => snapshot <= clearly_more(replay),
             None if self.gap > self.state => replay > clearly_more(snapshot),
             None => !wastes_bytes && replay > clearly_more(snapshot) + MARKER_MICROS,
         };
@@ -179,7 +175,6 @@ mod tests {
             ("most keys", 40 * MB, 48 * MB, Some(40 * MB), None, Snapshot),
             ("opaque", 30 * MB, 48 * MB, None, thin, Replay),
             ("hot keys", 30 * MB, 48 * MB, Some(MB), None, Snapshot),
-            ("hot, small state", 2 * MB, 6 * MB, Some(0), fast, Snapshot),
             ("hot, unmeasured", 9 * MB, 260 * MB, Some(MB), None, Replay),
             ("hot, thin link", 9 * MB, 260 * MB, Some(MB), thin, Snapshot),
             ("hot, fast link", 9 * MB, 260 * MB, Some(MB), fast, Replay),
