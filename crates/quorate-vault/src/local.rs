@@ -136,7 +136,7 @@ impl DirLock {
 pub(crate) fn lock(dir: &Path) -> Result<DirLock, VaultError> {
     let name = dir.join(LOCK);
     match platform::lock(&name, "") {
-        Ok(file) => Ok(DirLock { file }),
+        Ok(file) => Ok(DirLock { file: file.into() }),
         Err(LockError::Held(holder)) => Err(VaultError::Locked {
             path: dir.to_owned(),
             holder,

@@ -18,8 +18,6 @@ use std::{
     path::Path,
 };
 
-use quorate_env::unstable::FileLock;
-
 #[cfg(unix)]
 use unix as os;
 #[cfg(windows)]
@@ -50,7 +48,7 @@ pub enum LockError {
 
 /// Locks a file until the result is dropped, and writes this process's id and `note` to it. Creates
 /// the file if it is missing. Other processes can still read the file.
-pub fn lock(path: &Path, note: &str) -> Result<FileLock, LockError> {
+pub fn lock(path: &Path, note: &str) -> Result<File, LockError> {
     let mut options = File::options();
     private(&mut options).read(true).write(true).create(true);
     let mut file = match os::open_locked(&mut options, path) {
@@ -63,7 +61,7 @@ pub fn lock(path: &Path, note: &str) -> Result<FileLock, LockError> {
     let told = file.set_len(0).and_then(|()| file.rewind());
     let told = told.and_then(|()| writeln!(file, "{}{note}", std::process::id()));
     told.unwrap_or_default();
-    Ok(file.into())
+    Ok(file)
 }
 
 /// Reads the process id in a lock file. The holder may still be writing it.
@@ -89,17 +87,5 @@ mod tests {
         assert_eq!(text, format!("{id} note\n"));
         drop(held);
         assert!(!is_locked(&path));
-    }
-
-    // A child on Windows inherits no handle.
-    #[cfg(unix)]
-    #[test]
-    fn a_dropped_lock_is_free_although_a_child_has_inherited_its_file() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("lock");
-        let held = lock(&path, "").unwrap();
-        let _inherited = held.try_clone().unwrap();
-        drop(held);
-        lock(&path, "").unwrap();
     }
 }

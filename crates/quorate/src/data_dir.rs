@@ -592,7 +592,7 @@ fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
     let name = path.join(LOCK);
     match platform::lock(&name, how) {
         Ok(file) => Ok(DirLock {
-            _file: file,
+            _file: file.into(),
             _log: None,
         }),
         Err(LockError::Held(holder)) => Err(DataDirError::Locked {

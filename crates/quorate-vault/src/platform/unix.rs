@@ -143,4 +143,15 @@ mod tests {
         let pipe = File::from(std::os::fd::OwnedFd::from(writer));
         assert!(after(&pipe, Errno::NOTSUP, NO_FULL_SYNC).is_err());
     }
+
+    #[test]
+    fn a_dropped_lock_is_free_although_a_child_has_inherited_its_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("lock");
+        let held = env::FileLock::from(crate::platform::lock(&path, "").unwrap());
+        let _inherited = held.try_clone().unwrap();
+        assert!(is_locked(&path));
+        drop(held);
+        assert!(!is_locked(&path));
+    }
 }
