@@ -33,6 +33,8 @@ browserTest("an open chat outlives the peer that served it, and an outage", asyn
 
   await owl.context().setOffline(true);
   await say(owl, "offline 1");
+  // A page shows a write at once, but counts it only when it is stored.
+  await status(owl, "1 pending").waitFor();
   await owl.reload();
   await message(owl, "failover").waitFor();
   await message(owl, "offline 1", "pending").waitFor();
