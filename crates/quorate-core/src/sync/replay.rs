@@ -293,11 +293,15 @@ impl Replay {
     }
 
     /// Returns the number of fetches that a source owes. The appends grow quickly, so one that is
-    /// larger than the source's earlier answers counts as several.
+    /// larger than the source's earlier answers counts as several, if another source has proved
+    /// much faster. Without that proof, the excess could go to a leader with a thin uplink.
     fn load(&self, member: Member) -> u64 {
         let owed = || self.waiting().filter(|fetch| fetch.from == member);
         let bytes = owed().map(|fetch| fetch.expected).sum();
-        let by_size = (self.sources.get(member)).map_or(0, |source| source.fetches_for(bytes));
+        let fastest = self.sources.iter().map(|(_, source)| source.rate).max();
+        let is_slow = |source: &&Source| source.rate < fastest.unwrap_or(0) / LEADER_WEIGHT;
+        let slow = self.sources.get(member).filter(is_slow);
+        let by_size = slow.map_or(0, |source| source.fetches_for(bytes));
         by_size.max(owed().count() as u64)
     }
 
