@@ -1,4 +1,5 @@
-//! Counts the work of a `quorate` binary. Unlike a time, a count repeats on a busy machine.
+//! Counts the work of a `quorate` binary. A count varies less than a time, but includes the peer's
+//! timers, so it grows on a busy machine.
 
 #![forbid(unsafe_code)]
 
