@@ -8,9 +8,12 @@ mod join;
 mod peer;
 mod requests;
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    thread,
+};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use clap::Parser;
 
 /// The ratio to the baseline above which a count fails.
@@ -41,18 +44,24 @@ struct Count {
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    let counts = measure(&options.quorate, options.profiles.as_deref())?;
-    let Some(baseline) = options.against else {
+    let measure_subject = || measure(&options.quorate, options.profiles.as_deref());
+    let Some(baseline) = &options.against else {
+        let counts = measure_subject()?;
         println!("| Count | Value |\n|---|---|");
         for Count { name, value } in counts {
             println!("| {name} | {value:.0} |");
         }
         return Ok(());
     };
-    let baseline = measure(&baseline, None)?;
+    // The counts grow with the machine's load, so both binaries run at once.
+    let (counts, baseline) = thread::scope(|scope| {
+        let baseline = scope.spawn(|| measure(baseline, None));
+        (measure_subject(), baseline.join())
+    });
+    let baseline = baseline.map_err(|_| anyhow!("the baseline's measurement has panicked"))??;
     let mut worse = Vec::new();
     println!("| Count | Value | Baseline | Ratio |\n|---|---|---|---|");
-    for (Count { name, value }, base) in counts.into_iter().zip(baseline) {
+    for (Count { name, value }, base) in counts?.into_iter().zip(baseline) {
         let ratio = value / base.value;
         println!("| {name} | {value:.0} | {:.0} | {ratio:.2} |", base.value);
         if ratio > TOLERANCE {
