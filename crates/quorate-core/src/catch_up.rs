@@ -51,4 +51,18 @@ pub struct ReplayView {
     pub reached: Index,
     /// The index at which the replay ends, as far as that is known.
     pub target: Index,
+    /// About how many bytes are still to be fetched. A released leader does not tell.
+    pub missing_bytes: Option<u64>,
+}
+
+impl ReplayView {
+    /// Returns the progress of a replay whose missing bytes are unknown.
+    pub fn new(session: SessionId, reached: Index, target: Index) -> Self {
+        Self {
+            session,
+            reached,
+            target,
+            missing_bytes: None,
+        }
+    }
 }

@@ -175,9 +175,9 @@ pub enum GroupEvent {
     Replayed {
         /// The member that sent the entries.
         from: PeerId,
-        /// The number of entries.
+        /// The number of entries. Entries that came from several members count for one of them.
         entries: u64,
-        /// Their approximate size in bytes.
+        /// The approximate number of their bytes that the member sent.
         bytes: u64,
     },
     /// A provider is in backoff: the catch-up does not use it for a while.

@@ -56,7 +56,7 @@ pub(crate) struct Outbox {
     next_disk: u64,
 }
 
-/// A snapshot chunk for another peer's session.
+/// A chunk of a snapshot, or a piece of entries, for another peer's session.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Chunk {
     pub(crate) to: Member,

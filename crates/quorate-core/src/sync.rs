@@ -91,6 +91,7 @@
 //! Rejected alternative: the leader sends the snapshot. That loads the one peer that must order
 //! writes, and the transfer fails if the leader does.
 
+mod load;
 mod missing;
 mod offers;
 mod progress;
@@ -124,7 +125,10 @@ pub use crate::event::DivergenceState;
 pub use offers::SnapshotMeta;
 pub use progress::{Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
-pub(crate) use replay::{Replay, provider::EntryProvider};
+pub(crate) use replay::{
+    Replay,
+    provider::{EntryProvider, Piece},
+};
 pub use requests::{Requests, pass_on};
 pub(crate) use session::Arrival;
 pub use session::{Phase, Session, SessionStart};

@@ -59,9 +59,10 @@ pub use replication::{
     decode_bulk, decode_replication, encode_bulk, encode_replication,
 };
 pub(crate) use replication::{
-    Encoder, EntriesFrame, decode_entries_frame, encode_tunneled, into_bulk_frame, is_replayed,
+    Encoder, EntriesFrame, decode_entries_frame, decode_pieces, encode_tunneled, into_bulk_frame,
+    is_replayed,
 };
-pub(crate) use sync::SyncMessage;
+pub(crate) use sync::{DelegatedSizes, SyncMessage};
 pub(crate) use tree::{Assignment, TreeMessage, TreeStatus};
 pub(crate) use tunnel::{Origin, Tunneled};
 pub(crate) use voters::LastVoters;

@@ -216,7 +216,7 @@ impl Group {
         }
     }
 
-    /// Passes a chunk to the local session.
+    /// Passes a chunk to the local session, or to the replay that has asked for it.
     pub(crate) fn on_chunk(&mut self, now: Now, from: Member, chunk: BulkChunk, out: &mut Outbox) {
         let BulkChunk {
             address,
@@ -230,19 +230,18 @@ impl Group {
         }
         let StateSync {
             session: catch_up,
+            replay,
             effects,
             ..
         } = &mut self.state_sync;
-        match catch_up
-            .as_mut()
-            .filter(|_| self.history.genesis() == Some(address.genesis))
-        {
-            Some(CatchUp {
-                session: catch_up, ..
-            }) => {
-                catch_up.on_chunk(now.time, from, (session, fetch, anchor), chunk, effects);
-            }
-            None => out.mark("session.answer_without_session"),
+        let is_ours = self.history.genesis() == Some(address.genesis);
+        let replay = (replay.as_mut()).filter(|replay| is_ours && replay.id() == session);
+        if let Some((replay, raft)) = replay.zip(self.raft.as_mut()) {
+            replay.on_piece(now.time, (from, fetch), &chunk, raft, effects, out);
+        } else if let Some(catch_up) = catch_up.as_mut().filter(|_| is_ours) {
+            (catch_up.session).on_chunk(now.time, from, (session, fetch, anchor), chunk, effects);
+        } else {
+            out.mark("session.answer_without_session");
         }
         self.follow_up(now, out);
     }

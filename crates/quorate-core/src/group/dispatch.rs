@@ -101,7 +101,7 @@ impl Group {
             Message::FetchEntries { previous, last } => {
                 if let Some(raft) = &self.raft {
                     let provider = &mut self.state_sync.entry_provider;
-                    provider.on_fetch(now.time, from, (previous, last), raft, out);
+                    provider.on_fetch(now.time, from, (previous, last), None, raft, out);
                 }
             }
             Message::SnapshotRefused { .. }

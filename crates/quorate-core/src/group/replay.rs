@@ -6,9 +6,9 @@ use crate::{
     id::{Member, SessionId},
     outbox::Outbox,
     random::Purpose,
-    sync::Replay,
+    sync::{Piece, Replay},
     time::{Now, Time},
-    wire::Replayed,
+    wire::{Replayed, SyncMessage},
 };
 
 impl Group {
@@ -24,6 +24,40 @@ impl Group {
             (CatchUpInput::Force(way), Some(raft)) => raft.force_way(way),
             (_, None) => {}
         }
+    }
+
+    /// Handles an extension message about a replay.
+    pub(super) fn on_replay_message(
+        &mut self,
+        now: Now,
+        from: Member,
+        message: SyncMessage,
+        out: &mut Outbox,
+    ) {
+        let Some(raft) = &mut self.raft else { return };
+        match message {
+            SyncMessage::Delegate(append, sizes) => {
+                raft.on_delegated_append(now.time, from, *append, Some(sizes), out);
+            }
+            SyncMessage::FetchPiece {
+                session,
+                fetch,
+                previous,
+                last,
+                range,
+            } => {
+                let piece = Some(Piece {
+                    session,
+                    fetch,
+                    range,
+                });
+                let provider = &mut self.state_sync.entry_provider;
+                provider.on_fetch(now.time, from, (previous, last), piece, raft, out);
+            }
+            SyncMessage::Replaying => return raft.on_replaying(now.time, from),
+            _ => return,
+        }
+        self.follow_up(now, out);
     }
 
     /// Passes a provider's entries to the replay.

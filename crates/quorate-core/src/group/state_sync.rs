@@ -246,6 +246,9 @@ impl Group {
             provider, effects, ..
         } = &mut self.state_sync;
         match message {
+            SyncMessage::Delegate(..) | SyncMessage::FetchPiece { .. } | SyncMessage::Replaying => {
+                return self.on_replay_message(now, from, message, out);
+            }
             SyncMessage::Share {
                 anchor,
                 member,
@@ -255,7 +258,6 @@ impl Group {
             }
             SyncMessage::Share { .. } => {}
             SyncMessage::Cancel { session, fetch } => provider.cancel(from, session, fetch),
-            SyncMessage::Replaying => raft.on_replaying(now.time, from),
             SyncMessage::Lag {
                 after,
                 upto,

@@ -110,7 +110,7 @@ impl Raft {
             Message::Staged { term, run, upto } => {
                 self.on_staged(now, from, Stream::new(term, run), upto, out)
             }
-            Message::Refer(delegated) => self.on_delegated_append(now, from, *delegated, out),
+            Message::Refer(append) => self.on_delegated_append(now, from, *append, None, out),
             other => self.on_membership_message(now, from, other, out),
         }
     }
@@ -207,7 +207,6 @@ fn message_term(message: &Message) -> Term {
         | Message::StageFrom { term, .. }
         | Message::Staged { term, .. }
         | Message::TimeoutNow { term } => *term,
-        Message::Refer(delegated) => delegated.term,
         _ => Term(0),
     }
 }

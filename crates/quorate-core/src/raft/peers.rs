@@ -84,6 +84,11 @@ impl Raft {
         &self.peers.linked
     }
 
+    /// Returns true if `member` serves pieces of entries.
+    pub(crate) fn serves_pieces(&self, member: Member) -> bool {
+        self.peers.has(member.peer, Capabilities::REPLAY)
+    }
+
     pub(crate) fn set_tunnels(&mut self, tunnels: &BTreeMap<Member, Member>) {
         self.peers.tunnels.clone_from(tunnels);
     }

@@ -2,8 +2,9 @@
 //! [delegated](crate::raft::replication::delegate).
 //!
 //! A replay has the [`Sources`] of a restore, and so its window, its rate limit and its backoffs.
-//! Each request goes to the source that should answer soonest. The leader is asked only if the
-//! others would take longer than the window's target delay.
+//! It also has the same [choice of a source](super::load), and asks for no more at once than a
+//! restore would: a larger [`Block`] comes in pieces. The leader is not asked while another source
+//! answers without a queue.
 //!
 //! Entries are appended in order, so one late answer holds up all others. A request therefore moves
 //! to another source in these cases:
@@ -12,35 +13,42 @@
 //! |---|---|
 //! | refuses, sends wrong entries or loses its link | no delay |
 //! | has sent nothing | four target delays, or `fetch_timeout` if it is the last source |
-//! | still sends | two target delays, and four response times of an idle source |
+//! | still sends | two target delays, and four times what an idle source needs since then |
 //!
-//! No source is asked twice for the same entries. If none is left, the replay gives up.
+//! A source is asked again for the same bytes only if it has answered a later request. If no source
+//! is left, the replay gives up. Wrong pieces do not show who sent them, so the replay then fetches
+//! only whole blocks.
 //!
 //! The rate limits cover the entries that were committed when the replay began. A limit on later
 //! ones could keep the peer behind for ever.
 
+mod answers;
+mod block;
 pub(crate) mod provider;
 
 use std::time::Duration;
 
+use self::block::{Block, Fetch, FetchState, Part};
 use super::{
     SyncOut,
+    load::{Load, PROVIDER_BYTES, Ranking},
     restore::back_off,
-    sources::{LEADER_WEIGHT, Source, Sources},
-    window::Sample,
+    sources::{Source, Sources},
+    window::LEAST,
 };
 use crate::{
     catch_up::ReplayView,
-    cursor::{Cursor, Index},
-    event::{GroupEvent, Refusal},
+    cursor::Index,
+    event::Refusal,
     id::{Member, SessionId},
+    limits,
     outbox::Outbox,
-    raft::{Raft, replication::delegate::Delivery},
+    raft::Raft,
     time::Time,
-    wire::{DelegatedAppend, Message, Replayed},
+    wire::{DelegatedAppend, Message, SyncMessage},
 };
 
-/// The size of a request before any answer has shown the size of the entries.
+/// The size that a released leader's block is taken to have before any answer.
 const FIRST_FETCH: u64 = 8 << 10;
 
 /// One replay on the lagging side.
@@ -48,40 +56,22 @@ const FIRST_FETCH: u64 = 8 << 10;
 pub(crate) struct Replay {
     id: SessionId,
     sources: Sources,
-    /// All requests for the entries that are still wanted.
-    fetches: Vec<Fetch>,
+    /// The blocks that Raft waits for, in order.
+    blocks: Vec<Block>,
+    /// Begun blocks whose delegation has ended with its link. A thin link that keeps failing
+    /// delivers a large entry only if the pieces add up.
+    interrupted: Vec<Block>,
+    /// The id of the latest request.
+    last_fetch: u64,
+    takes_pieces: bool,
     /// The last index that the rate limit covers.
     limited_upto: Index,
     target: Index,
+    /// The bytes of the entries after the newest block, if the leader has stated them.
+    later_bytes: Option<u64>,
     /// The mean size of the entries in the latest answer.
     entry_bytes: Option<u64>,
     wake_at: Time,
-}
-
-#[derive(Clone, Copy, Hash, Debug)]
-struct Fetch {
-    previous: Cursor,
-    last: Cursor,
-    from: Member,
-    state: FetchState,
-    asked: Time,
-    expected: u64,
-    delivered_before: u64,
-    was_window_used: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum FetchState {
-    Waiting,
-    /// Another source is asked, but an answer is still taken.
-    Overdue,
-    Failed,
-}
-
-impl Fetch {
-    fn is_for(&self, append: &DelegatedAppend) -> bool {
-        (self.previous, self.last) == (append.previous, append.last)
-    }
 }
 
 impl Replay {
@@ -89,19 +79,27 @@ impl Replay {
         Self {
             id,
             sources: Sources::new(raft.profile()),
-            fetches: Vec::new(),
+            blocks: Vec::new(),
+            interrupted: Vec::new(),
+            last_fetch: 0,
+            takes_pieces: true,
             limited_upto: raft.leader_commit(),
             target: raft.leader_commit(),
+            later_bytes: None,
             entry_bytes: None,
             wake_at: Time::NEVER,
         }
     }
 
+    pub(crate) fn id(&self) -> SessionId {
+        self.id
+    }
+
     pub(crate) fn view(&self, raft: &Raft) -> ReplayView {
+        let wanted: u64 = self.blocks.iter().filter_map(Block::size).sum();
         ReplayView {
-            session: self.id,
-            reached: raft.commit(),
-            target: self.target,
+            missing_bytes: self.later_bytes.map(|later| later.saturating_add(wanted)),
+            ..ReplayView::new(self.id, raft.commit(), self.target)
         }
     }
 
@@ -115,69 +113,6 @@ impl Replay {
         self.wake_at
     }
 
-    /// Records that data is arriving from a peer, which postpones the timeouts of its fetches.
-    pub(crate) fn on_arrival(&mut self, now: Time, from: Member) {
-        if let Some(source) = self.sources.get_mut(from) {
-            source.heard = now;
-        }
-    }
-
-    /// Passes a source's answer to Raft, if this replay has asked for it.
-    pub(crate) fn on_replayed(
-        &mut self,
-        now: Time,
-        (from, replayed): (Member, Replayed),
-        raft: &mut Raft,
-        effects: &mut Vec<SyncOut>,
-        out: &mut Outbox,
-    ) {
-        self.on_arrival(now, from);
-        let asked = (from, replayed.previous, replayed.last);
-        let mut open = (self.fetches.iter_mut()).filter(|it| it.state != FetchState::Failed);
-        let Some(fetch) = open.find(|it| (it.from, it.previous, it.last) == asked) else {
-            return out.mark("referral.late_answer");
-        };
-        fetch.state = FetchState::Failed;
-        let fetch = *fetch;
-        let entries = replayed.entries.len() as u64;
-        let bytes = replayed.entries.bytes() as u64;
-        self.sources.limiter.settle(now, fetch.expected, bytes);
-        match raft.on_replayed(replayed, out) {
-            Delivery::Verified => {
-                let sample = Sample {
-                    bytes,
-                    took: now.since(fetch.asked),
-                    delivered_before: fetch.delivered_before,
-                    was_used: fetch.was_window_used,
-                };
-                // A new link may not have been measured yet, and a window for no distance is small.
-                if let Some(source) = self.sources.get_mut(from)
-                    && raft.round_trip_to(from).is_zero()
-                {
-                    source.note_round_trip(sample.took);
-                }
-                self.sources.on_answer(from, sample);
-                self.entry_bytes = Some(bytes / entries);
-                out.event(GroupEvent::Replayed {
-                    from: from.peer,
-                    entries,
-                    bytes,
-                });
-            }
-            Delivery::Refused => {
-                out.mark("referral.refused");
-                back_off(now, from, Refusal::Busy, &mut self.sources, effects);
-            }
-            Delivery::Wrong => {
-                back_off(now, from, Refusal::WrongChunk, &mut self.sources, effects);
-                for fetch in self.fetches.iter_mut().filter(|fetch| fetch.from == from) {
-                    fetch.state = FetchState::Failed;
-                }
-            }
-            Delivery::Late => out.mark("referral.late_answer"),
-        }
-    }
-
     /// Requests the entries that Raft waits for, as far as the window and the rate limit allow.
     pub(crate) fn advance(
         &mut self,
@@ -187,37 +122,62 @@ impl Replay {
         out: &mut Outbox,
     ) {
         self.wake_at = Time::NEVER;
-        let wanted = Vec::from_iter(raft.wanted_delegations().copied());
-        (self.fetches).retain(|fetch| wanted.iter().any(|append| fetch.is_for(append)));
-        let Some(newest) = wanted.last() else {
+        self.note_blocks(raft);
+        if self.blocks.is_empty() {
             return;
-        };
-        self.target = raft.leader_commit().max(newest.last.index);
-        self.note_sources(&wanted, raft);
+        }
+        self.note_sources(raft);
         let fetch_timeout = raft.profile().fetch_timeout;
         self.end_overdue(now, fetch_timeout, effects);
-        for (place, append) in wanted.iter().enumerate() {
-            if self.waiting().any(|fetch| fetch.is_for(append)) {
-                continue;
-            }
-            let Some(to) = self.best_source(now, append.last, raft.leader()) else {
+        while let Some((place, part)) = self.first_unasked() {
+            let append = self.blocks[place].delegation.append;
+            if self.untried(&self.blocks[place], part).next().is_none() {
                 out.mark("referral.provider_out_of_reach");
-                self.fetches.clear();
-                return raft.give_up_delegations(append.last, out);
-            };
-            // The window may be full of entries that wait for the first ones.
-            if (place > 0 && !self.has_room()) || !self.is_paced(now, append) {
-                break;
+                raft.give_up_delegations(append.last, out);
+                return self.note_blocks(raft);
             }
-            self.ask(now, to, append, out);
+            match self.next_source(now, (place, part), raft) {
+                Some(to) if self.is_paced(now, &append) => {
+                    self.ask(now, to, (place, part), raft, out);
+                }
+                _ => break,
+            }
         }
-        let due = (self.waiting()).map(|fetch| self.overdue_at(now, fetch, fetch_timeout));
+        self.probe(now, raft, out);
+        let overdue = self.blocks.iter().flat_map(|block| {
+            (block.waiting()).map(|fetch| self.overdue_at(now, block, fetch, fetch_timeout))
+        });
+        let late = self.loads().filter_map(|load| load.late_at());
+        let due = overdue.chain(late.filter(|at| *at > now));
         self.wake_at = due.fold(self.wake_at, Time::min);
     }
 
+    /// Makes the blocks those that Raft waits for.
+    fn note_blocks(&mut self, raft: &Raft) {
+        let mut earlier = std::mem::take(&mut self.blocks);
+        earlier.append(&mut self.interrupted);
+        for delegation in raft.wanted_delegations() {
+            let known = earlier.iter().position(|block| block.is_for(delegation));
+            let block = match known {
+                Some(place) => earlier.remove(place).delegated_as(*delegation),
+                None => Block::new(*delegation),
+            };
+            self.blocks.push(block);
+            self.target = raft.leader_commit().max(delegation.append.last.index);
+        }
+        if let Some(newest) = raft.newest_delegation() {
+            self.later_bytes = newest.sizes.map(|sizes| sizes.later);
+        }
+        let is_ahead = |block: &Block| block.delegation.append.previous.index >= raft.commit();
+        earlier.retain(|block| block.has_pieces() && is_ahead(block));
+        earlier.truncate(limits::REPLAY_APPENDS);
+        earlier.iter_mut().for_each(|block| block.fetches.clear());
+        self.interrupted = earlier;
+    }
+
     /// Adds the leader and the providers that it has named, and notes which of them have a link.
-    fn note_sources(&mut self, wanted: &[DelegatedAppend], raft: &Raft) {
-        let named = wanted.iter().map(|append| append.provider);
+    fn note_sources(&mut self, raft: &Raft) {
+        let named = (self.blocks.iter()).map(|block| block.delegation.append.provider);
         for member in named.chain(raft.leader()) {
             if self.sources.get(member).is_none() {
                 (self.sources).admit(member, raft.leader() == Some(member), raft.profile());
@@ -230,12 +190,16 @@ impl Replay {
     }
 
     fn end_overdue(&mut self, now: Time, fetch_timeout: Duration, effects: &mut Vec<SyncOut>) {
-        for place in 0..self.fetches.len() {
-            let fetch = self.fetches[place];
-            if fetch.state == FetchState::Waiting
-                && self.overdue_at(now, &fetch, fetch_timeout) <= now
-            {
-                self.fetches[place].state = FetchState::Overdue;
+        for place in 0..self.blocks.len() {
+            for number in 0..self.blocks[place].fetches.len() {
+                let block = &self.blocks[place];
+                let fetch = block.fetches[number];
+                if fetch.state != FetchState::Waiting
+                    || self.overdue_at(now, block, &fetch, fetch_timeout) > now
+                {
+                    continue;
+                }
+                self.blocks[place].fetches[number].state = FetchState::Overdue;
                 if (self.sources.get(fetch.from)).is_some_and(|source| source.is_open(now)) {
                     let sources = &mut self.sources;
                     back_off(now, fetch.from, Refusal::TimedOut, sources, effects);
@@ -244,76 +208,138 @@ impl Replay {
         }
     }
 
-    /// Returns when another source is asked for the entries of `fetch`.
-    fn overdue_at(&self, now: Time, fetch: &Fetch, fetch_timeout: Duration) -> Time {
+    /// Returns when another source is asked for the bytes of `fetch`.
+    fn overdue_at(&self, now: Time, block: &Block, fetch: &Fetch, fetch_timeout: Duration) -> Time {
         let Some(source) = self.sources.get(fetch.from).filter(|it| it.is_linked()) else {
             return now;
         };
         let silent_since = fetch.asked.max(source.heard);
         let mut due = silent_since.after(fetch_timeout);
-        for (member, other) in self.untried(fetch.last).filter(|(_, it)| it.is_open(now)) {
+        let others = self.untried(block, fetch.part);
+        for (member, other) in others.filter(|(_, other)| other.is_open(now)) {
             due = due.min(silent_since.after(source.target() * 4));
-            // A source that has not answered yet may be no faster.
-            if self.load(member) == 0 && other.rate > 0 {
-                let patience = (source.target() * 2).max(other.response_time() * 4);
-                due = due.min(fetch.asked.after(patience));
+            // This peer's own link may have slowed down since an earlier answer.
+            let late_at = fetch.asked.after(source.target() * 2);
+            if self.owed_bytes(member) == 0
+                && other.was_asked_since(late_at)
+                && let Some(needed) = other.time_for(self.owed_bytes(fetch.from))
+            {
+                due = due.min(late_at.max(fetch.asked.after(needed.saturating_mul(4))));
             }
         }
         due
     }
 
-    /// Returns the source that should deliver the entries up to `last` soonest. A source in backoff
-    /// is the last resort.
-    fn best_source(&self, now: Time, last: Cursor, leader: Option<Member>) -> Option<Member> {
-        let rank = |(member, source): &(Member, &Source)| {
-            let is_leader = Some(*member) == leader;
-            let cost = if is_leader {
-                let cost = source.cost(now, self.load(*member), LEADER_WEIGHT);
-                cost.max(source.target().as_nanos() as u64 * LEADER_WEIGHT)
-            } else {
-                source.cost(now, self.load(*member), 1)
-            };
-            // Before the first answer, nothing shows that the others are slow.
-            let is_spared = is_leader && self.entry_bytes.is_none();
-            (!source.is_open(now), is_spared, cost)
+    /// Asks an idle source for a small piece of the first request, if that is late. The answer
+    /// shows whether the late source is slow, or this peer's own link.
+    fn probe(&mut self, now: Time, raft: &Raft, out: &mut Outbox) {
+        let Some(block) = self.blocks.first().filter(|_| self.takes_pieces) else {
+            return;
         };
-        Some(self.untried(last).min_by_key(rank)?.0)
+        let Some(fetch) = block.waiting().min_by_key(|fetch| fetch.asked) else {
+            return;
+        };
+        let Some(source) = self.sources.get(fetch.from) else {
+            return;
+        };
+        let late_at = fetch.asked.after(source.target() * 2);
+        if now < late_at {
+            self.wake_at = self.wake_at.min(late_at);
+            return;
+        }
+        let other = self.untried(block, fetch.part).find(|(member, other)| {
+            let is_idle = other.is_open(now) && self.owed_bytes(*member) == 0;
+            is_idle && !other.was_asked_since(late_at) && raft.serves_pieces(*member)
+        });
+        if let Some((to, _)) = other.filter(|_| block.size().is_some()) {
+            out.mark("referral.probe");
+            self.ask(now, to, (0, block.portion(fetch.part, LEAST)), raft, out);
+        }
     }
 
-    /// Returns the linked sources that were not asked for the entries up to `last`.
-    fn untried(&self, last: Cursor) -> impl Iterator<Item = (Member, &Source)> {
-        self.sources.iter().filter(move |(member, source)| {
-            let was_asked = |fetch: &Fetch| (fetch.from, fetch.last) == (*member, last);
-            source.is_linked() && !self.fetches.iter().any(was_asked)
-        })
+    /// Returns the first part that nobody is asked for, and the place of its block.
+    fn first_unasked(&self) -> Option<(usize, Part)> {
+        let mut blocks = self.blocks.iter().enumerate();
+        blocks.find_map(|(place, block)| Some((place, block.unasked()?)))
+    }
+
+    /// Returns the source to ask for `part` of a block, unless that must wait for an answer.
+    fn next_source(&self, now: Time, (place, part): (usize, Part), raft: &Raft) -> Option<Member> {
+        let block = &self.blocks[place];
+        let ranking = Ranking {
+            session: self.id,
+            leader: raft.leader(),
+            fetch_timeout: raft.profile().fetch_timeout,
+            full_weight: 1,
+        };
+        let is_able = |member| part == Part::Whole || raft.serves_pieces(member);
+        let able = |load: &Load<'_>| is_able(load.member) && !block.was_asked(load.member, part);
+        let loads = Vec::from_iter(self.loads().filter(able));
+        let is_quick = |load: &Load<'_>| ranking.helps(now, load) && !load.source.has_queue();
+        let spares_leader = loads.iter().any(is_quick);
+        // A much slower source would hold up the others, unless its measurement is old.
+        let is_slow = |load: &Load<'_>| {
+            let mut working = loads.iter().filter(|other| other.works(now));
+            working.any(|other| load.source.is_slower_than(other.source))
+                && load.source.cost(now, load.fetches as u64, 1) > 0
+        };
+        let mut free = ranking.free(now, &loads).into_iter();
+        let best = free.find(|load| !(is_slow(load) || (spares_leader && ranking.leads(load))));
+
+        let mut earlier = self.blocks[..place].iter().flat_map(Block::waiting);
+        let is_earlier = |fetch: &Fetch| fetch.part.start() < part.start();
+        if earlier.next().is_some() || block.waiting().any(is_earlier) {
+            return Some(best.filter(|load| self.has_room(now, load))?.member);
+        }
+        // Everything in the window waits for this part, so even a source in backoff will do.
+        let untried = self.untried(block, part);
+        let last_resort = untried.min_by_key(|(_, source)| !source.is_open(now));
+        (best.map(|load| load.member)).or(last_resort.map(|(member, _)| member))
+    }
+
+    /// Returns the linked sources that were not asked for `part` of a block.
+    fn untried(&self, block: &Block, part: Part) -> impl Iterator<Item = (Member, &Source)> {
+        let sources = self.sources.iter();
+        sources.filter(move |(member, it)| it.is_linked() && !block.was_asked(*member, part))
     }
 
     fn waiting(&self) -> impl Iterator<Item = &Fetch> {
-        (self.fetches.iter()).filter(|fetch| fetch.state == FetchState::Waiting)
+        self.blocks.iter().flat_map(Block::waiting)
     }
 
-    /// Returns the number of fetches that a source owes. The appends grow quickly, so one that is
-    /// larger than the source's earlier answers counts as several, if another source has proved
-    /// much faster. Without that proof, the excess could go to a leader with a thin uplink.
-    fn load(&self, member: Member) -> u64 {
-        let owed = || self.waiting().filter(|fetch| fetch.from == member);
-        let bytes = owed().map(|fetch| fetch.expected).sum();
-        let fastest = self.sources.iter().map(|(_, source)| source.rate).max();
-        let is_slow = |source: &&Source| source.rate < fastest.unwrap_or(0) / LEADER_WEIGHT;
-        let slow = self.sources.get(member).filter(is_slow);
-        let by_size = slow.map_or(0, |source| source.fetches_for(bytes));
-        by_size.max(owed().count() as u64)
+    fn loads(&self) -> impl Iterator<Item = Load<'_>> {
+        self.sources.iter().map(|(member, source)| {
+            let owed = || self.waiting().filter(move |fetch| fetch.from == member);
+            Load {
+                member,
+                source,
+                is_full: true,
+                fetches: owed().count(),
+                bytes: self.owed_bytes(member),
+                most_bytes: PROVIDER_BYTES,
+                oldest: owed().map(|fetch| fetch.asked).min(),
+            }
+        })
+    }
+
+    fn owed_bytes(&self, member: Member) -> u64 {
+        let owed = self.waiting().filter(|fetch| fetch.from == member);
+        owed.map(|fetch| fetch.expected).sum()
     }
 
     fn asked_bytes(&self) -> u64 {
         self.waiting().map(|fetch| fetch.expected).sum()
     }
 
-    /// Returns true if the window has room. One fetch may be larger than the window, and a second
-    /// one keeps a fast link busy.
-    fn has_room(&self) -> bool {
+    /// Returns true if the window has room for a request to `next`.
+    fn has_room(&self, now: Time, next: &Load<'_>) -> bool {
         let window = &self.sources.window;
-        self.asked_bytes() < window.size() || (self.waiting().count() < 2 && window.has_grown())
+        // A whole block may be larger than the window, and a second one keeps a fast link busy.
+        let wants_second = self.waiting().count() < 2 && window.has_grown();
+        // A request to another source shows whether the late ones are slow or the link is.
+        let is_idle_or_late = |load: Load<'_>| load.fetches == 0 || load.is_late(now);
+        let tries_another = next.fetches == 0 && self.loads().all(is_idle_or_late);
+        self.asked_bytes() < window.size() || wants_second || tries_another
     }
 
     /// Returns true if the next request is due, and otherwise sets the timer for it.
@@ -328,24 +354,62 @@ impl Replay {
         opens <= now
     }
 
-    fn ask(&mut self, now: Time, to: Member, append: &DelegatedAppend, out: &mut Outbox) {
-        let DelegatedAppend { previous, last, .. } = *append;
-        let count = last.index.since(previous.index);
-        let expected = self.entry_bytes.map_or(FIRST_FETCH, |bytes| {
-            (bytes.saturating_mul(count)).min(crate::limits::ENTRIES_FRAME as u64)
-        });
-        let window = &self.sources.window;
-        self.fetches.push(Fetch {
-            previous,
-            last,
+    /// Asks a source for as much of `part` as it should get at once.
+    fn ask(
+        &mut self,
+        now: Time,
+        to: Member,
+        (place, part): (usize, Part),
+        raft: &Raft,
+        out: &mut Outbox,
+    ) {
+        let (block, window) = (&self.blocks[place], &self.sources.window);
+        let DelegatedAppend { previous, last, .. } = block.delegation.append;
+        let part = match self.sources.get(to) {
+            Some(source) if self.takes_pieces && raft.serves_pieces(to) => {
+                block.portion(part, source.batch.bytes.min(window.fetch_bytes()))
+            }
+            _ => Part::Whole,
+        };
+        let expected = match part {
+            Part::Whole => self.expected_size(block),
+            Part::Piece((start, end)) => end - start,
+        };
+        self.last_fetch += 1;
+        let fetch = Fetch {
+            id: self.last_fetch,
+            part,
             from: to,
             state: FetchState::Waiting,
             asked: now,
             expected,
             delivered_before: window.delivered(),
             was_window_used: self.asked_bytes() + expected >= window.size() / 2,
-        });
+        };
+        self.blocks[place].fetches.push(fetch);
         self.sources.on_request(now, to, expected);
-        out.send(to, Message::FetchEntries { previous, last });
+        match part {
+            Part::Whole => out.send(to, Message::FetchEntries { previous, last }),
+            Part::Piece(range) => {
+                let message = SyncMessage::FetchPiece {
+                    session: self.id,
+                    fetch: fetch.id,
+                    previous,
+                    last,
+                    range,
+                };
+                out.sync_messages.push((to, message));
+            }
+        }
+    }
+
+    /// Returns the size of a block. That of a released leader is guessed from the latest answer.
+    fn expected_size(&self, block: &Block) -> u64 {
+        let DelegatedAppend { previous, last, .. } = block.delegation.append;
+        let count = last.index.since(previous.index);
+        let guess = self.entry_bytes.map_or(FIRST_FETCH, |bytes| {
+            (bytes.saturating_mul(count)).min(limits::ENTRIES_FRAME as u64)
+        });
+        block.size().unwrap_or(guess)
     }
 }

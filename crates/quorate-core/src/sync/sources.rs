@@ -65,6 +65,7 @@ pub(super) struct Source {
     round_trip: Duration,
     /// Bytes per second of one fetch, smoothed; 0 before the first answer.
     pub(super) rate: u64,
+    latest: Option<Sample>,
     /// Whether the link is down. Backoffs alone would not do: among many providers that are gone,
     /// one would always be out of its backoff, and the session would never ask for a new snapshot.
     pub(super) is_gone: bool,
@@ -135,6 +136,7 @@ impl Sources {
             typical: 0,
             round_trip: Duration::ZERO,
             rate: 0,
+            latest: None,
             is_gone: false,
             route: Route::Fetches,
             backoff: None,
@@ -186,6 +188,7 @@ impl Sources {
         if is_small && sample.took > source.target() {
             source.round_trip = (sample.took / 3 * 2).min(limits::ROUND_TRIP);
         }
+        source.latest = Some(sample);
         source.on_answer(sample.took, sample.bytes);
         self.window.on_answer(sample, source.round_trip);
     }
@@ -269,19 +272,30 @@ impl Source {
         }
     }
 
-    /// Returns true if this provider's answers wait in a queue that the leader's do not. Its own
+    /// Returns true if this provider's answers wait in a queue that `other`'s do not. Its own
     /// link is then the bottleneck, and not the one that all answers share.
-    pub(super) fn is_slower_than(&self, leader: &Self) -> bool {
-        let has_answered = self.typical > 0 && leader.typical > 0;
-        has_answered
-            && window::has_queued(self.response_time(), self.round_trip)
-            && self.typical > leader.typical.saturating_mul(LEADER_WEIGHT)
+    pub(super) fn is_slower_than(&self, other: &Self) -> bool {
+        self.has_queue()
+            && other.typical > 0
+            && self.typical > other.typical.saturating_mul(LEADER_WEIGHT)
     }
 
-    /// Returns how many fetches of the provider's recent size have `bytes`, once it has answered.
-    pub(super) fn fetches_for(&self, bytes: u64) -> u64 {
-        let usual = u128::from(self.rate) * u128::from(self.typical) / 1_000_000_000;
-        u128::from(bytes).checked_div(usual).unwrap_or(0) as u64
+    /// Returns true if this provider's answers wait in a queue, at either end.
+    pub(super) fn has_queue(&self) -> bool {
+        self.typical > 0 && window::has_queued(self.response_time(), self.round_trip)
+    }
+
+    /// Returns true if the provider was sent a fetch at or after `time`.
+    pub(super) fn was_asked_since(&self, time: Time) -> bool {
+        self.asked.is_some_and(|asked| asked >= time)
+    }
+
+    /// Returns how long `bytes` would take at the pace of the provider's latest answer.
+    pub(super) fn time_for(&self, bytes: u64) -> Option<Duration> {
+        let latest = self.latest?;
+        let transfer = latest.took.saturating_sub(self.round_trip);
+        let answers = u32::try_from(bytes / latest.bytes.max(1)).unwrap_or(u32::MAX);
+        Some((latest.took).saturating_add(transfer.saturating_mul(answers.saturating_sub(1))))
     }
 
     /// Returns the estimated nanoseconds until the provider would answer a fetch after `fetches`

@@ -23,7 +23,7 @@ use crate::{limits, time::Time};
 const FIRST: u64 = 32 << 10;
 
 /// The smallest window, and the smallest fetch.
-const LEAST: u64 = 16 << 10;
+pub(super) const LEAST: u64 = 16 << 10;
 
 /// The size of a fetch below which its proof costs more than a few percent.
 pub(super) const EFFICIENT_FETCH: u64 = 32 << 10;
@@ -48,7 +48,7 @@ pub(super) struct Window {
 }
 
 /// The measurements of one verified answer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Hash, Debug)]
 pub(super) struct Sample {
     /// The size of the chunk.
     pub(super) bytes: u64,

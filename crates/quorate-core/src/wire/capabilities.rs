@@ -60,7 +60,8 @@ impl Capabilities {
     pub const MONITOR: Self = Self(1 << 16);
     /// The peer, as the leader, decides whether a stopping voter gives up its vote.
     pub(crate) const STOPS: Self = Self(1 << 18);
-    /// The peer serves evicted entries, takes entries on the bulk lane, and chooses their provider.
+    /// The peer serves evicted entries and pieces of entries. It takes entries on the bulk lane,
+    /// and chooses their provider.
     pub(crate) const REPLAY: Self = Self(1 << 19);
     /// The peer answers the ping that checks a crash hint.
     pub(crate) const CRASH_HINTS: Self = Self(1 << 20);

@@ -419,6 +419,20 @@ fn take_replayed(reader: &mut Reader) -> Result<Replayed, Malformed> {
     })
 }
 
+/// Decodes the entries after `previous` up to `last` from their joined pieces.
+pub(crate) fn decode_pieces(
+    previous: Cursor,
+    last: Cursor,
+    pieces: &[u8],
+) -> Result<Entries, Malformed> {
+    let mut count = Vec::new();
+    put_varint(&mut count, last.index.since(previous.index));
+    let mut reader = Reader::new([&count, pieces].concat().into());
+    let entries = take_entries(&mut reader, previous, last.term)?;
+    reader.finish()?;
+    Ok(entries)
+}
+
 /// Reads the entries after `previous`. Their terms must not decrease or exceed `term`.
 fn take_entries(reader: &mut Reader, previous: Cursor, term: Term) -> Result<Entries, Malformed> {
     let mut newest = previous.term;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Address, Capabilities, Malformed};
+use super::{Address, Capabilities, DelegatedAppend, Malformed};
 use crate::{
     cursor::{Cursor, Index},
     id::{Member, SessionId},
@@ -47,6 +47,26 @@ pub(crate) enum SyncMessage {
         runs: Vec<(u64, u64)>,
         max_bytes: u64,
     },
+    /// As [`super::Message::Refer`], with the sizes.
+    Delegate(Box<DelegatedAppend>, DelegatedSizes),
+    /// Asks for a range of the bytes of these entries, encoded one after the other. The answer is a
+    /// chunk whose anchor is `last`. It is empty if the receiver lacks the entries.
+    FetchPiece {
+        session: SessionId,
+        fetch: u64,
+        previous: Cursor,
+        last: Cursor,
+        range: (u64, u64),
+    },
+}
+
+/// The sizes that a leader states with a delegated append.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub(crate) struct DelegatedSizes {
+    /// The exact bytes of the encoded entries.
+    pub(crate) encoded: u64,
+    /// About how many bytes the committed entries after them have.
+    pub(crate) later: u64,
 }
 
 impl SyncMessage {
@@ -55,6 +75,7 @@ impl SyncMessage {
         match self {
             Self::Share { .. } | Self::Cancel { .. } | Self::Replaying => Capabilities::SYNC_2,
             Self::Lag { .. } | Self::Written { .. } | Self::Select { .. } => Capabilities::SYNC_3,
+            Self::Delegate(..) | Self::FetchPiece { .. } => Capabilities::REPLAY,
         }
     }
 }

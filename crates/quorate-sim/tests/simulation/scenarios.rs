@@ -35,6 +35,7 @@ mod self_organization;
 mod slow_links;
 mod split_brain;
 mod stuck_members;
+mod thin_sources;
 mod transfer;
 mod tree;
 mod upgrade;

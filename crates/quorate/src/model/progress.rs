@@ -195,17 +195,20 @@ impl Following {
         }
         progress.advanced = wall;
         progress.measure_rates(time.since(self.chosen));
-        // Only the leader knows the size of the entries to come, so they count as average ones.
-        let average = progress.bytes / self.fetched_entries.max(1);
-        let missing = progress
-            .entries_total
-            .saturating_sub(self.fetched_entries.max(entries));
-        progress.bytes_total = progress
-            .bytes
-            .saturating_add(average.saturating_mul(missing));
         let (bytes, items) = (progress.bytes, entries);
         let start = advance(&mut self.marks, Mark { time, bytes, items });
-        progress.left = time_for(rest, entries - start.items, time.since(start.time));
+        let taken = time.since(start.time);
+        let missing_bytes = if let Some(missing) = replay.missing_bytes {
+            progress.left = time_for(missing, bytes - start.bytes, taken);
+            missing
+        } else {
+            // A released leader states no sizes, so the entries to come count as average ones.
+            progress.left = time_for(rest, entries - start.items, taken);
+            let average = bytes / self.fetched_entries.max(1);
+            let arrived = self.fetched_entries.max(entries);
+            average.saturating_mul(progress.entries_total.saturating_sub(arrived))
+        };
+        progress.bytes_total = bytes.saturating_add(missing_bytes);
     }
 }
 
@@ -537,6 +540,29 @@ mod tests {
         assert!(are_futile(&[400, 300, 300, 310, 320]));
         assert!(are_futile(&[300, 300, 300, 600, 500, 600]));
         assert!(!are_futile(&[300, 300, 300, 600, 500, 600, 700]));
+    }
+
+    #[test]
+    fn a_replays_total_and_remaining_time_follow_the_bytes_that_the_leader_states() {
+        let mut sessions = Sessions::default();
+        let wall = DateTime::UNIX_EPOCH;
+        let view = |reached, missing| {
+            let mut view = ReplayView::new(SESSION, Index(reached), Index(300));
+            view.missing_bytes = Some(missing);
+            Some(view)
+        };
+        sessions.follow_replay(view(0, 3_000_000), Time(0), wall);
+        let large_entry = GroupEvent::Replayed {
+            from: PeerId([1; 32]),
+            entries: 1,
+            bytes: 1_000_000,
+        };
+        let time = Time(2_000_000_000);
+        sessions.on_event(&large_entry, time, wall);
+        sessions.follow_replay(view(1, 2_000_000), time, wall);
+        let progress = sessions.progress().unwrap();
+        assert_eq!(progress.bytes_total, 3_000_000);
+        assert_eq!(progress.left, Some(Duration::from_secs(4)));
     }
 
     #[test]

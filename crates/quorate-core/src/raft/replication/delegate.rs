@@ -3,9 +3,9 @@
 //! A follower that was away needs megabytes that every member has, and all writes wait for the
 //! leader's link. So if more than one batch of committed entries is missing, the leader sends a
 //! [`DelegatedAppend`] in place of AppendEntries. The message holds two cursors, a hash of the
-//! first cursor and the entries, and a provider, which rotates among the members. The follower's
-//! [`Replay`](crate::sync::Replay) fetches the entries from one of the providers or from the
-//! leader.
+//! first cursor and the entries, and a provider, which rotates among the members. A follower that
+//! understands them gets the [`DelegatedSizes`] too. Its [`Replay`](crate::sync::Replay) fetches
+//! the entries from the providers or from the leader.
 //!
 //! ```text
 //! leader                        follower                        provider
@@ -45,12 +45,13 @@ use crate::{
     cursor::{Cursor, Index},
     entries::Entries,
     id::{Digest, Member},
-    limits,
+    limits::{self, ENTRIES_FRAME},
     outbox::Outbox,
     raft::{Raft, assessment::Duty},
     time::Time,
     wire::{
-        Capabilities, DelegatedAppend, Message, Replayed, SyncMessage, encode_entry, put_varint,
+        Capabilities, DelegatedAppend, DelegatedSizes, Message, Replayed, SyncMessage,
+        encode_entry, put_varint,
     },
 };
 
@@ -58,7 +59,15 @@ use crate::{
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct Delegations {
     /// The pending appends by their previous index, each with its entries once they have arrived.
-    open: BTreeMap<Index, (DelegatedAppend, Option<Entries>)>,
+    open: BTreeMap<Index, (Delegation, Option<Entries>)>,
+}
+
+/// One delegated append.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Delegation {
+    pub(crate) append: DelegatedAppend,
+    /// A released leader states no sizes.
+    pub(crate) sizes: Option<DelegatedSizes>,
 }
 
 /// The follower's verdict on a provider's answer.
@@ -149,9 +158,14 @@ impl Raft {
             leader.delegates = !late.is_empty();
         }
         for member in late {
-            while let Some(delegated) = self.next_delegation(now, member, &providers) {
+            while let Some((append, sizes)) = self.next_delegation(now, member, &providers) {
                 out.mark("referral.sent");
-                out.send(member, Message::Refer(Box::new(delegated)));
+                if self.peers.has(member.peer, Capabilities::REPLAY) {
+                    let message = SyncMessage::Delegate(Box::new(append), sizes);
+                    out.sync_messages.push((member, message));
+                } else {
+                    out.send(member, Message::Refer(Box::new(append)));
+                }
             }
         }
     }
@@ -162,7 +176,7 @@ impl Raft {
         now: Time,
         member: Member,
         providers: &[Provider],
-    ) -> Option<DelegatedAppend> {
+    ) -> Option<(DelegatedAppend, DelegatedSizes)> {
         let progress = self.role.progress(member)?;
         let (before, upto) = (progress.next().previous(), progress.to_delegate()?);
         let bytes = (self.profile.batch_bytes as usize).min(progress.backlog_append());
@@ -182,14 +196,17 @@ impl Raft {
         let progress = self.role.progress_mut(member)?;
         progress.note_provider(provider.member);
         progress.sent(last.index, entries.bytes(), now, append_timeout);
-        Some(DelegatedAppend {
+        let (hash, encoded) = hash_and_size(previous, &entries);
+        let append = DelegatedAppend {
             term: self.hard_state.term(),
             run: progress.stream_id(),
             previous,
             last,
-            hash: hash(previous, &entries),
+            hash,
             provider: provider.member,
-        })
+        };
+        let later = self.stored_bytes_between(last.index, self.commit.index());
+        Some((append, DelegatedSizes { encoded, later }))
     }
 
     /// Returns the provider whose turn it is. The leader names itself only if there is no other.
@@ -223,31 +240,35 @@ impl Raft {
     }
 
     /// Handles a delegated append, whose entries the group then fetches.
-    pub(in crate::raft) fn on_delegated_append(
+    pub(crate) fn on_delegated_append(
         &mut self,
         now: Time,
         from: Member,
-        delegated: DelegatedAppend,
+        append: DelegatedAppend,
+        sizes: Option<DelegatedSizes>,
         out: &mut Outbox,
     ) {
-        if !self.accept_leader(now, from, Stream::new(delegated.term, delegated.run), out) {
+        if !self.is_plausible_term(from, append.term, out)
+            || !self.accept_leader(now, from, Stream::new(append.term, append.run), out)
+        {
             return;
         }
-        let DelegatedAppend { previous, last, .. } = delegated;
+        let DelegatedAppend { previous, last, .. } = append;
         let open = &mut self.delegations.open;
-        let is_repeated = (open.get(&previous.index)).is_some_and(|(it, _)| it.last == last);
+        let is_repeated = (open.get(&previous.index)).is_some_and(|(it, _)| it.append.last == last);
         if last.index <= self.stream.matched() || is_repeated {
             return;
         }
-        if last.term > delegated.term {
+        let is_impossible = |it: DelegatedSizes| !(1..=ENTRIES_FRAME as u64).contains(&it.encoded);
+        if last.term > append.term || sizes.is_some_and(is_impossible) {
             return out.misbehaved.push(from.peer);
         }
         // After a timeout, the leader may cut the same entries differently.
-        open.retain(|_, (earlier, _)| earlier.last.index <= previous.index);
+        open.retain(|_, (earlier, _)| earlier.append.last.index <= previous.index);
         if open.len() >= limits::REPLAY_APPENDS {
             return self.give_up_delegations(last, out);
         }
-        open.insert(previous.index, (delegated, None));
+        open.insert(previous.index, (Delegation { append, sizes }, None));
     }
 
     /// Returns true if this follower has pending delegated appends.
@@ -255,10 +276,14 @@ impl Raft {
         !self.delegations.open.is_empty()
     }
 
+    pub(crate) fn newest_delegation(&self) -> Option<&Delegation> {
+        Some(&self.delegations.open.last_key_value()?.1.0)
+    }
+
     /// Returns the delegated appends whose entries have not arrived, in order.
-    pub(crate) fn wanted_delegations(&self) -> impl Iterator<Item = &DelegatedAppend> + Clone {
+    pub(crate) fn wanted_delegations(&self) -> impl Iterator<Item = &Delegation> {
         let open = self.delegations.open.values();
-        open.filter_map(|(append, entries)| entries.is_none().then_some(append))
+        open.filter_map(|(delegation, entries)| entries.is_none().then_some(delegation))
     }
 
     /// Tells the leader if this follower is fetching the entries that continue its log. The fetch
@@ -281,15 +306,14 @@ impl Raft {
         } = replayed;
         let open = self.delegations.open.get_mut(&previous.index);
         let asked = (self.hard_state.term(), last);
-        let open = open.filter(|(append, _)| (append.term, append.last) == asked);
-        let Some((delegated, place @ None)) = open else {
+        let open = open.filter(|(it, _)| (it.append.term, it.append.last) == asked);
+        let Some((Delegation { append, .. }, place @ None)) = open else {
             return Delivery::Late;
         };
         if entries.is_empty() {
             return Delivery::Refused;
         }
-        if hash(previous, &entries) != delegated.hash && !self.planted.has(Canary::ReplayUnchecked)
-        {
+        if hash(previous, &entries) != append.hash && !self.planted.has(Canary::ReplayUnchecked) {
             return Delivery::Wrong;
         }
         *place = Some(entries);
@@ -314,7 +338,7 @@ impl Raft {
             && *first.key() <= self.stream.matched()
             && let Some(entries) = first.get_mut().1.take()
         {
-            let (DelegatedAppend { previous, last, .. }, _) = first.remove();
+            let DelegatedAppend { previous, last, .. } = first.remove().0.append;
             out.mark("referral.appended");
             self.take_entries(leader, previous, entries, last.index, out);
         }
@@ -331,11 +355,18 @@ impl Raft {
 
 /// Returns the hash of `entries` and of their position in the log.
 pub(in crate::raft) fn hash(previous: Cursor, entries: &Entries) -> Digest {
+    hash_and_size(previous, entries).0
+}
+
+/// As [`hash`], with the bytes of the encoded entries.
+fn hash_and_size(previous: Cursor, entries: &Entries) -> (Digest, u64) {
     let mut encoded = Vec::with_capacity(entries.bytes());
     put_varint(&mut encoded, previous.term.0);
     put_varint(&mut encoded, previous.index.0);
+    let head = encoded.len();
     for entry in entries {
         encode_entry(&mut encoded, entry);
     }
-    Digest(blake3::derive_key("quorate referred entries", &encoded))
+    let hash = Digest(blake3::derive_key("quorate referred entries", &encoded));
+    (hash, (encoded.len() - head) as u64)
 }

@@ -5,12 +5,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use bytes::Bytes;
+
 use crate::{
     cursor::{Cursor, Index},
     entries::Entries,
-    id::{Member, PeerId},
+    id::{Member, PeerId, SessionId},
     limits,
-    outbox::Outbox,
+    outbox::{Chunk, Outbox},
     profile::GroupProfile,
     raft::{
         Raft,
@@ -18,7 +20,7 @@ use crate::{
     },
     sync::rate_limiter::RateLimiters,
     time::Time,
-    wire::{Replayed, Replication},
+    wire::{Replayed, Replication, encode_entry},
 };
 
 /// The time after its last request at which a replay counts as ended, and its segments are freed.
@@ -44,11 +46,20 @@ struct ServedReplay {
     ends_at: Time,
 }
 
+/// The part of the encoded entries that a request asks for.
+#[derive(Clone, Copy, Hash, Debug)]
+pub(crate) struct Piece {
+    pub(crate) session: SessionId,
+    pub(crate) fetch: u64,
+    pub(crate) range: (u64, u64),
+}
+
 #[derive(Clone, Hash, Debug)]
 struct Request {
     from: Member,
     previous: Cursor,
     last: Cursor,
+    piece: Option<Piece>,
     arrived: Time,
     /// The entries so far. The requested ones may lie in several segments, and in memory.
     found: Entries,
@@ -89,13 +100,46 @@ impl Request {
         true
     }
 
-    fn answer(&self, entries: Entries, out: &mut Outbox) {
+    fn refuse(&self, out: &mut Outbox) {
+        self.answer(Entries::default(), out);
+    }
+
+    /// Sends the entries, or the piece of them that was asked for. Returns its size.
+    fn answer(&self, entries: Entries, out: &mut Outbox) -> usize {
+        if let Some(piece) = self.piece {
+            let chunk = piece.cut_from(&entries).unwrap_or_default();
+            let bytes = chunk.len();
+            out.chunks.push(Chunk {
+                to: self.from,
+                session: piece.session,
+                fetch: piece.fetch,
+                anchor: self.last,
+                chunk,
+            });
+            return bytes;
+        }
+        let bytes = entries.bytes();
         let replayed = Replayed {
             previous: self.previous,
             last: self.last,
             entries,
         };
         out.frame(self.from, Replication::Replayed(replayed));
+        bytes
+    }
+}
+
+impl Piece {
+    /// Returns the bytes of this piece, if the entries have them. The entries are encoded for each
+    /// piece, which is cheap beside the link that makes pieces necessary.
+    fn cut_from(&self, entries: &Entries) -> Option<Bytes> {
+        let start = usize::try_from(self.range.0).ok()?;
+        let end = usize::try_from(self.range.1).ok()?;
+        let mut encoded = Vec::with_capacity(entries.bytes());
+        for entry in entries {
+            encode_entry(&mut encoded, entry);
+        }
+        encoded.get(start..end).map(Bytes::copy_from_slice)
     }
 }
 
@@ -121,12 +165,13 @@ impl EntryProvider {
         self.wake_at
     }
 
-    /// Queues a request for the entries after `previous` up to `last`.
+    /// Queues a request for the entries after `previous` up to `last`, or for a piece of them.
     pub(crate) fn on_fetch(
         &mut self,
         now: Time,
         from: Member,
         (previous, last): (Cursor, Cursor),
+        piece: Option<Piece>,
         raft: &Raft,
         out: &mut Outbox,
     ) {
@@ -134,13 +179,14 @@ impl EntryProvider {
             from,
             previous,
             last,
+            piece,
             arrived: now,
             found: Entries::default(),
             awaits_disk: false,
         };
         let own = self.waiting.iter().filter(|it| it.from.peer == from.peer);
         if own.count() >= limits::REPLAY_APPENDS || self.waiting.len() >= limits::REPLAY_REQUESTS {
-            return request.answer(Entries::default(), out);
+            return request.refuse(out);
         }
         let replay = self.replays.entry(from.peer).or_insert(ServedReplay {
             limited_upto: raft.commit(),
@@ -177,15 +223,15 @@ impl EntryProvider {
             let expires = request.arrived.after(profile.request_timeout);
             let opens = self.opens(&request, profile).min(expires);
             if now >= expires || (now >= opens && !request.collect(raft, &self.cache)) {
-                request.answer(Entries::default(), out);
+                request.refuse(out);
             } else if now < opens || request.awaits_disk {
                 request.awaits_disk &= now >= opens;
                 self.wake_at = self.wake_at.min(if now < opens { opens } else { expires });
                 self.waiting.push(request);
             } else {
-                self.served_bytes += request.found.bytes();
-                self.limiters.spend(now, peer, request.found.bytes() as u64);
-                request.answer(request.found.clone(), out);
+                let bytes = request.answer(request.found.clone(), out);
+                self.served_bytes += bytes;
+                self.limiters.spend(now, peer, bytes as u64);
             }
             if let Some(replay) = self.replays.get_mut(&peer) {
                 replay.ends_at = now.after(IDLE);

@@ -1,10 +1,8 @@
 //! The fetch scheduler, which decides what to request from which provider, and when.
 //!
-//! The session's [`Window`](crate::sync::window::Window) limits the bytes in flight. Each request
-//! goes to the provider that should answer it soonest, judging by its response time and its load.
-//! The leader counts as slower than it is, because it must order writes. So does any full provider
-//! for ranks that the swarm can supply. The leader has only one fetch in flight while another
-//! provider works whose own link is not the bottleneck.
+//! The session's [`Window`](crate::sync::window::Window) limits the bytes in flight, and each
+//! request goes to the [best free provider](crate::sync::load). A full provider counts as slower
+//! than it is for ranks that the swarm can supply.
 //!
 //! A voter sends chunks on the thread that also handles entries. While the group takes writes, its
 //! bytes in flight are therefore [bounded by the path](voter_bytes). That slows a join within one
@@ -12,8 +10,7 @@
 //!
 //! | A provider that | is | and |
 //! |---|---|---|
-//! | owes an answer for two target delays | *late* | gets no further request |
-//! | has sent nothing for four | *stalled* | no longer occupies the window |
+//! | has sent nothing for four target delays | *stalled* | no longer occupies the window |
 //! | has sent nothing for `fetch_timeout` | timed out | loses its requests, and goes into backoff |
 //!
 //! When no work can be assigned, an idle provider *steals* the requests of a stalled or much slower
@@ -30,17 +27,15 @@ use crate::{
     sync::sources::Amount,
     sync::{
         SyncOut,
+        load::{Load, PROVIDER_BYTES, Ranking},
         missing::OutlineRequest,
         ranges::Ranges,
-        sources::{LEADER_WEIGHT, Route, Source, Sources},
+        sources::{Route, Sources},
         swarm::SwarmView,
     },
     time::Time,
     wire::{Message, SyncMessage},
 };
-
-/// The most bytes in flight to one provider: half of a connection's send window.
-const PROVIDER_BYTES: u64 = 4 * limits::FETCH_BYTES;
 
 /// The bytes in flight to a voter for each [`VOTER_PATH`] of its round trip, during writes. The
 /// voter sends half of them in well under a millisecond.
@@ -126,21 +121,6 @@ impl Request {
     }
 }
 
-/// The fetches in flight to one provider.
-#[derive(Clone, Copy)]
-struct Load<'a> {
-    member: Member,
-    source: &'a Source,
-    /// Whether the provider has the whole snapshot.
-    is_full: bool,
-    fetches: usize,
-    bytes: u64,
-    /// The limit on `bytes`.
-    most_bytes: u64,
-    /// When the oldest unanswered fetch was sent.
-    oldest: Option<Time>,
-}
-
 impl Restore {
     /// Assigns work until the window is full, all providers are busy or no work is left.
     pub(in crate::sync) fn schedule(
@@ -171,7 +151,7 @@ impl Restore {
                 continue;
             }
             for load in loads.iter().filter(|_| has_work) {
-                let changes = [load.late_at(), load.stalled_at(around)];
+                let changes = [load.late_at(), load.stalled_at(around.fetch_timeout)];
                 (changes.into_iter().flatten()).for_each(|at| self.wake(now, at));
             }
             if (has_work && !has_room) || !self.steal(now, around, sources, out) {
@@ -219,7 +199,8 @@ impl Restore {
         loads: &[Load<'_>],
     ) -> bool {
         let window = &sources.window;
-        let active = || (loads.iter()).filter(|it| it.fetches > 0 && !it.is_stalled(now, around));
+        let is_stalled = |load: &Load<'_>| load.is_stalled(now, around.fetch_timeout);
+        let active = || (loads.iter()).filter(|load| load.fetches > 0 && !is_stalled(load));
         let fetches: usize = active().map(|it| it.fetches).sum();
         let bytes: u64 = active().map(|it| it.bytes).sum();
         let fits = bytes < window.size();
@@ -257,7 +238,13 @@ impl Restore {
             load.is_full && load.source.route == Route::Queries && load.source.is_usable(now)
         };
         let can_query = loads.iter().any(answers_queries);
-        for load in free(now, around, loads, weight) {
+        let ranking = Ranking {
+            session: around.session,
+            leader: around.leader,
+            fetch_timeout: around.fetch_timeout,
+            full_weight: weight,
+        };
+        for load in ranking.free(now, loads) {
             let to = load.member;
             if load.is_full
                 && !can_query
@@ -436,7 +423,8 @@ impl Restore {
         let budget = sources.window.delivered() / STEAL_SHARE;
         for load in loads.iter().filter(|it| it.source.missed() >= thief) {
             let Some(oldest) = load.oldest else { continue };
-            let stalled = (oldest.max(load.source.heard), load.stall_time(around));
+            let stall_time = load.stall_time(around.fetch_timeout);
+            let stalled = (oldest.max(load.source.heard), stall_time);
             let is_cheap = self.stolen + load.bytes <= budget;
             let factor = if is_cheap { 1 } else { COSTLY_STEAL };
             let slow = needed.map(|it| (load.source.target() + it * 2).saturating_mul(factor));
@@ -467,74 +455,4 @@ impl Restore {
 fn voter_bytes(round_trip: Duration) -> u64 {
     let paths = (round_trip.as_micros() / VOTER_PATH.as_micros()) as u64;
     VOTER_BYTES.saturating_mul(paths.max(1)).min(PROVIDER_BYTES)
-}
-
-/// Returns the providers that can take a fetch, best first. A full provider counts as `weight`
-/// times slower than it is.
-fn free<'s>(
-    now: Time,
-    around: &ScheduleContext<'_>,
-    loads: &[Load<'s>],
-    weight: u64,
-) -> Vec<Load<'s>> {
-    let leads = |load: &Load<'_>| around.leader == Some(load.member);
-    let is_suspect = |load: &Load<'_>| load.source.has_missed_within(now, around.fetch_timeout);
-    let works = |load: &Load<'_>| load.source.is_open(now) && !load.is_late(now);
-    let helps = |it: &Load<'_>| it.is_full && !leads(it) && works(it) && it.source.missed() == 0;
-    let leader = loads.iter().find(|load| leads(load));
-    let is_slow = |load: &Load<'_>| leader.is_some_and(|it| load.source.is_slower_than(it.source));
-    let has_help = loads.iter().any(|load| helps(load) && !is_slow(load));
-    let mut free: Vec<_> = (0_u64..)
-        .zip(loads)
-        .filter(|(_, load)| {
-            let is_limited = load.source.missed() > 0 || (leads(load) && has_help);
-            let credit = if is_limited {
-                1
-            } else {
-                limits::FETCHES_IN_FLIGHT
-            };
-            works(load) && load.fetches < credit && load.has_room()
-        })
-        .map(|(at, load)| {
-            let weight = if load.is_full { weight } else { 1 };
-            let weight = weight * if leads(load) { LEADER_WEIGHT } else { 1 };
-            let cost = load.source.cost(now, load.fetches as u64, weight);
-            // Sessions start with different providers.
-            let turn = at.wrapping_add(around.session.0) % loads.len() as u64;
-            ((is_suspect(load), cost, leads(load), turn), *load)
-        })
-        .collect();
-    free.sort_by_key(|(order, _)| *order);
-    free.into_iter().map(|(_, load)| load).collect()
-}
-
-impl Load<'_> {
-    /// Returns true if the provider's bytes in flight allow another fetch.
-    fn has_room(&self) -> bool {
-        // Fetches are a little smaller than asked for, so two of them never quite fill a bound.
-        let is_bounded = self.most_bytes < PROVIDER_BYTES;
-        let reserve = if is_bounded { self.most_bytes / 4 } else { 0 };
-        self.bytes + reserve < self.most_bytes
-    }
-
-    fn late_at(&self) -> Option<Time> {
-        Some(self.oldest?.after(self.source.target() * 2))
-    }
-
-    fn is_late(&self, now: Time) -> bool {
-        self.late_at().is_some_and(|at| at <= now)
-    }
-
-    fn stall_time(&self, around: &ScheduleContext<'_>) -> Duration {
-        (self.source.target() * 4).min(around.fetch_timeout / 2)
-    }
-
-    fn stalled_at(&self, around: &ScheduleContext<'_>) -> Option<Time> {
-        let silent_since = self.oldest?.max(self.source.heard);
-        Some(silent_since.after(self.stall_time(around)))
-    }
-
-    fn is_stalled(&self, now: Time, around: &ScheduleContext<'_>) -> bool {
-        self.stalled_at(around).is_some_and(|at| at <= now)
-    }
 }

@@ -1,0 +1,208 @@
+//! A catch-up spares a source with a thin uplink, and fetches nothing twice over a thin downlink,
+//! whatever the size of the entries.
+//!
+//! The [draws](super::cheapest_way) allow 1 MiB on the slowest link, which takes half a minute
+//! here. So these tests compare a return with the same one among fast sources.
+
+use std::time::Duration;
+
+use quorate_core::{Bootstrap, GroupEvent, Refusal, unstable::replay};
+use quorate_sim::{FaultKind, Storage, World};
+
+use crate::cluster::{assert_no_violation, events, settle, wait, world, write};
+
+/// Bytes per second. Only a limited link counts its traffic.
+const FAST: u64 = 100_000_000;
+const THIN: u64 = 32_000;
+
+const MB: u32 = 1_000_000;
+const STATE: u32 = 12 * MB;
+
+/// Three voters, of which `late` misses writes.
+struct Group {
+    world: World,
+    leader: usize,
+    late: usize,
+    other: usize,
+}
+
+impl Group {
+    fn new(seed: u64) -> Self {
+        let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
+            scenario.storage = Storage::Disk;
+            scenario.profile.keep_log = true;
+        });
+        settle(&mut world);
+        let leader = world.leader().expect("a leader");
+        write(&mut world, leader, 10_000..10_000 + STATE / 40_000, 40_000);
+        settle(&mut world);
+        for peer in 0..3 {
+            world.set_bandwidth(peer, Some(FAST), Some(FAST));
+        }
+        Self {
+            world,
+            leader,
+            late: (leader + 1) % 3,
+            other: (leader + 2) % 3,
+        }
+    }
+
+    /// Writes `bytes` to distinct keys, in values of the size `value`.
+    fn write(&mut self, bytes: u32, value: u32) {
+        let (count, together) = (bytes / value, MB / value);
+        for first in (0..count).step_by(together as usize) {
+            let end = count.min(first + together);
+            write(&mut self.world, self.leader, first..end, value);
+        }
+    }
+
+    /// As [`Self::write`], while the late voter is down.
+    fn miss(&mut self, bytes: u32, value: u32) {
+        assert!(self.world.kill(self.late));
+        self.write(bytes, value);
+        self.world.run_for(Duration::from_secs(2));
+    }
+
+    /// Waits until the late voter has what is committed now. Returns the time for that.
+    fn catch_up(&mut self) -> Duration {
+        let began = self.world.now();
+        let wanted = self.world.view(self.leader).expect("it runs").commit;
+        wait(&mut self.world, 120, "return", |world| {
+            (world.view(self.late)).is_some_and(|view| view.applied.index >= wanted)
+        });
+        assert_no_violation(&self.world);
+        self.world.now() - began
+    }
+}
+
+/// Returns the time of a return, and the bytes that a source with this `uplink` has sent for it.
+fn beside_source(is_leader: bool, uplink: u64, value: u32) -> (Duration, u64) {
+    let mut group = Group::new(1);
+    group.miss(6 * MB, value);
+    let source = if is_leader { group.leader } else { group.other };
+    group.world.set_bandwidth(source, Some(uplink), Some(FAST));
+    let before = group.world.traffic(source).0;
+    group.world.start(group.late);
+    let took = group.catch_up();
+    // Answers that were no longer needed still occupy the link.
+    group.world.run_for(Duration::from_secs(20));
+    (took, group.world.traffic(source).0 - before)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_source_with_a_thin_uplink_costs_little_time_and_sends_little() {
+    for value in [2_000, 100_000, MB] {
+        let (usual, _) = beside_source(false, FAST, value);
+        for (is_leader, uplink) in [(false, THIN), (false, 3 * THIN), (true, 3 * THIN)] {
+            let (took, sent) = beside_source(is_leader, uplink, value);
+            let case = format!("values of {value}, leader {is_leader}, {uplink} B/s");
+            assert!(took < usual + Duration::from_secs(2), "{case}: {took:?}");
+            assert!(sent < 250_000, "{case}: {sent}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_entries_cross_a_thin_downlink_once() {
+    for seed in 0..3 {
+        let mut group = Group::new(seed);
+        // Small entries come first, so that their size is no guide to that of the others.
+        group.miss(50_000, 1_000);
+        write(&mut group.world, group.leader, 100..103, MB);
+        (group.world).set_bandwidth(group.late, Some(FAST), Some(2_000_000));
+        let before = group.world.traffic(group.late).1;
+        group.world.start(group.late);
+        // A token bucket passes the first bytes at once.
+        wait(&mut group.world, 10, "first entries", |world| {
+            world.traffic(group.late).1 > before + 40_000
+        });
+        (group.world).set_bandwidth(group.late, Some(FAST), Some(75_000));
+        group.catch_up();
+        group.world.run_for(Duration::from_secs(20));
+        let received = group.world.traffic(group.late).1 - before;
+        assert!(received < 3_450_000, "seed {seed}: {received}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_burst_fills_the_lagging_voters_link_and_not_the_thin_one_of_the_quorum() {
+    const DOWNLINK: u64 = 500_000;
+    for value in [20_000, 250_000, MB] {
+        let mut group = Group::new(1);
+        (group.world).set_bandwidth(group.late, Some(FAST), Some(DOWNLINK));
+        (group.world).set_bandwidth(group.other, Some(2 * THIN), Some(FAST));
+        let before = group.world.traffic(group.other).0;
+        group.write(6 * MB, value);
+        let took = group.catch_up();
+        let sent = group.world.traffic(group.other).0 - before;
+        assert!(took < Duration::from_secs(15), "{value}: {took:?}");
+        assert!(sent < 700_000, "{value}: {sent}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_source_that_has_paused_relieves_a_thin_leader_again() {
+    let mut group = Group::new(1);
+    group.miss(10 * MB, MB);
+    (group.world).set_bandwidth(group.leader, Some(4 * THIN), Some(FAST));
+    (group.world).set_bandwidth(group.other, Some(5_000_000), Some(FAST));
+    let before = group.world.traffic(group.late).1;
+    group.world.start(group.late);
+    wait(&mut group.world, 10, "first entries", |world| {
+        world.traffic(group.late).1 > before + 1_500_000
+    });
+    let ways = [(group.other, group.late)];
+    group.world.cut(&ways);
+    group.world.run_for(Duration::from_secs(3));
+    group.world.mend(&ways);
+    let took = group.catch_up();
+    assert!(took < Duration::from_secs(4), "{took:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn wrong_pieces_are_fetched_again_and_their_sender_is_reported() {
+    for seed in 0..4 {
+        let mut group = Group::new(seed);
+        group.miss(6 * MB, MB);
+        // Both sources then send pieces of one entry.
+        (group.world).set_bandwidth(group.late, Some(FAST), Some(500_000));
+        group.world.inject(FaultKind::WrongChunks {
+            peer: group.other,
+            chance: 200_000,
+            lasts: Duration::from_secs(600),
+        });
+        group.world.start(group.late);
+        group.catch_up();
+        let liar = group.world.member(group.other).expect("it runs").peer;
+        let reported = events(&group.world, group.late, |event| match event {
+            GroupEvent::ProviderSetAside { peer, reason } => {
+                (*reason == Refusal::WrongChunk).then_some(*peer)
+            }
+            _ => None,
+        });
+        assert_eq!(reported, [liar]);
+        assert!(group.world.marks().contains_key("referral.piece"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_missing_bytes_do_not_follow_from_the_number_of_entries() {
+    let mut group = Group::new(1);
+    group.miss(3 * MB, MB);
+    write(&mut group.world, group.leader, 100..400, 10);
+    (group.world).set_bandwidth(group.late, Some(FAST), Some(500_000));
+    group.world.start(group.late);
+    for megabytes in [3, 2, 1] {
+        wait(&mut group.world, 10, "estimate", |world| {
+            let progress = world.view(group.late).and_then(|view| replay(&view));
+            let missing = progress.and_then(|progress| progress.missing_bytes);
+            missing.is_some_and(|bytes| bytes.abs_diff(megabytes * 1_000_000) < 50_000)
+        });
+    }
+}
