@@ -125,7 +125,7 @@ impl Draw {
         let cause = [Crash, Leave, LostLeadership, Burst][rng.index(4)];
         let links = [OwnDownlink, OwnDownlink, LeadersUplink, ProvidersUplink];
         let slow_link = links[rng.index(links.len())];
-        Self {
+        let mut draw = Self {
             seed,
             keys: keys as u32,
             value: value as u32,
@@ -142,7 +142,19 @@ impl Draw {
             round_trip: Duration::from_micros(rng.scaled(500, 40_000)),
             tail: [256 << 10, 8 << 20][rng.index(2)],
             checkpoint_bytes: rng.between(3 << 20, 24 << 20),
+        };
+        if rng.index(5) == 0 {
+            draw.enlarge_values(rng.scaled(100_000, 1_000_000) as u32);
         }
+        draw
+    }
+
+    /// Gives the values this size, and keeps the bytes of the state and of the gap.
+    fn enlarge_values(&mut self, value: u32) {
+        for count in [&mut self.keys, &mut self.writes, &mut self.written_keys] {
+            *count = (*count * self.value / value).max(1);
+        }
+        self.value = value;
     }
 
     fn group(&self) -> World {
