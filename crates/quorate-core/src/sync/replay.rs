@@ -4,7 +4,7 @@
 //! A replay has the [`Sources`] of a restore, and so its window, its rate limit and its backoffs.
 //! It also has the same [choice of a source](super::load), and asks for no more at once than a
 //! restore would: a larger [`Block`] comes in pieces. The leader is not asked while another source
-//! answers without a queue.
+//! answers about as quickly as the leader could.
 //!
 //! Entries are appended in order, so one late answer holds up all others. A request therefore moves
 //! to another source in these cases:
@@ -15,9 +15,9 @@
 //! | has sent nothing | four target delays, or `fetch_timeout` if it is the last source |
 //! | still sends | two target delays, and four times what an idle source needs since then |
 //!
-//! A source is asked again for the same bytes only if it has answered a later request. If no source
-//! is left, the replay gives up. Wrong pieces do not show who sent them, so the replay then fetches
-//! only whole blocks.
+//! A source that was too slow may be asked again after its backoff. If all sources have been asked
+//! for some bytes in vain, the replay gives up. Wrong pieces do not show who sent them, so the
+//! replay then fetches only whole blocks.
 //!
 //! The rate limits cover the entries that were committed when the replay began. A limit on later
 //! ones could keep the peer behind for ever.
@@ -34,7 +34,7 @@ use super::{
     load::{Load, PROVIDER_BYTES, Ranking},
     restore::back_off,
     sources::{Source, Sources},
-    window::LEAST,
+    window::{FIRST, LEAST},
 };
 use crate::{
     catch_up::ReplayView,
@@ -273,9 +273,14 @@ impl Replay {
             full_weight: 1,
         };
         let is_able = |member| part == Part::Whole || raft.serves_pieces(member);
-        let able = |load: &Load<'_>| is_able(load.member) && !block.was_asked(load.member, part);
+        let able = |load: &Load<'_>| is_able(load.member) && !block.has_failed(load.member, part);
         let loads = Vec::from_iter(self.loads().filter(able));
-        let is_quick = |load: &Load<'_>| ranking.helps(now, load) && !load.source.has_queue();
+        // A thin link's queue lengthens its round trip, so the leader's distance is the measure.
+        let distance = raft.leader().map(|leader| raft.round_trip_to(leader));
+        let is_quick = |load: &Load<'_>| {
+            let round_trip = load.source.round_trip().min(distance.unwrap_or_default());
+            ranking.helps(now, load) && !load.source.has_queue(round_trip)
+        };
         let spares_leader = loads.iter().any(is_quick);
         // A much slower source would hold up the others, unless its measurement is old.
         let is_slow = |load: &Load<'_>| {
@@ -316,7 +321,8 @@ impl Replay {
                 is_full: true,
                 fetches: owed().count(),
                 bytes: self.owed_bytes(member),
-                most_bytes: PROVIDER_BYTES,
+                // A token bucket passes a first answer at once, and the window is common to all.
+                most_bytes: (FIRST + 2 * source.brought.bytes).min(PROVIDER_BYTES),
                 oldest: owed().map(|fetch| fetch.asked).min(),
             }
         })

@@ -275,14 +275,15 @@ impl Source {
     /// Returns true if this provider's answers wait in a queue that `other`'s do not. Its own
     /// link is then the bottleneck, and not the one that all answers share.
     pub(super) fn is_slower_than(&self, other: &Self) -> bool {
-        self.has_queue()
-            && other.typical > 0
-            && self.typical > other.typical.saturating_mul(LEADER_WEIGHT)
+        // A slow provider's batch shrinks until its answers are as quick as the others.
+        let is_slower = self.typical > other.typical.saturating_mul(LEADER_WEIGHT)
+            || self.rate < other.rate / LEADER_WEIGHT;
+        self.has_queue(self.round_trip) && other.typical > 0 && is_slower
     }
 
-    /// Returns true if this provider's answers wait in a queue, at either end.
-    pub(super) fn has_queue(&self) -> bool {
-        self.typical > 0 && window::has_queued(self.response_time(), self.round_trip)
+    /// Returns true if this provider's answers take longer than a path of this length explains.
+    pub(super) fn has_queue(&self, round_trip: Duration) -> bool {
+        self.typical > 0 && window::has_queued(self.response_time(), round_trip)
     }
 
     /// Returns true if the provider was sent a fetch at or after `time`.

@@ -20,7 +20,7 @@ use std::time::Duration;
 use crate::{limits, time::Time};
 
 /// The initial window: one second of a 256 kbit/s link.
-const FIRST: u64 = 32 << 10;
+pub(super) const FIRST: u64 = 32 << 10;
 
 /// The smallest window, and the smallest fetch.
 pub(super) const LEAST: u64 = 16 << 10;

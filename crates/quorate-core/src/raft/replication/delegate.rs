@@ -321,11 +321,14 @@ impl Raft {
         Delivery::Verified
     }
 
-    /// Drops the delegated appends if the leader has sent their entries itself, up to `end`.
+    /// Drops the delegated appends whose entries the leader has sent itself, up to `end`. The later
+    /// ones stay, because a slow append may arrive after the leader has delegated it too.
     #[inline]
-    pub(super) fn on_direct_append(&mut self, end: Index) {
-        if (self.delegations.open.first_key_value()).is_some_and(|(first, _)| *first < end) {
-            self.delegations.forget();
+    pub(super) fn on_direct_append(&mut self, end: Index, out: &mut Outbox) {
+        if self.has_delegations() {
+            let open = &mut self.delegations.open;
+            open.retain(|_, (delegation, _)| delegation.append.last.index > end);
+            self.append_delegated(out);
         }
     }
 

@@ -157,7 +157,7 @@ impl Raft {
         }
         self.stream.note_read(append.read);
         self.take_entries(from, append.previous, append.entries, append.commit, out);
-        self.on_direct_append(self.stream.matched());
+        self.on_direct_append(self.stream.matched(), out);
     }
 
     /// Returns false while the disk is full, or its write queue is.

@@ -157,9 +157,10 @@ impl Inflights {
     }
 
     /// Returns true if more entries may be delegated to a follower that fetches them within a
-    /// window of its own. The hashes run ahead, so that this window never waits for a round trip.
+    /// window of its own. The hashes run ahead, so that this window never waits for a round trip,
+    /// or for the last piece of a large entry.
     pub(crate) fn has_room_for_hashes(&self) -> bool {
-        self.bytes < (self.size * 4).min(limits::INFLIGHT_BYTES)
+        self.flights.len() < 2 || self.bytes < (self.size * 4).min(limits::INFLIGHT_BYTES)
     }
 
     /// Returns the number of appends in flight, and the bytes of their entries.

@@ -1,5 +1,7 @@
 //! The handling of the sources' answers in a replay: whole blocks, and pieces of them.
 
+use std::time::Duration;
+
 use super::{
     Replay,
     block::{Block, Fetch, FetchState, Part, Pieces},
@@ -13,6 +15,10 @@ use crate::{
     time::Time,
     wire::Replayed,
 };
+
+/// The time within which a driver reports a link's round trip. A slower answer on a link without
+/// one shows a thin link, and not a long one.
+const LINK_REPORT: Duration = Duration::from_millis(100);
 
 impl Replay {
     /// Records that data is arriving from a peer, which postpones the timeouts of its fetches.
@@ -139,10 +145,12 @@ impl Replay {
             was_used: fetch.was_window_used,
         };
         // A new link may not have been measured yet, and a window for no distance is small.
-        if let Some(source) = self.sources.get_mut(fetch.from)
-            && raft.round_trip_to(fetch.from).is_zero()
-        {
-            source.note_round_trip(sample.took);
+        let is_unmeasured = raft.round_trip_to(fetch.from).is_zero() && sample.took < LINK_REPORT;
+        if let Some(source) = self.sources.get_mut(fetch.from) {
+            source.brought.bytes += bytes;
+            if is_unmeasured {
+                source.note_round_trip(sample.took);
+            }
         }
         self.sources.on_answer(fetch.from, sample);
         // The source works again, so it may be asked once more for what it has left out.

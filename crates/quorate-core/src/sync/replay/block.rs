@@ -143,7 +143,17 @@ impl Block {
 
     /// Returns true if `member` has been asked for the start of `part`.
     pub(super) fn was_asked(&self, member: Member, part: Part) -> bool {
-        (self.fetches.iter()).any(|fetch| fetch.from == member && fetch.part.contains(part.start()))
+        self.fetches_of(member, part).next().is_some()
+    }
+
+    /// Returns true if `member` has refused the start of `part`, or has sent it wrong.
+    pub(super) fn has_failed(&self, member: Member, part: Part) -> bool {
+        (self.fetches_of(member, part)).any(|fetch| fetch.state == FetchState::Failed)
+    }
+
+    fn fetches_of(&self, member: Member, part: Part) -> impl Iterator<Item = &Fetch> {
+        let fetches = self.fetches.iter();
+        fetches.filter(move |fetch| fetch.from == member && fetch.part.contains(part.start()))
     }
 
     /// Stores a piece that lies within the block. Returns all pieces once they are complete.

@@ -206,3 +206,22 @@ fn the_missing_bytes_do_not_follow_from_the_number_of_entries() {
         });
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_source_whose_first_answer_is_quick_is_not_asked_for_the_whole_window() {
+    let mut group = Group::new(1);
+    group.miss(6 * MB, MB);
+    (group.world).set_bandwidth(group.late, Some(FAST), Some(500_000));
+    (group.world).set_bandwidth(group.other, Some(200_000), Some(FAST));
+    let before = group.world.traffic(group.other).0;
+    group.world.start(group.late);
+    wait(&mut group.world, 10, "first piece", |world| {
+        world.marks().contains_key("referral.piece")
+    });
+    (group.world).set_bandwidth(group.other, Some(THIN), Some(FAST));
+    group.world.run_for(Duration::from_secs(8));
+    // A link that stays full has sent 256 kB by now.
+    let sent = group.world.traffic(group.other).0 - before;
+    assert!(sent < 220_000, "{sent}");
+}
