@@ -3,8 +3,8 @@
 use std::{cell::Cell, time::Duration};
 
 use quorate_core::{
-    Bootstrap, ClientSequence, Cursor, GroupView, Index, Input, Lane,
-    wire::{Address, Message, Replication, encode_replication},
+    Bootstrap, ClientSequence, Cursor, Digest, GroupView, Index, Input, Lane,
+    wire::{Address, DelegatedAppend, Message, Replication, encode_replication},
 };
 
 use crate::common::{Wire, assert_committed, member};
@@ -148,4 +148,36 @@ fn only_the_reject_of_an_append_in_flight_makes_the_leader_send_entries_again() 
         assert_eq!(marks.contains("raft.late_reject"), is_late);
         assert_eq!(marks.contains("raft.logs_part"), !is_late);
     }
+}
+
+#[test]
+fn an_append_that_arrives_after_its_delegation_leaves_the_later_delegations() {
+    let mut wire = pair();
+    let before = view(&wire, FOLLOWER).last;
+    wire.lost = |_| true;
+    wire.lost_control = |message| matches!(message, Message::FetchEntries { .. });
+    assert_committed(&wire.write(LEADER, "slow"), "slow");
+    let slow = view(&wire, LEADER).last;
+    let later = Cursor::new(slow.term, slow.index.next());
+    for (previous, last) in [(before, slow), (slow, later)] {
+        let delegated = DelegatedAppend {
+            term: slow.term,
+            run: STREAM.get(),
+            previous,
+            last,
+            hash: Digest([0; 32]),
+            provider: view(&wire, LEADER).me,
+        };
+        wire.inject(LEADER, FOLLOWER, Message::Refer(Box::new(delegated)));
+    }
+    wire.lost = |_| false;
+    assert!(wire.run(LIMIT, is_current));
+
+    // Only a delegation that is still wanted can run out of sources.
+    let has_given_up = |wire: &Wire| {
+        let marks = &wire.nodes[FOLLOWER].marks;
+        marks.contains("referral.provider_out_of_reach")
+    };
+    assert!(!has_given_up(&wire));
+    assert!(wire.run(wire.profile.fetch_timeout * 2, has_given_up));
 }
