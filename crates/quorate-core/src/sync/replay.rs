@@ -3,8 +3,8 @@
 //!
 //! A replay has the [`Sources`] of a restore, and so its window, its rate limit and its backoffs.
 //! It also has the same [choice of a source](super::load), and asks for no more at once than a
-//! restore would: a larger [`Block`] comes in pieces. The leader is not asked while another source
-//! answers about as quickly as the leader could.
+//! restore would: a larger [`Block`] comes in pieces. Two [preferences](preference) narrow the
+//! choice.
 //!
 //! Entries are appended in order, so one late answer holds up all others. A request therefore moves
 //! to another source in these cases:
@@ -24,11 +24,15 @@
 
 mod answers;
 mod block;
+mod preference;
 pub(crate) mod provider;
 
 use std::time::Duration;
 
-use self::block::{Block, Fetch, FetchState, Part};
+use self::{
+    block::{Block, Fetch, FetchState, Part},
+    preference::{is_thin, leader_is_spared},
+};
 use super::{
     SyncOut,
     load::{Load, PROVIDER_BYTES, Ranking},
@@ -123,7 +127,8 @@ impl Replay {
     ) {
         self.wake_at = Time::NEVER;
         self.note_blocks(raft);
-        if self.blocks.is_empty() {
+        // The leader's entries have priority on the link, so any source would seem slow.
+        if self.blocks.is_empty() || raft.awaits_direct_entries() {
             return;
         }
         self.note_sources(raft);
@@ -247,9 +252,11 @@ impl Replay {
             self.wake_at = self.wake_at.min(late_at);
             return;
         }
+        // An idle source's measurement may be forgotten by then.
+        self.wake_at = self.wake_at.min(now.after(source.target()));
         let other = self.untried(block, fetch.part).find(|(member, other)| {
             let is_idle = other.is_open(now) && self.owed_bytes(*member) == 0;
-            is_idle && !other.was_asked_since(late_at) && raft.serves_pieces(*member)
+            is_idle && other.is_forgotten(now) && raft.serves_pieces(*member)
         });
         if let Some((to, _)) = other.filter(|_| block.size().is_some()) {
             out.mark("referral.probe");
@@ -275,21 +282,9 @@ impl Replay {
         let is_able = |member| part == Part::Whole || raft.serves_pieces(member);
         let able = |load: &Load<'_>| is_able(load.member) && !block.has_failed(load.member, part);
         let loads = Vec::from_iter(self.loads().filter(able));
-        // A thin link's queue lengthens its round trip, so the leader's distance is the measure.
-        let distance = raft.leader().map(|leader| raft.round_trip_to(leader));
-        let is_quick = |load: &Load<'_>| {
-            let round_trip = load.source.round_trip().min(distance.unwrap_or_default());
-            ranking.helps(now, load) && !load.source.has_queue(round_trip)
-        };
-        let spares_leader = loads.iter().any(is_quick);
-        // A much slower source would hold up the others, unless its measurement is old.
-        let is_slow = |load: &Load<'_>| {
-            let mut working = loads.iter().filter(|other| other.works(now));
-            working.any(|other| load.source.is_slower_than(other.source))
-                && load.source.cost(now, load.fetches as u64, 1) > 0
-        };
+        let is_spared = leader_is_spared(now, &ranking, &loads, raft);
         let mut free = ranking.free(now, &loads).into_iter();
-        let best = free.find(|load| !(is_slow(load) || (spares_leader && ranking.leads(load))));
+        let best = free.find(|it| !(is_thin(now, it, &loads) || (is_spared && ranking.leads(it))));
 
         let mut earlier = self.blocks[..place].iter().flat_map(Block::waiting);
         let is_earlier = |fetch: &Fetch| fetch.part.start() < part.start();
@@ -298,7 +293,10 @@ impl Replay {
         }
         // Everything in the window waits for this part, so even a source in backoff will do.
         let untried = self.untried(block, part);
-        let last_resort = untried.min_by_key(|(_, source)| !source.is_open(now));
+        let last_resort = untried.min_by_key(|(member, source)| {
+            let is_leader = raft.leader() == Some(*member);
+            (!source.is_open(now), is_leader == is_spared)
+        });
         (best.map(|load| load.member)).or(last_resort.map(|(member, _)| member))
     }
 
@@ -371,7 +369,8 @@ impl Replay {
     ) {
         let (block, window) = (&self.blocks[place], &self.sources.window);
         let DelegatedAppend { previous, last, .. } = block.delegation.append;
-        let part = match self.sources.get(to) {
+        let source = self.sources.get(to);
+        let part = match source {
             Some(source) if self.takes_pieces && raft.serves_pieces(to) => {
                 block.portion(part, source.batch.bytes.min(window.fetch_bytes()))
             }
@@ -390,6 +389,8 @@ impl Replay {
             asked: now,
             expected,
             delivered_before: window.delivered(),
+            brought_before: source.map_or(0, |source| source.brought.bytes),
+            was_forgotten: source.is_some_and(|source| source.is_forgotten(now)),
             was_window_used: self.asked_bytes() + expected >= window.size() / 2,
         };
         self.blocks[place].fetches.push(fetch);

@@ -66,6 +66,9 @@ pub(super) struct Source {
     /// Bytes per second of one fetch, smoothed; 0 before the first answer.
     pub(super) rate: u64,
     latest: Option<Sample>,
+    /// The nanoseconds per KiB with all of its fetches together, smoothed; 0 if unknown. Unlike a
+    /// rate, this does not remember the first bytes through a token bucket for long.
+    pace: u64,
     /// Whether the link is down. Backoffs alone would not do: among many providers that are gone,
     /// one would always be out of its backoff, and the session would never ask for a new snapshot.
     pub(super) is_gone: bool,
@@ -137,6 +140,7 @@ impl Sources {
             round_trip: Duration::ZERO,
             rate: 0,
             latest: None,
+            pace: 0,
             is_gone: false,
             route: Route::Fetches,
             backoff: None,
@@ -275,15 +279,36 @@ impl Source {
     /// Returns true if this provider's answers wait in a queue that `other`'s do not. Its own
     /// link is then the bottleneck, and not the one that all answers share.
     pub(super) fn is_slower_than(&self, other: &Self) -> bool {
-        // A slow provider's batch shrinks until its answers are as quick as the others.
-        let is_slower = self.typical > other.typical.saturating_mul(LEADER_WEIGHT)
-            || self.rate < other.rate / LEADER_WEIGHT;
+        let is_slower = self.typical > other.typical.saturating_mul(LEADER_WEIGHT);
         self.has_queue(self.round_trip) && other.typical > 0 && is_slower
     }
 
     /// Returns true if this provider's answers take longer than a path of this length explains.
     pub(super) fn has_queue(&self, round_trip: Duration) -> bool {
         self.typical > 0 && window::has_queued(self.response_time(), round_trip)
+    }
+
+    /// Records an answer, during which this provider has delivered `delivered` bytes in all.
+    pub(super) fn note_pace(&mut self, sample: Sample, delivered: u64, replaces: bool) {
+        let per_kib = |time: Duration, bytes: u64| (time.as_nanos() << 10) / u128::from(bytes + 1);
+        // A lone fetch leaves the link idle for a round trip, which further ones would use.
+        let transfer = (sample.took.saturating_sub(self.round_trip)).max(sample.took / 4);
+        let pace = per_kib(sample.took, delivered).min(per_kib(transfer, sample.bytes));
+        let before = if replaces { 0 } else { self.pace };
+        self.pace = smooth(before, u64::try_from(pace).unwrap_or(u64::MAX));
+    }
+
+    /// Returns the rate that this provider has shown, in percent of `other`'s, if both have one.
+    pub(super) fn percent_of(&self, other: &Self) -> Option<u64> {
+        let percent = other.pace.saturating_mul(100).checked_div(self.pace);
+        percent.filter(|_| other.pace > 0)
+    }
+
+    /// Returns true if the provider has been idle for so long that its speed may have changed.
+    pub(super) fn is_forgotten(&self, now: Time) -> bool {
+        let took = self.latest.map_or(Duration::ZERO, |latest| latest.took);
+        let lasts = took.max(self.target()) * FORGOTTEN_AFTER as u32;
+        self.asked.is_none_or(|asked| now.since(asked) >= lasts)
     }
 
     /// Returns true if the provider was sent a fetch at or after `time`.

@@ -276,6 +276,13 @@ impl Raft {
         !self.delegations.open.is_empty()
     }
 
+    /// Returns true if entries that the leader has sent itself must still arrive before the first
+    /// delegated ones.
+    pub(crate) fn awaits_direct_entries(&self) -> bool {
+        let first = self.delegations.open.first_key_value();
+        first.is_some_and(|(previous, _)| *previous > self.stream.matched())
+    }
+
     pub(crate) fn newest_delegation(&self) -> Option<&Delegation> {
         Some(&self.delegations.open.last_key_value()?.1.0)
     }

@@ -91,6 +91,8 @@ pub(crate) struct Progress {
 struct Replays {
     /// The end of the gap that is not delegated again.
     direct_upto: Index,
+    /// The last entry that the leader had sent itself when it began to delegate.
+    sent_upto: Index,
     /// Whether the follower chooses its providers, and tries others after a failure.
     fetches: bool,
     /// Whether the follower has a large gap that was found on this link.
@@ -516,6 +518,7 @@ impl Progress {
             self.replays.direct_upto = upto;
         }
         if !self.is_delegating() {
+            self.replays.sent_upto = self.next.previous();
             self.start_replay();
         }
         self.mode = Mode::Delegate(upto);
@@ -643,8 +646,9 @@ impl Progress {
                 self.probe(previous.map_or(self.next, |sent| sent.index.next()));
             }
             Mode::Replicate => self.probe(self.next),
-            // The missing entries come from another member, on a link that the check cannot test.
-            Mode::Delegate(_) => self.probe(self.matched.next()),
+            // Delegated entries come on a link that the check cannot test. The leader's own may
+            // still be arriving, and would then be fetched too.
+            Mode::Delegate(_) => self.probe(self.matched.max(self.replays.sent_upto).next()),
             Mode::Stage(_) => {}
             Mode::Behind { .. } => return,
         }

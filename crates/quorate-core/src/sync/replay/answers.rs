@@ -11,7 +11,11 @@ use crate::{
     id::Member,
     outbox::Outbox,
     raft::{Raft, replication::delegate::Delivery},
-    sync::{SyncOut, restore::back_off, window::Sample},
+    sync::{
+        SyncOut,
+        restore::back_off,
+        window::{LEAST, Sample},
+    },
     time::Time,
     wire::Replayed,
 };
@@ -150,6 +154,11 @@ impl Replay {
             source.brought.bytes += bytes;
             if is_unmeasured {
                 source.note_round_trip(sample.took);
+            }
+            // A small answer measures only the round trip.
+            let delivered = source.brought.bytes - fetch.brought_before;
+            if delivered >= LEAST / 4 {
+                source.note_pace(sample, delivered, fetch.was_forgotten);
             }
         }
         self.sources.on_answer(fetch.from, sample);

@@ -41,7 +41,11 @@ pub(super) struct Fetch {
     pub(super) state: FetchState,
     pub(super) asked: Time,
     pub(super) expected: u64,
+    /// The bytes that all sources, and that this one, had delivered at the time of the request.
     pub(super) delivered_before: u64,
+    pub(super) brought_before: u64,
+    /// Whether the source's earlier measurement was too old to count.
+    pub(super) was_forgotten: bool,
     pub(super) was_window_used: bool,
 }
 

@@ -225,3 +225,19 @@ fn a_source_whose_first_answer_is_quick_is_not_asked_for_the_whole_window() {
     let sent = group.world.traffic(group.other).0 - before;
     assert!(sent < 220_000, "{sent}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_leader_sends_little_if_the_late_peers_own_link_is_the_bottleneck() {
+    for downlink in [64_000, 250_000, 1_000_000] {
+        let mut group = Group::new(1);
+        group.miss(4 * MB, MB);
+        (group.world).set_bandwidth(group.late, Some(FAST), Some(downlink));
+        let before = group.world.traffic(group.leader).0;
+        group.world.start(group.late);
+        group.catch_up();
+        let sent = group.world.traffic(group.leader).0 - before;
+        // A minute of heartbeats is part of that.
+        assert!(sent < 1_200_000, "{downlink} B/s: {sent}");
+    }
+}

@@ -156,6 +156,17 @@ fn a_timeout_keeps_the_entries_of_a_follower_that_answers_heartbeats_for_a_while
 }
 
 #[test]
+fn a_timeout_delegates_nothing_that_the_leader_has_sent_itself() {
+    let mut progress = streaming();
+    progress.sent(Index(6), limits::COMMAND, Time(1), MAX_TIMEOUT);
+    assert!(progress.delegate(Index(9), true));
+    progress.sent(Index(7), limits::COMMAND, Time(1), MAX_TIMEOUT);
+    progress.check_for_loss();
+    assert!(progress.is_probing());
+    assert_eq!(progress.next, Index(7));
+}
+
+#[test]
 fn a_delegated_entry_that_fills_the_window_has_the_link_to_itself() {
     let mut progress = Progress::new(1, Index(1), Time(1));
     assert!(progress.delegate(Index(3), false));

@@ -1,0 +1,50 @@
+//! The sources that a replay leaves out, although they could take a request.
+//!
+//! Both rules compare the rates that sources have shown. Response times would not do: if this
+//! peer's own link is the bottleneck, the source with the fewest requests always answers soonest.
+//! A source that was left out is tried again once its measurement is old.
+
+use crate::{
+    raft::Raft,
+    sync::load::{Load, Ranking},
+    time::Time,
+};
+
+/// The percent of the leader's rate at which another source replaces it.
+const AS_GOOD: u64 = 75;
+
+/// The percent of another source's rate below which a source only holds up the others.
+const THIN: u64 = 25;
+
+/// Returns true if the leader would not make the replay faster. All writes wait for its link.
+pub(super) fn leader_is_spared(
+    now: Time,
+    ranking: &Ranking,
+    loads: &[Load<'_>],
+    raft: &Raft,
+) -> bool {
+    let Some(leader) = loads.iter().find(|load| ranking.leads(load)) else {
+        return false;
+    };
+    loads.iter().filter(|it| !ranking.leads(it)).any(|load| {
+        // A thin link's queue lengthens its round trip, so the leader's distance is the measure.
+        let round_trip = (load.source.round_trip()).min(raft.round_trip_to(leader.member));
+        let is_quick = ranking.helps(now, load) && !load.source.has_queue(round_trip);
+        let is_as_good = load.source.is_open(now)
+            && load.source.missed() == 0
+            && load.source.percent_of(leader.source) >= Some(AS_GOOD)
+            && !leader.source.is_forgotten(now);
+        is_quick || is_as_good
+    })
+}
+
+/// Returns true if a source's own link is much slower than that of another, which works.
+pub(super) fn is_thin(now: Time, load: &Load<'_>, loads: &[Load<'_>]) -> bool {
+    let source = load.source;
+    let is_much_faster = |other: &Load<'_>| {
+        other.works(now) && source.percent_of(other.source).is_some_and(|it| it < THIN)
+    };
+    source.has_queue(source.round_trip())
+        && !source.is_forgotten(now)
+        && loads.iter().any(is_much_faster)
+}
