@@ -471,7 +471,7 @@ impl World {
     /// when this peer dies.
     ///
     /// The leader may promote one or two learners that have just died, to reach an odd number of
-    /// voters, or in place of a voter that leaves.
+    /// voters.
     pub(crate) fn survives_without(&self, number: usize) -> bool {
         // A peer in another history keeps nothing of this one, and a peer without a history may
         // join any.
@@ -497,8 +497,7 @@ impl World {
             let enter = enter.min(configuration.learners.len());
             let successors = configuration.learners.iter().filter(dead).count();
             let lost = configuration.voters.iter().filter(dead).count() + successors.min(enter);
-            let growth = if self.is_anyone_leaving() { 0 } else { enter };
-            configuration.quorum(keeps) && 2 * lost < voters + growth
+            configuration.quorum(keeps) && 2 * lost < voters + enter
         };
         let known = self.checkers.configuration();
         let committed = known.is_none_or(|known| survives(known, self.checkers.living_one()));

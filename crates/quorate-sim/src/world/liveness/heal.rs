@@ -367,14 +367,14 @@ impl World {
         process.is_some_and(|process| process.versions != newest)
     }
 
-    /// Returns true if every voter runs and none is leaving, so that one may be restarted.
+    /// Returns true if every member runs and none is leaving, so that a voter may be restarted.
     fn is_orderly(&self) -> bool {
         let living: Vec<Member> = (0..self.peers())
             .filter_map(|peer| self.member(peer))
             .collect();
         let configuration = self.checkers.configuration();
         let is_alive = |one: &Configuration| one.voters.iter().all(|voter| living.contains(voter));
-        !self.is_shrinking() && configuration.is_some_and(is_alive)
+        !self.is_shrinking() && !self.awaits_learner() && configuration.is_some_and(is_alive)
     }
 
     fn is_renewable(&self, number: usize) -> bool {
