@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { assertFitsWindow, browserTest, button, member, post } from "./harness";
+import { assertFitsWindow, browserTest, button, member, post } from "./harness.ts";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 const WAIT = ["--timeout-ms", "60s"];

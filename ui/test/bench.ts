@@ -3,7 +3,7 @@
 import { Agent, request } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Page } from "playwright-core";
-import { button, member, World } from "./harness";
+import { button, member, World } from "./harness.ts";
 
 const [ROUNDS, ROUND_MS, CONNECTIONS] = [Number(process.argv[2] ?? 15), 3_000, 64];
 

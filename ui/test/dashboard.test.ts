@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { assertFitsWindow, browserTest, button, member, post, stop } from "./harness";
+import { assertFitsWindow, browserTest, button, member, post, stop } from "./harness.ts";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 const ALONE = ["up", "--bootstrap", "alone"];

@@ -13,7 +13,7 @@ import {
   PATIENCE_MS,
   printedUrl,
   stop,
-} from "../../clients/typescript/test/browser/processes";
+} from "../../clients/typescript/test/browser/processes.ts";
 
 export { CHROMIUM, stop };
 

@@ -5,7 +5,7 @@ import { type ChildProcess, execFileSync } from "node:child_process";
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
-import { CHROMIUM, type World } from "./harness";
+import { CHROMIUM, type World } from "./harness.ts";
 
 /** `.ci/run` unpacks avahi and its module for the system's resolver here. Debian 13 uses `usr`. */
 const AVAHI_LIBRARIES = ["lib", "usr/lib"]
@@ -36,11 +36,15 @@ export async function prints(process: ChildProcess, text: string, stream = proce
 }
 
 export class Machine {
-  private constructor(
-    private readonly world: World,
-    readonly pid: number,
-    readonly address: string,
-  ) {}
+  private readonly world: World;
+  readonly pid: number;
+  readonly address: string;
+
+  private constructor(world: World, pid: number, address: string) {
+    this.world = world;
+    this.pid = pid;
+    this.address = address;
+  }
 
   static async create(world: World, address: string): Promise<Machine> {
     const script = "ip link set lo up; echo up; exec sleep infinity";
@@ -70,10 +74,13 @@ export class Machine {
 }
 
 export class Lan {
-  private constructor(
-    private readonly world: World,
-    private readonly bridge: Machine,
-  ) {}
+  private readonly world: World;
+  private readonly bridge: Machine;
+
+  private constructor(world: World, bridge: Machine) {
+    this.world = world;
+    this.bridge = bridge;
+  }
 
   static async create(world: World): Promise<Lan> {
     const bridge = await Machine.create(world, "");

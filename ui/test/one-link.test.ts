@@ -6,9 +6,9 @@ import { symlinkSync } from "node:fs";
 import { join as joinPath } from "node:path";
 import { test } from "node:test";
 import type { Page } from "playwright-core";
-import { EXAMPLES, stop, World } from "./harness";
-import { Lan, type Machine, prints, startAvahi, startDns, whyNoLan } from "./lan";
-import { follow, join, message, type Peer, say } from "./web-chat";
+import { EXAMPLES, stop, World } from "./harness.ts";
+import { Lan, type Machine, prints, startAvahi, startDns, whyNoLan } from "./lan.ts";
+import { follow, join, message, type Peer, say } from "./web-chat.ts";
 
 interface Rig {
   world: World;

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import type { Page } from "playwright-core";
-import { assertFitsWindow, browserTest, button, member, stop } from "./harness";
+import { assertFitsWindow, browserTest, button, member, stop } from "./harness.ts";
 
 const DEMO = ["demo", "--ui", "--entries", "5000"];
 

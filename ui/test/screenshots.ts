@@ -2,8 +2,8 @@
 
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { button, post, screenshot, stop, World } from "./harness";
-import * as chat from "./web-chat";
+import { button, post, screenshot, stop, World } from "./harness.ts";
+import * as chat from "./web-chat.ts";
 
 async function playground(world: World): Promise<void> {
   const { ui } = await world.start(["demo", "--ui", "--entries", "20000"]);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { assertFitsWindow, browserTest, button } from "./harness";
+import { assertFitsWindow, browserTest, button } from "./harness.ts";
 
 browserTest("a planted bug leads to its violation", async (world) => {
   world.run(["simulate", "--bug", "figure-eight", "--html", "run.html"], 1);

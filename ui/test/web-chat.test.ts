@@ -1,8 +1,8 @@
 // The page of `examples/web-chat`, against real peers.
 
 import assert from "node:assert/strict";
-import { assertFitsWindow, browserTest, button, stop } from "./harness";
-import { addPeers, join, message, say, setHidden, startPeer, status } from "./web-chat";
+import { assertFitsWindow, browserTest, button, stop } from "./harness.ts";
+import { addPeers, join, message, say, setHidden, startPeer, status } from "./web-chat.ts";
 
 browserTest("an open chat outlives the peer that served it, and an outage", async (world) => {
   const first = await startPeer(world, "one");

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Locator, Page } from "playwright-core";
-import { button, type World } from "./harness";
+import { button, type World } from "./harness.ts";
 
 export interface Peer {
   process: ChildProcess;

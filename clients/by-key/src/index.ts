@@ -33,7 +33,7 @@ export async function byKey(
     throw new Error("the only option of byKey is the function onChange");
   }
   if (typeof WebSocket === "undefined") {
-    throw new Error("a relay needs WebSocket: use Node 22, or run node --experimental-websocket");
+    throw new Error("a relay needs WebSocket: use a browser, or Node 26 or later");
   }
   await load();
   return new KeyTransport(connectionString, onChange);

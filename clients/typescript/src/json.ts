@@ -61,7 +61,7 @@ const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d
 export function parse<T>(text: string): T {
   try {
     if (!/[:,[]\s*-?\d{16}/.test(text)) return JSON.parse(text) as T;
-    // Node 20 shows a reviver no source text, so each number is replaced by its index in a table.
+    // Safari 17 shows a reviver no source text, so each number is replaced by its index in a table.
     const numbers: Integer[] = [];
     const indexed = text.replace(STRING_OR_NUMBER, (token) => {
       if (token.startsWith('"')) return token;

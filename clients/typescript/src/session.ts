@@ -228,7 +228,7 @@ export class Session {
     return this.#inTurn(call.signal, async (deadline) => {
       const write: Write = { mayBeApplied: false };
       // The CORS preflight of release 0.1.2 does not allow the header.
-      if (!this.#isBrowser) write.nonce = await nonce();
+      if (!this.#isBrowser) write.nonce = nonce();
       for (;;) {
         const client = await this.#registered(deadline, call.signal);
         const { credentials } = client;

@@ -27,7 +27,7 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
   return () => all.delete(listener);
 }
 
-/** Runs `work` with a signal that follows each of `sources`. Node 18 lacks `AbortSignal.any`. */
+/** Runs `work` with a signal that follows all `sources`. Firefox 120 lacks `AbortSignal.any`. */
 export async function withSignals<T>(
   sources: (AbortSignal | undefined)[],
   work: (signal: AbortSignal) => Promise<T>,

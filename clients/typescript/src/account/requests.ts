@@ -21,7 +21,7 @@ export async function signIn(peers: string[], credentials: unknown, timeoutMs: n
   const body = stringify(credentials, "the credentials");
   const headers: Record<string, string> = { "content-type": "application/json" };
   // Without a nonce, each attempt whose response is lost would take one of the user's sessions.
-  const unique = await nonce();
+  const unique = nonce();
   if (unique) headers["quorate-nonce"] = unique;
   const request = { method: "POST", path, headers, body } as const;
   const [deadline, backoff] = [performance.now() + timeoutMs, new Backoff()];

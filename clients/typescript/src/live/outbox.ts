@@ -158,7 +158,7 @@ export class Outbox {
 
   /** Handles the 409 for a batch that began at `sent`, unless another tab may have caused it. */
   async stop(sent: State, stop: Stop): Promise<void> {
-    const device = await randomId();
+    const device = randomId();
     await this.#edit((state) => {
       if (state.device !== sent.device || state.history !== sent.history) return;
       if (state.decided !== sent.decided) return;
@@ -170,7 +170,7 @@ export class Outbox {
   }
 
   async restart(pending: "resend" | "discard"): Promise<void> {
-    const device = await randomId();
+    const device = randomId();
     await this.#edit(async (state, tables) => {
       // Another tab may have restarted the outbox, and a second restart would repeat writes.
       if (!state.stop) return;
@@ -236,10 +236,8 @@ export class Outbox {
   }
 
   async #store(writes: NewWrite[]): Promise<void> {
-    const chained = await Promise.all(
-      writes.map(async (write) => ({ write, chain: await randomId() })),
-    );
-    const device = await randomId();
+    const chained = writes.map((write) => ({ write, chain: randomId() }));
+    const device = randomId();
     const edit: Edit = async (state, tables) => {
       if (state.needsRecount) await recount(state, tables);
       state.device ||= device;
@@ -430,8 +428,8 @@ function contentOf({ id, members }: StoredWrite): QueuedWrite {
   return freeze(parse<QueuedWrite>(`{"id":${id},${members}}`));
 }
 
-async function randomId(): Promise<string> {
-  const id = await nonce();
+function randomId(): string {
+  const id = nonce();
   if (id) return id;
   throw new QuorateError("other", "this platform lacks `crypto.getRandomValues`: add a polyfill");
 }
