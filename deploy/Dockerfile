@@ -1,6 +1,6 @@
 # Build from the repository's root: docker build --file deploy/Dockerfile --tag quorate .
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN CARGO_PROFILE_RELEASE_STRIP=true cargo build --locked --release -p quorate-cli

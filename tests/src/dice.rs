@@ -59,7 +59,6 @@ impl Dice {
 }
 
 impl Drop for Dice {
-    #[expect(clippy::print_stderr, reason = "the report of a test that has failed")]
     fn drop(&mut self) {
         if let Some(seed) = self.seed.filter(|_| std::thread::panicking()) {
             eprintln!("--- replay with QUORATE_TEST_SEED={seed}");

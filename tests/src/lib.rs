@@ -25,6 +25,6 @@ pub use http::{Request, Response, Stream};
 pub use process::{Ran, Up, World, finish, mode, signal};
 pub use selection::{rounds, skip, thorough};
 pub use wait::{PATIENCE, eventually, pause, settles, uninterrupted};
-// A dev-dependency cannot be optional, so the tests in network namespaces get it from here.
+// A dev-dependency cannot be optional, so the tests get these from here.
 #[cfg(feature = "networks")]
-pub use iroh_relay;
+pub use {iroh_gossip, iroh_relay};

@@ -344,7 +344,6 @@ impl Up {
 
 impl Drop for Up {
     /// Kills the process, and prints its output if the test has failed.
-    #[expect(clippy::print_stderr, reason = "the report of a test that has failed")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             let lines = self.lines().join("\n");

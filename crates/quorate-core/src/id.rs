@@ -64,24 +64,29 @@ macro_rules! byte_id {
 
 byte_id!(
     /// The id of a peer: its ed25519 public key.
-    PeerId, 32
+    PeerId,
+    32
 );
 byte_id!(
     /// The id of a network, derived from its name.
-    NetworkId, 16
+    NetworkId,
+    16
 );
 byte_id!(
     /// The id of a group, derived from its key and the name of its state machine.
-    GroupId, 16
+    GroupId,
+    16
 );
 byte_id!(
     /// The id of one history of a group: the digest of its first configuration. Two separate
     /// bootstraps of a group have different ids.
-    GenesisId, 16
+    GenesisId,
+    16
 );
 byte_id!(
     /// The BLAKE3 root digest of a snapshot.
-    Digest, 32
+    Digest,
+    32
 );
 
 impl NetworkId {

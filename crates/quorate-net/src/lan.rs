@@ -12,6 +12,8 @@
 #[cfg(feature = "mdns")]
 mod announcement;
 #[cfg(feature = "mdns")]
+mod codec;
+#[cfg(feature = "mdns")]
 pub(crate) mod name;
 #[cfg(feature = "mdns")]
 mod records;

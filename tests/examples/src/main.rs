@@ -7,6 +7,9 @@
     reason = "the example `bank` has a module `bank`"
 )]
 
+// The manifest says why it names this crate.
+use argon2 as _;
+
 #[path = "../../../examples/admission/src/main.rs"]
 mod admission;
 #[path = "../../../examples/bank/src/main.rs"]

@@ -1,12 +1,12 @@
 //! Quorate beside iroh-gossip on one endpoint and one router.
 
 use futures::StreamExt;
-use iroh_gossip::{Gossip, TopicId, api::Event};
 use quorate::{
     Bootstrap, Group, GroupKey, Network, Read,
     iroh::{Endpoint, address_lookup::memory::MemoryLookup, protocol::Router},
     presets::Loopback,
 };
+use quorate_tests::iroh_gossip::{self, Gossip, TopicId, api::Event};
 
 use crate::common::{rendezvous_dir, soon};
 

@@ -126,7 +126,7 @@ impl Store {
             written.map_err(|cause| {
                 let mut file = store.0.1.write().unwrap_or_else(PoisonError::into_inner);
                 // A closed store stays closed.
-                file.failure = Some(cause.to_string()).filter(|_| file.database.is_some());
+                file.failure = file.database.is_some().then(|| cause.to_string());
                 store.unwritable(&cause)
             })
         });

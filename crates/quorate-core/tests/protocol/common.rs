@@ -336,7 +336,7 @@ impl Wire {
             for number in 0..self.nodes.len() {
                 let idle = self.nodes[number].inbox.is_empty() || !self.nodes[number].up;
                 if let Some((turns, doomed)) = self.fuse.filter(|_| !idle) {
-                    self.fuse = Some((turns - 1, doomed)).filter(|_| turns > 1);
+                    self.fuse = (turns > 1).then(|| (turns - 1, doomed));
                     if self.fuse.is_none() {
                         self.kill(doomed);
                     }

@@ -192,7 +192,7 @@ impl Loan {
                 .filter(|sum| *sum <= most)
         };
         let is_granted = self.budget.borrowed[self.borrower as usize]
-            .fetch_update(Relaxed, Relaxed, change)
+            .try_update(Relaxed, Relaxed, change)
             .is_ok();
         if is_granted {
             self.bytes = bytes;

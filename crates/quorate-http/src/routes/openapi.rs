@@ -110,12 +110,12 @@ fn complete(mut api: openapi::OpenApi) -> openapi::OpenApi {
 
 fn add_common_parts(operation: &mut Operation) {
     // Generators drop an operation whose body has no media type that they know.
-    if let Some(body) = &mut operation.request_body
+    if let Some(RefOr::T(body)) = &mut operation.request_body
         && !body.content.contains_key("application/json")
     {
         let bytes = Content::new(Some(Ref::from_schema_name(RawValue::name())));
         body.content
-            .insert("application/octet-stream".to_owned(), bytes);
+            .insert("application/octet-stream".to_owned(), bytes.into());
     }
     let error = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
     let text = match operation.operation_id.as_deref() {
@@ -132,7 +132,7 @@ fn add_common_parts(operation: &mut Operation) {
     for response in responses.values_mut() {
         if let RefOr::T(response) = response {
             let name = "Quorate-Cursor".to_owned();
-            response.headers.insert(name, cursor.clone());
+            response.headers.insert(name, cursor.clone().into());
         }
     }
 }

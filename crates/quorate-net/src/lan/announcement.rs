@@ -13,7 +13,7 @@
 
 use quorate_core::{GroupId, GroupKey, NetworkId, PeerId};
 use simple_dns::{
-    Name, OPCODE, Packet, RCODE,
+    Name, Packet,
     rdata::{RData, TXT},
 };
 
@@ -121,33 +121,24 @@ impl Announcement {
     }
 }
 
-/// Returns `None` for a packet that is malformed, or that RFC 6762 says to ignore (18.3, 18.11).
-pub(super) fn parse(bytes: &[u8]) -> Option<Packet<'_>> {
-    // The parser reserves room for as many entries as the header claims. The smallest has 5 bytes.
-    let counts = bytes.get(4..12)?.chunks(2);
-    let entries = counts.map(|count| usize::from(u16::from_be_bytes([count[0], count[1]])));
-    if entries.sum::<usize>() > bytes.len() / 5 {
-        return None;
-    }
-    let packet = Packet::parse(bytes).ok()?;
-    (packet.opcode() == OPCODE::StandardQuery && packet.rcode() == RCODE::NoError).then_some(packet)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{lan::records::Records, limits::LAN_PACKET};
+    use crate::{
+        lan::{codec, records::Records},
+        limits::LAN_PACKET,
+    };
 
     fn encode(announcement: &Announcement) -> Vec<u8> {
         let local = ["[fd00::1]:7000".parse().unwrap(); LAN_ADDRESSES];
         let response = Records::new(announcement, &local).unwrap().response();
-        response.build_bytes_vec_compressed().unwrap()
+        codec::encode(&response).unwrap()
     }
 
     fn decode(bytes: &[u8]) -> Option<Announcement> {
-        Announcement::read(&parse(bytes)?)
+        Announcement::read(&codec::parse(bytes)?)
     }
 
     fn network() -> NetworkId {

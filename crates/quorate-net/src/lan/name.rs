@@ -26,7 +26,7 @@ use tracing::debug;
 
 use self::claim::{Claim, Tag};
 use super::{
-    announcement,
+    codec,
     sockets::{PORT, join},
 };
 use crate::limits::{LAN_NAME_TTL, LAN_PACKET, LAN_SOCKETS};
@@ -161,7 +161,7 @@ impl LanName {
     /// Handles a packet that the first link has received.
     fn on_packet(&mut self, bytes: &[u8], from: SocketAddr, is_healthy: impl Fn() -> bool) {
         let (link, now) = (&mut self.links[0], Instant::now());
-        let Some(packet) = announcement::parse(bytes) else {
+        let Some(packet) = codec::parse(bytes) else {
             return;
         };
         if packet.has_flags(PacketFlag::RESPONSE) {
@@ -196,7 +196,7 @@ impl Drop for LanName {
 impl Link {
     /// A failure is not retried, because queries repeat.
     fn send(&self, packet: &Packet<'_>, to: SocketAddr) {
-        let bytes = packet.build_bytes_vec_compressed().unwrap_or_default();
+        let bytes = codec::encode(packet).unwrap_or_default();
         if let Err(error) = SockRef::from(&self.udp).send_to(&bytes, &to.into()) {
             debug!(%to, %error, "cannot send an mDNS packet");
         }
@@ -221,7 +221,7 @@ async fn receive(links: &mut [Link], buffer: &mut [u8]) -> Option<(usize, Socket
 
 /// Lists the address and the index of each multicast interface that `bound` covers. Blocks.
 fn interfaces(bound: IpAddr) -> Vec<(Ipv4Addr, u32)> {
-    let all = netdev::get_interfaces().into_iter();
+    let all = netdev::interfaces();
     let usable = all.filter(|it| it.is_up() && it.is_multicast() && !it.is_loopback());
     let found = usable.filter_map(|interface| {
         let mut addresses = interface.ipv4_addrs().into_iter();

@@ -14,7 +14,8 @@ use tracing::warn;
 
 use super::{
     Keys, LanDiscovery, LanEvents, LanStatus, Report,
-    announcement::{self, Announcement},
+    announcement::Announcement,
+    codec,
     records::{Records, asks_all_peers},
     sockets::{Interface, PORT, Sockets},
     table::Table,
@@ -160,7 +161,7 @@ impl Responder {
     /// Handles a packet that the first socket has received.
     fn on_packet(&mut self, bytes: &[u8], from: SocketAddr) {
         let (socket, now) = (&mut self.sockets.open[0], Instant::now());
-        let (Some(records), Some(packet)) = (&socket.records, announcement::parse(bytes)) else {
+        let (Some(records), Some(packet)) = (&socket.records, codec::parse(bytes)) else {
             return;
         };
         let is_mdns = from.port() == PORT;

@@ -15,7 +15,7 @@ use socket2::{Domain, Protocol, SockRef, Type};
 use tokio::{io::ReadBuf, net::UdpSocket, time::Instant};
 use tracing::debug;
 
-use super::{records::Records, schedule::Schedule};
+use super::{codec, records::Records, schedule::Schedule};
 use crate::{
     address::{Address, is_like_bridge},
     limits::LAN_SOCKETS,
@@ -63,7 +63,7 @@ pub(super) struct Interface {
 impl Interface {
     /// Lists the multicast interfaces that have one of `addresses`. Blocks.
     pub(super) fn list(addresses: &[Address]) -> Vec<Self> {
-        let all = netdev::get_interfaces();
+        let all: Vec<_> = netdev::interfaces().collect();
         let on = |address: &Address, ips: &[IpAddr]| match address {
             Address::Ip(address) => ips.contains(&address.ip()).then_some(*address),
             Address::Relay(_) => None,
@@ -175,7 +175,7 @@ impl Socket {
     }
 
     pub(super) fn send(&self, packet: &Packet<'_>, to: SocketAddr) -> io::Result<usize> {
-        let bytes = packet.build_bytes_vec_compressed();
+        let bytes = codec::encode(packet);
         let bytes = bytes.map_err(|error| io::Error::other(error.to_string()))?;
         // tokio's `try_send_to` would refuse a new socket whose readiness it has not yet seen.
         let sent = SockRef::from(&self.udp).send_to(&bytes, &to.into());

@@ -631,7 +631,8 @@ fn value_of(number: usize, size: u32) -> Bytes {
     let mut value = vec![padding; (size as usize).max(8)];
     value[..8].copy_from_slice(&number.to_be_bytes());
     // The parts of a large value must differ, or a transfer could take one for another.
-    for (position, part) in (0_u64..).zip(value.chunks_exact_mut(8 << 10)).skip(1) {
+    let (parts, _) = value.as_chunks_mut::<{ 8 << 10 }>();
+    for (position, part) in (0_u64..).zip(parts).skip(1) {
         part[..8].copy_from_slice(&((number << 16) | position).to_be_bytes());
     }
     Bytes::from(value)

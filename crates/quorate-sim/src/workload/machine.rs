@@ -97,7 +97,7 @@ impl Failures {
         let less = |left: u32| left.checked_sub(1);
         let taken = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         taken.is_ok()
     }
 }

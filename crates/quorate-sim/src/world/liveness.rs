@@ -225,7 +225,7 @@ impl World {
     fn serve(&mut self, limit: Duration) {
         let [write, read] = fresh();
         // A user's machine gets only the commands of its scenario.
-        let write = Some(write).filter(|_| self.tested.is_none());
+        let write = self.tested.is_none().then_some(write);
         for action in write.into_iter().chain([read]) {
             let all: Vec<usize> = self.healed.iter().copied().collect();
             let mut refused = self.ask_through(&all, &action, limit);

@@ -246,8 +246,8 @@ impl Node {
 pub(crate) fn peer_id(seed: u64, machine: u64) -> PeerId {
     let mut rng = Rng::new(seed, "key", machine);
     let mut key = [0; 32];
-    for word in key.chunks_exact_mut(8) {
-        word.copy_from_slice(&rng.draw().to_le_bytes());
+    for word in key.as_chunks_mut().0 {
+        *word = rng.draw().to_le_bytes();
     }
     PeerId(key)
 }

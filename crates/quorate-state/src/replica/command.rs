@@ -86,7 +86,7 @@ impl Replica {
         match command {
             ClientCommand::Register(owner) if self.records.admits(Caller::Token(owner)) => {
                 let is_ignored = self.planted.has_bug(Bug::NoReserveForOtherTokens);
-                let owner = Some(owner).filter(|_| !is_ignored);
+                let owner = (!is_ignored).then_some(owner);
                 return self.clients.register(&mut self.state, cursor, at, owner);
             }
             ClientCommand::RegisterAcknowledging(owner, detail)

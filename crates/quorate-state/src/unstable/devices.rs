@@ -92,10 +92,8 @@ pub(crate) fn retire(
     before: u64,
 ) -> Result<Bytes, Refusal> {
     let mut retired = 0;
-    for device in devices
-        .chunks_exact(size_of::<Device>())
-        .flat_map(Device::try_from)
-    {
+    let (devices, _) = devices.as_chunks::<{ size_of::<Device>() }>();
+    for &device in devices {
         let record = records(cx.view(), &device).next();
         if record.is_some_and(|it| it.device == device && it.last_write < Some(before)) {
             cx.put_hidden(&tombstone(&device), &[])?;

@@ -425,7 +425,7 @@ fn the_job_of_a_cancelled_operation_has_no_reply() {
         let first = run(&mut one);
         assert!(one.execute(dropped).is_none());
         // A repeated operation is answered only by its own job.
-        assert!(one.execute(asked.clone()).is_none());
+        assert!(one.execute(asked).is_none());
         let second = run(&mut one);
         assert!(one.finish(first).is_none());
         assert!(one.finish(second).is_some());

@@ -177,7 +177,7 @@ mod tests {
                 let text = format!("{mark}a\u{10a}{ending} {ending}\u{1f980}{last}");
                 let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
                 let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-                for bytes in [text.clone().into_bytes(), little, big] {
+                for bytes in [text.into_bytes(), little, big] {
                     assert_eq!(read(&bytes).unwrap(), wanted, "{bytes:?}");
                 }
             }

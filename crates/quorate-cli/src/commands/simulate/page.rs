@@ -20,7 +20,7 @@ pub(super) fn check(path: &Path) -> anyhow::Result<()> {
     if path.is_file() && !path.extension().is_some_and(is_html) {
         bail!("{name} exists and is not an .html file; pass a file name such as run.html");
     }
-    match path.parent().filter(|it| *it != "" && !it.is_dir()) {
+    match path.parent().filter(|it| !it.is_empty() && !it.is_dir()) {
         Some(parent) => bail!("{} is not a directory; create it first", parent.display()),
         None => Ok(()),
     }

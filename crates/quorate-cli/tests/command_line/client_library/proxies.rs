@@ -36,7 +36,7 @@ async fn a_result_outlasts_more_later_results_than_the_group_has_room_for() {
         }
         let reply = request.forward(&request.path, http)?;
         served += usize::from(request.key.is_some() && reply.0 == 200);
-        Some(reply).filter(|_| !is_first || served > ITEMS)
+        (!is_first || served > ITEMS).then_some(reply)
     });
     let list = client([proxy.http], PATIENCE * 5).list::<String>("work");
     let others = async {

@@ -116,8 +116,8 @@ impl Group<'_> {
             self.restart_others(&[]);
             wait_for_role(&self.peers[..1], "writer");
             self.restart_others(&BACKUP);
-            for nth in 1..PEERS {
-                wait_backed_up(&self.peers[nth]);
+            for peer in &self.peers[1..PEERS] {
+                wait_backed_up(peer);
             }
             if self.peers[0].status()["backup"]["role"] == "writer" {
                 return;

@@ -173,7 +173,7 @@ impl Shape<'_> {
                 && !node.avoided.contains(&at)
                 && at != child
                 && !(is_checked && self.path(at).any(|ancestor| waiting[ancestor]));
-            let depth = Some(at).filter(|_| is_able).map(|at| self.path(at).count());
+            let depth = is_able.then(|| self.path(at).count());
             let depth = depth.filter(|depth| *depth < MAX_DEPTH)?;
             let is_new = !node.linked.contains(&at);
             Some((parent.zone != node.zone, depth, is_new, children[at], at))
@@ -287,8 +287,8 @@ mod tests {
     #[test]
     fn a_chain_becomes_shallow() {
         let mut shape = shape(3, 8);
-        for at in 2..10 {
-            shape.nodes[at].parent = Some(at - 1);
+        for (at, node) in shape.nodes[..10].iter_mut().enumerate().skip(2) {
+            node.parent = Some(at - 1);
         }
         (0..8).for_each(|_| shape.improve());
         assert!((0..10).all(|at| shape.path(at).count() <= 4));

@@ -1,7 +1,6 @@
 //! In these tests a snapshot is its index, and each entry overwrites one byte.
 
 use futures::FutureExt as _;
-use quorate_env::unstable::Locked as _;
 
 use super::*;
 

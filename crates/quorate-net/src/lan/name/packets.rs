@@ -98,6 +98,7 @@ fn parse_answer(text: &str) -> Option<Answer> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lan::codec;
 
     #[test]
     fn a_response_names_its_group_and_a_goodbye_names_nothing() {
@@ -108,8 +109,8 @@ mod tests {
             is_healthy: true,
         };
         let read = |packet: Packet<'_>| {
-            let bytes = packet.build_bytes_vec_compressed().unwrap();
-            read_response(name, &Packet::parse(&bytes).unwrap())
+            let bytes = codec::encode(&packet).unwrap();
+            read_response(name, &codec::parse(&bytes).unwrap())
         };
         assert_eq!(
             read(response("Chat.Local", address, answer)),
