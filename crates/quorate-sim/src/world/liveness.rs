@@ -214,6 +214,10 @@ impl World {
             self.mark("operator: started anew, later");
             self.end(number, "stops", None);
             self.start(number);
+            // The leader counts on the ended process for a while, so a second restart could cost
+            // the majority. The wait has a limit, because the group may need that restart.
+            let pause = self.scenario.election_timeout() * LEADER_TIMEOUTS;
+            self.run_until(pause, Self::is_orderly);
         }
         false
     }

@@ -368,7 +368,7 @@ impl World {
     }
 
     /// Returns true if every member runs and none is leaving, so that a voter may be restarted.
-    fn is_orderly(&self) -> bool {
+    pub(super) fn is_orderly(&self) -> bool {
         let living: Vec<Member> = (0..self.peers())
             .filter_map(|peer| self.member(peer))
             .collect();
