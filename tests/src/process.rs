@@ -373,14 +373,11 @@ impl Output {
     }
 }
 
-/// Returns the path of the command. Older versions of cargo name it only at compile time.
+/// Returns the path of the command.
 pub(crate) fn program() -> PathBuf {
-    let beside_tests = || {
-        std::env::current_exe()
-            .unwrap()
-            .with_file_name("../quorate")
-    };
-    std::env::var_os("CARGO_BIN_EXE_quorate").map_or_else(beside_tests, PathBuf::from)
+    let path = std::env::var_os("CARGO_BIN_EXE_quorate");
+    path.expect("cargo names the command only to the tests of quorate-cli")
+        .into()
 }
 
 /// Sends a signal to a process, by the signal's name without `SIG`.
