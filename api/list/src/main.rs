@@ -56,6 +56,14 @@ fn prune(json: &mut Value) -> Option<()> {
 fn shorten_paths(json: &mut Value) -> Option<()> {
     for summary in json["paths"].as_object_mut()?.values_mut() {
         let path = summary["path"].as_array_mut()?;
+        // `io::Error` and `io::Result` are defined in several of the standard crates.
+        if let [first, module, .., name] = path.as_slice()
+            && matches!(first.as_str()?, "core" | "alloc" | "std")
+            && module == "io"
+        {
+            *path = vec![module.clone(), name.clone()];
+            continue;
+        }
         let start = usize::from(!matches!(path.first()?.as_str()?, "core" | "alloc"));
         path.drain(start..start.max(path.len() - 1));
     }
