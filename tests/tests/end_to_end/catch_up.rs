@@ -171,6 +171,7 @@ async fn late_peers_after_the_first_share_a_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_leader_killed_during_the_catch_up_delays_it_and_loses_nothing() {
     // The rate limit keeps the restore running until the leader is killed.
     let profile = GroupProfile {

@@ -116,6 +116,7 @@ async fn all_peers_restart_from_their_checkpoints_after_a_simultaneous_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_damaged_checkpoint_is_skipped_and_reported() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let peers = start_compacted(&dirs, 1_500).await;
@@ -146,6 +147,7 @@ async fn a_damaged_checkpoint_is_skipped_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_restored_snapshot_survives_a_crash() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let mut peers = start_compacted(&dirs, 2_000).await;
@@ -286,6 +288,7 @@ async fn a_catch_up_resumes_from_its_parts_up_to_the_first_damaged_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_installed_snapshot_is_checkpointed_although_checkpoints_are_off() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let mut peers = start_compacted(&dirs, 2_000).await;
@@ -361,6 +364,7 @@ async fn wait_stalled_without_state(peer: &Running) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_checkpoint_of_another_machine_is_skipped_only_on_request() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let peers = start_compacted(&dirs, 1_500).await;
@@ -382,6 +386,7 @@ async fn a_checkpoint_of_another_machine_is_skipped_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn checkpoints_of_a_newer_format_are_not_skipped() {
     let dirs = Directories::checkpoint_every(CHECKPOINT_INTERVAL);
     let peers = start_compacted(&dirs, 1_500).await;

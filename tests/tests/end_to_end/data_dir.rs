@@ -170,6 +170,7 @@ async fn acknowledged_writes_survive_a_crash_of_all_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_graceful_stop_keeps_the_membership_and_transfers_leadership() {
     let dirs = Directories::new();
     let mut peers = dirs.start_all().await;

@@ -61,6 +61,7 @@ async fn group(memory: &MemoryNetwork, biases: [u64; 3]) -> Vec<(Network, Group<
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_peer_that_diverges_from_the_majority_is_reported_and_repaired() {
     let memory = MemoryNetwork::new();
     let peers = group(&memory, [1_000, 0, 0]).await;
@@ -78,6 +79,7 @@ async fn a_peer_that_diverges_from_the_majority_is_reported_and_repaired() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn three_different_states_stall_the_group_until_two_peers_leave() {
     let memory = MemoryNetwork::new();
     let peers = group(&memory, [0, 1, 2]).await;

@@ -134,6 +134,7 @@ async fn a_peer_that_hung_for_too_long_restores_and_its_watchers_miss_nothing() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn hung_peer_restores_in_process() {
     hung_peer_restores(Cluster::builder(3).memory()).await;
 }

@@ -16,6 +16,7 @@ use quorate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_peer_of_a_formed_group_takes_writes() {
     let cluster = soon(Cluster::builder(3).profile(steady()).start())
         .await

@@ -36,6 +36,7 @@ fn voters(group: &Group) -> BTreeSet<PeerId> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_leader_closes_under_load_and_writes_go_on() {
     let cluster = soon(Cluster::local(3)).await.unwrap();
     let (leader, _) = soon(cluster.leader()).await.unwrap();

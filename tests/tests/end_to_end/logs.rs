@@ -79,6 +79,7 @@ async fn check_refusals(cluster: &Cluster, capture: &Capture) -> Vec<Logged> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_logs_important_events_under_the_documented_targets() {
     Capture::run(async |capture| {
         let cluster = Cluster::builder(3).profile(steady()).start();

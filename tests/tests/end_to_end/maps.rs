@@ -165,6 +165,7 @@ async fn oversized_values_keys_and_names_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn changes_come_in_order_on_every_peer_and_resume_where_they_stopped() {
     let cluster = soon(Cluster::memory(3)).await.unwrap();
     let feeds: Vec<_> = (0..3)

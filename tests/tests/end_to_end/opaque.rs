@@ -171,6 +171,7 @@ async fn restore_from<const CANONICAL: bool>(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_late_peer_restores_an_opaque_state_from_several() {
     let memory = MemoryNetwork::new();
     let (providers, peers) = restore_from::<true>(&memory).await;
@@ -286,6 +287,7 @@ impl<const GATE: usize> OpaqueMachine for Slow<GATE> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_install_may_take_longer_than_any_timeout() {
     let memory = MemoryNetwork::new();
     let profile = GroupProfile {

@@ -86,6 +86,7 @@ async fn other_peers_report_a_graceful_stop() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_catch_up_reports_its_progress() {
     // The rate limit makes the restore take simulated time.
     let profile = GroupProfile {

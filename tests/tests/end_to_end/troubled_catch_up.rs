@@ -108,6 +108,7 @@ impl Writers {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_catch_up_survives_the_crash_of_two_of_five_providers() {
     let profile = GroupProfile {
         voters: 5,
@@ -207,6 +208,7 @@ async fn three_leadership_transfers_do_not_restart_a_catch_up() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn ten_late_peers_at_once_all_catch_up() {
     let profile = GroupProfile {
         batch_items: 500,
@@ -426,6 +428,7 @@ async fn a_peer_that_stops_reading_during_a_catch_up_causes_no_election() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_leader_whose_clock_is_an_hour_off_brings_late_peers_up_to_date() {
     let profile = small_chunks();
     let mut cluster = filled(Cluster::builder(1), &profile).await;

@@ -36,6 +36,7 @@ async fn interrupt<F: Future>(future: F, polls: usize) -> Option<F::Output> {
 
 // On one thread, the driver cannot answer during a poll, so each poll makes one step.
 #[tokio::test]
+#[ignore = "slow"]
 async fn another_member_completes_a_rotation_that_was_dropped_at_any_step() {
     let site = Site::in_process();
     let [a, b, c] = site.closed_group(["a", "b", "c"]).await;

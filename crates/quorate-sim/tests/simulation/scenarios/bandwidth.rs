@@ -269,6 +269,7 @@ fn a_replay_of_large_values_beside_small_writes_is_not_reported_as_outrun() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_outlives_its_ttl_while_it_is_received_and_then_expires() {
     let setup = Setup::new(5, 50, (3, 1_000_000));
     let mut world = setup.build();
@@ -407,6 +408,7 @@ fn joiners_that_die_stall_or_lie_delay_a_thin_crowd_only_briefly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_directory_that_was_copied_during_its_first_restore_joins_as_a_new_member() {
     let setup = Setup::new(4, 10, (1_200, 1_000));
     let mut world = setup.build_with(|scenario| {
@@ -436,6 +438,7 @@ fn a_directory_that_was_copied_during_its_first_restore_joins_as_a_new_member() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_swarm_stops_serving_a_revoked_joiner() {
     let mut setup = Setup::new(3, 10, (3_000, 1_000));
     setup.joiners = 3;

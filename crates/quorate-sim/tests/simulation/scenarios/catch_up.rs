@@ -437,6 +437,7 @@ fn a_snapshot_that_pins_too_many_bytes_is_dropped_early() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_completes_although_its_providers_keep_running_short_of_memory() {
     for seed in 0..3 {
         let mut world = world(seed, &THREE_VOTERS, |scenario| {

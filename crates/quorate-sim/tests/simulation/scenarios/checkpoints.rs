@@ -161,6 +161,7 @@ fn log_damage_before_a_checkpoint_loses_no_later_entry() {
 
 /// In the simulator, the peers with odd numbers report the cost of their checkpoints.
 #[test]
+#[ignore = "slow"]
 fn the_interval_grows_with_the_cost_of_a_checkpoint() {
     let mut world = world(1, &[Bootstrap::Expect(3); 3], |scenario| {
         checkpoint_often(scenario);

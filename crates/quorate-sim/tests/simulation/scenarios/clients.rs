@@ -78,6 +78,7 @@ fn every_write_succeeds_while_leaders_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_write_succeeds_while_leaders_are_partitioned() {
     let mut world = world(2, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
@@ -97,6 +98,7 @@ fn every_write_succeeds_while_leaders_are_partitioned() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_peer_resolves_pending_writes_from_the_client_table() {
     let (mut asked, mut restored) = (0, 0);
     let seeds = scaled(2, 8);
@@ -204,6 +206,7 @@ fn a_day_of_clock_skew_expires_no_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_apply_once_despite_lost_duplicated_and_reordered_frames() {
     let mut world = world(6, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);

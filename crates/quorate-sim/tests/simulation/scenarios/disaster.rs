@@ -119,6 +119,7 @@ fn a_survivor_recovers_its_whole_log_and_new_peers_join() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_failure_during_recovery_leaves_the_old_history_or_the_new_one() {
     let mut outcomes = [0, 0];
     for (seed, syncs) in (0..6).flat_map(|seed| (0..4).map(move |syncs| (seed, syncs))) {

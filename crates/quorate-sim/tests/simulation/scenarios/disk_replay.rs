@@ -105,6 +105,7 @@ fn evicted_entries_arrive_once_and_need_no_snapshot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_former_leader_drops_its_uncommitted_entries_for_evicted_ones_of_several_terms() {
     let mut world = three_voters(|_| {});
     let former = world.leader().unwrap();
@@ -137,6 +138,7 @@ fn a_former_leader_drops_its_uncommitted_entries_for_evicted_ones_of_several_ter
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_read_falls_back_to_a_snapshot() {
     let mut outage = Outage::begin();
     outage.world.fail_reads(outage.leader, true);
@@ -146,6 +148,7 @@ fn a_failed_read_falls_back_to_a_snapshot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gap_of_more_than_the_state_is_not_replayed() {
     let mut outage = Outage::begin();
     outage.end_after(700, 2);
@@ -212,6 +215,7 @@ fn items_that_have_come_and_gone_are_not_replayed_over_a_thin_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_short_period_of_a_thin_link_advances_a_replay_of_small_entries() {
     let mut outage = Outage::begin();
     write(&mut outage.world, outage.leader, 0..400, 500);

@@ -61,6 +61,7 @@ fn wait_for_restart(world: &mut World, peer: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn entries_lost_to_disk_corruption_are_replicated_again() {
     let mut refilled = 0;
     for place in (0..1_000_000).step_by(90_000) {

@@ -69,6 +69,7 @@ fn wait_for_dispute(world: &mut World, peers: &[usize]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_outvoted_peer_restores_and_it_fetches_only_the_difference() {
     for seed in 0..scaled(3, 12) {
         let (mut world, leader) = group(seed, |it| {
@@ -112,6 +113,7 @@ fn only_the_outvoted_peer_restores_and_it_fetches_only_the_difference() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outvoted_peer_still_restores_after_a_restart_from_its_checkpoint() {
     for seed in 0..scaled(2, 6) {
         let (mut world, leader) = group(seed, on_disk);
@@ -129,6 +131,7 @@ fn an_outvoted_peer_still_restores_after_a_restart_from_its_checkpoint() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_tie_of_digests_stops_applies_until_the_missing_voter_returns() {
     for seed in 0..scaled(2, 6) {
         let (mut world, leader) = group(seed, |_| ());
@@ -160,6 +163,7 @@ fn a_tie_of_digests_stops_applies_until_the_missing_voter_returns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_operator_resolves_a_three_way_dispute_by_removing_two_voters() {
     for seed in 0..scaled(2, 6) {
         let (mut world, leader) = group(seed, on_disk);

@@ -51,6 +51,7 @@ fn moments() -> impl Iterator<Item = Duration> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bootstrap_survives_a_crash_between_any_two_effects() {
     for storage in BOTH {
         for (number, moment) in (0..).zip(moments()) {

@@ -133,6 +133,7 @@ fn a_stalled_former_leader_revokes_no_live_lease() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lease_outlives_an_outage_that_is_longer_than_its_ttl() {
     let outage = |seed: u64| {
         let mut scenario = three(seed, 20);

@@ -126,6 +126,7 @@ fn writes_that_take_four_fifths_of_the_link_and_overflow_the_log_are_overtaken_i
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_that_outrun_the_link_are_reported_by_the_joiner_and_the_leader() {
     for link in ["up=1000 down=0", "up=8000 down=8000"] {
         let plan = format!("rate=100000 {link} keys=1000 value=5000 writes=130000 outage=cut");

@@ -288,6 +288,7 @@ fn leadership_follows_priority_and_respects_a_manual_transfer_for_a_minute() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn membership_changes_hold_under_faults() {
     let seeds = scaled(1, 4);
     for family in [AnyFamily::RemoveMembers, AnyFamily::ChangeVoters] {

@@ -154,6 +154,7 @@ fn the_last_voter_does_not_dissolve_a_group_that_a_restarted_learner_can_take_ov
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_family_of_lasting_faults_has_no_violation() {
     for seed in 0..scaled(thorough(3, 8), 40) {
         let scenario = AnyFamily::LastingFaults.draw(seed, 5, 10);

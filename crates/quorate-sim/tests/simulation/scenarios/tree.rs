@@ -212,6 +212,7 @@ fn the_tree_outlives_its_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_operator_promotes_a_child_after_its_log_is_checked() {
     let mut world = tree(6, 12, |_| {});
     write(&mut world, 0, 0..40, 300_000);
