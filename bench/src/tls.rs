@@ -28,6 +28,7 @@ pub(crate) fn certify(directory: &Path) -> anyhow::Result<Arc<ClientConfig>> {
     ensure!(output.status.success(), "openssl failed: {error}");
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(directory.join("cert.pem"))?)?;
+    #[allow(deprecated, reason = "iroh already builds ring")]
     let client = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
