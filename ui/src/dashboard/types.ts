@@ -52,10 +52,10 @@ export interface components {
             state_bytes: number;
         };
         CheckpointStatusBody: {
-            activity?: null | components["schemas"]["ActivityBody"];
-            failure?: null | components["schemas"]["FailureBody"];
-            latest?: null | components["schemas"]["CheckpointBody"];
-            started_from?: null | components["schemas"]["StartedFromBody"];
+            activity?: components["schemas"]["ActivityBody"] | null;
+            failure?: components["schemas"]["FailureBody"] | null;
+            latest?: components["schemas"]["CheckpointBody"] | null;
+            started_from?: components["schemas"]["StartedFromBody"] | null;
         };
         CollectionBody: {
             format: string;
@@ -74,7 +74,7 @@ export interface components {
             ttl_ms: number;
         };
         LockBody: {
-            holder?: null | components["schemas"]["ContenderBody"];
+            holder?: components["schemas"]["ContenderBody"] | null;
             name: string;
             version: string;
             waiters: components["schemas"]["ContenderBody"][];
@@ -127,7 +127,7 @@ export interface components {
             /** Format: int64 */
             applied: number;
             audit_warning?: string | null;
-            backup?: null | components["schemas"]["BackupBody"];
+            backup?: components["schemas"]["BackupBody"] | null;
             backup_warning?: string | null;
             /** Format: int64 */
             base: number;
@@ -143,7 +143,7 @@ export interface components {
             crash_detection?: string | null;
             critical_zones?: string[];
             digest_mismatch?: string | null;
-            digests_compared?: null | components["schemas"]["CursorBody"];
+            digests_compared?: components["schemas"]["CursorBody"] | null;
             disk?: string | null;
             diverged?: string | null;
             durability: string;
@@ -161,7 +161,7 @@ export interface components {
             learners: string[];
             /** Format: int64 */
             max_state_bytes?: number | null;
-            memory?: null | components["schemas"]["MemoryBody"];
+            memory?: components["schemas"]["MemoryBody"] | null;
             network: string;
             peer: string;
             peers: components["schemas"]["PeerBody"][];
@@ -170,7 +170,7 @@ export interface components {
             quota_warning?: string | null;
             role: string;
             serves_by_key?: boolean | null;
-            session?: null | components["schemas"]["SessionBody"];
+            session?: components["schemas"]["SessionBody"] | null;
             standstill?: string | null;
             stuck_warning?: string | null;
             survivable_zones?: string[];
@@ -211,7 +211,7 @@ export interface components {
             name: string;
         };
         SessionBody: {
-            anchor?: null | components["schemas"]["CursorBody"];
+            anchor?: components["schemas"]["CursorBody"] | null;
             /** Format: int64 */
             bytes: number;
             /** Format: int64 */
@@ -273,7 +273,7 @@ export interface components {
         ItemBody: {
             key?: string | null;
             key_base64?: string | null;
-            metadata?: null | components["schemas"]["MetadataBody"];
+            metadata?: components["schemas"]["MetadataBody"] | null;
             value?: string | null;
         };
         Grant: {
