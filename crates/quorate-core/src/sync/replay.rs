@@ -38,7 +38,7 @@ use super::{
     load::{Load, PROVIDER_BYTES, Ranking},
     restore::back_off,
     sources::{Source, Sources},
-    window::{FIRST, LEAST},
+    window::LEAST,
 };
 use crate::{
     catch_up::ReplayView,
@@ -319,8 +319,7 @@ impl Replay {
                 is_full: true,
                 fetches: owed().count(),
                 bytes: self.owed_bytes(member),
-                // A token bucket passes a first answer at once, and the window is common to all.
-                most_bytes: (FIRST + 2 * source.brought.bytes).min(PROVIDER_BYTES),
+                most_bytes: source.credit().min(PROVIDER_BYTES),
                 oldest: owed().map(|fetch| fetch.asked).min(),
             }
         })

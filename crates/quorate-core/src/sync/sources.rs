@@ -57,6 +57,8 @@ pub(crate) enum Route {
 pub(super) struct Source {
     /// The new, verified items and bytes that the provider has delivered.
     pub(super) brought: Amount,
+    /// The bytes of all its verified answers.
+    delivered: u64,
     /// The most items and bytes per fetch.
     pub(super) batch: Amount,
     /// The smoothed response time in nanoseconds; 0 before the first answer.
@@ -132,6 +134,7 @@ impl Sources {
         }
         let source = self.known.entry(member).or_insert_with(|| Source {
             brought: Amount::default(),
+            delivered: 0,
             batch: Amount {
                 items: profile.batch_items.clamp(1, limits::FETCH_ITEMS),
                 bytes: profile.batch_bytes.clamp(1, EFFICIENT_FETCH),
@@ -268,6 +271,15 @@ impl Source {
         window::target(self.round_trip)
     }
 
+    /// Returns the most bytes in flight that the provider's own answers justify.
+    ///
+    /// The window grows by up to twice the size of each answer, whoever sent it. Without this
+    /// limit, a fast provider's answers would let megabytes queue at one whose thin uplink has not
+    /// shown yet.
+    pub(super) fn credit(&self) -> u64 {
+        window::FIRST.saturating_add(self.delivered.saturating_mul(2))
+    }
+
     /// Returns the smoothed response time, or the target before the first answer.
     pub(super) fn response_time(&self) -> Duration {
         match self.typical {
@@ -382,6 +394,7 @@ impl Source {
     fn on_answer(&mut self, took: Duration, bytes: u64) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX).max(1);
         let rate = u64::try_from(u128::from(bytes) * 1_000_000_000 / u128::from(nanos));
+        self.delivered = self.delivered.saturating_add(bytes);
         self.typical = smooth(self.typical, nanos);
         self.rate = smooth(self.rate, rate.unwrap_or(u64::MAX));
         (self.strikes.silent, self.strikes.busy) = (0, 0);

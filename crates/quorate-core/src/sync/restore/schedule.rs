@@ -180,7 +180,7 @@ impl Restore {
             Some(Load {
                 member: *member,
                 source,
-                most_bytes,
+                most_bytes: most_bytes.min(source.credit()),
                 is_full: self.swarm.holds(*member).is_none(),
                 fetches: fetches().count(),
                 bytes: fetches().map(|it| it.expected).sum(),
