@@ -26,6 +26,9 @@ pub(super) fn leader_is_spared(
     let Some(leader) = loads.iter().find(|load| ranking.leads(load)) else {
         return false;
     };
+    // Answers that waited in no queue show only a lower bound of the leader's rate.
+    let is_measured =
+        leader.source.has_queue(leader.source.round_trip()) && !leader.source.is_forgotten(now);
     loads.iter().filter(|it| !ranking.leads(it)).any(|load| {
         // A thin link's queue lengthens its round trip, so the leader's distance is the measure.
         let round_trip = (load.source.round_trip()).min(raft.round_trip_to(leader.member));
@@ -33,7 +36,7 @@ pub(super) fn leader_is_spared(
         let is_as_good = load.source.is_open(now)
             && load.source.missed() == 0
             && load.source.percent_of(leader.source) >= Some(AS_GOOD)
-            && !leader.source.is_forgotten(now);
+            && is_measured;
         is_quick || is_as_good
     })
 }
