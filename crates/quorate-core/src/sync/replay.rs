@@ -38,7 +38,7 @@ use super::{
     load::{Load, PROVIDER_BYTES, Ranking},
     restore::back_off,
     sources::{Source, Sources},
-    window::LEAST,
+    window::{FIRST, LEAST},
 };
 use crate::{
     catch_up::ReplayView,
@@ -319,7 +319,7 @@ impl Replay {
                 is_full: true,
                 fetches: owed().count(),
                 bytes: self.owed_bytes(member),
-                most_bytes: source.credit().min(PROVIDER_BYTES),
+                most_bytes: source.credit(FIRST).min(PROVIDER_BYTES),
                 oldest: owed().map(|fetch| fetch.asked).min(),
             }
         })

@@ -271,13 +271,14 @@ impl Source {
         window::target(self.round_trip)
     }
 
-    /// Returns the most bytes in flight that the provider's own answers justify.
+    /// Returns the most bytes in flight that the provider's own answers justify, starting with
+    /// `first`.
     ///
     /// The window grows by up to twice the size of each answer, whoever sent it. Without this
     /// limit, a fast provider's answers would let megabytes queue at one whose thin uplink has not
     /// shown yet.
-    pub(super) fn credit(&self) -> u64 {
-        window::FIRST.saturating_add(self.delivered.saturating_mul(2))
+    pub(super) fn credit(&self, first: u64) -> u64 {
+        first.saturating_add(self.delivered.saturating_mul(2))
     }
 
     /// Returns the smoothed response time, or the target before the first answer.

@@ -180,7 +180,8 @@ impl Restore {
             Some(Load {
                 member: *member,
                 source,
-                most_bytes: most_bytes.min(source.credit()),
+                // With less than a piece, the leader would send most of a short restore.
+                most_bytes: most_bytes.min(source.credit(limits::PIECE)),
                 is_full: self.swarm.holds(*member).is_none(),
                 fetches: fetches().count(),
                 bytes: fetches().map(|it| it.expected).sum(),

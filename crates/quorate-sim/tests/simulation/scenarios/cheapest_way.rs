@@ -43,7 +43,7 @@ const BATCH_BYTES: u32 = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Rare draws, in which a replay and a restore must spare a provider that has a thin uplink.
-const THIN_PROVIDER: [u64; 5] = [121, 253, 271, 272, 716];
+const THIN_PROVIDER: [u64; 6] = [121, 253, 271, 272, 627, 716];
 
 /// How the peer comes to be behind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
