@@ -518,9 +518,8 @@ impl Group {
             return;
         };
         raft.limit_retention(retained, pinned, self.checkpoints.compaction.target);
-        let oldest_anchor = self.state_sync.oldest_anchor(raft.readable_base().index);
-        let oldest_anchor = oldest_anchor.filter(|_| pins);
-        raft.compact_log(applied, oldest_anchor, most, out);
+        let served_after = self.state_sync.served_after(raft.readable_base().index);
+        raft.compact_log(applied, served_after.filter(|_| pins), most, out);
         self.history.forget_markers(raft.log().base().index);
     }
 }

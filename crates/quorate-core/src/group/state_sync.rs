@@ -119,6 +119,14 @@ impl StateSync {
         indexes.filter(|index| *index >= base).min()
     }
 
+    /// Returns the index after which a live snapshot or a replay needs a log that starts after
+    /// `base`. A replay that is further back will reach the base.
+    pub(super) fn served_after(&self, base: Index) -> Option<Index> {
+        let replayed = self.entry_provider.needed_after();
+        let pins = [self.oldest_anchor(base), replayed.map(|it| it.max(base))];
+        pins.into_iter().flatten().min()
+    }
+
     /// Returns the anchors of the live snapshots.
     pub(crate) fn anchors(&self) -> impl ExactSizeIterator<Item = Cursor> {
         self.provider.anchors()

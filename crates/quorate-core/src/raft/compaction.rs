@@ -1,8 +1,9 @@
 //! Log compaction and retention (Raft, section 7).
 //!
 //! The log retains some applied entries, so that a slightly lagging follower gets entries and not a
-//! snapshot. It also retains the entries that live snapshots, healthy followers and a backup still
-//! need, up to a limit in bytes. A follower that needs compacted entries restores a snapshot.
+//! snapshot. It also retains the entries that live snapshots, replays, healthy followers and a
+//! backup still need, up to a limit in bytes. A follower that needs compacted entries restores a
+//! snapshot.
 
 pub(crate) mod eviction;
 
@@ -87,15 +88,15 @@ impl Raft {
     }
 
     /// Compacts the log up to at most `applied` and `most`, retaining the entries that are still
-    /// needed. `oldest_anchor` is the index of the oldest live snapshot.
+    /// needed. Live snapshots and other peers' replays need those after `served_after`.
     pub(crate) fn compact_log(
         &mut self,
         applied: Cursor,
-        oldest_anchor: Option<Index>,
+        served_after: Option<Index>,
         most: Index,
         out: &mut Outbox,
     ) {
-        self.compact_evicted(most, oldest_anchor, out);
+        self.compact_evicted(most, served_after, out);
         let base = self.log.base().index;
         if most <= base || self.has_evicted() {
             return;
@@ -106,7 +107,7 @@ impl Raft {
             base.0.saturating_add(limits::PRUNED_ENTRIES.max(retained)),
         ));
         let NextScan { above, upto } = self.compaction.next_scan;
-        if above > 0 && self.unpinned(applied, oldest_anchor) >= upto {
+        if above > 0 && self.unpinned(applied, served_after) >= upto {
             self.force_compaction_check();
         }
         let over_entries = applied.index.since(base) > retained.saturating_add(retained / 4);
@@ -131,7 +132,7 @@ impl Raft {
             above: self.log.bytes().saturating_add(slack),
             upto: keep_after,
         };
-        let needed = oldest_anchor
+        let needed = served_after
             .into_iter()
             .chain(self.needed_by_followers(Index(0)))
             .min();
@@ -200,9 +201,9 @@ impl Raft {
     }
 
     /// Returns the index up to which the entries are applied, durable and not pinned.
-    fn unpinned(&self, applied: Cursor, oldest_anchor: Option<Index>) -> Index {
+    fn unpinned(&self, applied: Cursor, served_after: Option<Index>) -> Index {
         let held = self.compaction.retention.hold.map(|(after, _)| after);
-        let pins = [oldest_anchor, self.needed_by_followers(Index(0)), held];
+        let pins = [served_after, self.needed_by_followers(Index(0)), held];
         let last = applied.index.min(self.log.durable().index());
         pins.into_iter().flatten().fold(last, Index::min)
     }

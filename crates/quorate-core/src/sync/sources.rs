@@ -77,7 +77,7 @@ pub(super) struct Source {
     pub(super) route: Route,
     /// The end of the backoff, and its reason.
     backoff: Option<(Time, Refusal)>,
-    /// The number of timeouts and steals since the last verified answer.
+    /// The number of timeouts, steals and refused entries since the last verified answer.
     missed: u32,
     /// When the last of them happened.
     missed_at: Time,
@@ -240,17 +240,17 @@ impl Source {
         self.is_open(now) || (self.is_linked() && matches!(self.backoff, Some((_, Refusal::Busy))))
     }
 
-    /// Returns the number of timeouts and steals since the last verified answer.
+    /// Returns the number of timeouts, steals and refused entries since the last verified answer.
     pub(super) fn missed(&self) -> u32 {
         self.missed
     }
 
-    /// Returns true if the last timeout or steal is at most `time` ago, and no answer has followed.
+    /// Returns true if the last of them is at most `time` ago, and no answer has followed.
     pub(super) fn has_missed_within(&self, now: Time, time: Duration) -> bool {
         self.missed > 0 && now.since(self.missed_at) <= time
     }
 
-    /// Records a timeout or a steal.
+    /// Records a timeout, a steal or refused entries.
     pub(super) fn miss(&mut self, now: Time) {
         (self.missed, self.missed_at) = (self.missed.saturating_add(1), now);
     }

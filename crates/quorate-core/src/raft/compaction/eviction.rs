@@ -192,12 +192,12 @@ impl Raft {
         }
     }
 
-    /// Compacts the evicted entries up to `most`, apart from those that a backup, a reader, a
-    /// follower or the snapshot at `oldest_anchor` needs.
+    /// Compacts the evicted entries up to `most`, apart from those that a backup, a reader or a
+    /// follower needs, and those after `served_after`.
     pub(super) fn compact_evicted(
         &mut self,
         most: Index,
-        oldest_anchor: Option<Index>,
+        served_after: Option<Index>,
         out: &mut Outbox,
     ) {
         let before = self.stored_base();
@@ -207,7 +207,7 @@ impl Raft {
         let readable = self.readable_base().index;
         let pins = [
             self.compaction.evicted.reading_after,
-            oldest_anchor,
+            served_after,
             self.needed_by_followers(readable),
         ];
         let needed = pins.into_iter().flatten().min();

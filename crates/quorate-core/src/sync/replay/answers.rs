@@ -180,6 +180,10 @@ impl Replay {
     ) {
         out.mark("referral.refused");
         back_off(now, from, Refusal::Busy, &mut self.sources, effects);
+        // A source that lacks these entries probably lacks the next ones too.
+        if let Some(source) = self.sources.get_mut(from) {
+            source.miss(now);
+        }
     }
 
     fn on_wrong_answer(&mut self, now: Time, from: Member, effects: &mut Vec<SyncOut>) {

@@ -2,6 +2,9 @@
 //!
 //! A request waits for the rate limits and for the disk. It is refused, with an empty answer, if
 //! this peer lacks the entries or has too many requests.
+//!
+//! The log keeps the entries after a replay's latest request, as it does after a snapshot's anchor.
+//! Under writes, a provider would otherwise compact the gap and leave it to the leader.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -43,6 +46,8 @@ pub(crate) struct EntryProvider {
 struct ServedReplay {
     /// The last index that the rate limit covers.
     limited_upto: Index,
+    /// The index before the entries of the latest request.
+    position: Index,
     ends_at: Time,
 }
 
@@ -160,6 +165,13 @@ impl EntryProvider {
         self.replays.is_empty()
     }
 
+    /// Returns the index after which a replay may still ask for entries.
+    pub(crate) fn needed_after(&self) -> Option<Index> {
+        let replays = self.replays.values().map(|replay| replay.position);
+        let waiting = self.waiting.iter().map(Request::reached);
+        replays.chain(waiting).min()
+    }
+
     /// Returns when [`Self::serve`] is due.
     pub(crate) fn deadline(&self) -> Time {
         self.wake_at
@@ -190,8 +202,10 @@ impl EntryProvider {
         }
         let replay = self.replays.entry(from.peer).or_insert(ServedReplay {
             limited_upto: raft.commit(),
+            position: previous.index,
             ends_at: now,
         });
+        replay.position = previous.index;
         replay.ends_at = now.after(IDLE);
         self.waiting.push(request);
     }

@@ -194,6 +194,11 @@ fn a_slow_replay_keeps_its_entries_on_the_disk_and_not_in_memory() {
         "fewer than three checkpoints"
     );
     assert_eq!(outage.restores_until_settled(), 0);
+    // The other follower must keep the gap through its own checkpoints too.
+    let other = 3 - leader - late;
+    let sent = (outage.fetched_from(other), outage.fetched_from(leader));
+    assert!(sent.0 > 4 * sent.1, "{sent:?}");
+    assert!(!outage.has_mark("referral.refused"));
 }
 
 #[test]
