@@ -66,6 +66,8 @@ fn a_follower_commits_without_a_further_write_after_a_heartbeat_of_an_older_stre
     wire.quiet();
     assert!(wire.nodes[LEADER].marks.contains("raft.late_answer"));
 
+    // No probe gets through, so the follower must have kept its match.
+    wire.lost = |_| true;
     wire.lost_control = |_| false;
     assert!(wire.run(LIMIT, is_current));
     assert_eq!(view(&wire, LEADER).last, last);

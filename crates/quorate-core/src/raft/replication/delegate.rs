@@ -123,7 +123,8 @@ impl Raft {
         } else {
             progress.next().previous()
         };
-        let is_large = self.stored_bytes_between(sent, commit) > self.profile.batch_bytes;
+        let is_large = self.stored_bytes_between(sent, commit) > self.profile.batch_bytes
+            || (was_probed && progress.has_begun_fetching());
         let Some(leader) = self.role.leader_mut() else {
             return;
         };

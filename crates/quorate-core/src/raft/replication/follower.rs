@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //!
-//! - An ack covers only entries that are durable and known to match the leader's log in the current
-//!   [`Stream`].
+//! - An ack covers only entries that are durable and known to match the log of the current term's
+//!   leader.
 //! - The commit index never passes the entries known to match.
 //! - A committed entry is never truncated, whichever peer asks.
 
@@ -70,7 +70,7 @@ impl Raft {
         }
         self.on_leader_heard(now, from, out);
         if stream_id != self.stream.id() {
-            self.stream.start(stream_id, from);
+            self.stream.start(stream, from);
             self.delegations.forget();
             self.restore.withdraw_request();
             self.restage(out);

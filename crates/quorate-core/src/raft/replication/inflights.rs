@@ -16,6 +16,10 @@
 //! - A response to an append that was sent twice gives no sample, because it may answer either copy
 //!   (Karn and Partridge, SIGCOMM 1987).
 //!
+//! **Hashes** are different. A follower fetches their entries within a window of its own, which
+//! alone bounds the link's queue, and which runs empty unless hashes wait at the follower. Their
+//! delay therefore halves this window only above a fixed *lead*.
+//!
 //! **Timeout.** The timeout is twice the longest recent pause between two responses, and doubles
 //! each time it expires. A fixed timeout would queue every window several times on a link that
 //! needs seconds to carry one.
@@ -29,6 +33,9 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which the base delay is measured again.
 const EPOCH: Duration = Duration::from_secs(10);
+
+/// The lead of hashes, in their least timeouts. Half of it must still cover a follower's window.
+const LEAD_TIMEOUTS: u32 = 3;
 
 /// The least append timeout of a stream that has a backlog.
 const BACKLOG_TIMEOUT: Duration = Duration::from_millis(600);
@@ -83,6 +90,8 @@ struct Inflight {
     bytes: usize,
     /// When the append was sent, or `None` for a retransmission.
     sent: Option<Time>,
+    /// The time within which a hash should be acknowledged, or `None` for entries.
+    lead: Option<Duration>,
 }
 
 impl Inflights {
@@ -136,6 +145,12 @@ impl Inflights {
         self.flights.is_empty()
     }
 
+    /// Returns the last index and the bytes of the oldest unacknowledged append.
+    pub(crate) fn oldest(&self) -> Option<(Index, usize)> {
+        let flight = self.flights.front()?;
+        Some((flight.last, flight.bytes))
+    }
+
     /// Returns true if an unacknowledged append ends at `index`.
     pub(crate) fn has_append_ending_at(&self, index: Index) -> bool {
         self.flights.iter().any(|flight| flight.last == index)
@@ -187,12 +202,25 @@ impl Inflights {
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, least: Duration) {
         let sent = (last > self.highest).then_some(now);
         self.highest = self.highest.max(last);
-        self.flights.push_back(Inflight { last, bytes, sent });
+        self.flights.push_back(Inflight {
+            last,
+            bytes,
+            sent,
+            lead: None,
+        });
         self.bytes += bytes;
         self.waiting_since.get_or_insert(now);
         if self.resend_at == Time::NEVER {
             self.append_timeout = self.append_timeout.max(least);
             self.resend_at = now.after(self.append_timeout);
+        }
+    }
+
+    /// Like [`Self::sent`], for the hash of entries that the follower fetches within its own window.
+    pub(crate) fn sent_hash(&mut self, last: Index, bytes: usize, now: Time, least: Duration) {
+        self.sent(last, bytes, now, least);
+        if let Some(flight) = self.flights.back_mut() {
+            flight.lead = Some(least * LEAD_TIMEOUTS);
         }
     }
 
@@ -280,19 +308,14 @@ impl Inflights {
             return;
         };
         let took = now.since(sent);
-        if now.since(self.epoch) > EPOCH {
-            self.epoch = now;
-            self.quickest = [took, self.quickest[0]];
-            self.threshold = self.threshold.max(self.size);
-            self.size = limits::WINDOW_LEAST;
-            self.judged = self.highest;
-        }
-        self.quickest[0] = self.quickest[0].min(took);
-        let quickest = self.quickest[0].min(self.quickest[1]);
+        let is_quick = match newest.lead {
+            Some(lead) => took <= lead,
+            None => self.queueing_delay(took, now) <= least / 2,
+        };
         if newest.last <= self.judged {
             return;
         }
-        if took - quickest <= least / 2 {
+        if is_quick {
             let used = self.bytes >= self.size / 2;
             let grow = if self.size < self.threshold {
                 bytes
@@ -303,9 +326,22 @@ impl Inflights {
             self.size = self.size.min(limits::INFLIGHT_BYTES);
         } else if self.size > limits::WINDOW_LEAST {
             self.shrink();
-        } else {
+        } else if newest.lead.is_none() {
             self.quickest = [took; 2];
         }
+    }
+
+    /// Updates the base delay with a response time, and returns the rest of that time.
+    fn queueing_delay(&mut self, took: Duration, now: Time) -> Duration {
+        if now.since(self.epoch) > EPOCH {
+            self.epoch = now;
+            self.quickest = [took, self.quickest[0]];
+            self.threshold = self.threshold.max(self.size);
+            self.size = limits::WINDOW_LEAST;
+            self.judged = self.highest;
+        }
+        self.quickest[0] = self.quickest[0].min(took);
+        took - self.quickest[0].min(self.quickest[1])
     }
 
     fn shrink(&mut self) {

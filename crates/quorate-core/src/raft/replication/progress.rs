@@ -18,6 +18,9 @@
 //! repeated before its first answer arrives, and each copy is rejected. A reject therefore counts
 //! only if it answers an append that is still in flight.
 //!
+//! An entry that has begun to arrive keeps its way on the next link. The follower holds fragments
+//! of an append and pieces of a delegated one, and neither helps the other way.
+//!
 //! Every response repeats the stream id. A delayed response is therefore never counted after the
 //! follower has lost its data or the stream has restarted
 //! (<https://github.com/tikv/raft-rs/issues/571>).
@@ -93,6 +96,10 @@ struct Replays {
     direct_upto: Index,
     /// The last entry that the leader had sent itself when it began to delegate.
     sent_upto: Index,
+    /// The end of the latest large append that was seen to arrive slowly.
+    arriving_upto: Index,
+    /// The end of the latest delegated append that the follower may fetch in pieces.
+    delegated_upto: Index,
     /// Whether the follower chooses its providers, and tries others after a failure.
     fetches: bool,
     /// Whether the follower has a large gap that was found on this link.
@@ -109,6 +116,13 @@ const PROBE_BYTES: usize = 16 << 10;
 /// The number of interrupted replays from which the leader sends a released follower's gap itself.
 /// That follower fetches a whole window at once, so an outage takes most of it.
 const INTERRUPTED_REPLAYS: u8 = 2;
+
+/// The time for which a follower must answer heartbeats, but not an append, for that append to
+/// count as arriving slowly.
+const SLOW_ARRIVAL: Duration = Duration::from_millis(100);
+
+/// Bytes above which the fragments of an append are worth keeping.
+const LARGE_APPEND: usize = 4 * limits::FRAGMENT;
 
 /// How entries are sent to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -337,7 +351,12 @@ impl Progress {
             return self.inflights.restart_timer(now);
         }
         self.next = last.next();
-        self.inflights.sent(last, bytes, now, append_timeout);
+        if self.is_delegating() && self.replays.fetches {
+            self.replays.delegated_upto = last;
+            self.inflights.sent_hash(last, bytes, now, append_timeout);
+        } else {
+            self.inflights.sent(last, bytes, now, append_timeout);
+        }
     }
 
     /// Starts a new stream on a new link, because appends on the previous one may be lost. `next`
@@ -346,6 +365,7 @@ impl Progress {
     /// The stream has no match, because the follower may have restarted from a disk that lost
     /// acknowledged entries.
     pub(in crate::raft) fn relink(&mut self, stream_id: u64, next: Index, now: Time) {
+        self.note_slow_arrival();
         let matched = std::mem::take(&mut self.matched);
         self.stream_id = stream_id;
         self.read = 0;
@@ -353,16 +373,18 @@ impl Progress {
         self.links = FollowerLinks::default();
         self.branch.relink();
         // A delegation that ends with its link has not failed.
-        self.replays.direct_upto = Index(0);
+        self.replays.direct_upto = self.replays.arriving_upto;
         self.announced = Announced::default();
         self.inflights.relink(now);
         if matches!(self.mode, Mode::Stage(_)) {
             // The snapshot has probably expired, and the entries after it would delay the next one.
             self.inflights.start_small();
         } else {
-            let has_match = matched > Index(0);
-            self.probe(if has_match { matched.next() } else { next });
+            self.probe_new_link(matched, next);
             self.last_contact = self.last_contact.max(now);
+            // A lost probe must not wait for a timeout that has grown during the outage.
+            self.inflights.stop_waiting();
+            self.inflights.reset_timeout();
         }
         if std::mem::take(&mut self.replays.is_running) {
             // This link may end soon too, and the append that is then arriving is lost.
@@ -371,6 +393,40 @@ impl Progress {
         } else {
             self.replays.interrupted = 0;
         }
+    }
+
+    /// Probes a follower whose log has matched up to `matched` on the previous link.
+    fn probe_new_link(&mut self, matched: Index, after_log: Index) {
+        if matched == Index(0) {
+            self.probe(after_log);
+        } else if self.is_behind() || self.next <= matched.next() {
+            self.probe(matched.next());
+        } else {
+            // The appends in flight may have arrived without an ack, or may still be arriving.
+            self.probe(self.next);
+            self.check_due = true;
+        }
+    }
+
+    /// Remembers the oldest append in flight, if the follower probably holds fragments of it.
+    fn note_slow_arrival(&mut self) {
+        let direct_upto = match self.mode {
+            Mode::Replicate => self.next,
+            Mode::Delegate(_) => self.replays.sent_upto,
+            _ => return,
+        };
+        if let Some((last, bytes)) = self.inflights.oldest()
+            && last <= direct_upto
+            && bytes > LARGE_APPEND
+            && self.inflights.waited(self.last_contact) >= SLOW_ARRIVAL
+        {
+            self.replays.arriving_upto = last;
+        }
+    }
+
+    /// Returns true if the follower may hold pieces of the next entries that it needs.
+    pub(super) fn has_begun_fetching(&self) -> bool {
+        self.matched < self.replays.delegated_upto
     }
 
     /// Forgets the appends in flight, and probes before `next`.
@@ -453,8 +509,8 @@ impl Progress {
                 self.next = self.next.max(self.matched.next());
                 self.replays.is_running &= !self.is_idle();
                 if matched < self.matched && self.is_idle() {
-                    // A delayed message of an older stream has reset the follower's match index.
-                    // Without a new probe, it could not advance its commit index.
+                    // A delayed message of an older stream resets a released follower's match
+                    // index. Without a new probe, that follower could not advance its commit index.
                     self.probe(self.matched.next());
                 }
                 return false;
@@ -641,6 +697,7 @@ impl Progress {
 
     /// Handles a timeout: makes the next append a check for lost entries.
     pub(super) fn check_for_loss(&mut self) {
+        self.note_slow_arrival();
         match self.mode {
             Mode::Probe { previous, .. } => {
                 self.probe(previous.map_or(self.next, |sent| sent.index.next()));

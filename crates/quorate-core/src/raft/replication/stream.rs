@@ -3,8 +3,9 @@
 //! The stream is not part of the follower's role, because it outlasts a pre-vote. The leader still
 //! knows the match index then, and would not probe again before the next write.
 
+use super::Stream;
 use crate::{
-    cursor::Index,
+    cursor::{Index, Term},
     id::Member,
     invariant::{Checked, ensure},
     limits,
@@ -26,6 +27,7 @@ pub(in crate::raft) struct FollowerStream {
 #[derive(Clone, Copy, Hash, Debug)]
 struct OpenStream {
     id: u64,
+    term: Term,
     /// The leader that has started the stream, even if it has been silent since.
     leader: Member,
     /// The highest read sequence that the leader has sent.
@@ -62,14 +64,18 @@ impl FollowerStream {
         self.is_ack_due
     }
 
-    /// Starts a stream, in which no entry is known to match.
-    pub(super) fn start(&mut self, id: u64, leader: Member) {
+    /// Starts a stream. The match stays if the previous stream had the same leader and term,
+    /// because a leader never replaces its entries.
+    pub(super) fn start(&mut self, Stream { term, id }: Stream, leader: Member) {
+        if (self.open).is_none_or(|open| (open.term, open.leader) != (term, leader)) {
+            self.matched = Index(0);
+        }
         self.open = (id != 0).then_some(OpenStream {
             id,
+            term,
             leader,
             read_seen: 0,
         });
-        self.matched = Index(0);
         self.catch_up_target = None;
     }
 

@@ -86,12 +86,31 @@ fn working_periods_that_cannot_carry_a_leaf_carry_its_items() {
 #[test]
 #[ignore = "slow"]
 fn an_entry_or_a_piece_that_needs_several_working_periods_arrives() {
-    for start in ["", "missed=2"] {
+    for (start, mark) in [
+        ("", "link.fragment_reused"),
+        ("missed=1", "link.fragment_reused"),
+        ("missed=2", "referral.piece"),
+    ] {
         for outage in ["cut", "tunnel"] {
             let link = "rate=32000 up=7000 down=20000";
             let plan = format!("{link} keys=3 value=700000 writes=0 outage={outage} {start}");
             let world = join(&plan, GroupProfile::lan());
-            assert!(world.marks().contains_key("link.fragment_reused"), "{plan}");
+            assert!(world.marks().contains_key(mark), "{plan}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_outage_does_not_change_the_way_of_an_entry_that_has_begun_to_arrive() {
+    // The gap is one or two large entries, so it keeps crossing the size that is delegated. In the
+    // second seed, a tunnel reopens over links that still carry the appends of the last stream.
+    for (seed, mark) in [(150, "link.fragment_reused"), (283, "tunnel.opened")] {
+        let scenario = AnyFamily::LoadedJoiner.draw(seed, 5, 20);
+        let report = quorate_sim::run_scenario(scenario, 20, Keep::Nothing);
+        assert!(report.violations.is_empty(), "{report}");
+        for mark in [mark, "referral.piece"] {
+            assert!(report.marks.contains_key(mark), "seed {seed}: no {mark}");
         }
     }
 }

@@ -270,3 +270,23 @@ fn large_entries_keep_a_link_busy() {
     }
     assert!(shares.iter().all(|percent| *percent >= 90), "{shares:?}");
 }
+
+#[test]
+fn hashes_that_wait_at_the_follower_shrink_the_window_only_beyond_their_lead() {
+    let (mut one, mut now) = (empty(), Time(1));
+    let lead = MAX_TIMEOUT * LEAD_TIMEOUTS;
+    let mut size_after = |index: u64, took: Duration| {
+        one.sent_hash(Index(index), one.size, now, MAX_TIMEOUT);
+        now = now.after(took);
+        one.answered(Index(index), now, MAX_TIMEOUT);
+        one.size
+    };
+    let mut size = size_after(1, millis(1));
+    // These answers take more than one epoch.
+    for index in 2..40 {
+        let next = size_after(index, lead);
+        assert!(next >= size, "{next} after {size}");
+        size = next;
+    }
+    assert_eq!(size_after(40, lead * 2), size / 2);
+}

@@ -167,6 +167,52 @@ fn a_timeout_delegates_nothing_that_the_leader_has_sent_itself() {
 }
 
 #[test]
+fn a_probe_on_a_new_link_has_no_timeout_from_the_outage() {
+    let mut progress = streaming();
+    progress.sent(Index(6), 10, Time(1), MAX_TIMEOUT);
+    let mut now = Time(1);
+    for _ in 0..8 {
+        now = now.after(Duration::from_secs(5));
+        assert!(progress.timed_out(now));
+    }
+    // The second link shows that the answer on the first one gave no sample of the outage.
+    for stream_id in [9, 11] {
+        progress.relink(stream_id, Index(7), now);
+        progress.note_previous(Cursor::new(Term(1), Index(6)));
+        progress.sent(Index(6), 0, now, MAX_TIMEOUT);
+        assert!(progress.clone().timed_out(now.after(MAX_TIMEOUT)));
+        progress.acked(Index(6), Index(0), now, MAX_TIMEOUT);
+        assert!(progress.is_replicating());
+    }
+}
+
+#[test]
+fn a_new_link_is_probed_after_the_entries_that_may_have_arrived() {
+    let mut progress = streaming();
+    progress.acked(Index(4), Index(0), Time(1), MAX_TIMEOUT);
+    progress.sent(Index(6), limits::COMMAND, Time(1), MAX_TIMEOUT);
+    progress.relink(9, Index(10), Time(2));
+    assert!(progress.is_probing() && !progress.may_carry(1));
+    assert_eq!(progress.next, Index(7));
+}
+
+#[test]
+fn only_an_append_that_was_arriving_is_finished_by_the_leader_on_the_next_link() {
+    for (contact, is_delegated) in [(Duration::ZERO, true), (MAX_TIMEOUT, false)] {
+        let mut progress = streaming();
+        progress.sent(Index(5), limits::COMMAND, Time(1), MAX_TIMEOUT);
+        progress.note_contact(Time(1).after(contact), MAX_TIMEOUT);
+        progress.check_for_loss();
+        progress.relink(9, Index(10), Time(1).after(Duration::from_secs(9)));
+        progress.restart(Mode::Replicate, Index(5));
+        assert_eq!(progress.clone().delegate(Index(9), true), is_delegated);
+
+        progress.acked(Index(5), Index(0), Time(2), MAX_TIMEOUT);
+        assert!(progress.delegate(Index(9), true));
+    }
+}
+
+#[test]
 fn a_delegated_entry_that_fills_the_window_has_the_link_to_itself() {
     let mut progress = Progress::new(1, Index(1), Time(1));
     assert!(progress.delegate(Index(3), false));
