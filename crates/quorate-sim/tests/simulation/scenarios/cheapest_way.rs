@@ -3,14 +3,17 @@
 //!
 //! Each draw runs three times: as the leader chooses, and with each way forced. A fault that makes
 //! both ways dear would pass that comparison, so the bytes are also compared with what the draw has
-//! written. `QUORATE_DRAWS=FIRST..END` selects other draws, and `--nocapture` shows the ratios.
+//! written. In some draws, writes go on during the return, and the slack then takes as long as it
+//! does at the remaining rate.
+//!
+//! `QUORATE_DRAWS=FIRST..END` selects other draws, and `--nocapture` shows the ratios.
 
 #![allow(
     clippy::print_stdout,
     reason = "the ratios are the result of a long run"
 )]
 
-use std::{ops::Range, time::Duration};
+use std::{collections::VecDeque, ops::Range, time::Duration};
 
 use quorate_core::{
     Bootstrap, CheckpointPolicy, GroupProfile, PeerId, Purpose, Random, unstable::Way,
@@ -41,6 +44,9 @@ const OVERHEAD: f64 = 1.1;
 const BATCH_BYTES: u32 = 1 << 20;
 
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The interval at which writes are submitted during a return.
+const STEP: Duration = Duration::from_millis(5);
 
 /// Rare draws, in which a replay and a restore must spare a provider that has a thin uplink.
 const THIN_PROVIDER: [u64; 6] = [121, 253, 271, 272, 627, 716];
@@ -82,6 +88,8 @@ struct Draw {
     tail: u64,
     /// The bytes of the log after which a checkpoint is due, and older entries are compacted.
     checkpoint_bytes: u64,
+    /// The share of the slow link that further writes take during the return.
+    load: f64,
 }
 
 /// What a return has cost.
@@ -142,9 +150,13 @@ impl Draw {
             round_trip: Duration::from_micros(rng.scaled(500, 40_000)),
             tail: [256 << 10, 8 << 20][rng.index(2)],
             checkpoint_bytes: rng.between(3 << 20, 24 << 20),
+            load: 0.0,
         };
         if rng.index(5) == 0 {
             draw.enlarge_values(rng.scaled(100_000, 1_000_000) as u32);
+        }
+        if draw.slow_link == OwnDownlink && rng.index(3) == 0 {
+            draw.load = rng.between(10, 75) as f64 / 100.0;
         }
         draw
     }
@@ -256,18 +268,44 @@ impl Draw {
             (began, before) = (world.now(), carried(&world));
             world.start(late);
         }
-        let wanted = world.view(leader).expect("the leader runs").commit;
-        wait(&mut world, 300, "return", |world| {
-            world
-                .view(late)
-                .is_some_and(|view| view.applied.index >= wanted)
-        });
+        self.wait_for_return(&mut world, late, leader);
         assert_no_violation(&world);
         // The simulated disk fails some checkpoints at random, which is no cost of the way.
         let waited = CHECKPOINT_RETRY * (retries(&world) - earlier_retries);
         Cost {
             seconds: (world.now() - began).saturating_sub(waited).as_secs_f64(),
             bytes: (carried(&world) - before) as f64,
+        }
+    }
+
+    /// Runs the load until `late` has the missed writes, and lags no more than its link explains.
+    fn wait_for_return(&self, world: &mut World, late: usize, leader: usize) {
+        let commit = |world: &World| world.view(leader).expect("the leader runs").commit;
+        let write_seconds = f64::from(self.value) * OVERHEAD / self.rate as f64;
+        let lag = self.round_trip * 2 + Duration::from_secs_f64(write_seconds) + STEP;
+        let (began, mut written) = (world.now(), 0);
+        let mut commits = VecDeque::from([(began, commit(world))]);
+        loop {
+            let (_, wanted) = commits[0];
+            let is_back = |world: &World| {
+                world
+                    .view(late)
+                    .is_some_and(|it| it.applied.index >= wanted)
+            };
+            if world.run_until(STEP, is_back) {
+                return;
+            }
+            let (now, elapsed) = (world.now(), (world.now() - began).as_secs_f64());
+            assert!(elapsed < 300.0 / (1.0 - self.load), "no return: {self:?}");
+            while f64::from(written + 1) * write_seconds <= elapsed * self.load {
+                let (key, size) = (written % self.keys, self.value);
+                world.ask(leader, Action::Insert { key, size }, PATIENCE);
+                written += 1;
+            }
+            commits.push_back((now, commit(world)));
+            while now - commits[0].0 > lag {
+                commits.pop_front();
+            }
         }
     }
 
@@ -280,14 +318,16 @@ impl Draw {
             SlowLink::OwnDownlink => self.written_keys,
             _ => self.writes,
         };
-        let needed = f64::from(needed) * f64::from(self.value) * OVERHEAD;
+        let needed = f64::from(needed) * f64::from(self.value) * OVERHEAD
+            + chosen.seconds * self.load * self.rate as f64;
         let bytes = replay.bytes.min(snapshot.bytes).min(needed);
         let round_trips = (self.round_trip * SLACK_ROUND_TRIPS).as_secs_f64();
         let slack_seconds = SLACK_BYTES / self.rate as f64 + round_trips + CHECKPOINT_SECONDS;
         let seconds = replay.seconds.min(snapshot.seconds);
+        let remaining = 1.0 - self.load;
         let ratios = Cost {
-            seconds: (chosen.seconds - slack_seconds).max(0.0) / seconds,
-            bytes: (chosen.bytes - SLACK_BYTES).max(0.0) / bytes,
+            seconds: (chosen.seconds - slack_seconds / remaining).max(0.0) / seconds,
+            bytes: (chosen.bytes - SLACK_BYTES / remaining).max(0.0) / bytes,
         };
         if ratios.seconds.max(ratios.bytes) > FACTOR {
             println!("{self:?}\n  chosen, replay, snapshot: {runs:.2?}");
