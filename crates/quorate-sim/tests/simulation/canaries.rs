@@ -83,10 +83,11 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
     ] {
         // The order of the seeds only saves time, so an outdated table fails nothing.
         let first = known_seed(bug).min(72);
-        let search = |seeds| find_bug(bug, AnyFamily::exposing(bug), seeds, SHORT);
-        let report = search(first..72).or_else(|| search(0..first));
-        let report = report.unwrap_or_else(|| panic!("{} stays hidden", bug.name()));
-        assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());
+        let run = |seed| find_bug(bug, AnyFamily::exposing(bug), seed..seed + 1, SHORT);
+        // In some seeds, a bug breaks another invariant first.
+        let mut reports = (first..72).chain(0..first).filter_map(run);
+        let report = reports.find(|report| report.violations[0].invariant == invariant);
+        let report = report.unwrap_or_else(|| panic!("{invariant} misses {}", bug.name()));
         assert!(report.replay.ends_with(bug.name()));
     }
 }
