@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::{Index, unstable::Difference};
+use quorate_core::{Index, limits::PIECE, unstable::Difference};
 
 use crate::PackedChanges;
 
@@ -51,6 +51,27 @@ struct Sample {
     index: Index,
     /// The bytes of all changes that this one stands for.
     bytes: u64,
+    /// The pieces of the value, if it has several.
+    pieces: Vec<Piece>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Piece {
+    hash: blake3::Hash,
+    /// The index of the earliest write since which the piece is known to be the same.
+    since: Index,
+}
+
+impl Sample {
+    /// Returns the most bytes of the item that a peer with the state at `after` would fetch. A
+    /// restore fetches a value up to the end of its last changed piece.
+    fn fetched_size(&self, after: Index) -> u64 {
+        let pieces = self.pieces.iter().rev();
+        match pieces.take_while(|piece| piece.since <= after).count() {
+            0 => self.size,
+            unchanged => (self.pieces.len() - unchanged) as u64 * PIECE + ITEM_OVERHEAD,
+        }
+    }
 }
 
 impl ChangeSample {
@@ -69,6 +90,10 @@ impl ChangeSample {
             if hash & (threshold - 1) < size {
                 let bytes = size.max(threshold);
                 let key = (key.len() <= KEY_BYTES).then(|| key.into());
+                let large = (size > PIECE)
+                    .then(|| changes.get(position).value)
+                    .flatten();
+                let pieces = self.compare_pieces(hash, &large.unwrap_or_default(), index);
                 self.samples.insert(
                     hash,
                     Sample {
@@ -76,6 +101,7 @@ impl ChangeSample {
                         size,
                         index,
                         bytes,
+                        pieces,
                     },
                 );
             }
@@ -85,6 +111,18 @@ impl ChangeSample {
             samples.sort_by_key(|(_, sample)| sample.index);
             self.samples = samples.into_iter().rev().take(SAMPLES / 2).collect();
         }
+    }
+
+    /// Returns the pieces of the `value` that the key with this hash has got at `index`.
+    fn compare_pieces(&self, key_hash: u64, value: &[u8], index: Index) -> Vec<Piece> {
+        let piece = |(number, bytes): (usize, &[u8])| {
+            let hash = blake3::hash(bytes);
+            let earlier = self.samples.get(&key_hash);
+            let earlier = earlier.and_then(|sample| sample.pieces.get(number).copied());
+            let same = earlier.filter(|piece| piece.hash == hash);
+            same.unwrap_or(Piece { hash, since: index })
+        };
+        Vec::from_iter(value.chunks(PIECE as usize).enumerate().map(piece))
     }
 
     /// Estimates what a snapshot would send to a peer whose state is at `after`. Returns `None` if
@@ -106,11 +144,7 @@ impl ChangeSample {
             // A later removal, of the key or of its range, is too small to replace the sample.
             let Location { ranks, value_bytes } = locate(key);
             let size = (key.len() + value_bytes) as u64 + ITEM_OVERHEAD;
-            let changed = sample.bytes * size.min(sample.size) / sample.size;
-            // Only the changed pieces of a large value are sent, and the sample cannot tell how
-            // many those are. This share prefers a snapshot only where a wrong guess costs little.
-            let has_pieces = size > quorate_core::limits::PIECE;
-            bytes += if has_pieces { changed / 3 * 2 } else { changed };
+            bytes += sample.bytes * size.min(sample.fetched_size(after)) / sample.size;
             compared.push((ranks.start, ranks.end.min(ranks.start + items)));
         }
         // Changes that are close to each other share their comparisons.
@@ -188,6 +222,29 @@ mod tests {
             assert_eq!(bytes_after(20_000, size), None);
             let after_removal = bytes_after(14_000, 0).unwrap();
             assert!(after_removal < exact / 8, "{after_removal} for {exact}");
+        }
+    }
+
+    #[test]
+    fn a_large_value_counts_up_to_its_last_changed_piece() {
+        const SIZE: usize = 4 * PIECE as usize;
+        let (mut sample, mut value) = (ChangeSample::default(), vec![0; SIZE]);
+        for (index, edited) in [(10, 0), (20, SIZE - 1), (30, SIZE / 2), (40, 7)] {
+            value[edited] += 1;
+            let change = Change {
+                cursor: Cursor::new(Term(1), Index(index)),
+                key: "key".into(),
+                value: Some(value.clone().into()),
+            };
+            sample.record(&vec![change].into(), 0);
+        }
+        let locate = |_: &[u8]| Location {
+            ranks: 0..0,
+            value_bytes: SIZE,
+        };
+        for (after, pieces) in [(5, 4), (10, 4), (20, 3), (30, 1)] {
+            let estimate = sample.difference(Index(after), locate).unwrap();
+            assert_eq!(estimate.bytes / PIECE, pieces, "after {after}");
         }
     }
 

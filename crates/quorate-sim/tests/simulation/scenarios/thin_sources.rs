@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, GroupEvent, Refusal, unstable::replay};
 use quorate_sim::{FaultKind, Storage, World};
 
-use crate::cluster::{assert_no_violation, events, settle, wait, world, write};
+use crate::cluster::{assert_no_violation, events, restores, settle, wait, world, write};
 
 /// Bytes per second. Only a limited link counts its traffic.
 const FAST: u64 = 100_000_000;
@@ -240,4 +240,15 @@ fn the_leader_sends_little_if_the_late_peers_own_link_is_the_bottleneck() {
         // A minute of heartbeats is part of that.
         assert!(sent < 1_200_000, "{downlink} B/s: {sent}");
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_values_under_new_keys_are_replayed() {
+    let mut group = Group::new(1);
+    group.miss(6 * MB, 300_000);
+    (group.world).set_bandwidth(group.late, Some(FAST), Some(500_000));
+    group.world.start(group.late);
+    group.catch_up();
+    assert_eq!(restores(&group.world, group.late), 0);
 }
