@@ -79,8 +79,8 @@ pub(super) struct Source {
     backoff: Option<(Time, Refusal)>,
     /// The number of timeouts, steals and refused entries since the last verified answer.
     missed: u32,
-    /// When the last of them happened.
-    missed_at: Time,
+    /// When the last timeout or steal among them happened.
+    missed_at: Option<Time>,
     /// The number of consecutive backoffs, per reason.
     strikes: Strikes,
     /// When the provider was last sent a fetch, if ever.
@@ -148,7 +148,7 @@ impl Sources {
             route: Route::Fetches,
             backoff: None,
             missed: 0,
-            missed_at: Time(0),
+            missed_at: None,
             strikes: Strikes::default(),
             asked: None,
             heard: Time(0),
@@ -245,14 +245,21 @@ impl Source {
         self.missed
     }
 
-    /// Returns true if the last of them is at most `time` ago, and no answer has followed.
+    /// Returns true if the last timeout or steal is at most `time` ago, and no answer has followed.
     pub(super) fn has_missed_within(&self, now: Time, time: Duration) -> bool {
-        self.missed > 0 && now.since(self.missed_at) <= time
+        self.missed_at.is_some_and(|at| now.since(at) <= time)
     }
 
-    /// Records a timeout, a steal or refused entries.
+    /// Records a timeout or a steal.
     pub(super) fn miss(&mut self, now: Time) {
-        (self.missed, self.missed_at) = (self.missed.saturating_add(1), now);
+        self.missed = self.missed.saturating_add(1);
+        self.missed_at = Some(now);
+    }
+
+    /// Records a refusal of entries. The provider probably lacks the next ones too, but keeps its
+    /// rank, because a refusal takes only a round trip.
+    pub(super) fn refuse_entries(&mut self) {
+        self.missed = self.missed.saturating_add(1);
     }
 
     /// Takes the link's round-trip time, unless the session's own requests may have lengthened it.
@@ -400,6 +407,7 @@ impl Source {
         self.rate = smooth(self.rate, rate.unwrap_or(u64::MAX));
         (self.strikes.silent, self.strikes.busy) = (0, 0);
         self.missed = 0;
+        self.missed_at = None;
         self.revive();
         if took < self.target() {
             self.batch.items = self.batch.items.saturating_mul(2).min(limits::FETCH_ITEMS);

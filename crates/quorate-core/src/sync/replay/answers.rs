@@ -180,9 +180,8 @@ impl Replay {
     ) {
         out.mark("referral.refused");
         back_off(now, from, Refusal::Busy, &mut self.sources, effects);
-        // A source that lacks these entries probably lacks the next ones too.
         if let Some(source) = self.sources.get_mut(from) {
-            source.miss(now);
+            source.refuse_entries();
         }
     }
 

@@ -47,7 +47,65 @@ pub(super) fn is_thin(now: Time, load: &Load<'_>, loads: &[Load<'_>]) -> bool {
     let is_much_faster = |other: &Load<'_>| {
         other.works(now) && source.percent_of(other.source).is_some_and(|it| it < THIN)
     };
-    source.has_queue(source.round_trip())
+    // The first answers on an idle connection take further round trips, for its slow start.
+    source.has_queue(source.round_trip() * 2)
         && !source.is_forgotten(now)
         && loads.iter().any(is_much_faster)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{
+        id::{Incarnation, Member, PeerId},
+        profile::GroupProfile,
+        sync::{sources::Sources, window::Sample},
+    };
+
+    const ROUND_TRIP: Duration = Duration::from_millis(600);
+
+    /// Adds a source that has sent `bytes` within this number of round trips.
+    fn measure(sources: &mut Sources, number: u8, bytes: u64, round_trips: u32) {
+        let member = Member {
+            peer: PeerId([number; 32]),
+            incarnation: Incarnation(1),
+        };
+        let sample = Sample {
+            bytes,
+            took: ROUND_TRIP * round_trips,
+            delivered_before: 0,
+            was_used: false,
+        };
+        assert!(sources.admit(member, false, &GroupProfile::lan()));
+        let source = sources.get_mut(member).unwrap();
+        source.note_round_trip(ROUND_TRIP);
+        source.note_pace(sample, bytes, false);
+        sources.on_request(Time(0), member, bytes);
+        sources.on_answer(member, sample);
+    }
+
+    #[test]
+    fn the_slow_start_of_a_long_connection_is_no_thin_link() {
+        for (round_trips, expected) in [(2, false), (3, false), (5, true)] {
+            let mut sources = Sources::default();
+            measure(&mut sources, 1, 40_000, round_trips);
+            measure(&mut sources, 2, 600_000, 2);
+            let loads = Vec::from_iter(sources.iter().map(|(member, source)| Load {
+                member,
+                source,
+                is_full: true,
+                fetches: 0,
+                bytes: 0,
+                most_bytes: u64::MAX,
+                oldest: None,
+            }));
+            assert_eq!(
+                is_thin(Time(1), &loads[0], &loads),
+                expected,
+                "{round_trips}"
+            );
+        }
+    }
 }

@@ -51,6 +51,9 @@ const STEP: Duration = Duration::from_millis(5);
 /// Rare draws, in which a replay and a restore must spare a provider that has a thin uplink.
 const THIN_PROVIDER: [u64; 6] = [121, 253, 271, 272, 627, 716];
 
+/// A draw in which the only fast provider refuses one request, and must be asked again.
+const REFUSING_PROVIDER: u64 = 426;
+
 /// How the peer comes to be behind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Cause {
@@ -268,7 +271,7 @@ impl Draw {
             (began, before) = (world.now(), carried(&world));
             world.start(late);
         }
-        self.wait_for_return(&mut world, late, leader);
+        self.wait_for_return(&mut world, late, leader, forced);
         assert_no_violation(&world);
         // The simulated disk fails some checkpoints at random, which is no cost of the way.
         let waited = CHECKPOINT_RETRY * (retries(&world) - earlier_retries);
@@ -279,21 +282,32 @@ impl Draw {
     }
 
     /// Runs the load until `late` has the missed writes, and lags no more than its link explains.
-    fn wait_for_return(&self, world: &mut World, late: usize, leader: usize) {
+    fn wait_for_return(
+        &self,
+        world: &mut World,
+        late: usize,
+        leader: usize,
+        mut forced: Option<Way>,
+    ) {
         let commit = |world: &World| world.view(leader).expect("the leader runs").commit;
         let write_seconds = f64::from(self.value) * OVERHEAD / self.rate as f64;
         let lag = self.round_trip * 2 + Duration::from_secs_f64(write_seconds) + STEP;
         let (began, mut written) = (world.now(), 0);
-        let mut commits = VecDeque::from([(began, commit(world))]);
+        let missed = commit(world);
+        let mut commits = VecDeque::from([(began, missed)]);
+        let has_applied = |world: &World, index| {
+            world
+                .view(late)
+                .is_some_and(|view| view.applied.index >= index)
+        };
         loop {
             let (_, wanted) = commits[0];
-            let is_back = |world: &World| {
-                world
-                    .view(late)
-                    .is_some_and(|it| it.applied.index >= wanted)
-            };
-            if world.run_until(STEP, is_back) {
+            if world.run_until(STEP, |world| has_applied(world, wanted)) {
                 return;
+            }
+            // Each later write would cause another forced snapshot.
+            if has_applied(world, missed) && forced.take().is_some() {
+                world.force_way(Way::Replay);
             }
             let (now, elapsed) = (world.now(), (world.now() - began).as_secs_f64());
             assert!(elapsed < 300.0 / (1.0 - self.load), "no return: {self:?}");
@@ -348,7 +362,10 @@ fn retries(world: &World) -> u32 {
 fn draws() -> Vec<u64> {
     let Some(text) = std::env::var_os("QUORATE_DRAWS") else {
         let end = scaled(thorough(8, 24), 100);
-        return (0..end).chain(THIN_PROVIDER).collect();
+        return (0..end)
+            .chain(THIN_PROVIDER)
+            .chain([REFUSING_PROVIDER])
+            .collect();
     };
     let text = text.to_string_lossy();
     let (first, end) = text.split_once("..").expect("QUORATE_DRAWS is FIRST..END");
