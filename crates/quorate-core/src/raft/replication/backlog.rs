@@ -19,8 +19,7 @@ use crate::{
     time::Time,
 };
 
-/// The time for which a follower that has stayed connected must lag before its gap is delegated.
-/// Under a heavy load, every follower lags now and then.
+/// The time within which a replay's first ack, or the growth of its gap, counts as recent.
 const BRIEF_LAG: Duration = Duration::from_millis(250);
 
 /// The time that a restore is taken to cost such a follower, which acknowledges nothing meanwhile.
@@ -120,12 +119,6 @@ impl Backlog {
     pub(super) fn expire(&mut self, now: Time, grace: Duration) -> bool {
         now >= self.outages.deadline().after(grace) && self.replay.take().is_some()
     }
-
-    /// Returns true if the gap is more than a brief lag.
-    pub(super) fn is_lasting(&self, now: Time) -> bool {
-        let has_lasted = |replay: Replay| now.since(replay.since) >= BRIEF_LAG;
-        !matches!(self.stage, Stage::Lagging) || self.replay.is_some_and(has_lasted)
-    }
 }
 
 impl Raft {
@@ -148,7 +141,7 @@ impl Raft {
             matched < base
                 || (!is_sent && evicted.bytes_between(&self.log, matched, commit) > least)
         };
-        if replays && is_sent && is_near {
+        if progress.is_replicating() && is_sent && is_near {
             progress.backlog = None;
         } else if progress.backlog.is_none() && (is_restoring || (replays && is_large())) {
             let stage = if was_probed {

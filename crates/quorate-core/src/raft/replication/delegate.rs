@@ -20,8 +20,11 @@
 //! election timer.
 //!
 //! A delegated append occupies the stream's window as its entries would. While the follower fetches
-//! the next one, it tells the leader to restart the window's timer. Normal appends resume once the
-//! gap is acknowledged.
+//! the next one, it tells the leader to restart the window's timer.
+//!
+//! Each change between the two kinds of append leaves the link idle for a round trip or two. So
+//! newly committed entries are delegated too while earlier ones wait, and normal appends resume
+//! once all are acknowledged. They end again only if the follower has become late.
 //!
 //! | Failure | Result |
 //! |---|---|
@@ -109,11 +112,11 @@ impl Raft {
             return;
         };
         let fetches = self.peers.has(member.peer, Capabilities::REPLAY);
-        let is_lasting = (progress.backlog.as_ref()).is_some_and(|it| it.is_lasting(now));
         // A released follower drops its delegations at any append that is still on its way.
-        let is_lagging = fetches && is_lasting && !progress.is_relayed();
+        let is_lagging = fetches && !progress.is_relayed() && self.is_late(member, progress);
+        let is_busy = progress.has_waiting_hashes(now);
         let replays = progress.is_replicating() || progress.is_delegating();
-        if !replays || !(was_probed || is_lagging) {
+        if !replays || !(was_probed || is_lagging || is_busy) {
             return;
         }
         let (commit, matched) = (self.commit.index(), progress.matched());
@@ -123,15 +126,15 @@ impl Raft {
         } else {
             progress.next().previous()
         };
-        let is_large = self.stored_bytes_between(sent, commit) > self.profile.batch_bytes
-            || (was_probed && progress.has_begun_fetching());
+        let is_large = self.stored_bytes_between(sent, commit) > self.profile.batch_bytes;
+        let continues = is_busy || (was_probed && progress.has_begun_fetching());
         let Some(leader) = self.role.leader_mut() else {
             return;
         };
         let Some(progress) = leader.followers.get_mut(&member) else {
             return;
         };
-        if is_large && (fetches || !is_evicted) {
+        if (is_large || continues) && (fetches || !is_evicted) {
             leader.delegates |= progress.delegate(commit, fetches);
         } else if was_probed && is_evicted && !progress.is_replaying() {
             progress.start_replay();

@@ -178,6 +178,13 @@ impl Inflights {
         self.flights.len() < 2 || self.bytes < (self.size * 4).min(limits::INFLIGHT_BYTES)
     }
 
+    /// Returns true if the oldest hash has waited for longer than an idle follower needs.
+    pub(crate) fn has_waiting_hashes(&self, now: Time) -> bool {
+        let oldest = self.flights.front();
+        let times = oldest.and_then(|flight| flight.sent.zip(flight.lead));
+        times.is_some_and(|(sent, lead)| now.since(sent) > lead / LEAD_TIMEOUTS)
+    }
+
     /// Returns the number of appends in flight, and the bytes of their entries.
     pub(crate) fn in_flight(&self) -> (usize, usize) {
         (self.flights.len(), self.bytes)
@@ -309,7 +316,11 @@ impl Inflights {
         };
         let took = now.since(sent);
         let is_quick = match newest.lead {
-            Some(lead) => took <= lead,
+            Some(lead) => {
+                // The entries that follow the hashes keep the size of the window.
+                self.epoch = now;
+                took <= lead
+            }
             None => self.queueing_delay(took, now) <= least / 2,
         };
         if newest.last <= self.judged {

@@ -619,6 +619,11 @@ impl Progress {
         }
     }
 
+    /// Returns true if the follower is still busy with the entries that were delegated earlier.
+    pub(super) fn has_waiting_hashes(&self, now: Time) -> bool {
+        self.inflights.has_waiting_hashes(now)
+    }
+
     /// Restarts the timer of the delegated appends, whose entries are arriving at the follower.
     pub(super) fn on_replaying(&mut self, now: Time) {
         if matches!(self.mode, Mode::Delegate(_)) {

@@ -9,11 +9,16 @@ use crate::{cluster::assert_no_violation, scaled, thorough};
 
 /// Runs a learner's join under the conditions of `plan`, whose rules the liveness phase checks.
 fn join(plan: &str, profile: GroupProfile) -> World {
+    join_at_distance(plan, profile, 10_000)
+}
+
+/// As [`join`], with this one-way delay.
+fn join_at_distance(plan: &str, profile: GroupProfile, micros: u64) -> World {
     let modes = [[Bootstrap::Expect(3); 3].as_slice(), &[Bootstrap::Join]].concat();
     let mut scenario = Scenario::calm(1, Storage::Disk, &modes);
     scenario.safety = Duration::from_secs(10);
     scenario.peers[3].reader = true;
-    scenario.network.delay = DurationRange::micros(10_000, 10_500);
+    scenario.network.delay = DurationRange::micros(micros, micros + 500);
     scenario.profile = GroupProfile {
         reserve_entries: 64,
         keep_log: true,
@@ -111,6 +116,19 @@ fn an_outage_does_not_change_the_way_of_an_entry_that_has_begun_to_arrive() {
         assert!(report.violations.is_empty(), "{report}");
         for mark in [mark, "referral.piece"] {
             assert!(report.marks.contains_key(mark), "seed {seed}: no {mark}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replay_on_a_long_link_ends_under_writes() {
+    let plan =
+        "rate=500000 up=1000 down=0 keys=100 value=100000 writes=350000 outage=cut missed=15";
+    for micros in [150_000, 200_000, 300_000] {
+        let world = join_at_distance(plan, GroupProfile::lan(), micros);
+        for mark in ["referral.appended", "liveness: a join under load"] {
+            assert!(world.marks().contains_key(mark), "{micros}: no {mark}");
         }
     }
 }
