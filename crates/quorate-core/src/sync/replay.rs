@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use self::{
     block::{Block, Fetch, FetchState, Part},
-    preference::{is_thin, leader_is_spared},
+    preference::{is_thin, leader_is_spared, without_thin_sources},
 };
 use super::{
     SyncOut,
@@ -282,9 +282,10 @@ impl Replay {
         let is_able = |member| part == Part::Whole || raft.serves_pieces(member);
         let able = |load: &Load<'_>| is_able(load.member) && !block.has_failed(load.member, part);
         let loads = Vec::from_iter(self.loads().filter(able));
+        let loads = without_thin_sources(now, &ranking, &loads);
         let is_spared = leader_is_spared(now, &ranking, &loads, raft);
         let mut free = ranking.free(now, &loads).into_iter();
-        let best = free.find(|it| !(is_thin(now, it, &loads) || (is_spared && ranking.leads(it))));
+        let best = free.find(|it| !(ranking.leads(it) && (is_spared || is_thin(now, it, &loads))));
 
         let mut earlier = self.blocks[..place].iter().flat_map(Block::waiting);
         let is_earlier = |fetch: &Fetch| fetch.part.start() < part.start();

@@ -41,6 +41,17 @@ pub(super) fn leader_is_spared(
     })
 }
 
+/// Returns the leader and the sources that are not thin. A source that gets no request must not
+/// count as the leader's help, or the link would carry one request at a time.
+pub(super) fn without_thin_sources<'s>(
+    now: Time,
+    ranking: &Ranking,
+    loads: &[Load<'s>],
+) -> Vec<Load<'s>> {
+    let stays = |load: &Load<'_>| ranking.leads(load) || !is_thin(now, load, loads);
+    loads.iter().copied().filter(stays).collect()
+}
+
 /// Returns true if a source's own link is much slower than that of another, which works.
 pub(super) fn is_thin(now: Time, load: &Load<'_>, loads: &[Load<'_>]) -> bool {
     let source = load.source;
@@ -59,7 +70,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        id::{Incarnation, Member, PeerId},
+        id::{Incarnation, Member, PeerId, SessionId},
         profile::GroupProfile,
         sync::{sources::Sources, window::Sample},
     };
@@ -86,26 +97,49 @@ mod tests {
         sources.on_answer(member, sample);
     }
 
+    /// Returns the loads of the sources. All but the first have `fetches` in flight.
+    fn loads(sources: &Sources, fetches: usize) -> Vec<Load<'_>> {
+        let load = |(place, (member, source))| Load {
+            member,
+            source,
+            is_full: true,
+            fetches: if place == 0 { 0 } else { fetches },
+            bytes: 0,
+            most_bytes: u64::MAX,
+            oldest: None,
+        };
+        sources.iter().enumerate().map(load).collect()
+    }
+
     #[test]
     fn the_slow_start_of_a_long_connection_is_no_thin_link() {
         for (round_trips, expected) in [(2, false), (3, false), (5, true)] {
             let mut sources = Sources::default();
             measure(&mut sources, 1, 40_000, round_trips);
             measure(&mut sources, 2, 600_000, 2);
-            let loads = Vec::from_iter(sources.iter().map(|(member, source)| Load {
-                member,
-                source,
-                is_full: true,
-                fetches: 0,
-                bytes: 0,
-                most_bytes: u64::MAX,
-                oldest: None,
-            }));
-            assert_eq!(
-                is_thin(Time(1), &loads[0], &loads),
-                expected,
-                "{round_trips}"
-            );
+            let loads = loads(&sources, 0);
+            let is_thin = is_thin(Time(1), &loads[0], &loads);
+            assert_eq!(is_thin, expected, "{round_trips}");
         }
+    }
+
+    #[test]
+    fn a_thin_source_does_not_limit_the_leader_to_one_request() {
+        let mut sources = Sources::default();
+        measure(&mut sources, 1, 40_000, 4);
+        measure(&mut sources, 2, 600_000, 3);
+        let loads = loads(&sources, 1);
+        let ranking = Ranking {
+            session: SessionId(0),
+            leader: Some(loads[1].member),
+            fetch_timeout: Duration::from_secs(5),
+            full_weight: 1,
+        };
+        let free = |loads: &[Load<'_>]| {
+            Vec::from_iter(ranking.free(Time(1), loads).iter().map(|load| load.member))
+        };
+        assert_eq!(free(&loads), [loads[0].member]);
+        let used = without_thin_sources(Time(1), &ranking, &loads);
+        assert_eq!(free(&used), [loads[1].member]);
     }
 }
