@@ -5,6 +5,9 @@
 //! | [`burst_limit`] | A burst on a thin uplink delays the heartbeats of other links. |
 //! | [`loss_filter`], if enabled | CUBIC takes random loss for congestion. |
 //! | [`stall`] | After an outage, a full window waits for a probe timeout of several seconds. |
+//!
+//! A path starts like a new one when a stall ends. CUBIC would take the outage's losses for
+//! congestion, and then need many seconds without slow start to regain the link.
 
 mod burst_limit;
 mod loss_filter;
@@ -37,25 +40,56 @@ struct Cubic {
     /// Whether `inner` was told of the last loss.
     saw_last_loss: bool,
     stall: Stall,
+    factory: Arc<CubicFactory>,
+    mtu: u16,
+    /// The number of the latest packet.
+    last_packet: u64,
+    /// The number of the last packet before the end of the latest stall.
+    stalled_upto: Option<u64>,
 }
 
 impl ControllerFactory for CubicFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
+        Box::new(Cubic::new(self, now, current_mtu))
+    }
+}
+
+impl Cubic {
+    fn new(factory: Arc<CubicFactory>, now: Instant, mtu: u16) -> Self {
         let mut config = CubicConfig::default();
-        config.initial_window(self.initial_window);
-        Box::new(Cubic {
-            inner: Arc::new(config).build(now, current_mtu),
+        config.initial_window(factory.initial_window);
+        Self {
+            inner: Arc::new(config).build(now, mtu),
             limit: BurstLimit::new(now),
-            filter: self.filters_loss.then(|| LossFilter::new(now)),
+            filter: factory.filters_loss.then(|| LossFilter::new(now)),
             saw_last_loss: false,
             stall: Stall::new(now),
-        })
+            factory,
+            mtu,
+            last_packet: 0,
+            stalled_upto: None,
+        }
+    }
+
+    fn restart(&mut self, now: Instant) {
+        *self = Self {
+            stall: self.stall.clone(),
+            last_packet: self.last_packet,
+            stalled_upto: Some(self.last_packet),
+            ..Self::new(self.factory.clone(), now, self.mtu)
+        };
+        self.limit.on_mtu_update(self.mtu);
+    }
+
+    fn predates_restart(&self, packet: u64) -> bool {
+        Some(packet) <= self.stalled_upto
     }
 }
 
 // CUBIC ignores the trait's other events.
 impl Controller for Cubic {
-    fn on_packet_sent(&mut self, now: Instant, _: u16, _: u64) {
+    fn on_packet_sent(&mut self, now: Instant, _: u16, packet: u64) {
+        self.last_packet = packet;
         self.stall.on_sent(now);
     }
 
@@ -68,8 +102,11 @@ impl Controller for Cubic {
         app_limited: bool,
         rtt: &RttEstimator,
     ) {
-        self.limit.on_ack(now, sent, bytes, rtt.min());
         self.stall.on_ack(sent);
+        if self.predates_restart(packet) {
+            return;
+        }
+        self.limit.on_ack(now, sent, bytes, rtt.min());
         if let Some(filter) = &mut self.filter {
             filter.on_ack(now, now.saturating_duration_since(sent));
         }
@@ -78,10 +115,15 @@ impl Controller for Cubic {
 
     fn on_end_acks(&mut self, now: Instant, in_flight: u64, _: bool, _: Option<u64>) {
         self.limit.on_end_acks(in_flight);
-        self.stall.on_end_acks(now, in_flight);
+        if self.stall.on_end_acks(now, in_flight) {
+            self.restart(now);
+        }
     }
 
-    fn on_packet_lost(&mut self, bytes: u16, _: u64, _: Instant) {
+    fn on_packet_lost(&mut self, bytes: u16, packet: u64, _: Instant) {
+        if self.predates_restart(packet) {
+            return;
+        }
         // A packet with only acks has the size 0. QUIC reports its loss but never its delivery, so
         // a receiver would seem to lose everything.
         if let Some(filter) = &mut self.filter
@@ -100,6 +142,10 @@ impl Controller for Cubic {
         lost_bytes: u64,
         last_lost: u64,
     ) {
+        if !is_ecn && self.predates_restart(last_lost) {
+            self.saw_last_loss = false;
+            return;
+        }
         let is_certain = is_persistent || is_ecn;
         let filter = self.filter.as_mut();
         self.saw_last_loss = filter.is_none_or(|filter| filter.is_congestion(now, is_certain));
@@ -117,6 +163,7 @@ impl Controller for Cubic {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
+        self.mtu = mtu;
         self.limit.on_mtu_update(mtu);
         self.inner.on_mtu_update(mtu);
     }
@@ -137,6 +184,7 @@ impl Controller for Cubic {
         Box::new(Self {
             inner: self.inner.clone_box(),
             stall: self.stall.clone(),
+            factory: self.factory.clone(),
             ..*self
         })
     }
@@ -183,6 +231,34 @@ mod tests {
             cubic.on_packet_lost(1_200, 1, now);
             cubic.on_congestion_event(now, now, is_persistent, is_ecn, 1_200, 1);
             assert_eq!(cubic.metrics().congestion_window < WINDOW, shrinks);
+        }
+    }
+
+    #[test]
+    fn the_losses_of_an_outage_leave_a_new_paths_window() {
+        let round_trip = std::time::Duration::from_millis(100);
+        for (round_trips, is_outage) in [(2, false), (20, true)] {
+            let mut now = Instant::now();
+            let mut cubic = controller(false, now)
+                .into_any()
+                .downcast::<Cubic>()
+                .unwrap();
+            cubic.on_packet_sent(now, 1_200, 1);
+            cubic.stall.on_ack(now);
+            now += round_trip;
+            cubic.on_end_acks(now, 0, false, None);
+
+            let sent = now;
+            cubic.on_packet_sent(sent, 1_200, 2);
+            now += round_trip * round_trips;
+            cubic.on_end_acks(now, 0, false, None);
+            cubic.on_congestion_event(now, sent, true, false, 1_200, 2);
+            assert_eq!(cubic.metrics().congestion_window == WINDOW, is_outage);
+
+            now += round_trip;
+            cubic.on_packet_sent(now, 1_200, 3);
+            cubic.on_congestion_event(now, now, false, false, 1_200, 3);
+            assert!(cubic.metrics().congestion_window < WINDOW);
         }
     }
 

@@ -69,11 +69,13 @@ impl Stall {
         self.round_trip.on_ack(sent);
     }
 
-    pub(super) fn on_end_acks(&mut self, now: Instant, in_flight: u64) {
+    /// Returns true if these acks have ended a stall.
+    pub(super) fn on_end_acks(&mut self, now: Instant, in_flight: u64) -> bool {
         let round_trip = self.round_trip.get();
         let ends_stall = round_trip.is_some_and(|time| self.is_stalled(now, time));
         self.round_trip.on_end_acks(now, ends_stall);
         self.waiting_since = (in_flight > 0).then_some(now);
+        ends_stall
     }
 
     pub(super) fn allow_probe(&self) {
