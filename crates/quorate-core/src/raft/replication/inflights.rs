@@ -223,7 +223,7 @@ impl Inflights {
         }
     }
 
-    /// Like [`Self::sent`], for the hash of entries that the follower fetches within its own window.
+    /// Like [`Self::sent`], for the hash of entries that the follower fetches in its own window.
     pub(crate) fn sent_hash(&mut self, last: Index, bytes: usize, now: Time, least: Duration) {
         self.sent(last, bytes, now, least);
         if let Some(flight) = self.flights.back_mut() {
