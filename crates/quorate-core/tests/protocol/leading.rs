@@ -1,7 +1,7 @@
 //! What a leader does beside ordering writes: it goes, it hands over, it truncates nothing that is
 //! committed, and its heartbeats share frames with those of other groups.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use bytes::Bytes;
 use quorate_core::wire::{Address, Append, Message, Replication, encode_replication};
@@ -188,7 +188,7 @@ fn lose_state(wire: &mut Wire, number: usize) {
 }
 
 #[test]
-fn who_has_all_and_was_to_restore_is_sent_entries_again() {
+fn a_follower_whose_acks_were_lost_is_not_told_to_restore() {
     let (mut wire, leader) = three();
     let (dies, stays) = ((leader + 1) % 3, (leader + 2) % 3);
     let asked = write_much(&mut wire, leader, 16);
@@ -209,10 +209,36 @@ fn who_has_all_and_was_to_restore_is_sent_entries_again() {
     wire.mute = None;
     assert_committed(&wire.write(leader, "after it"), "after it");
     let marks = &wire.nodes[leader].marks;
-    for mark in [
-        "raft.restore_is_cheaper",
-        "raft.level_follower_is_sent_entries",
-    ] {
+    assert!(!marks.contains("raft.restore_is_cheaper"), "{marks:?}");
+}
+
+#[test]
+fn a_level_follower_that_was_told_to_restore_is_sent_entries_again() {
+    thread_local! {
+        /// The stream id of the last ack.
+        static STREAM: Cell<u64> = const { Cell::new(0) };
+    }
+    let (mut wire, leader) = three();
+    let (dies, stays) = ((leader + 1) % 3, (leader + 2) % 3);
+    wire.kill(dies);
+    wire.lost_control = |message| {
+        if let Message::Ack { run, .. } = message {
+            STREAM.set(*run);
+        }
+        false
+    };
+    assert_committed(&wire.write(leader, "before it"), "before it");
+    let last = wire.nodes[leader].peer.view(wire.group).expect("open").last;
+    // The leader answers a request for entries that it lacks with `Behind`.
+    let request = Message::StageFrom {
+        term: last.term,
+        run: STREAM.get(),
+        anchor: Cursor::new(last.term, last.index.next()),
+    };
+    wire.inject(stays, leader, request);
+    assert_committed(&wire.write(leader, "after it"), "after it");
+    let marks = &wire.nodes[leader].marks;
+    for mark in ["staging.tail_gone", "raft.level_follower_is_sent_entries"] {
         assert!(marks.contains(mark), "{mark} is not among {marks:?}");
     }
 }
